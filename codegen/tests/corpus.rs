@@ -418,10 +418,16 @@ fn python_has_the_names_and_descriptors_of_protoc() {
         let (ours, theirs) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
         python::write(output, ours.path());
         // protoc's modules of such files cannot be imported: protobuf's own package is in their way.
-        let modules: Vec<String> = python::modules(output).into_iter().filter(|module| !module.starts_with("google.protobuf.")).collect();
+        let mut modules: Vec<String> =
+            python::modules(output).into_iter().filter(|module| !module.starts_with("google.protobuf.")).collect();
         for package in &packages {
             let roots = batch.roots.iter().filter(|root| root.label.starts_with(package.name));
             let names: BTreeSet<&str> = roots.flat_map(|root| root.names()).filter(|name| !name.starts_with("google/protobuf/")).collect();
+            // Some tests of protobuf's own import files by names that only their makefile knows.
+            let is_found = |name: &&str| package.includes.iter().any(|folder| folder.join(name).is_file());
+            let (names, unknown): (BTreeSet<&str>, BTreeSet<&str>) = names.into_iter().partition(is_found);
+            let unknown: Vec<String> = unknown.iter().map(|name| name.trim_end_matches(".proto").replace('/', ".") + "_pb2").collect();
+            modules.retain(|module| !unknown.contains(module));
             let names: Vec<String> = names.into_iter().map(str::to_owned).collect();
             if !names.is_empty() {
                 python::protoc(&interpreter, &package.includes, &names, theirs.path());
@@ -429,8 +435,9 @@ fn python_has_the_names_and_descriptors_of_protoc() {
         }
         let expected = python::describe(&interpreter, theirs.path(), false, &modules);
         let found = python::describe(&interpreter, ours.path(), true, &modules);
-        compared += found.len();
-        differing.extend(found.into_iter().filter(|(module, found)| expected.get(module) != Some(found)).map(|(module, _)| module));
+        compared += expected.len();
+        let differs = |(module, found): &(String, _)| expected.get(module).is_some_and(|expected| expected != found);
+        differing.extend(found.into_iter().filter(differs).map(|(module, _)| module));
     }
     say(&format!(
         "protoc's Python: {compared} modules in {} runs, {} differ, left out: {:?}",
@@ -438,5 +445,5 @@ fn python_has_the_names_and_descriptors_of_protoc() {
         differing.len(),
         emitted.left_out
     ));
-    assert!(differing.is_empty(), "{differing:#?}");
+    assert!(differing.is_empty() && compared > 0, "{differing:#?}");
 }

@@ -27,7 +27,13 @@ def without_default_json_names(messages):
 described = {}
 for line in sys.stdin:
     name = line.strip()
-    module = importlib.import_module(sys.argv[1] + name)
+    try:
+        module = importlib.import_module(sys.argv[1] + name)
+    except ModuleNotFoundError:
+        if sys.argv[1]:
+            raise
+        # An installed package is in the way of protoc's module, or of one that it imports.
+        continue
     names = sorted(name for name in vars(module) if not name.startswith("__") and name not in TOOLS)
     descriptor = descriptor_pb2.FileDescriptorProto.FromString(module.DESCRIPTOR.serialized_pb)
     without_default_json_names(descriptor.message_type)
