@@ -73,7 +73,7 @@ fn consume(state: &mut State, dispatch: &mut Dispatch) {
     let mut leases = Vec::new();
     let mut left = MESSAGES;
     while left > 0 {
-        while let Some(delivery) = dispatch.next_delivery(state, NOW) {
+        while let Some(delivery) = dispatch.next_delivery(state, NOW, &mut |_, _| true) {
             leases.push(delivery.lease_id);
         }
         assert!(!leases.is_empty(), "everything is delivered");

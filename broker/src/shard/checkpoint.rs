@@ -326,14 +326,16 @@ mod tests {
         assert_eq!(queue.messages().count(), 0, "the message is acked");
     }
 
-    /// Takes turns until a checkpoint has taken over everything.
-    fn checkpoint(stepped: &mut Stepped) {
-        stepped.shard.checkpoints.hurry(Duration::ZERO);
-        while stepped.shard.checkpoints.bytes > 0 || stepped.shard.checkpoints.running {
-            stepped.turn();
-            std::thread::yield_now();
+    impl Stepped {
+        /// Takes turns until a checkpoint has taken over everything.
+        pub(in crate::shard) fn checkpoint(&mut self) {
+            self.shard.checkpoints.hurry(Duration::ZERO);
+            while self.shard.checkpoints.bytes > 0 || self.shard.checkpoints.running {
+                self.turn();
+                std::thread::yield_now();
+            }
+            self.shard.checkpoints.hurry(GENERATION_AGE);
         }
-        stepped.shard.checkpoints.hurry(GENERATION_AGE);
     }
 
     #[tokio::test]
@@ -355,7 +357,7 @@ mod tests {
             stepped.publish(number.into(), "orders", item);
             stepped.turn();
         }
-        checkpoint(&mut stepped);
+        stepped.checkpoint();
         assert_eq!(stepped.shard.store.kept_segments().expect("a store").len(), 2);
         find(&mut stepped.shard);
         drop(stepped);
@@ -364,7 +366,7 @@ mod tests {
         find(&mut stepped.shard);
         stepped.send(Command::QueuePurge(CLIENT, "orders".to_owned()));
         stepped.turn();
-        checkpoint(&mut stepped);
+        stepped.checkpoint();
         assert!(stepped.shard.store.kept_segments().expect("a store").is_empty());
     }
 

@@ -245,6 +245,8 @@ pub enum Command {
     Synced(Result<Synced, JournalError>, Option<Box<Checkpoint>>),
     /// A checkpoint has ended.
     Checkpointed(Result<Checkpointed, StoreError>),
+    /// These stored messages of a queue can be read without waiting for the disk.
+    Prefetched(qwerq_core::QueueId, std::ops::Range<qwerq_core::Seq>),
     /// Something is committed: by the cluster, or a batch that was under way to the disk.
     Committed,
     /// Commit what there is and end.
@@ -305,6 +307,7 @@ impl Command {
             | Command::Spare(_)
             | Command::Synced(..)
             | Command::Checkpointed(_)
+            | Command::Prefetched(..)
             | Command::Committed
             | Command::Stop => None,
         }

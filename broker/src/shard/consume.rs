@@ -26,7 +26,10 @@ impl Shard {
             return self.serve_calls(asker, consume);
         }
         match self.open_subscription(asker, consume)? {
-            Ok(ack) => self.replies.push(reply::frame(asker, Opcode::ConsumeAck, &ack)),
+            Ok(ack) => {
+                self.frames.subscribed.extend(self.state.queue_named(&consume.queue).map(|queue| queue.id));
+                self.replies.push(reply::frame(asker, Opcode::ConsumeAck, &ack));
+            }
             Err(error) => {
                 let error = wire::Error { subscription: Some(consume.subscription), ..error };
                 self.replies.push(reply::error(asker, &error));

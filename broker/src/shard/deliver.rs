@@ -4,7 +4,7 @@ use qwerq_core::dispatch::Reading;
 use qwerq_core::stored::{field_bytes, field_varint, varint, varint_len};
 use qwerq_core::{Delivery, QueueId, Seq, SubscriptionKey};
 use qwerq_proto::{LEASE_ID_BYTES, MAX_FRAME_BYTES, Opcode, encode_payload_frame, wire};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::limits::{ALLOWANCE_BYTES, DELIVER_BYTES, LISTED_BYTES_MAX, LISTED_MAX};
 use crate::session::Asker;
@@ -33,15 +33,19 @@ pub(super) struct DeliverFrames {
     frames: FxHashMap<SubscriptionKey, Vec<u8>>,
     order: Vec<SubscriptionKey>,
     spare: Vec<Vec<u8>>,
+    /// Queues with a new subscription. They wait for no prefetch: a client that does not wait expects its first messages with CONSUME_ACK.
+    pub(super) subscribed: FxHashSet<QueueId>,
 }
 
 impl Shard {
     /// Delivers what can go; says whether there may be more.
     pub(super) fn deliver(&mut self) -> Result<bool, Fault> {
         let now = self.clock.now();
+        let subscribed = std::mem::take(&mut self.frames.subscribed);
         let (mut delivered, mut delivered_bytes) = (0, 0);
         while delivered < DELIVERIES_PER_TURN && delivered_bytes < BYTES_PER_TURN {
-            let Some(delivery) = self.dispatch.next_delivery(&self.state, now) else { break };
+            let is_ready = &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
+            let Some(delivery) = self.dispatch.next_delivery(&self.state, now, is_ready) else { break };
             delivered += 1;
             self.latencies.delivered(&delivery, now);
             self.activities.of(delivery.queue).delivered += 1;
@@ -50,7 +54,8 @@ impl Shard {
         self.answer_fetches();
         let (mut read, mut read_bytes) = (0, 0);
         while read < READINGS_PER_TURN && read_bytes < BYTES_PER_TURN {
-            let Some(reading) = self.dispatch.next_reading(&self.state) else { break };
+            let is_ready = &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
+            let Some(reading) = self.dispatch.next_reading(&self.state, is_ready) else { break };
             read += 1;
             self.activities.of(reading.queue).delivered += 1;
             let put = |frame: &mut Vec<u8>, stored: &[u8]| put_reading(frame, &reading, stored);

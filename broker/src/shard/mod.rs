@@ -36,6 +36,7 @@ mod new_queues;
 mod observers;
 mod payloads;
 mod pipeline;
+mod prefetch;
 mod publish;
 mod queues;
 mod read;
@@ -380,6 +381,10 @@ impl Shard {
             }
             Command::Synced(outcome, checkpoint) => self.synced(outcome?, checkpoint),
             Command::Checkpointed(outcome) => self.checkpointed(outcome?)?,
+            Command::Prefetched(queue, seqs) => {
+                self.payloads.prefetched(queue, seqs);
+                self.dispatch.payloads_ready(queue);
+            }
             // The turn looks for it by itself.
             Command::Committed => {}
             Command::Stop => self.stopping = true,

@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::mpsc::Sender;
 
 use bytes::Bytes;
 use qwerq_core::{QueueId, Seq, Space};
@@ -13,8 +14,10 @@ use crate::files::{DiskFiles, Files};
 use crate::journal::{Appended, Applied, JournalError, Position, Reader};
 use crate::store::{Location, MessageKey, MessageRun, StoreError, StoreReader};
 
+use super::command::Command;
 use super::damage::{Damage, Damages};
 use super::fault::Fault;
+use super::prefetch::Prefetch;
 
 /// How many bytes of the last batches are kept in memory.
 const TAIL_BYTES_MAX: usize = 8 << 20;
@@ -29,6 +32,8 @@ pub(super) struct Payloads {
     journal: Reader<<DiskFiles as Files>::File>,
     store: StoreReader,
     ahead: Ahead,
+    /// A simulation has no threads that run by themselves, and does without.
+    prefetch: Option<Prefetch>,
     /// Messages that turned out to be damaged, until something becomes of them.
     pub(super) damages: Damages,
 }
@@ -120,6 +125,13 @@ struct Ahead {
     messages: VecDeque<(u64, Vec<u8>)>,
 }
 
+impl Ahead {
+    fn spans(&self, at: (QueueId, Space), number: u64) -> bool {
+        let ends = self.messages.front().zip(self.messages.back());
+        self.of == Some(at) && ends.is_some_and(|((first, _), (last, _))| (*first..=*last).contains(&number))
+    }
+}
+
 impl Locations {
     fn get(&self, at: (QueueId, Space), number: u64) -> Option<Location> {
         let find = |generation: &FxHashMap<(QueueId, Space), Positions>| generation.get(&at).and_then(|positions| positions.get(number));
@@ -193,7 +205,28 @@ impl Locations {
 
 impl Payloads {
     pub(super) fn new(locations: Locations, journal: Reader<<DiskFiles as Files>::File>, store: StoreReader) -> Payloads {
-        Payloads { locations, tail: Tail::default(), journal, store, ahead: Ahead::default(), damages: Damages::default() }
+        Payloads { locations, tail: Tail::default(), journal, store, ahead: Ahead::default(), prefetch: None, damages: Damages::default() }
+    }
+
+    /// The same with a thread that waits for the disk, and tells `back` when it is done.
+    pub(super) fn with_prefetch(self, back: Sender<Command>) -> Payloads {
+        Payloads { prefetch: Some(Prefetch::new(self.store.clone(), back)), ..self }
+    }
+
+    /// Whether a message can be read without waiting for the disk. If not, a [`Command::Prefetched`] comes for its queue.
+    pub(super) fn is_ready(&mut self, queue: QueueId, seq: Seq) -> bool {
+        let at = (queue, Space::Live);
+        // The system still has what was written since the last checkpoint.
+        self.locations.has(at, seq)
+            || self.ahead.spans(at, seq)
+            || self.prefetch.as_mut().is_none_or(|prefetch| prefetch.is_ready(queue, seq))
+    }
+
+    /// Takes note of a [`Command::Prefetched`].
+    pub(super) fn prefetched(&mut self, queue: QueueId, seqs: Range<Seq>) {
+        if let Some(prefetch) = &mut self.prefetch {
+            prefetch.done(queue, seqs);
+        }
     }
 
     /// Takes note of a written batch; gives back a buffer for the next one, when there is one.
@@ -254,7 +287,11 @@ impl Payloads {
             ahead.messages.clear();
             let messages = &mut ahead.messages;
             match self.store.read_many(first, AHEAD_BYTES, &mut |number, bytes| messages.push_back((number, bytes.to_vec()))) {
-                Ok(_) => {}
+                Ok(next) => {
+                    if let (Some(next), Space::Live, Some(prefetch)) = (next, space, &mut self.prefetch) {
+                        prefetch.stay_ahead(queue, next);
+                    }
+                }
                 Err(error @ (StoreError::CorruptMessage(_) | StoreError::CorruptBlock(_))) => {
                     let rest = self.store.remains(first)?;
                     self.damages.note(at, seq, Damage { what: error.to_string(), rest });

@@ -195,7 +195,8 @@ impl Shard {
 
     fn with(parts: Parts, commands: Receiver<Command>, found: Found, member: Option<(&Node, Points)>) -> Result<Shard, StartError> {
         let Found { store, state, journal, locations, bytes, last } = found;
-        let payloads = Payloads::new(locations, journal.reader(), store.reader().beside(JournalPayloads(journal.reader())));
+        let stored = store.reader().beside(JournalPayloads(journal.reader()));
+        let payloads = Payloads::new(locations, journal.reader(), stored).with_prefetch(parts.back.clone());
         let checkpointer = Checkpointer::start(Arc::clone(&store), JournalPayloads(journal.reader()), journal.background())?;
         // A cluster counts on short generations, since it sends what its log does not hold.
         let bytes_max = if member.is_some() { GENERATION_BYTES } else { generation_bytes_max(&store.room()?) };

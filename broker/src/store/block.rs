@@ -210,6 +210,14 @@ impl<'a> Block<'a> {
         self.payloads.len()
     }
 
+    /// Reads a byte of each page, which brings the block from the disk into memory. Returns its bytes.
+    pub(super) fn touch(&self) -> usize {
+        for part in [self.table, self.payloads] {
+            std::hint::black_box(part.iter().step_by(4096).chain(part.last()).fold(0, |all, byte| all ^ byte));
+        }
+        HEAD + self.table.len() + self.payloads.len()
+    }
+
     /// Length of one payload by its place in the block, without reading it; 0 is a gap.
     pub(super) fn len_at(&self, index: u32) -> usize {
         let (start, end, _) = self.entry(index);

@@ -98,6 +98,35 @@ impl StoreReader {
         let next = scan_messages(&self.environment, &txn, &*self.journal, from..=end, bytes_max, each)?;
         Ok(next.map(|key| key.number))
     }
+
+    /// Has the system read about `bytes_max` of one queue's messages from the disk, from `from.number` on, and checks none of them. Returns
+    /// the number behind the last one.
+    ///
+    /// # Errors
+    /// When a block is damaged, or the journal or LMDB fails.
+    pub fn prefetch(&self, from: MessageKey, bytes_max: usize) -> Result<u64, StoreError> {
+        let txn = self.environment.read()?;
+        let mut journal = SpanReader::new(&*self.journal);
+        let (mut next, mut bytes) = (from.number, 0);
+        while bytes < bytes_max
+            && let Some(block) = self.environment.block_from(&txn, from.at(next))?
+        {
+            let removed = self.environment.removed_of(&txn, &block)?;
+            bytes += block.touch();
+            let places = block.places();
+            for (at, number) in (block.first().number..).take(places.len()).enumerate() {
+                if number < next || places[at].len == 0 || removed.is_some_and(|bits| is_removed(bits, index_of(&block, number))) {
+                    continue;
+                }
+                bytes += journal.read(&places[at..])?.len();
+                if bytes >= bytes_max {
+                    return Ok(number + 1);
+                }
+            }
+            next = block.end();
+        }
+        Ok(next)
+    }
 }
 
 /// Everything in the store as of one moment. While it lives the store's file cannot reuse space.

@@ -138,6 +138,18 @@ impl GroupRun {
         Some(picked)
     }
 
+    /// The same, unless its payload is not ready: then it stays the next one.
+    pub(crate) fn pick_if(&mut self, queue: &Queue, group: &Group, now: Millis, is_ready: super::IsReady<'_>) -> Option<Picked> {
+        let redelivered_last = self.redelivered_last;
+        let picked = self.pick(queue, group, now)?;
+        if is_ready(queue.id, picked.seq) {
+            return Some(picked);
+        }
+        self.put_back(picked.seq);
+        self.redelivered_last = redelivered_last;
+        None
+    }
+
     fn pick_ready(&mut self, queue: &Queue, group: &Group) -> Option<(Picked, bool)> {
         self.ready.pop_first().map(|seq| (Picked::new(queue, group, seq), true))
     }

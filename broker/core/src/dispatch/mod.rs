@@ -46,6 +46,10 @@ use retention::Retention;
 use subscription::Subscription;
 pub use subscription::{Bounds, DELIVERY_OVERHEAD_BYTES, Subscribe};
 
+/// Says whether the payload of a message can be read at once. If not, the message gets no lease yet, and its group or reader waits for
+/// [`Dispatch::payloads_ready`]. Others go on meanwhile.
+pub type IsReady<'a> = &'a mut dyn FnMut(QueueId, Seq) -> bool;
+
 /// A group of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupKey {
@@ -225,9 +229,9 @@ impl Dispatch {
     }
 
     /// The next message that goes out now, if there is a message and a consumer with credit for it.
-    pub fn next_delivery(&mut self, state: &State, now: Millis) -> Option<Delivery> {
+    pub fn next_delivery(&mut self, state: &State, now: Millis, is_ready: IsReady<'_>) -> Option<Delivery> {
         while let Some(&key) = self.runnable.front() {
-            if let Some(delivery) = self.deliver_from(state, now, key) {
+            if let Some(delivery) = self.deliver_from(state, now, key, is_ready) {
                 return Some(delivery);
             }
             self.runnable.pop_front();
@@ -238,7 +242,15 @@ impl Dispatch {
         None
     }
 
-    fn deliver_from(&mut self, state: &State, now: Millis, key: GroupKey) -> Option<Delivery> {
+    /// Lets the groups and readers of a queue go on whose next payload was not [ready](IsReady).
+    pub fn payloads_ready(&mut self, queue: QueueId) {
+        for key in self.keys_of(queue) {
+            self.make_runnable(key);
+        }
+        self.readers.wake(queue);
+    }
+
+    fn deliver_from(&mut self, state: &State, now: Millis, key: GroupKey, is_ready: IsReady<'_>) -> Option<Delivery> {
         loop {
             let mut run = self.groups.get(&key)?;
             if run.may_have_suspects() {
@@ -248,7 +260,7 @@ impl Dispatch {
                 run = self.groups.get(&key)?;
             }
             let to = run.least_loaded()?;
-            let delivery = self.deliver_to(state, now, key, to);
+            let delivery = self.deliver_to(state, now, key, to, is_ready);
             // What did not fit a pull, which has left the offers then, goes to somebody else.
             if delivery.is_some() || self.groups.get(&key)?.least_loaded() == Some(to) {
                 return delivery;
@@ -256,11 +268,11 @@ impl Dispatch {
         }
     }
 
-    fn deliver_to(&mut self, state: &State, now: Millis, key: GroupKey, to: SubscriptionKey) -> Option<Delivery> {
+    fn deliver_to(&mut self, state: &State, now: Millis, key: GroupKey, to: SubscriptionKey, is_ready: IsReady<'_>) -> Option<Delivery> {
         let run = self.groups.get_mut(&key)?;
         let queue = state.queue(key.queue)?;
         let group = queue.groups().get(&key.group)?;
-        let picked = run.pick(queue, group, now)?;
+        let picked = run.pick_if(queue, group, now, is_ready)?;
         let subscription = self.subscriptions.get_mut(&to).expect("offered subscriptions are open");
         if !subscription.has_room(picked.bytes) {
             run.put_back(picked.seq);

@@ -21,10 +21,12 @@ impl Dispatch {
     pub fn pull(&mut self, state: &State, now: Millis, key: SubscriptionKey) -> Option<Delivery> {
         let subscription = self.subscriptions.get(&key).filter(|subscription| subscription.has_credit())?;
         let (group, is_idle) = (subscription.group, subscription.in_flight == 0);
+        // Its answer says what there is now, so it cannot wait for a payload.
+        let is_ready = &mut |_, _| true;
         if !is_idle {
-            return self.deliver_to(state, now, group, key);
+            return self.deliver_to(state, now, group, key, is_ready);
         }
-        self.isolate_to(state, now, group, key).or_else(|| self.deliver_to(state, now, group, key))
+        self.isolate_to(state, now, group, key).or_else(|| self.deliver_to(state, now, group, key, is_ready))
     }
 
     /// Closes a pull; what it leased runs on. Says whether it was open.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rustc_hash::FxHashMap;
 
-use crate::dispatch::{Bounds, Consumer, Dispatch};
+use crate::dispatch::{Bounds, Consumer, Dispatch, IsReady};
 use crate::ids::{QueueId, Seq, SessionId, SubscriptionKey};
 use crate::options::Mode;
 use crate::rejection::Rejection;
@@ -40,6 +40,8 @@ struct Reader {
     queued: bool,
     /// Its connection does not read what it got.
     paused: bool,
+    /// The payload of its next message was not ready.
+    awaits_payload: bool,
 }
 
 /// The readers of one shard.
@@ -57,12 +59,16 @@ pub(crate) struct Readers {
 }
 
 impl Reader {
-    fn read(&mut self, subscription: SubscriptionKey, state: &State) -> Option<Reading> {
+    fn read(&mut self, subscription: SubscriptionKey, state: &State, is_ready: IsReady<'_>) -> Option<Reading> {
         if !self.has_credit() {
             return None;
         }
         let queue = state.queue(self.queue)?;
         let seq = queue.messages().next_at(self.next)?;
+        self.awaits_payload = !is_ready(self.queue, seq);
+        if self.awaits_payload {
+            return None;
+        }
         let skipped = if queue.options.mode == Mode::Stream { seq - self.next } else { 0 };
         let size = queue.messages().get(seq).map_or(0, |facts| facts.size);
         self.next = seq + 1;
@@ -94,7 +100,7 @@ impl Readers {
     }
 
     fn add(&mut self, key: SubscriptionKey, queue: QueueId, next: Seq, credit: Bounds) {
-        self.open.insert(key, Reader { queue, next, credit, queued: false, paused: false });
+        self.open.insert(key, Reader { queue, next, credit, queued: false, paused: false, awaits_payload: false });
         self.of_queue.entry(queue).or_default().insert(key);
         self.make_runnable(key);
     }
@@ -179,10 +185,10 @@ impl Readers {
         make_runnable(&mut self.open, &mut self.runnable, key);
     }
 
-    fn next(&mut self, state: &State) -> Option<Reading> {
+    fn next(&mut self, state: &State, is_ready: IsReady<'_>) -> Option<Reading> {
         while let Some(&key) = self.runnable.front() {
             let reader = self.open.get_mut(&key).expect("runnable readers are open");
-            if let Some(reading) = reader.read(key, state) {
+            if let Some(reading) = reader.read(key, state, is_ready) {
                 self.in_a_row += 1;
                 if self.in_a_row == RUN {
                     self.in_a_row = 0;
@@ -202,7 +208,7 @@ impl Readers {
             let queue = state.queue(reader.queue).expect("a reader's queue exists");
             assert!(self.of_queue.get(&reader.queue).is_some_and(|keys| keys.contains(key)), "reader {key:?} is listed with its queue");
             assert_eq!(reader.queued, self.runnable.contains(key), "reader {key:?} knows whether it is in line");
-            let waits = reader.has_credit() && queue.messages().next_at(reader.next).is_some();
+            let waits = reader.has_credit() && !reader.awaits_payload && queue.messages().next_at(reader.next).is_some();
             assert!(reader.queued || !waits, "reader {key:?} has credit and something to read, so it is in line");
         }
         assert!(self.runnable.iter().all(|key| self.open.contains_key(key)), "runnable readers are open");
@@ -231,8 +237,8 @@ impl Dispatch {
     }
 
     /// The next message that goes to a reader now.
-    pub fn next_reading(&mut self, state: &State) -> Option<Reading> {
-        self.readers.next(state)
+    pub fn next_reading(&mut self, state: &State, is_ready: IsReady<'_>) -> Option<Reading> {
+        self.readers.next(state, is_ready)
     }
 
     /// Readers whose queue is gone since the last call.

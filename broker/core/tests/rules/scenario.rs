@@ -363,10 +363,10 @@ impl Scenario {
     }
 
     fn deliver(&mut self) {
-        while let Some(delivery) = self.dispatch.next_delivery(&self.state, self.now) {
+        while let Some(delivery) = self.dispatch.next_delivery(&self.state, self.now, &mut |_, _| true) {
             self.delivered(&delivery);
         }
-        while let Some(reading) = self.dispatch.next_reading(&self.state) {
+        while let Some(reading) = self.dispatch.next_reading(&self.state, &mut |_, _| true) {
             let skipped = if reading.skipped == 0 { String::new() } else { format!(", {} skipped", reading.skipped) };
             self.seen.push(format!("read {}{skipped}", self.names[&(reading.queue, reading.seq)]));
         }

@@ -1,6 +1,6 @@
 //! Consumers: they come, take what they can get, change their bounds, fall silent and go.
 
-use qwerq_core::dispatch::{Bounds, Subscribe};
+use qwerq_core::dispatch::{Bounds, IsReady, Subscribe};
 use qwerq_core::{Delivery, SessionId, SubscriptionKey};
 
 use super::{World, count};
@@ -75,18 +75,30 @@ impl World {
         self.propose_all(given, &expected);
     }
 
+    /// Some payloads come from the disk first. That changes neither the order nor what is delivered in the end.
     pub(super) fn deliver(&mut self) {
-        while let Some(delivery) = self.dispatch.next_delivery(&self.state, self.now) {
+        let (now, mut awaited) = (self.now, Vec::new());
+        self.deliver_ready(&mut |queue, seq| {
+            let is_ready = !(seq + now).is_multiple_of(7);
+            awaited.extend((!is_ready).then_some(queue));
+            is_ready
+        });
+        awaited.into_iter().for_each(|queue| self.dispatch.payloads_ready(queue));
+        self.deliver_ready(&mut |_, _| true);
+        self.model.check_nothing_is_withheld(self.now);
+        self.model.check_nothing_is_unread();
+    }
+
+    fn deliver_ready(&mut self, is_ready: IsReady<'_>) {
+        while let Some(delivery) = self.dispatch.next_delivery(&self.state, self.now, is_ready) {
             self.delivered(&delivery, false);
         }
-        self.model.check_nothing_is_withheld(self.now);
-        while let Some(reading) = self.dispatch.next_reading(&self.state) {
+        while let Some(reading) = self.dispatch.next_reading(&self.state, is_ready) {
             say!(self, "read {} of {:?} by {:?}, skipped {}", reading.seq, reading.queue, reading.subscription, reading.skipped);
             self.model.reads(&reading);
             self.covered.read += 1;
             self.covered.missed += reading.skipped;
         }
-        self.model.check_nothing_is_unread();
     }
 
     fn delivered(&mut self, delivery: &Delivery, asked: bool) {
