@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use qwerq::{Message, NewSchema};
-use tokio::task::yield_now;
+use tokio::task::{spawn_blocking, yield_now};
 
 use super::target::Target;
 use crate::broker::contract::JsonContract;
@@ -201,9 +201,21 @@ impl Pace {
                 self.sent += now;
                 return now;
             }
-            // A timer's granularity is a millisecond, which would show in the latencies.
-            yield_now().await;
+            self.wait().await;
         }
+    }
+
+    /// Waits for the next message, or for a part of that time. A thread sleeps, because the timers of tokio count in milliseconds. A bench
+    /// that spins instead uses up the CPU quota of a container or a virtual machine, and then measures the pauses that follow.
+    async fn wait(&self) {
+        /// A sleep may end so much too late. Where messages are far apart, the bench spins for this last part.
+        const LATE: Duration = Duration::from_micros(200);
+        let spin = if self.interval.is_some_and(|interval| interval >= LATE * 5) { LATE } else { Duration::ZERO };
+        let sleep = self.due_at(self.sent).saturating_duration_since(Instant::now() + spin);
+        if sleep.is_zero() {
+            return yield_now().await;
+        }
+        spawn_blocking(move || std::thread::sleep(sleep)).await.expect("a sleep does not panic");
     }
 
     /// Time between two messages; none: there is no rate.
