@@ -28,7 +28,7 @@ use crate::tls::{self, Tls};
 use crate::token::Who;
 
 use super::requests::Client;
-use super::transport::{Ending, Farewell, Sink, Source, StreamSink, StreamSource};
+use super::transport::{Ending, Farewell, Sink, SocketSink, Source, StreamSink, StreamSource};
 use super::{Shared, hello, requests, stopped, websocket};
 
 /// How much is read at once.
@@ -65,7 +65,8 @@ pub(super) async fn serve(accepted: Accepted, shared: Arc<Shared>, stop: watch::
 
 async fn serve_plain(socket: TcpStream, shared: &Arc<Shared>, stop: watch::Receiver<Option<Instant>>, peer: &str) {
     let (read, write) = socket.into_split();
-    converse(StreamSource(read), StreamSink(write), shared.new_outbox(), shared, stop, (peer, Way::Protocol)).await;
+    let outbox = shared.new_outbox();
+    converse(StreamSource(read), SocketSink::new(write, &outbox), outbox, shared, stop, (peer, Way::Protocol)).await;
 }
 
 /// Serves one client that speaks TLS, or a plain one if there may be such ones.
@@ -486,6 +487,10 @@ impl Writer {
                 Ok(Some(frames)) => (frames, true),
                 Ok(None) => break,
                 Err(_) => {
+                    if let Err(later) = self.outbox.begin_own(said) {
+                        said = later;
+                        continue;
+                    }
                     self.outbox.shrink();
                     (heartbeat.clone(), false)
                 }
@@ -511,14 +516,11 @@ impl Writer {
                 self.shared.send(Command::Heartbeat(self.session));
             }
         };
-        if !taken {
-            self.outbox.writes_own(true);
-        }
         let mut write = pin!(sink.write(frames, &wrote));
         loop {
             if let Ok(written) = timeout(LOOK_AGAIN, &mut write).await {
                 if !taken {
-                    self.outbox.writes_own(false);
+                    self.outbox.end_own();
                 }
                 return written;
             }

@@ -3,12 +3,18 @@
 //! A transport carries bytes one way and whole frames the other; it knows nothing of what they say. TCP is below, WebSocket in
 //! `websocket/`. Read on in `connection.rs`, which uses both ends.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
+use std::net::Shutdown;
+use std::sync::Arc;
 
 use bytes::BytesMut;
 use qwerq_proto::wire;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::net::tcp::OwnedWriteHalf;
+
+use crate::session::{DirectWrite, Outbox};
 
 /// Why nothing more is read from a connection, other than by the broker's own stopping.
 pub(super) enum Ending {
@@ -91,6 +97,46 @@ impl<W: AsyncWrite + Unpin + Send + 'static> Sink for StreamSink<W> {
 
     async fn close(&mut self, _: &Farewell) {
         let _ = self.0.shutdown().await;
+    }
+}
+
+/// The writing half of a plain socket, which its outbox may write to as well.
+pub(super) struct SocketSink(Arc<OwnedWriteHalf>);
+
+impl SocketSink {
+    pub(super) fn new(socket: OwnedWriteHalf, outbox: &Outbox) -> SocketSink {
+        let socket = Arc::new(socket);
+        outbox.write_directly_to(Arc::<OwnedWriteHalf>::downgrade(&socket));
+        SocketSink(socket)
+    }
+}
+
+impl DirectWrite for OwnedWriteHalf {
+    fn write_now(&self, bytes: &[u8]) -> usize {
+        self.try_write(bytes).unwrap_or(0)
+    }
+}
+
+impl Sink for SocketSink {
+    async fn write(&mut self, mut frames: &[u8], wrote: &(impl Fn(usize) + Sync)) -> io::Result<()> {
+        let socket: &TcpStream = (*self.0).as_ref();
+        while !frames.is_empty() {
+            poll_fn(|context| socket.poll_write_ready(context)).await?;
+            match socket.try_write(frames) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(written) => {
+                    wrote(written);
+                    frames = &frames[written..];
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    async fn close(&mut self, _: &Farewell) {
+        let _ = socket2::SockRef::from((*self.0).as_ref()).shutdown(Shutdown::Write);
     }
 }
 

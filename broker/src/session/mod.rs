@@ -15,6 +15,7 @@ mod window;
 pub use budget::{Budget, Room};
 pub use caller::{Caller, Way};
 pub(crate) use headers::{RESERVED_HEADER, check_headers};
+pub(crate) use outbox::DirectWrite;
 pub use outbox::Outbox;
 pub use permission::{Asker, Need, Request, need};
 pub(crate) use subscription::wire_number;

@@ -1,9 +1,10 @@
-//! The bytes that wait for a connection's writer. The shard appends whole frames and wakes the writer once a turn.
+//! The bytes that wait for a connection's writer. The shard appends whole frames and wakes the writer once a turn. If the writer is idle,
+//! a short answer goes to the socket without it, which saves a step between threads.
 //!
 //! It knows how far its client has read. Who does not read gets no further deliveries, is not read from, and is in the way when others need
 //! the memory.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -14,6 +15,12 @@ use crate::limits::{
 };
 
 use super::budget::Pool;
+
+/// A socket that any thread can write to.
+pub(crate) trait DirectWrite: Send + Sync {
+    /// Writes what the system takes without waiting, and says how much that was. An error is left for the writer to find.
+    fn write_now(&self, bytes: &[u8]) -> usize;
+}
 
 /// A connection's outgoing frames.
 #[derive(Debug)]
@@ -45,6 +52,10 @@ struct Inner {
     nudged: bool,
     /// The client was given up.
     given_up: bool,
+    /// The writer's socket, if frames go to it as they are.
+    direct: Option<Weak<dyn DirectWrite>>,
+    /// When something last went there without the writer.
+    wrote_directly: Option<Instant>,
 }
 
 impl Inner {
@@ -77,6 +88,8 @@ impl Outbox {
             closed: false,
             nudged: false,
             given_up: false,
+            direct: None,
+            wrote_directly: None,
         };
         Outbox { inner: Mutex::new(inner), filled: Notify::new(), read: Notify::new(), pool: Arc::clone(pool) }
     }
@@ -206,11 +219,53 @@ impl Outbox {
         inner.given_up || (self.pool.is_full() && charged(inner.memory()) > 0 && inner.is_stalled(PATIENCE))
     }
 
-    /// Takes note that the writer begins or ends to write something that it has not taken from here.
-    pub(crate) fn writes_own(&self, begins: bool) {
+    /// Lets the writer write a heartbeat, which it has not taken from here, after it has been silent `since` then.
+    ///
+    /// # Errors
+    /// The time of a later direct write. That may have ended in the middle of a frame, and no heartbeat is due yet.
+    pub(crate) fn begin_own(&self, since: Instant) -> Result<(), Instant> {
         let mut inner = self.lock();
-        inner.writes_own = begins;
+        if let Some(later) = inner.wrote_directly.take().filter(|at| *at >= since || !inner.buffer.is_empty()) {
+            return Err(later);
+        }
+        inner.writes_own = true;
         inner.moved = (Instant::now(), inner.written);
+        Ok(())
+    }
+
+    /// Takes note that the writer has written its heartbeat.
+    pub(crate) fn end_own(&self) {
+        let mut inner = self.lock();
+        inner.writes_own = false;
+        inner.moved = (Instant::now(), inner.written);
+    }
+
+    /// Lets [`Outbox::send_now`] write to the writer's socket, for as long as the writer has it.
+    pub(crate) fn write_directly_to(&self, socket: Weak<dyn DirectWrite>) {
+        self.lock().direct = Some(socket);
+    }
+
+    /// Writes a few waiting bytes on the caller's thread if the writer is idle. Wakes the writer for everything else.
+    pub(crate) fn send_now(&self) {
+        let mut inner = self.lock();
+        // Up to the allowance nothing counts in the pool, and nobody waits for the client to read.
+        let is_little = inner.memory() <= ALLOWANCE_BYTES && inner.awaited.is_none();
+        if is_little
+            && inner.taken == 0
+            && !inner.writes_own
+            && !inner.buffer.is_empty()
+            && let Some(socket) = inner.direct.as_ref().and_then(Weak::upgrade)
+        {
+            let written = socket.write_now(&inner.buffer);
+            inner.buffer.drain(..written);
+            inner.written += written as u64;
+            inner.wrote_directly = Some(Instant::now());
+            if inner.buffer.is_empty() {
+                return;
+            }
+        }
+        drop(inner);
+        self.wake();
     }
 
     /// Takes note that the writer has written so much of what it took. Says whether the client has caught up with what the shard waits for.
@@ -325,6 +380,51 @@ mod tests {
 
     fn put(text: &'static str) -> impl FnOnce(&mut Vec<u8>) {
         move |out| out.extend_from_slice(text.as_bytes())
+    }
+
+    /// Takes four bytes at a time.
+    #[derive(Default)]
+    struct Narrow(Mutex<Vec<u8>>);
+
+    impl DirectWrite for Narrow {
+        fn write_now(&self, bytes: &[u8]) -> usize {
+            let taken = &bytes[..bytes.len().min(4)];
+            self.0.lock().unwrap().extend_from_slice(taken);
+            taken.len()
+        }
+    }
+
+    fn direct() -> (Outbox, Arc<Narrow>) {
+        let (outbox, socket) = (Outbox::default(), Arc::new(Narrow::default()));
+        outbox.write_directly_to(Arc::<Narrow>::downgrade(&socket));
+        (outbox, socket)
+    }
+
+    #[tokio::test]
+    async fn the_writer_gets_what_a_direct_write_leaves_and_nothing_overtakes_it() {
+        let (outbox, socket) = direct();
+        for (text, waiting) in [("one", 0), ("second", 2)] {
+            outbox.append(put(text));
+            outbox.send_now();
+            assert_eq!(outbox.waiting_bytes(), waiting);
+        }
+        assert!(outbox.begin_own(Instant::now()).is_err(), "no heartbeat in the middle of a frame");
+        assert_eq!(outbox.take(Vec::new()).await.unwrap(), b"nd");
+        outbox.append(put("3"));
+        outbox.send_now();
+        assert_eq!(outbox.take(Vec::new()).await.unwrap(), b"3");
+        assert_eq!(*socket.0.lock().unwrap(), b"oneseco");
+    }
+
+    #[tokio::test]
+    async fn nothing_is_written_directly_in_the_middle_of_a_heartbeat() {
+        let (outbox, socket) = direct();
+        outbox.begin_own(Instant::now()).unwrap();
+        outbox.append(put("one"));
+        outbox.send_now();
+        outbox.end_own();
+        assert_eq!(outbox.take(Vec::new()).await.unwrap(), b"one");
+        assert!(socket.0.lock().unwrap().is_empty());
     }
 
     #[tokio::test]

@@ -2,7 +2,7 @@
 //!
 //! The thread works in turns: take what has arrived, admit it into a batch, commit the batch with one sync, apply it, answer, deliver.
 //! While it waits for the disk, connections collect the next batch; that is the whole of group commit. Where a commit takes long the turn does
-//! not wait for it (`pipeline.rs`). Nothing leaves the shard before the commit of what it depends on. It never touches a socket: frames go
+//! not wait for it (`pipeline.rs`). Nothing leaves the shard before the commit of what it depends on. It never waits for a socket: frames go
 //! into outboxes. Read on in `turn` below, then `publish.rs`.
 
 use crate::cluster::runtime;

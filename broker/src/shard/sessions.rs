@@ -8,6 +8,9 @@ use rustc_hash::FxHashMap;
 
 use crate::session::{Caller, Outbox};
 
+/// A turn that answers at most so many connections writes to them itself. For more, their writers work beside the next turn.
+const DIRECT_MAX: usize = 2;
+
 /// A connection as the shard sees it.
 pub(super) struct Session {
     pub(super) outbox: Arc<Outbox>,
@@ -69,13 +72,16 @@ impl Sessions {
         unread
     }
 
-    /// Wakes the writers of all connections that got something this turn.
+    /// Sends what connections got this turn.
     pub(super) fn flush(&mut self) {
+        let are_few = self.touched.len() <= DIRECT_MAX;
         for id in self.touched.drain(..) {
             if let Some(session) = self.all.get_mut(&id) {
                 session.touched = false;
                 if self.holds_frames {
                     session.outbox.release();
+                } else if are_few {
+                    session.outbox.send_now();
                 } else {
                     session.outbox.wake();
                 }
