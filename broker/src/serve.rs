@@ -250,7 +250,7 @@ fn become_node(
         raft = address.raft,
         client = address.client,
         http = address.http,
-        "a node of a cluster (preview)"
+        "a node of a cluster"
     );
     let node = Node::new(cluster.clone(), &config.data_dir, config.auth_token.clone(), tls, listener, address);
     node.map_err(|source| ServeError::Start {
