@@ -1,11 +1,9 @@
 //! A crate whose build.rs calls the compiler, as docs/codegen.md shows it: cargo builds it, leaves it alone, and says where a schema is wrong.
 
-use std::{
-    fs,
-    path::Path,
-    process::{Command, Output},
-    time::SystemTime,
-};
+#[path = "../../tests/support/cargo.rs"]
+mod cargo;
+
+use std::{fs, path::Path, process::Output, time::SystemTime};
 
 const ORDER: &str = "syntax = \"proto3\";\npackage shop.v1;\n\nmessage Order {\n  string id = 1;\n}\n";
 
@@ -90,7 +88,7 @@ fn written(user: &Path) -> Vec<SystemTime> {
 
 fn cargo_run(user: &Path) -> Output {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target/tmp is in target");
-    Command::new(env!("CARGO"))
+    cargo::command()
         .args(["run", "--color", "never"])
         .current_dir(user)
         .env("CARGO_TARGET_DIR", target)

@@ -1,13 +1,10 @@
 //! The golden trees compile as modules of somebody's crate that denies every lint, against the real runtime.
 
+#[path = "../../tests/support/cargo.rs"]
+mod cargo;
 mod support;
 
-use std::{
-    fmt::Write as _,
-    fs,
-    path::Path,
-    process::{Command, Output},
-};
+use std::{fmt::Write as _, fs, path::Path, process::Output};
 
 use qwerq_codegen::{
     contract::{Language, Request},
@@ -104,13 +101,7 @@ fn golden_trees_compile_where_every_lint_is_denied() {
 
 fn cargo(dir: &Path, arguments: &[&str]) -> Output {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target/tmp is in target");
-    Command::new(env!("CARGO"))
-        .args(arguments)
-        .current_dir(dir)
-        .env("CARGO_TARGET_DIR", target)
-        .env_remove("RUSTFLAGS")
-        .output()
-        .expect("cargo runs")
+    cargo::command().args(arguments).current_dir(dir).env("CARGO_TARGET_DIR", target).env_remove("RUSTFLAGS").output().expect("cargo runs")
 }
 
 fn assert_passes(output: &Output) {

@@ -4,6 +4,8 @@
 //! The files are those of `cargo xtask corpus`: a sample in which every folder has its turn, and every file that has ever failed
 //! (tests/data/corpus-failed.txt); with QWERQ_CORPUS=full all of them. Each plugin runs once on as many files as may stand in one program.
 
+#[path = "../../tests/support/cargo.rs"]
+mod cargo;
 #[path = "../../tests/support/corpus.rs"]
 mod corpus;
 mod support;
@@ -375,7 +377,7 @@ fn cargo_check(workspace: &Path, crates: &[String]) -> Result<(), String> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is in the workspace");
     fs::copy(own.join("Cargo.lock"), workspace.join("Cargo.lock")).expect("the lockfile is committed");
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target/tmp is in target");
-    let checked = Command::new(env!("CARGO"))
+    let checked = cargo::command()
         .args(["check", "--workspace", "--quiet", "--keep-going"])
         .current_dir(workspace)
         .env("CARGO_TARGET_DIR", target)

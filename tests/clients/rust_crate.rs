@@ -87,7 +87,7 @@ fn unpacked() -> PathBuf {
 fn cargo(folder: &Path, arguments: &[&str]) {
     // The folder in which this repository is compiled, for all that both depend on.
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target/tmp is in target");
-    let mut cargo = Command::new(env!("CARGO"));
+    let mut cargo = crate::support::cargo::command();
     cargo.args(arguments).current_dir(folder).env("CARGO_TARGET_DIR", target).env("CARGO_INCREMENTAL", "0");
     // A compiler may be silent for long, and always ends.
     let done = cargo.output().expect("cargo starts");

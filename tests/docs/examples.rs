@@ -9,7 +9,7 @@ use crate::support::child::Finish;
 use crate::support::examples::{WAYS, broker_with_contract, folder, register, with_contract, with_service, with_shop};
 use crate::support::patience::until;
 use crate::support::program::Program;
-use crate::support::{python, tool};
+use crate::support::{cargo, python, tool};
 
 fn check(broker: &Broker, folder: &Path) -> Output {
     broker.run(&["gen", "--lang", "rust", "--check", "--out", folder.to_str().expect("a path in UTF-8")])
@@ -28,7 +28,7 @@ fn services(package: &str) -> PathBuf {
 }
 
 fn build(package: &str) {
-    let build = Command::new(env!("CARGO"))
+    let build = cargo::command()
         .args(["build", "--quiet", "--locked", "--package", package])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .status()

@@ -5,6 +5,7 @@
 
 pub(crate) mod broker;
 pub(crate) mod browser;
+pub(crate) mod cargo;
 pub(crate) mod certificates;
 pub(crate) mod child;
 pub(crate) mod cli;

@@ -8,6 +8,8 @@ mod asyncapi;
 mod bless;
 mod book;
 mod browser;
+#[path = "../../tests/support/cargo.rs"]
+mod cargo;
 mod check;
 mod corpus;
 mod crashes;

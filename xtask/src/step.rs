@@ -52,16 +52,18 @@ pub(crate) struct Step {
 impl Step {
     /// `tool` with `arguments`, run in the root of the workspace.
     pub(crate) fn new(name: &'static str, tool: &str, arguments: &[&str]) -> Step {
-        let mut command = Command::new(tool);
+        Step::of(name, Command::new(tool), arguments)
+    }
+
+    fn of(name: &'static str, mut command: Command, arguments: &[&str]) -> Step {
         command.args(arguments).current_dir(root()).stdin(Stdio::null());
-        Step { name, tool: tool.to_owned(), command }
+        Step { name, tool: command.get_program().to_string_lossy().into_owned(), command }
     }
 
     /// `cargo` with `arguments`; in CI with `--locked`.
     pub(crate) fn cargo(name: &'static str, arguments: &[&str]) -> Step {
-        let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
         let (subcommand, rest) = arguments.split_first().expect("cargo is always given a subcommand");
-        let mut step = Step::new(name, &cargo, &[subcommand]);
+        let mut step = Step::of(name, crate::cargo::command(), &[subcommand]);
         if in_ci() && *subcommand != "fmt" {
             step.command.arg("--locked");
         }
