@@ -105,6 +105,9 @@ async def page(
         fs::write(folder.path().join(name), text).expect("the folder is ours");
     }
     check_types(&python, folder.path());
+    let line = page.code("python").iter().find(|block| block.text.contains("def test_")).expect("the page shows a test").line;
+    let tested = Command::new(&python).args(["-m", "pytest", &format!("line_{line}.py")]).current_dir(folder.path()).finish();
+    assert!(tested.status.success(), "{}", String::from_utf8_lossy(&tested.stdout));
 }
 
 #[test]
