@@ -24,7 +24,7 @@ use crate::store::{
 };
 
 /// The number of a segment that is none: where new dead letters are.
-const LETTERS: u32 = u32::MAX;
+const DEAD_LETTERS: u32 = u32::MAX;
 
 /// Bytes that are written to the new store at once.
 const CHUNK_BYTES: usize = 4 << 20;
@@ -81,7 +81,7 @@ fn dead_letter(found: &mut Examination) -> Vec<u8> {
                     Body::Moved(Moved { origin, items: writer.finish() })
                 }
             };
-            let place = Position { segment: LETTERS, offset: u32::try_from(start).expect("letters are short") };
+            let place = Position { segment: DEAD_LETTERS, offset: u32::try_from(start).expect("dead letters are short") };
             apply_entry(&mut found.state, &mut found.locations, now, body, |range| Location::within(place, &dead_letters[start..], range));
         }
     }
@@ -234,7 +234,7 @@ struct Records<'a> {
 
 impl Payloads for Records<'_> {
     fn read(&self, location: Location, out: &mut Vec<u8>) -> io::Result<()> {
-        if location.segment == LETTERS {
+        if location.segment == DEAD_LETTERS {
             return Bytes(self.dead_letters).read(location, out);
         }
         out.clear();

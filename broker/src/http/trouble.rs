@@ -60,15 +60,15 @@ pub(super) struct Checked {
 
 /// Checks all queues, in their order; `beside` tells of each what its figures do not.
 pub(super) fn check(queues: &[QueueStats], beside: impl Fn(usize) -> Beside) -> Vec<Checked> {
-    let letters: HashMap<&str, u64> =
+    let dead_letters_of: HashMap<&str, u64> =
         queues.iter().filter_map(|queue| Some((queue.name.strip_suffix(name::DLQ_SUFFIX)?, queue.depth))).collect();
     // Only the owners of dead letters are asked for by name: they are few.
-    let owners: HashSet<&str> = queues.iter().map(|queue| &*queue.name).filter(|name| letters.contains_key(name)).collect();
+    let owners: HashSet<&str> = queues.iter().map(|queue| &*queue.name).filter(|name| dead_letters_of.contains_key(name)).collect();
     let check = |(at, queue): (usize, &QueueStats)| {
         if queue.name.strip_suffix(name::DLQ_SUFFIX).is_some_and(|owner| owners.contains(owner)) {
             return Checked { is_part: true, ..Checked::default() };
         }
-        let dead_letters = letters.get(&*queue.name).copied().unwrap_or(0);
+        let dead_letters = dead_letters_of.get(&*queue.name).copied().unwrap_or(0);
         let beside = beside(at);
         Checked { is_part: false, dead_letters, troubles: troubles(queue, dead_letters, &beside), responders: beside.responders }
     };

@@ -180,11 +180,11 @@ pub(crate) async fn delete(
     Path(name): Path<String>,
     Query(query): Query<DeleteQuery>,
 ) -> Result<StatusCode, Problem> {
-    let letters = wire::QueueName { name: format!("{name}.dlq") };
+    let dead_letters = wire::QueueName { name: format!("{name}.dlq") };
     let is_missing = |error: &wire::Error| error.known_code() == Some(ErrorCode::QueueNotFound);
     let gone = session.ask::<wire::Done>(Opcode::QueueDelete, &wire::QueueName { name }).await;
     if query.with_dead_letters && gone.as_ref().err().is_none_or(is_missing) {
-        match session.ask::<wire::Done>(Opcode::QueueDelete, &letters).await {
+        match session.ask::<wire::Done>(Opcode::QueueDelete, &dead_letters).await {
             Err(error) if is_missing(&error) => {}
             // The queue itself may have gone before.
             outcome => return Ok(outcome.map(|_| StatusCode::NO_CONTENT)?),

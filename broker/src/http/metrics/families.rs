@@ -64,8 +64,8 @@ fn messages(page: &mut Page, metrics: &Metrics, stats: &Stats) {
     page.counter("qwerq_messages_expired_total", "Messages whose time to live passed.", &metrics.expired);
     page.counter("qwerq_messages_damaged_total", "Stored messages that the disk has damaged.", &metrics.damaged);
     page.gauge("qwerq_in_flight_count", "Messages leased to consumers.", stats.in_flight);
-    let letters: u64 = stats.queues.iter().filter(|queue| queue.is_dlq()).map(|queue| queue.depth).sum();
-    page.gauge("qwerq_dead_letters", "Messages in dead letter queues.", letters);
+    let dead_letters: u64 = stats.queues.iter().filter(|queue| queue.is_dlq()).map(|queue| queue.depth).sum();
+    page.gauge("qwerq_dead_letters", "Messages in dead letter queues.", dead_letters);
 }
 
 fn refusals(page: &mut Page, metrics: &Metrics, stats: &Stats, apart: bool) {
