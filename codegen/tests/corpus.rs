@@ -285,10 +285,14 @@ fn gofmt_leaves_go_as_it_is_and_go_vet_finds_nothing() {
         gen_go::make_module(module.path());
         output.write(&module.path().join("queues")).expect("writable");
         files += output.files.len();
-        match gen_go::run(module.path(), "gofmt", &["-d", "."]) {
-            Ok(changes) => errors.extend(changed_code(&changes).map(|line| format!("gofmt: {line}"))),
-            Err(said) => errors.push(format!("gofmt: {said}")),
-        }
+        // Newer versions exit with 1 for any difference, so the exit code does not tell a changed comment from an error.
+        let formatted = Command::new("gofmt").args(["-d", "."]).current_dir(module.path()).output().expect("gofmt starts");
+        assert!(
+            matches!(formatted.status.code(), Some(0 | 1)) && formatted.stderr.is_empty(),
+            "{}",
+            String::from_utf8_lossy(&formatted.stderr)
+        );
+        errors.extend(changed_code(&String::from_utf8_lossy(&formatted.stdout)).map(|line| format!("gofmt: {line}")));
         errors.extend(gen_go::run(module.path(), "go", &["vet", "./..."]).err());
     }
     say(&format!("gofmt and go vet: {files} files, {} runs failed", errors.len()));
