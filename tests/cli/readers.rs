@@ -98,6 +98,16 @@ fn a_reader_that_has_read_much_gets_all_and_loses_nothing_when_it_leaves() {
 }
 
 #[test]
+fn a_reader_gets_all_messages_of_one_ordering_key_in_order() {
+    let broker = Broker::start(&["--durability", "none"]);
+    let numbers: Vec<String> = (0..3 * SINGLE_LINES).map(|number| number.to_string()).collect();
+    assert!(with_stdin(&broker, &["publish", "jobs", "--key", "one"], &numbers.join("\n")).status.success());
+    let printed = json_lines(&broker, &["consume", "jobs", "-n", &numbers.len().to_string()]);
+    assert!(printed.iter().map(|line| line["payload_text"].as_str()).eq(numbers.iter().map(|number| Some(number.as_str()))));
+    assert_eq!(left(&broker), (0, 0));
+}
+
+#[test]
 fn what_head_does_not_show_is_not_left_leased() {
     let broker = broker();
     let (ended, taken) = head(&broker, &["--leave"], 2);

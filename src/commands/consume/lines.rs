@@ -125,8 +125,8 @@ impl Lines {
 
     /// Returns when the reader has taken more, or when it is time to look again. Cancel safe.
     pub(super) async fn progress(&mut self) -> Result<(), Failure> {
-        if self.pipe.as_ref().is_some_and(|pipe| pipe.before.is_none()) {
-            sleep(LOOK).await;
+        if let Some(pipe) = self.pipe.as_ref().filter(|pipe| pipe.before.is_none()) {
+            pause(pipe.written_at.elapsed()).await;
         }
         self.room().await
     }
@@ -151,6 +151,19 @@ impl Lines {
     /// Whether lines may wait in the pipe for a reader.
     pub(super) fn is_read_late(&self) -> bool {
         self.pipe.as_ref().is_some_and(|pipe| pipe.before.is_none())
+    }
+}
+
+/// Waits for a reader whose last line is so old; no event says that a large pipe is empty. The pauses begin short and double, since the
+/// next message of an ordering key comes only after this one is settled.
+async fn pause(waited: Duration) {
+    /// The timers of tokio count in milliseconds. Most readers are done sooner.
+    const SHORT: Duration = Duration::from_micros(500);
+    if waited < SHORT {
+        std::thread::sleep(waited);
+        tokio::task::yield_now().await;
+    } else {
+        sleep(waited.min(LOOK)).await;
     }
 }
 
@@ -230,5 +243,18 @@ mod size {
 
     pub(super) fn set(_: i32) -> bool {
         false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quick_reader_waits_for_no_timer() {
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        let mut paused = std::pin::pin!(pause(Duration::from_micros(20)));
+        assert!(paused.as_mut().poll(&mut context).is_pending(), "other tasks get their turn");
+        assert!(paused.poll(&mut context).is_ready());
     }
 }
