@@ -98,14 +98,23 @@ impl Script {
         }
     }
 
-    fn accept(&mut self, accept: &Accept) -> Result<()> {
+    fn take_connection(&mut self) -> Result<()> {
         let mut waiting = [PollFd::new(&self.listener, PollFlags::IN)];
         let patience = Timespec { tv_sec: i64::try_from(PATIENCE.as_secs())?, tv_nsec: 0 };
         ensure!(poll(&mut waiting, Some(&patience))? > 0, "nobody connected for {} s", PATIENCE.as_secs());
         let (stream, _) = self.listener.accept()?;
         self.leases.lose();
         self.connection = Some(Connection::new(stream)?);
+        Ok(())
+    }
+
+    fn accept(&mut self, accept: &Accept) -> Result<()> {
+        self.take_connection()?;
         self.expect(&Expect { expect: "HELLO".to_owned(), with: accept.hello.clone(), name: None })?;
+        self.answer_hello(accept)
+    }
+
+    fn answer_hello(&mut self, accept: &Accept) -> Result<()> {
         if let Some(refusal) = &accept.refuse {
             self.send(Opcode::Error, None, refusal.clone())?;
             self.connection = None;
@@ -322,11 +331,13 @@ impl Script {
             if self.connection.is_none() {
                 let mut waiting = [PollFd::new(&self.listener, PollFlags::IN)];
                 if poll(&mut waiting, Some(&Timespec { tv_sec: 0, tv_nsec: i64::from(LOOK.subsec_nanos()) }))? > 0 {
-                    self.accept(&Accept::default())?;
+                    // A client that is closed while it reconnects leaves without a HELLO.
+                    self.take_connection()?;
                 }
                 continue;
             }
             match self.next(LOOK)? {
+                Next::Frame(frame) if frame.opcode == Opcode::Hello => self.answer_hello(&Accept::default())?,
                 Next::Frame(frame) => self.reply(&frame)?,
                 Next::Gone => self.connection = None,
                 Next::Silence => {}
