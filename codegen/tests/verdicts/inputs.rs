@@ -126,6 +126,8 @@ impl Inputs {
         let mut files = BTreeMap::from([(ROOT.to_owned(), text.to_owned())]);
         let mut waiting = BTreeSet::from([text.to_owned()]);
         while let Some(text) = waiting.pop_first() {
+            // Strings that follow each other are one name.
+            let text = text.replace("\" \"", "");
             for (name, imported) in IMPORTED.iter().copied().chain([("own.proto", DEFINED)]) {
                 if text.contains(name) && !files.contains_key(name) {
                     files.insert(name.to_owned(), imported.to_owned());
