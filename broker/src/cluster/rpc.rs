@@ -3,6 +3,7 @@
 
 use std::time::Instant;
 
+use openraft::AsyncRuntime;
 use openraft::error::{Fatal, RaftError};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 
@@ -10,9 +11,11 @@ use super::lease::Lease;
 use super::link::Standing;
 use super::log::{Log, LogError, next};
 use super::raft::{LogId, Raft};
+use super::runtime::{Runtime, now};
 use super::state::State;
-use super::{healing, promises};
+use super::{campaign, healing, promises};
 use crate::files::Files;
+use crate::limits::{ELECTION_MIN, LEADER_HEARTBEAT};
 
 /// Why a request has no answer.
 #[derive(Debug, thiserror::Error)]
@@ -25,6 +28,8 @@ pub(crate) enum RpcError {
     Log(#[from] LogError),
     #[error("the entries do not follow the one before them")]
     Gap,
+    #[error("this node hears a leader, so it does not ask for votes")]
+    Following,
     /// Its disk is empty, and too few others say which leaders it may follow.
     #[error("this node has an empty disk, and follows no leader before a majority of the others has answered; these do not: {silent:?}")]
     Unknowing { silent: Vec<u64> },
@@ -92,6 +97,20 @@ pub(crate) async fn vote<F: Files>(
         return Ok(not_granted(raft, log));
     }
     Ok(raft.vote(request).await?)
+}
+
+/// A leader that hands over tells this node to ask for votes. The request may be late, and a leader may serve again. A candidate votes for
+/// itself, so this node keeps its promise to that leader as it does against any other candidate.
+pub(crate) async fn elect(raft: &openraft::Raft<Raft>, standing: &Standing) -> Result<(), RpcError> {
+    // The last request of the leader that hands over may have been late, too.
+    let until = now() + ELECTION_MIN;
+    while campaign::hears(standing) {
+        if now() >= until {
+            return Err(RpcError::Following);
+        }
+        Runtime::sleep(LEADER_HEARTBEAT / 3).await;
+    }
+    Ok(raft.trigger().elect().await?)
 }
 
 fn not_granted<F: Files>(raft: &openraft::Raft<Raft>, log: &Log<F>) -> VoteResponse<u64> {

@@ -178,7 +178,7 @@ impl<F: Files> Answering<F> {
             }
             kind::ELECT => {
                 tracing::info!(node = hello.from, "the leader hands over to this node");
-                self.raft.trigger().elect().await.map_err(io::Error::other)?;
+                rpc::elect(&self.raft, &self.standing).await.map_err(io::Error::other)?;
                 wire.send(kind::ELECTING, &[]).await
             }
             kind::LEAVE if self.standing.leads().is_none() => Err(broken("this node does not lead")),

@@ -13,6 +13,7 @@ use super::ledger::{Covered, Ledger};
 use super::network::{Net, Weather};
 use super::node::{Node, address};
 use super::runtime::{self, WORLD, dice, spawn_on, up_to};
+use crate::cluster::rpc;
 use crate::files::sim::Failure;
 
 /// What clocks may differ by, in millionths, either way.
@@ -309,7 +310,7 @@ impl World {
             84..88 => {
                 if let Some(end) = self.net.end(id) {
                     self.ledger.note(id, "is told to ask for votes");
-                    spawn_on(id, async move { drop(end.raft.trigger().elect().await) });
+                    spawn_on(id, async move { drop(rpc::elect(&end.raft, &end.standing).await) });
                 }
             }
             _ => self.change_members(),
