@@ -31,20 +31,12 @@ pub enum DecodeError {
 }
 
 #[inline]
-pub(crate) fn put_varint(out: &mut Vec<u8>, value: u64) {
-    // Most are small.
-    if value < 0x80 { out.push(value.to_le_bytes()[0]) } else { put_long_varint(out, value) }
-}
-
-fn put_long_varint(out: &mut Vec<u8>, mut value: u64) {
-    let (mut bytes, mut last) = ([0; 10], 0);
+pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
-        bytes[last] = value.to_le_bytes()[0] | 0x80;
+        out.push(value.to_le_bytes()[0] | 0x80);
         value >>= 7;
-        last += 1;
     }
-    bytes[last] = value.to_le_bytes()[0];
-    out.extend_from_slice(&bytes[..=last]);
+    out.push(value.to_le_bytes()[0]);
 }
 
 pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {

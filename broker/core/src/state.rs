@@ -143,6 +143,7 @@ impl State {
 
     /// A queue by number.
     #[must_use]
+    #[inline]
     pub fn queue(&self, id: QueueId) -> Option<&Queue> {
         self.queues.get(&id)
     }

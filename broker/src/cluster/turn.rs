@@ -92,13 +92,6 @@ impl Draft {
             Draft::Proposal { buffer, .. } => buffer.len(),
         }
     }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        match self {
-            Draft::Records(batch) => batch.is_empty(),
-            Draft::Proposal { buffer, .. } => buffer.len() == HEAD,
-        }
-    }
 }
 
 /// Ends a proposal.
@@ -145,7 +138,7 @@ mod tests {
     #[test]
     fn entries_of_a_proposal_come_back_with_their_places() {
         let mut draft = Draft::proposal(vec![9; 3]);
-        assert!(draft.is_empty());
+        assert_eq!(draft.len(), HEAD);
         for (kind, payload) in [(1, &b"one"[..]), (2, b""), (7, b"seven")] {
             draft.begin_entry(kind);
             draft.buffer().extend_from_slice(payload);
@@ -154,7 +147,7 @@ mod tests {
             draft.buffer().extend_from_slice(b"not this");
             draft.abandon_entry();
         }
-        assert!(!draft.is_empty());
+        assert!(draft.len() > HEAD);
         let Draft::Proposal { buffer, .. } = draft else { unreachable!() };
         let bytes = seal(buffer, 5, 77);
         let mut turn = Turn::read(&bytes).unwrap();

@@ -207,7 +207,7 @@ impl Shard {
             return Ok(());
         }
         let appended = JournalPlace { index: entry.index, position: *position }.of(bytes.clone());
-        self.payloads.keep(&appended);
+        self.payloads.keep(appended.clone());
         let mut has_tokens = false;
         while let Some(next) = turn.next_entry() {
             let (kind, at, payload) = next.ok_or_else(unreadable)?;

@@ -37,6 +37,8 @@ pub(super) struct Log {
     journal: Option<Journal<DiskFiles>>,
     batch_bytes_max: usize,
     batch: Draft,
+    /// Memory for the batch after it.
+    spare: Vec<u8>,
     entries: Vec<Logged>,
     settles: FxHashMap<GroupKey, Vec<Seq>>,
     ended: FxHashMap<GroupKey, Vec<Ended>>,
@@ -67,6 +69,7 @@ impl Log {
             journal,
             batch_bytes_max,
             batch,
+            spare: Vec::new(),
             entries: Vec::new(),
             settles: FxHashMap::default(),
             ended: FxHashMap::default(),
@@ -216,7 +219,7 @@ impl Log {
         if self.entries.is_empty() {
             return None;
         }
-        let Draft::Records(batch) = std::mem::replace(&mut self.batch, Draft::records()) else {
+        let Draft::Records(batch) = self.take_batch() else {
             unreachable!("a batch that is to be proposed is not written");
         };
         Some((batch, std::mem::take(&mut self.entries)))
@@ -228,11 +231,15 @@ impl Log {
         if self.entries.is_empty() {
             return None;
         }
-        let next = self.batch.next(Vec::new());
-        let Draft::Proposal { buffer, .. } = std::mem::replace(&mut self.batch, next) else {
+        let Draft::Proposal { buffer, .. } = self.take_batch() else {
             unreachable!("a batch that is to be written is not proposed");
         };
         Some((turn::seal(buffer, term, serial), std::mem::take(&mut self.entries)))
+    }
+
+    fn take_batch(&mut self) -> Draft {
+        let next = self.batch.next(std::mem::take(&mut self.spare));
+        std::mem::replace(&mut self.batch, next)
     }
 
     /// Forgets the batch.
@@ -259,11 +266,9 @@ impl Log {
         }
     }
 
-    /// Lets the next batch use this memory.
+    /// Lets a later batch use this memory.
     pub(super) fn reuse(&mut self, buffer: Vec<u8>) {
-        if self.batch.is_empty() {
-            self.batch = self.batch.next(buffer);
-        }
+        self.spare = buffer;
     }
 }
 

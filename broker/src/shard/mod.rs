@@ -52,6 +52,7 @@ mod sessions;
 mod simulated;
 mod start;
 mod stats;
+mod tail;
 #[cfg(test)]
 mod tests;
 mod tokens;
@@ -211,7 +212,7 @@ impl Shard {
         if let Some(first) = first {
             self.follow_wall_clock();
             self.handle(first)?;
-            self.collect()?;
+            self.pipeline.has_left_some = self.collect()?;
         }
         self.tick()?;
         self.search_further()?;
@@ -254,8 +255,8 @@ impl Shard {
             .min()
     }
 
-    /// Takes what else has arrived.
-    fn collect(&mut self) -> Result<(), Fault> {
+    /// Takes what else has arrived. Says whether it may have left some for the next turn.
+    fn collect(&mut self) -> Result<bool, Fault> {
         let patience = self.parts.config.batch_interval;
         let mut began = runtime::now();
         let until = (!patience.is_zero()).then(|| began + patience);
@@ -263,7 +264,7 @@ impl Shard {
         for _ in 1..COMMANDS_PER_TURN {
             let is_time = worked >= TURN_TIME || self.in_cluster.is_none() && self.pipeline.is_time(worked, self.pending.messages);
             if self.stopping || self.log.bytes() >= BATCH_BYTES_SOFT_MAX || is_time {
-                return Ok(());
+                return Ok(true);
             }
             let next = match self.commands.try_recv() {
                 Ok(command) => Some(command),
@@ -276,7 +277,7 @@ impl Shard {
                     next
                 }
             };
-            let Some(command) = next else { return Ok(()) };
+            let Some(command) = next else { return Ok(false) };
             if matches!(command, Command::Committed) && self.in_cluster.is_none() {
                 // Whoever waits for that batch does not wait for this one.
                 self.take_synced()?;
@@ -287,7 +288,7 @@ impl Shard {
             worked += ended - began;
             began = ended;
         }
-        Ok(())
+        Ok(true)
     }
 
     fn handle(&mut self, command: Command) -> Result<(), Fault> {
@@ -477,7 +478,6 @@ impl Shard {
     fn apply(&mut self, committed: Committed) {
         let Committed { appended, entries } = committed;
         let now = self.clock.now();
-        let reusable = self.payloads.keep(&appended);
         for logged in entries {
             if let Body::Publish(publish) = &logged.body {
                 let count = publish.items.len() as u64;
@@ -499,7 +499,7 @@ impl Shard {
             self.firsts.push(first);
             self.dispatch.applied(&self.state, now, &applied);
         }
-        if let Some(buffer) = reusable {
+        if let Some(buffer) = self.payloads.keep(appended) {
             self.log.reuse(buffer);
         }
     }

@@ -6,7 +6,6 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::mpsc::Sender;
 
-use bytes::Bytes;
 use qwerq_core::{QueueId, Seq, Space};
 use rustc_hash::FxHashMap;
 
@@ -18,9 +17,7 @@ use super::command::Command;
 use super::damage::{Damage, Damages};
 use super::fault::Fault;
 use super::prefetch::Prefetch;
-
-/// How many bytes of the last batches are kept in memory.
-const TAIL_BYTES_MAX: usize = 8 << 20;
+use super::tail::Tail;
 
 /// How much is read from the store at once, when somebody works through a backlog.
 const AHEAD_BYTES: usize = 256 << 10;
@@ -82,39 +79,6 @@ impl Positions {
             self.locations.pop_front();
             self.first += 1;
         }
-    }
-}
-
-/// The last batches, as they were written.
-#[derive(Default)]
-struct Tail {
-    batches: VecDeque<(Position, Bytes)>,
-    bytes: usize,
-}
-
-impl Tail {
-    /// Keeps a batch; gives back the memory of an old one, if it can be reused.
-    fn push(&mut self, appended: &Appended) -> Option<Vec<u8>> {
-        self.bytes += appended.buffer.len();
-        self.batches.push_back((appended.position(0), appended.buffer.clone()));
-        let mut reusable = None;
-        while self.bytes > TAIL_BYTES_MAX {
-            let (_, old) = self.batches.pop_front()?;
-            self.bytes -= old.len();
-            reusable = old.try_into_mut().ok().map(Vec::from);
-        }
-        reusable
-    }
-
-    fn get(&self, location: Location) -> Option<&[u8]> {
-        let at = Position { segment: location.segment, offset: location.offset };
-        let after = self.batches.partition_point(|(position, _)| *position <= at);
-        let (position, bytes) = self.batches.get(after.checked_sub(1)?)?;
-        if position.segment != at.segment {
-            return None;
-        }
-        let start = (at.offset - position.offset) as usize;
-        bytes.get(start..start + location.len as usize)
     }
 }
 
@@ -190,6 +154,7 @@ impl Locations {
         debug_assert!(self.frozen.is_empty(), "one checkpoint at a time");
         self.fresh.retain(|_, positions| !positions.locations.is_empty());
         self.frozen = std::mem::take(&mut self.fresh);
+        self.frozen.values_mut().for_each(|positions| positions.locations.shrink_to_fit());
         let run = |((queue, space), positions): (&(QueueId, Space), &Positions)| MessageRun {
             first: MessageKey { queue: queue.0, space: store_space(*space), number: positions.first },
             locations: positions.locations.iter().copied().collect(),
@@ -230,7 +195,7 @@ impl Payloads {
     }
 
     /// Takes note of a written batch; gives back a buffer for the next one, when there is one.
-    pub(super) fn keep(&mut self, appended: &Appended) -> Option<Vec<u8>> {
+    pub(super) fn keep(&mut self, appended: Appended) -> Option<Vec<u8>> {
         self.tail.push(appended)
     }
 
@@ -241,7 +206,7 @@ impl Payloads {
 
     /// Bytes of the last batches in memory.
     pub(super) fn tail_bytes(&self) -> u64 {
-        self.tail.bytes as u64
+        self.tail.bytes() as u64
     }
 
     /// Calls `each` with a message's stored form. `None`: it is damaged.

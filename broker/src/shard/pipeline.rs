@@ -40,6 +40,12 @@ const APART_MAX: Duration = Duration::from_millis(1);
 /// New messages that a batch has before it leaves although more have arrived.
 const MESSAGES_MIN: u64 = 64;
 
+/// The same where commits are quick: half of the window that clients have by default.
+const HALF_WINDOW: u64 = 512;
+
+/// One more quick commit pays if the turn has worked for at least this part of a commit's usual time.
+const WORKED_PART: u32 = 6;
+
 /// A commit that usually takes longer is worth a hop to another thread.
 const SLOW: Duration = Duration::from_micros(2_000);
 
@@ -57,6 +63,8 @@ pub(super) struct Pipeline {
     /// What a commit takes, as an average of the last ones.
     usual: Duration,
     is_slow: bool,
+    /// The last turn ended its batch before it had taken all that may have arrived.
+    pub(super) has_left_some: bool,
 }
 
 /// A batch that is not known to be committed.
@@ -120,7 +128,7 @@ impl Syncers {
 
 impl Pipeline {
     pub(super) fn new() -> Pipeline {
-        Pipeline { under_way: VecDeque::new(), arrived: 0, syncers: None, usual: Duration::ZERO, is_slow: false }
+        Pipeline { under_way: VecDeque::new(), arrived: 0, syncers: None, usual: Duration::ZERO, is_slow: false, has_left_some: false }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -141,7 +149,11 @@ impl Pipeline {
     /// Whether a turn that has worked so long, and has so many new messages, sends them off and leaves the rest to the next one. What leaves in
     /// parts comes back in parts, so that clients answer some while others are on their way. All at once, they would wait for each other.
     pub(super) fn is_time(&self, worked: Duration, messages: u64) -> bool {
-        self.is_slow && messages >= MESSAGES_MIN && worked >= self.apart()
+        if self.is_slow {
+            return messages >= MESSAGES_MIN && worked >= self.apart();
+        }
+        // The turn waits for each commit. So there are only two parts, however much has arrived.
+        !self.has_left_some && messages >= HALF_WINDOW && worked >= self.usual / WORKED_PART
     }
 
     /// How long the next batch goes on collecting: many small ones would all be under way at once, and the next one would wait for them.

@@ -4,6 +4,7 @@
 //! store after all, and the journal may reuse it. The table `kept` says what was left in which segment. It tells when to look; what is there is
 //! read from the blocks.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
@@ -115,7 +116,10 @@ impl Staying {
     }
 
     /// The others, with gaps for those that stay.
-    pub(super) fn others(&self, locations: &[Location]) -> Vec<Location> {
+    pub(super) fn others<'a>(&self, locations: &'a [Location]) -> Cow<'a, [Location]> {
+        if self.segments.is_empty() {
+            return locations.into();
+        }
         locations.iter().map(|location| if self.has(*location) { Location::GAP } else { *location }).collect()
     }
 

@@ -79,6 +79,17 @@ fn requests(frames: &[qwerq_proto::Frame]) -> Vec<Option<u32>> {
     frames.iter().filter(|frame| frame.opcode == Opcode::PublishAck as u8).map(|frame| frame.request_id).collect()
 }
 
+#[test]
+fn a_quick_disk_takes_a_window_in_two_parts() {
+    let mut pipeline = Pipeline::new();
+    (0..100).for_each(|_| pipeline.took(FAST / 2));
+    assert!(pipeline.is_time(FAST / 4, HALF_WINDOW));
+    assert!(!pipeline.is_time(FAST / 4, HALF_WINDOW - 1));
+    assert!(!pipeline.is_time(FAST / 100, HALF_WINDOW), "another commit would take much longer than the work");
+    pipeline.has_left_some = true;
+    assert!(!pipeline.is_time(FAST, 100 * HALF_WINDOW), "the second part has all the rest");
+}
+
 #[tokio::test]
 async fn publishes_are_answered_and_delivered_in_order_once_everything_before_them_is_on_the_disk() {
     let data = tempfile::tempdir().expect("a folder");
