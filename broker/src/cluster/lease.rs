@@ -1,7 +1,7 @@
 //! The leader's lease: until when no other node can have been elected, because a quorum of them has promised so.
 //!
-//! A follower refuses its vote for [`ELECTION_MAX`](crate::limits::ELECTION_MAX) after each request of its leader. So what counts is when a
-//! request was sent that a quorum has answered; the leader itself is part of it at any time.
+//! A follower refuses its vote for [`ELECTION_MAX`](crate::limits::ELECTION_MAX) after each request of its leader, and after a start. So
+//! what counts is when a request was sent that a quorum has answered; the leader itself is part of it at any time.
 //!
 //! With their answers members also say whether their disks are low, since a quorum must have room for what is published.
 

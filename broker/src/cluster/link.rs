@@ -14,12 +14,13 @@ use super::committed::{Committed, Content, Queue};
 use super::lease::Lease;
 use super::log::Log;
 use super::mark::Mark;
+use super::points::Points;
 use super::raft::{Raft, Turn};
 use super::record;
 use super::runtime::{now, sleep};
 use crate::files::{DiskFiles, Files};
 use crate::journal::Position;
-use crate::limits::QUORUM_PATIENCE;
+use crate::limits::{ELECTION_MAX, QUORUM_PATIENCE};
 use crate::store::RowChange;
 
 /// What this node is, as its parts tell each other.
@@ -43,9 +44,22 @@ pub(crate) struct Standing {
     pub(crate) replaced: AtomicBool,
     /// When a leader was last heard.
     heard: Mutex<Option<Instant>>,
+    /// When the node started, if it may have followed a leader until then.
+    restarted: Option<Instant>,
 }
 
 impl Standing {
+    /// Of a node that starts now.
+    pub(crate) fn new(points: &Points) -> Standing {
+        let has_followed = points.vote.is_some_and(|vote| vote.leader_id.voted_for != Some(points.node_id));
+        Standing { restarted: has_followed.then(now), ..Standing::default() }
+    }
+
+    /// Whether a leader's lease may still rest on an answer that this node gave before it started.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.restarted.is_some_and(|restarted| now().saturating_duration_since(restarted) < ELECTION_MAX)
+    }
+
     /// The term that this node leads in, unless it hands over.
     pub(crate) fn leads(&self) -> Option<u64> {
         let term = self.led.load(Ordering::Acquire);

@@ -343,7 +343,7 @@ impl Node {
         let name = points.cluster_id.clone().unwrap_or_default();
         let io = |error: std::io::Error| MemberError::Points(Box::new(error));
         let log = Log::start(journal, self.files.clone(), points, last, applied).map_err(io)?;
-        let standing = Arc::new(Standing::default());
+        let standing = Arc::new(Standing::new(&log.points()));
         standing.applied.store(applied, Ordering::Release);
         let lease = Arc::new(Lease::new(self.config.node_id));
         let queue = Queue::new(wake);

@@ -28,7 +28,7 @@ pub(crate) enum RpcError {
     Log(#[from] LogError),
     #[error("the entries do not follow the one before them")]
     Gap,
-    #[error("this node hears a leader, so it does not ask for votes")]
+    #[error("this node hears a leader or has just started, so it does not ask for votes")]
     Following,
     /// Its disk is empty, and too few others say which leaders it may follow.
     #[error("this node has an empty disk, and follows no leader before a majority of the others has answered; these do not: {silent:?}")]
@@ -104,7 +104,7 @@ pub(crate) async fn vote<F: Files>(
 pub(crate) async fn elect(raft: &openraft::Raft<Raft>, standing: &Standing) -> Result<(), RpcError> {
     // The last request of the leader that hands over may have been late, too.
     let until = now() + ELECTION_MIN;
-    while campaign::hears(standing) {
+    while campaign::hears(standing) || standing.is_starting() {
         if now() >= until {
             return Err(RpcError::Following);
         }

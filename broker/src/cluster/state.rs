@@ -15,6 +15,8 @@ use crate::files::Files;
 pub(crate) enum State {
     /// It was elected, and a majority has answered it of late.
     Leading,
+    /// It started a moment ago, and hears no leader yet. It keeps the promise that it may have given one before: `lease.rs`.
+    Starting,
     /// It hears a leader.
     Following,
     /// It has lost its files, and copies what the others have: `healing.rs`.
@@ -53,6 +55,8 @@ impl State {
             if lease.holds(led, now()) { State::Leading } else { State::Deposed }
         } else if campaign::hears(standing) {
             State::Following
+        } else if standing.is_starting() {
+            State::Starting
         } else {
             State::CutOff
         }
@@ -67,6 +71,7 @@ impl State {
             State::Empty => (false, false, false, false),
             State::CutOff => (true, true, true, false),
             State::Deposed => (true, false, true, false),
+            State::Starting => (false, false, true, false),
         };
         Rights { votes, stands, counts, serves }
     }
@@ -75,6 +80,7 @@ impl State {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             State::Leading => "leading",
+            State::Starting => "starting",
             State::Following => "following",
             State::Filling => "being filled",
             State::Empty => "empty",

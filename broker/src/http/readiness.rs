@@ -63,7 +63,7 @@ pub(super) fn of_a_node(status: &ClusterStatus, leader: bool) -> Option<Cow<'sta
     match status.state {
         Some(State::Leading | State::Following) if votes => None,
         // It has heard one a short time ago.
-        Some(State::CutOff | State::Deposed) => Some("no leader".into()),
+        Some(State::CutOff | State::Deposed | State::Starting) => Some("no leader".into()),
         _ => Some("catching up".into()),
     }
 }

@@ -180,7 +180,7 @@ impl Node {
         let healing = points.healing.is_some();
         let reader = journal.reader();
         let (log, writer) = ManualWriter::open(journal, self.points.clone().into(), points, last, applied);
-        let standing = Arc::new(Standing::default());
+        let standing = Arc::new(Standing::new(&log.points()));
         let lease = Arc::new(Lease::new(self.id));
         let (back, commands) = channel();
         let door = Door::new(self.id, back.clone());

@@ -73,13 +73,6 @@ fn the_same_seed_takes_the_same_steps() {
 }
 
 #[test]
-fn a_follower_that_is_told_to_ask_for_votes_keeps_its_promise_to_the_leader() {
-    // The third node is cut off from the leader then, and would vote for it.
-    let (_, trace) = run(784, false, true);
-    assert!(trace.iter().any(|step| step.contains("is told to ask for votes")), "find another seed in which this happens");
-}
-
-#[test]
 fn without_faults_nothing_is_in_doubt() {
     let (covered, trace) = run(1, false, false);
     assert_eq!((covered.deposed, covered.duplicates, covered.crashes), (0, 0, 0), "{}", trace.join("\n"));

@@ -55,8 +55,8 @@ pub(crate) struct ClusterBody {
     purged_index: u64,
     /// It has lost files, and neither votes nor campaigns until it has caught up.
     healing: bool,
-    /// What it is, which decides what it may do: `leading`, `following`, `cut off`, `deposed`, `being filled` or `empty`; before a cluster begins,
-    /// what it waits for.
+    /// What it is, which decides what it may do: `leading`, `following`, `starting`, `cut off`, `deposed`, `being filled` or `empty`; before a
+    /// cluster begins, what it waits for.
     #[schema(example = "leading")]
     state: Option<String>,
     members: Vec<MemberBody>,

@@ -1,5 +1,7 @@
 //! A run: a cluster, its clients, and a while of everything going wrong; then everything goes well, and what was promised must be there.
 
+mod lease;
+
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};

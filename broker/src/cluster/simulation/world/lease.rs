@@ -1,0 +1,72 @@
+//! Runs in which a follower could break the promise that its leader's lease rests on. Chance seldom finds these moments.
+
+use std::time::Duration;
+
+use super::{World, rpc, runtime, spawn_on};
+use crate::limits::{LEADER_HEARTBEAT, LEADER_LEASE};
+
+/// Long enough for an election.
+const A_WHILE: Duration = Duration::from_secs(4);
+
+impl World {
+    /// Cuts the link between two nodes.
+    fn part(&self, one: u64, other: u64) {
+        let mut weather = self.net.weather();
+        weather.cut.extend([(one, other), (other, one)]);
+        self.net.set_weather(weather);
+    }
+}
+
+/// One follower has not heard the leader for a while, and has the whole log. Then the others are cut off from the leader, too, and `happens`
+/// to each of them at that moment.
+fn while_the_lease_holds(happens: impl Fn(&mut World, usize)) {
+    for seed in 0..3 {
+        let _ending = runtime::begin(seed);
+        let mut world = World::new(false, false);
+        world.recover();
+        let leader = world.settle_down();
+        let followers: Vec<usize> = (0..world.nodes.len()).filter(|at| world.nodes[*at].id != leader).collect();
+        world.part(leader, world.nodes[followers[0]].id);
+        world.pass(A_WHILE);
+        for at in &followers[1..] {
+            world.part(leader, world.nodes[*at].id);
+            happens(&mut world, *at);
+        }
+        let has_successor = |world: &World| followers.iter().any(|at| world.nodes[*at].shown().serving.is_some());
+        world.pass(LEADER_LEASE - LEADER_HEARTBEAT);
+        assert!(!has_successor(&world), "seed {seed}: another node serves while the lease of node {leader} holds");
+        world.pass(3 * A_WHILE);
+        assert!(has_successor(&world), "seed {seed}: no other node leads");
+        world.nodes.iter_mut().for_each(|node| node.crash(false));
+    }
+}
+
+fn restart(world: &mut World, at: usize) {
+    world.nodes[at].crash(false);
+    world.nodes[at].start();
+    world.pass(Duration::from_millis(1));
+}
+
+fn tell_to_elect(world: &mut World, at: usize) {
+    let id = world.nodes[at].id;
+    let end = world.net.end(id).expect("the node runs");
+    spawn_on(id, async move { drop(rpc::elect(&end.raft, &end.standing).await) });
+}
+
+#[test]
+fn a_follower_keeps_its_promise_through_a_restart() {
+    while_the_lease_holds(restart);
+}
+
+#[test]
+fn a_follower_keeps_its_promise_when_it_is_told_to_ask_for_votes() {
+    while_the_lease_holds(tell_to_elect);
+}
+
+#[test]
+fn a_follower_keeps_its_promise_when_it_is_told_so_after_a_restart() {
+    while_the_lease_holds(|world, at| {
+        restart(world, at);
+        tell_to_elect(world, at);
+    });
+}
