@@ -134,7 +134,7 @@ pub async fn serve(
         commands.clone(),
     ));
     let threads = HttpThreads::start()?;
-    let web = threads.spawn(serve_http(http_listener, Arc::clone(&shared), Arc::clone(&readiness), proto_text, stop_receiver.clone())?);
+    let web = serve_http(&threads, http_listener, Arc::clone(&shared), Arc::clone(&readiness), proto_text, stop_receiver.clone())?;
     let parts = Parts {
         config: Arc::clone(&config),
         metrics,
@@ -245,13 +245,7 @@ fn become_node(
     let port = ports.cluster.ok_or_else(lost)?.port();
     let listener = listener.into_std().map_err(|_| lost())?;
     let address = cluster.address(port, ports.broker.port(), ports.http.port());
-    tracing::info!(
-        node = cluster.node_id,
-        raft = address.raft,
-        client = address.client,
-        http = address.http,
-        "a node of a cluster (preview)"
-    );
+    tracing::info!(node = cluster.node_id, raft = address.raft, client = address.client, http = address.http, "a node of a cluster");
     let node = Node::new(cluster.clone(), &config.data_dir, config.auth_token.clone(), tls, listener, address);
     node.map_err(|source| ServeError::Start {
         directory: cluster.dir.clone(),
@@ -298,8 +292,8 @@ impl HttpThreads {
         builder.build().map(|runtime| HttpThreads(Some(runtime))).map_err(|_| ServeError::Lost { what: "threads for HTTP" })
     }
 
-    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-        self.0.as_ref().expect("it goes when this is dropped").spawn(work)
+    fn runtime(&self) -> &Runtime {
+        self.0.as_ref().expect("it goes when this is dropped")
     }
 }
 
@@ -313,27 +307,23 @@ impl Drop for HttpThreads {
 }
 
 fn serve_http(
+    threads: &HttpThreads,
     listener: TcpListener,
     shared: Arc<net::Shared>,
     readiness: Arc<Readiness>,
     proto_text: Arc<dyn ProtoText>,
     mut stop: watch::Receiver<Option<Instant>>,
-) -> Result<impl Future<Output = ()> + Send + 'static, ServeError> {
+) -> Result<JoinHandle<()>, ServeError> {
     let lost = |_| ServeError::Lost { what: "listening socket" };
-    // It belongs to the threads that wait for it.
-    let listener = listener.into_std().map_err(lost)?;
+    // The socket belongs to the threads that wait for it.
+    let runtime = threads.runtime();
+    let _inside = runtime.enter();
+    let listener = listener.into_std().and_then(TcpListener::from_std).map_err(lost)?;
     let config = &shared.config;
     let access = Access::new(Arc::clone(&shared.tokens), &config.allowed_hosts, &config.allowed_origins);
     let state = HttpState::new(readiness, access, shared, proto_text);
-    Ok(async move {
-        let listener = match TcpListener::from_std(listener) {
-            Ok(listener) => listener,
-            Err(error) => return tracing::error!(%error, "HTTP is not served"),
-        };
-        http::serve(listener, state, async move {
-            // A closed channel means the same as a stop.
-            let _ = stop.wait_for(Option::is_some).await;
-        })
-        .await;
-    })
+    Ok(runtime.spawn(http::serve(listener, state, async move {
+        // A closed channel means the same as a stop.
+        let _ = stop.wait_for(Option::is_some).await;
+    })))
 }

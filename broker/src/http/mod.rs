@@ -41,6 +41,7 @@ use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES};
 use serde::Deserialize;
 use tokio::net::TcpListener;
 use utoipa::IntoParams;
+use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -101,15 +102,18 @@ impl HttpState {
 
 /// Serves HTTP until `shutdown` completes; then answers what is in flight and returns. A client that stops in the middle of
 /// its request can hold up the return, so a caller that must end bounds the wait.
-pub async fn serve(listener: TcpListener, state: HttpState, shutdown: impl Future<Output = ()> + Send) {
+///
+/// The routes are built at once. That takes some MB, which a broker gives back to the system when it is ready.
+pub fn serve(listener: TcpListener, state: HttpState, shutdown: impl Future<Output = ()> + Send) -> impl Future<Output = ()> + Send {
     let (connections_max, descriptors) = (state.broker.config.http_connections, state.broker.descriptors.clone());
     let (tls, budget) = (state.broker.tls.clone(), Arc::clone(&state.broker.budget));
-    server::serve(listener, router(state), tls, connections_max, descriptors, budget, shutdown).await;
+    let (router, _) = router(state);
+    server::serve(listener, router, tls, connections_max, descriptors, budget, shutdown)
 }
 
 /// Four groups of routes, by who may ask: anyone; whoever has the token; whoever is about to present it; and the rest, which browsers can
-/// be tricked into asking and which therefore looks at Host and Origin too.
-fn router(state: HttpState) -> Router {
+/// be tricked into asking and which therefore looks at Host and Origin too. It also returns what the handlers say of themselves.
+fn router(state: HttpState) -> (Router, OpenApi) {
     let mut document = openapi::head();
     // Methods that a route does not take are answered inside their group, so that its guard stands before them too.
     let mut group = |routes: OpenApiRouter<HttpState>| {
@@ -132,12 +136,12 @@ fn router(state: HttpState) -> Router {
         .layer(from_fn_with_state(Arc::clone(access), access::guard))
         .layer(from_fn(dashboard::instead_of_problems));
     let all = group(probes()).merge(scraped).merge(open).merge(guarded);
-    openapi::complete(&mut document);
-    all.layer(Extension(openapi::Document::new(&document)))
+    let all = all
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(from_fn(access::careful))
         .layer(from_fn_with_state(state.clone(), turned_away::note))
-        .with_state(state)
+        .with_state(state);
+    (all, document)
 }
 
 /// For anyone.

@@ -1,9 +1,10 @@
 //! The OpenAPI document, made from the routes themselves: what handlers say of their success, and here what is common to all of them.
 
-use axum::Extension;
+use std::sync::OnceLock;
+
+use axum::extract::State;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use qwerq_proto::{ErrorCode, name};
 use serde_json::Value;
 use utoipa::OpenApi;
@@ -12,9 +13,9 @@ use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, SchemaFormat, Type};
 use utoipa::openapi::security::{ApiKey, ApiKeyValue, Http, HttpAuthScheme, SecurityScheme};
 use utoipa::openapi::{Content, ContentBuilder, OpenApi as Spec, Ref, RefOr, ResponseBuilder};
 
-use super::generators;
 use super::login::COOKIE;
 use super::problem::{self, PROBLEM_JSON, ProblemBody};
+use super::{HttpState, generators, router};
 
 /// The naming rule, as a pattern.
 const NAME: &str = "^[A-Za-z0-9][A-Za-z0-9._-]*$";
@@ -52,7 +53,7 @@ pub(super) fn head() -> Spec {
 }
 
 /// Adds what every route of a kind may answer, so that no handler has to say it.
-pub(super) fn complete(document: &mut Spec) {
+fn complete(document: &mut Spec) {
     for (path, item) in &mut document.paths.paths {
         let operations = [
             (Method::GET, &mut item.get),
@@ -183,16 +184,12 @@ fn name_unsigned(value: &mut Value) {
 }
 
 /// The document as it is sent.
-#[derive(Debug, Clone)]
-pub(super) struct Document(Bytes);
-
-impl Document {
-    pub(super) fn new(document: &Spec) -> Document {
-        let mut document = serde_json::to_value(document).expect("maps with text for keys");
-        name_unsigned(&mut document);
-        generators::suit(&mut document);
-        Document(document.to_string().into())
-    }
+fn text(mut document: Spec) -> String {
+    complete(&mut document);
+    let mut document = serde_json::to_value(document).expect("maps with text for keys");
+    name_unsigned(&mut document);
+    generators::suit(&mut document);
+    document.to_string()
 }
 
 /// This document
@@ -200,6 +197,9 @@ impl Document {
     get, path = "/api/v1/openapi.json", tag = "operation",
     responses((status = 200, description = "An OpenAPI 3.1 document", body = serde_json::Value, content_type = "application/json"))
 )]
-pub(crate) async fn openapi_json(Extension(document): Extension<Document>) -> Response {
-    ([(header::CONTENT_TYPE, "application/json")], document.0).into_response()
+pub(crate) async fn openapi_json(State(state): State<HttpState>) -> Response {
+    /// It is made for the first request, because most brokers never get one.
+    static DOCUMENT: OnceLock<String> = OnceLock::new();
+    let document = DOCUMENT.get_or_init(|| text(router(state).1));
+    ([(header::CONTENT_TYPE, "application/json")], document.as_str()).into_response()
 }
