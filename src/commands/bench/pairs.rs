@@ -99,14 +99,15 @@ async fn stalls(bench: &Bench, sides: &[PathBuf; 2], figures: &mut Figures) -> R
     Ok(())
 }
 
-/// The scenario's one number, of a fresh broker.
+/// The scenario's one number, of a fresh broker. A rate takes the whole duration: a short run has one checkpoint or none, and that changes its
+/// rate by a quarter.
 async fn headline(bench: &Bench, launch: Launch, scenario: Scenario, contract: bool) -> Result<f64, Failure> {
     let broker = bench.broker_of(&launch).await?;
-    let (target, load, sample) = (&broker.target, scenario.load(&short(&bench.load)), &bench.sample);
+    let (target, load, sample) = (&broker.target, scenario.load(&bench.load), &bench.sample);
     Ok(match scenario {
         Scenario::RoundTrip | Scenario::Groups | Scenario::Keys => round_trip::run(target, &load, sample, contract).await?.per_second(),
-        Scenario::Latency => single::run(target, &load, sample, contract).await?.p50_us(),
-        Scenario::Call => call::run(target, &load, sample, contract).await?.latency.p50_us(),
+        Scenario::Latency => single::run(target, &short(&load), sample, contract).await?.p50_us(),
+        Scenario::Call => call::run(target, &short(&load), sample, contract).await?.latency.p50_us(),
         _ => publish::run(target, &load, sample, contract).await?.per_second(),
     })
 }
