@@ -134,7 +134,6 @@ pub async fn serve(
         commands.clone(),
     ));
     let threads = HttpThreads::start()?;
-    let web = serve_http(&threads, http_listener, Arc::clone(&shared), Arc::clone(&readiness), proto_text, stop_receiver.clone())?;
     let parts = Parts {
         config: Arc::clone(&config),
         metrics,
@@ -148,6 +147,8 @@ pub async fn serve(
         cluster: cluster.clone(),
     };
     let starting = tokio::task::spawn_blocking(move || Started::start(parts, inbox));
+    // The routes are built while the start waits for the disk.
+    let web = serve_http(&threads, http_listener, Arc::clone(&shared), Arc::clone(&readiness), proto_text, stop_receiver.clone())?;
     let mut stop = std::pin::pin!(stop);
     let started = tokio::select! {
         started = starting => started,
