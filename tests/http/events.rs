@@ -220,7 +220,8 @@ fn the_example_in_the_docs_has_the_fields_that_are_sent() {
     let unattended = wire::GroupRequest { queue: "orders".to_owned(), group: "late".to_owned(), start_at: None };
     let _: wire::Done = raw.ask(Opcode::GroupCreate, &unattended, Opcode::Done);
     let item = wire::PublishItem { payload: Bytes::from_static(b"x"), ..wire::PublishItem::default() };
-    raw.send(Opcode::Publish, Some(1), &wire::Publish { queue: "orders".to_owned(), items: vec![item], ..wire::Publish::default() });
+    let publish = wire::Publish { queue: "orders".to_owned(), items: vec![item], ..wire::Publish::default() };
+    let _: wire::PublishAck = raw.ask(Opcode::Publish, &publish, Opcode::PublishAck);
     let mut watcher = Watcher::open(&broker);
     watcher.next().expect("a snapshot");
     watcher.ask(&json!({"watch": {"groups": ["orders"]}}));

@@ -87,10 +87,12 @@ pub(crate) fn until_count(what: &str, wanted: u64, mut count: impl FnMut() -> u6
 pub(crate) async fn awaited<T>(what: &str, wanted: impl Future<Output = T>) -> T {
     let (mut wanted, mut silence) = (pin!(wanted), pin!(tokio::time::sleep(patience())));
     poll_fn(|context| {
+        // A poll that takes long, because it compiles a program, is no silence.
+        let was_silent = silence.is_elapsed();
         if let Poll::Ready(value) = wanted.as_mut().poll(context) {
             return Poll::Ready(value);
         }
-        if silence.is_elapsed() && !is_building() {
+        if was_silent && !is_building() {
             give_up(what);
         }
         silence.as_mut().reset(Instant::now() + patience());
