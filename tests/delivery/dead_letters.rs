@@ -1,6 +1,7 @@
 //! Dead letters: what goes there and when, what a letter says, and how it comes back.
 
 use crate::support::broker::Broker;
+use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
 use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
@@ -302,7 +303,8 @@ fn ten_bad_messages_hold_up_no_good_ones() {
         assert_eq!(attempts.iter().filter(|attempted| **attempted == seq).count(), 5, "deliveries of {seq}");
     }
     assert_eq!(raw.letters("orders").len(), 10);
-    assert_eq!(raw.info("orders").depth, 0);
+    // The acks were not confirmed, and on a slow disk a read does not wait for them.
+    until("the queue is empty", || raw.info("orders").depth == 0);
 }
 
 /// A queue `orders` whose contract is a string and a number; what breaks it becomes a dead letter.
