@@ -262,7 +262,8 @@ impl Shard {
         let until = (!patience.is_zero()).then(|| began + patience);
         let mut worked = Duration::ZERO;
         for _ in 1..COMMANDS_PER_TURN {
-            let is_time = worked >= TURN_TIME || self.in_cluster.is_none() && self.pipeline.is_time(worked, self.pending.messages);
+            let is_time =
+                worked >= TURN_TIME || self.in_cluster.is_none() && self.pipeline.is_time(worked, self.pending.messages, patience);
             if self.stopping || self.log.bytes() >= BATCH_BYTES_SOFT_MAX || is_time {
                 return Ok(true);
             }

@@ -148,12 +148,12 @@ impl Pipeline {
 
     /// Whether a turn that has worked so long, and has so many new messages, sends them off and leaves the rest to the next one. What leaves in
     /// parts comes back in parts, so that clients answer some while others are on their way. All at once, they would wait for each other.
-    pub(super) fn is_time(&self, worked: Duration, messages: u64) -> bool {
+    pub(super) fn is_time(&self, worked: Duration, messages: u64, batch_interval: Duration) -> bool {
         if self.is_slow {
             return messages >= MESSAGES_MIN && worked >= self.apart();
         }
-        // The turn waits for each commit. So there are only two parts, however much has arrived.
-        !self.has_left_some && messages >= HALF_WINDOW && worked >= self.usual / WORKED_PART
+        // The turn waits for each commit. So there are only two parts, however much has arrived. A batch interval asks for few syncs.
+        batch_interval.is_zero() && !self.has_left_some && messages >= HALF_WINDOW && worked >= self.usual / WORKED_PART
     }
 
     /// How long the next batch goes on collecting: many small ones would all be under way at once, and the next one would wait for them.

@@ -83,11 +83,12 @@ fn requests(frames: &[qwerq_proto::Frame]) -> Vec<Option<u32>> {
 fn a_quick_disk_takes_a_window_in_two_parts() {
     let mut pipeline = Pipeline::new();
     (0..100).for_each(|_| pipeline.took(FAST / 2));
-    assert!(pipeline.is_time(FAST / 4, HALF_WINDOW));
-    assert!(!pipeline.is_time(FAST / 4, HALF_WINDOW - 1));
-    assert!(!pipeline.is_time(FAST / 100, HALF_WINDOW), "another commit would take much longer than the work");
+    assert!(pipeline.is_time(FAST / 4, HALF_WINDOW, Duration::ZERO));
+    assert!(!pipeline.is_time(FAST / 4, HALF_WINDOW - 1, Duration::ZERO));
+    assert!(!pipeline.is_time(FAST / 100, HALF_WINDOW, Duration::ZERO), "another commit would take much longer than the work");
+    assert!(!pipeline.is_time(FAST / 4, HALF_WINDOW, FAST), "a batch interval keeps the batch whole");
     pipeline.has_left_some = true;
-    assert!(!pipeline.is_time(FAST, 100 * HALF_WINDOW), "the second part has all the rest");
+    assert!(!pipeline.is_time(FAST, 100 * HALF_WINDOW, Duration::ZERO), "the second part has all the rest");
 }
 
 #[tokio::test]
