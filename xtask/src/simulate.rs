@@ -24,19 +24,23 @@ pub(crate) struct Args {
 /// So many of the cluster's that everything happens that may.
 const CLUSTER_SEEDS: u64 = 500;
 
+/// Arguments of cargo for a long run of the cluster's. The build takes longer, each seed takes less, and debug assertions stay on.
+const OPTIMISED: &[&str] = &["--config", "profile.dev.package.qwerq-broker.opt-level=2"];
+
 /// Runs the simulation.
 ///
 /// # Errors
 /// When a seed breaks a rule; the output says which.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let (arguments, seeds) = match args.cluster {
-        false => (&["test", "--package", "qwerq-core", "--test", "simulation", "--", "--nocapture"][..], args.seeds),
+        false => (&["--package", "qwerq-core", "--test", "simulation", "--", "--nocapture"][..], args.seeds),
         true => (
-            &["test", "--package", "qwerq-broker", "--lib", "cluster::simulation::tests::a_cluster", "--", "--nocapture"][..],
+            &["--package", "qwerq-broker", "--lib", "cluster::simulation::tests::a_cluster", "--", "--nocapture"][..],
             Some(args.seeds.unwrap_or(CLUSTER_SEEDS)),
         ),
     };
-    let mut step = Step::cargo("simulation", arguments);
+    let is_long = args.cluster && args.seed.is_none() && seeds >= Some(CLUSTER_SEEDS);
+    let mut step = Step::cargo("simulation", &[&["test"][..], if is_long { OPTIMISED } else { &[] }, arguments].concat());
     for (name, value) in [("QWERQ_SIM_SEED", args.seed), ("QWERQ_SIM_SEEDS", seeds)] {
         if let Some(value) = value {
             step = step.env(name, &value.to_string());
