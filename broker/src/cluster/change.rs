@@ -19,6 +19,7 @@ use super::network::{Identity, Left, leave_to, probe, tell_to_elect};
 use super::node::LOOK_FOR_INVITED;
 use super::raft::{Address, Raft};
 use super::status::{Change, ClusterError, ClusterStatus};
+use super::voters;
 use crate::files::DiskFiles;
 use crate::limits::{ELECTION_MAX, LEADER_HEARTBEAT};
 
@@ -83,11 +84,10 @@ fn refused(text: impl Into<String>) -> ClusterError {
 
 impl Changer {
     async fn change(&self, change: Change) -> Result<(), ClusterError> {
-        let status = self.leading()?;
         match change {
-            Change::Add { id, raft_address } => self.add(&status, id, &raft_address).await,
-            Change::Remove { id } => self.remove(&status, id).await,
-            Change::Transfer { id } => self.transfer(&status, id).await,
+            Change::Add { id, raft_address } => self.add(&self.settled().await?, id, &raft_address).await,
+            Change::Remove { id } => self.remove(&self.settled().await?, id).await,
+            Change::Transfer { id } => self.transfer(&self.leading()?, id).await,
         }
     }
 
@@ -130,8 +130,7 @@ impl Changer {
         self.catch_up(id).await?;
         let others = status.members.iter().filter(|member| member.voter).map(|member| member.id);
         self.write_down(others.chain([id]).collect()).await.map_err(|error| self.failed("the node does not vote yet", &error))?;
-        let voters = ChangeMembers::AddVoterIds([id].into());
-        self.raft.change_membership(voters, true).await.map_err(|error| self.failed("the node does not vote yet", &error))?;
+        voters::add(&self.raft, id).await.map_err(|error| self.failed("the node does not vote yet", &error))?;
         tracing::info!(node = id, "a node has caught up and votes now");
         Ok(())
     }
@@ -160,11 +159,7 @@ impl Changer {
             let left: BTreeSet<u64> = status.members.iter().filter(|other| other.voter && other.id != id).map(|other| other.id).collect();
             self.ask_again(status, &left).await.check_majority(&left)?;
         }
-        let change = match member.voter {
-            true => ChangeMembers::RemoveVoters([id].into()),
-            false => ChangeMembers::RemoveNodes([id].into()),
-        };
-        self.raft.change_membership(change, false).await.map_err(|error| self.failed("the node may still be a member", &error))?;
+        voters::remove(&self.raft, id).await.map_err(|error| self.failed("the node may still be a member", &error))?;
         self.forget_invited(id).await;
         tracing::info!(node = id, "a node was removed");
         Ok(())
@@ -304,7 +299,9 @@ impl Changer {
 
     async fn take_up_invited(&self, said: &mut BTreeSet<u64>) {
         let Ok(status) = self.leading() else { return self.leave_to_leader().await };
-        self.finish_change().await;
+        if let Err(error) = voters::settle(&self.raft).await {
+            tracing::warn!(error = %chain(&error), "the change of members is not finished yet");
+        }
         self.correct_own_address(&status).await;
         self.look_for_moved(&status).await;
         for (id, address) in self.log.points().invited {
@@ -319,14 +316,12 @@ impl Changer {
         }
     }
 
-    /// Finishes a change of members that an earlier leader has left halfway, where both majorities count.
-    async fn finish_change(&self) {
-        let membership = Arc::clone(&self.raft.metrics().borrow().membership_config);
-        let [_, .., wanted] = &membership.membership().get_joint_config()[..] else { return };
-        tracing::info!(voters = ?wanted, "finishing a change of members that was interrupted");
-        if let Err(error) = self.raft.change_membership(wanted.clone(), true).await {
-            tracing::warn!(error = %chain(&error), "the change of members is not finished yet");
-        }
+    /// The status of the leader, once it has settled a change that an earlier leader left halfway. Before that, it is unclear who votes.
+    async fn settled(&self) -> Result<ClusterStatus, ClusterError> {
+        self.leading()?;
+        let state = "an earlier change of members is not finished yet; try again";
+        voters::settle(&self.raft).await.map_err(|error| self.failed(state, &error))?;
+        self.leading()
     }
 
     /// Leaves it to the leader to take up those that the bootstrap has named, and to find members that have moved and do not reach it.

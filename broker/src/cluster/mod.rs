@@ -44,6 +44,7 @@ mod succession;
 mod tests;
 mod trailing;
 pub(crate) mod turn;
+mod voters;
 mod watch;
 
 pub use config::ClusterConfig;

@@ -1,13 +1,13 @@
 //! A run: a cluster, its clients, and a while of everything going wrong; then everything goes well, and what was promised must be there.
 
 mod lease;
+mod removal;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use openraft::ChangeMembers;
 use tempfile::TempDir;
 
 use super::clients::Clients;
@@ -15,7 +15,7 @@ use super::ledger::{Covered, Ledger};
 use super::network::{Net, Weather};
 use super::node::{Node, address};
 use super::runtime::{self, WORLD, dice, spawn_on, up_to};
-use crate::cluster::rpc;
+use crate::cluster::{rpc, voters};
 use crate::files::sim::Failure;
 
 /// What clocks may differ by, in millionths, either way.
@@ -93,6 +93,11 @@ pub(super) fn run(seed: u64, prints: bool, fails: bool) -> (Covered, Vec<String>
 
 impl World {
     fn new(prints: bool, fails: bool) -> World {
+        World::of(dice(|rng| rng.pick(&[3, 3, 3, 4, 5])), prints, fails)
+    }
+
+    /// A cluster of `size` nodes.
+    fn of(size: u64, prints: bool, fails: bool) -> World {
         let ledger = Ledger::new(prints);
         let net = Net::new(ledger.clone());
         let clients = Clients {
@@ -102,7 +107,6 @@ impl World {
             sessions: Arc::new(AtomicU64::new(1)),
         };
         let home = home();
-        let size = dice(|rng| rng.pick(&[3, 3, 3, 4, 5]));
         let members: BTreeSet<u64> = (1..=size).collect();
         let mut world = World {
             home,
@@ -451,7 +455,7 @@ impl World {
         }
         let Some(leader) = self.nodes.iter().find(|node| node.shown().serving.is_some()).map(|node| node.id) else { return };
         let Some(end) = self.net.end(leader) else { return };
-        let voters: BTreeSet<u64> = end.raft.metrics().borrow().membership_config.membership().voter_ids().collect();
+        let voters = voters::unsettled(&end.raft).unwrap_or_else(|| self.voters(leader).into_iter().collect());
         let shrinks = voters.len() > 3 && dice(|rng| rng.percent(50));
         let grows = voters.len() < 5 && !shrinks;
         let leaves = (shrinks || dice(|rng| rng.percent(50))).then(|| {
@@ -476,14 +480,14 @@ impl World {
             if let Some(id) = joins {
                 let added = end.raft.add_learner(id, address(id), false).await.is_ok();
                 runtime::sleep(Duration::from_millis(300)).await;
-                if !added || end.raft.change_membership(ChangeMembers::AddVoterIds([id].into()), true).await.is_err() {
+                if !added || voters::add(&end.raft, id).await.is_err() {
                     return;
                 }
                 ledger.note(id, "votes now");
                 ledger.count(|covered| &mut covered.joined);
             }
             if let Some(id) = leaves
-                && end.raft.change_membership(ChangeMembers::RemoveVoters([id].into()), false).await.is_ok()
+                && voters::remove(&end.raft, id).await.is_ok()
             {
                 ledger.note(id, "was removed");
                 ledger.count(|covered| &mut covered.left);

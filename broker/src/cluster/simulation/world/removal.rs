@@ -1,0 +1,68 @@
+//! Runs in which a leader fails between the two entries of a removal. Chance seldom finds this moment.
+
+use std::time::Duration;
+
+use super::{RECOVERY, Weather, World, runtime, spawn_on, voters};
+
+/// Long enough for a change, and too short for an election.
+const A_MOMENT: Duration = Duration::from_millis(300);
+
+impl World {
+    /// Has `leader` remove a node.
+    fn remove(&mut self, leader: u64, id: u64) {
+        let end = self.net.end(leader).expect("the node runs");
+        spawn_on(leader, async move { drop(voters::remove(&end.raft, id).await) });
+        self.pass(A_MOMENT);
+    }
+
+    /// The leader begins to remove `leaving`, and restarts when only `next` has heard of it. Then `next` is elected.
+    fn interrupt_removal(&mut self, leader: u64, leaving: u64, next: u64) {
+        let others: Vec<u64> = self.net.nodes().into_iter().filter(|id| *id != next).collect();
+        let mut weather = Weather::fair();
+        weather.cut.extend(others.iter().flat_map(|one| others.iter().map(move |other| (*one, *other))));
+        self.net.set_weather(weather);
+        self.remove(leader, leaving);
+        let node = self.nodes.iter_mut().find(|node| node.id == leader).expect("it is a member");
+        node.crash(false);
+        node.start();
+        let until = runtime::now() + RECOVERY;
+        while self.leader().map(|at| self.nodes[at].id) != Some(next) {
+            assert!(runtime::now() < until, "node {next} is not elected");
+            self.pass(A_MOMENT);
+        }
+        self.net.set_weather(Weather::fair());
+        assert!(voters::unsettled(&self.net.end(next).expect("the node runs").raft).is_some(), "the removal was not interrupted");
+    }
+}
+
+/// In a cluster of five, the removal of one follower is interrupted. `choose` gets that follower and another one, and gives the next leader
+/// and the node that it removes. Only that node may be gone afterwards.
+fn after_an_interrupted_removal(choose: impl Fn(u64, u64) -> (u64, u64)) {
+    for seed in 0..3 {
+        let _ending = runtime::begin(seed);
+        let mut world = World::of(5, false, false);
+        world.recover();
+        let leader = world.settle_down();
+        let followers: Vec<u64> = (1..=5).filter(|id| *id != leader).collect();
+        let (next, removed) = choose(followers[0], followers[1]);
+        world.interrupt_removal(leader, followers[0], next);
+        world.remove(next, removed);
+        world.recover();
+        let left: Vec<u64> = (1..=5).filter(|id| *id != removed).collect();
+        assert_eq!(world.settle_down(), next, "seed {seed}");
+        assert_eq!(world.voters(next), left, "seed {seed}");
+        assert_eq!(world.members(), Some(left.into_iter().collect()), "seed {seed}");
+        world.check();
+        world.nodes.iter_mut().for_each(|node| node.crash(false));
+    }
+}
+
+#[test]
+fn a_node_that_is_elected_during_its_removal_stays_and_can_remove_another() {
+    after_an_interrupted_removal(|leaving, other| (leaving, other));
+}
+
+#[test]
+fn an_interrupted_removal_can_be_repeated_at_the_next_leader() {
+    after_an_interrupted_removal(|leaving, other| (other, leaving));
+}

@@ -1,0 +1,50 @@
+//! Changes of who votes, one node at a time. Only the leader calls these, and it makes one change after the other.
+//!
+//! A change takes two entries. After the first, the old and the new voters both count (Raft's joint configuration). A leader that fails there
+//! leaves the change to the next one, which settles it before it begins another.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use openraft::ChangeMembers;
+use openraft::error::{ClientWriteError, RaftError};
+
+use super::raft::{Address, Raft};
+
+/// Why a change did not end.
+type Error = RaftError<u64, ClientWriteError<u64, Address>>;
+
+/// Who votes once this leader has settled an interrupted change; `None` if there is none.
+///
+/// Those are the new voters, unless the leader itself was to leave. Then the old ones stay, so a leader always votes. That is safe even if
+/// another node holds the second entry: the two sets differ by one node, so their majorities overlap.
+pub(crate) fn unsettled(raft: &openraft::Raft<Raft>) -> Option<BTreeSet<u64>> {
+    let (leader, membership) = {
+        let metrics = raft.metrics();
+        let metrics = metrics.borrow();
+        (metrics.id, Arc::clone(&metrics.membership_config))
+    };
+    let [old, .., new] = &membership.membership().get_joint_config()[..] else { return None };
+    Some(if new.contains(&leader) { new } else { old }.clone())
+}
+
+/// Settles an interrupted change, if there is one. A node that loses its vote stays a member until its removal is repeated.
+pub(crate) async fn settle(raft: &openraft::Raft<Raft>) -> Result<(), Error> {
+    let Some(voters) = unsettled(raft) else { return Ok(()) };
+    tracing::info!(?voters, "a change of members was interrupted; these nodes vote from now on");
+    raft.change_membership(voters, true).await.map(drop)
+}
+
+/// Lets a member vote.
+pub(crate) async fn add(raft: &openraft::Raft<Raft>, id: u64) -> Result<(), Error> {
+    settle(raft).await?;
+    raft.change_membership(ChangeMembers::AddVoterIds([id].into()), true).await.map(drop)
+}
+
+/// Removes another member, with its vote if it has one.
+pub(crate) async fn remove(raft: &openraft::Raft<Raft>, id: u64) -> Result<(), Error> {
+    settle(raft).await?;
+    let votes = raft.metrics().borrow().membership_config.voter_ids().any(|voter| voter == id);
+    let change = if votes { ChangeMembers::RemoveVoters([id].into()) } else { ChangeMembers::RemoveNodes([id].into()) };
+    raft.change_membership(change, false).await.map(drop)
+}
