@@ -246,13 +246,7 @@ fn become_node(
     let port = ports.cluster.ok_or_else(lost)?.port();
     let listener = listener.into_std().map_err(|_| lost())?;
     let address = cluster.address(port, ports.broker.port(), ports.http.port());
-    tracing::info!(
-        node = cluster.node_id,
-        raft = address.raft,
-        client = address.client,
-        http = address.http,
-        "a node of a cluster (preview)"
-    );
+    tracing::info!(node = cluster.node_id, raft = address.raft, client = address.client, http = address.http, "a node of a cluster");
     let node = Node::new(cluster.clone(), &config.data_dir, config.auth_token.clone(), tls, listener, address);
     node.map_err(|source| ServeError::Start {
         directory: cluster.dir.clone(),

@@ -359,7 +359,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "NUMBER",
         default: "",
-        doc: "Preview: run as a node of a cluster, with this number. Each node has its own number. See docs/clustering.md.",
+        doc: "Run as a node of a cluster, with this number. Each node has its own number. See docs/clustering.md.",
         set: |s, text| store(&mut s.cluster_node_id, count(text).map(Some)),
     },
     BrokerSetting {
