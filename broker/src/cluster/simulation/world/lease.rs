@@ -1,9 +1,14 @@
-//! Runs in which a follower could break the promise that its leader's lease rests on. Chance seldom finds these moments.
+//! Runs in which a follower could break the promise that its leader's lease rests on, or a leader could outlast its lease. Chance seldom finds
+//! these moments.
 
 use std::time::Duration;
 
-use super::{World, rpc, runtime, spawn_on};
+use qwerq_proto::wire;
+
+use super::{WORLD, World, rpc, runtime, spawn_on};
+use crate::cluster::simulation::connection::Connection;
 use crate::limits::{LEADER_HEARTBEAT, LEADER_LEASE};
+use crate::shard::Command;
 
 /// Long enough for an election.
 const A_WHILE: Duration = Duration::from_secs(4);
@@ -69,4 +74,28 @@ fn a_follower_keeps_its_promise_when_it_is_told_so_after_a_restart() {
         restart(world, at);
         tell_to_elect(world, at);
     });
+}
+
+/// The ledger sees each frame that leaves, and fails the run if the old leader answers.
+#[test]
+fn a_leader_that_wakes_behind_a_cut_answers_nothing() {
+    for seed in 0..3 {
+        let _ending = runtime::begin(seed);
+        let mut world = World::new(false, false);
+        world.recover();
+        let leader = world.settle_down();
+        // Without other clients the leader has nothing to commit, so only its lease can stop it.
+        runtime::kill(WORLD);
+        let connection = Connection::new(&world.net, leader, u64::MAX);
+        world.pass(3 * A_WHILE);
+        runtime::pause(leader, true);
+        world.net.nodes().into_iter().for_each(|other| world.part(leader, other));
+        connection.tell(|asker| Command::QueueList(asker, wire::QueueList::default()));
+        world.pass(2 * A_WHILE);
+        runtime::pause(leader, false);
+        world.pass(A_WHILE);
+        let serving: Vec<u64> = world.nodes.iter().filter(|node| node.shown().serving.is_some()).map(|node| node.id).collect();
+        assert!(matches!(serving[..], [next] if next != leader), "seed {seed}: nodes {serving:?} serve after node {leader}");
+        world.nodes.iter_mut().for_each(|node| node.crash(false));
+    }
 }
