@@ -90,6 +90,31 @@ fn a_leader_that_was_paused_serves_nobody_when_it_wakes() {
 }
 
 #[test]
+fn a_leader_that_wakes_does_not_send_the_deliveries_that_it_had_prepared() {
+    const COUNT: usize = 60;
+    let nodes = Nodes::formed(3);
+    let leader = nodes.leader();
+    let open = || Session::open(nodes.client(leader), &[]).expect("it leads");
+    let mut slow = open();
+    let consume = wire::Consume { subscription: 1, queue: "orders".to_owned(), prefetch: 100, ..wire::Consume::default() };
+    slow.publish("orders", payload("first")).expect("it leads");
+    slow.send(Opcode::Consume, &consume).expect("it leads");
+    while slow.next().expect("it leads").opcode != Opcode::Message as u8 {}
+    // The consumer reads no more. The sockets take a few of these, and the rest waits in the leader.
+    let mut publisher = open();
+    for _ in 0..COUNT {
+        publisher
+            .publish("orders", wire::PublishItem { payload: vec![7; 100_000].into(), ..wire::PublishItem::default() })
+            .expect("it leads");
+    }
+    nodes.pause(leader);
+    nodes.leader_but(&[leader]);
+    nodes.resume(leader);
+    let bytes: usize = std::iter::from_fn(|| slow.next().ok()).map(|frame| frame.payload.len()).sum();
+    assert!(bytes < COUNT / 2 * 100_000, "the old leader has delivered {bytes} bytes");
+}
+
+#[test]
 fn a_leader_that_wakes_answers_nothing_from_its_old_state() {
     let nodes = Nodes::formed(3);
     let leader = nodes.leader();

@@ -21,6 +21,7 @@ use super::runtime::{now, sleep};
 use crate::files::{DiskFiles, Files};
 use crate::journal::Position;
 use crate::limits::{ELECTION_MAX, QUORUM_PATIENCE};
+use crate::session::Fence;
 use crate::store::RowChange;
 
 /// What this node is, as its parts tell each other.
@@ -83,6 +84,20 @@ impl Standing {
     }
 }
 
+/// The lease of one term, for the writers of connections. It lasts into a hand-over, so that the last answers still leave.
+#[derive(Debug)]
+pub(crate) struct TermFence {
+    term: u64,
+    lease: Arc<Lease>,
+    standing: Arc<Standing>,
+}
+
+impl Fence for TermFence {
+    fn is_open(&self) -> bool {
+        self.standing.led.load(Ordering::Acquire) == self.term && self.lease.holds(self.term, now())
+    }
+}
+
 /// A committed entry, for the shard.
 #[derive(Debug)]
 pub(crate) struct Applicable {
@@ -138,6 +153,11 @@ impl<F: Files> Link<F> {
     /// Whether the leader of `term` may serve right now.
     pub(crate) fn may_serve(&self, term: u64) -> bool {
         self.leads() == Some(term) && self.lease.holds(term, now())
+    }
+
+    /// The fence of a connection that is served in `term`.
+    pub(crate) fn fence(&self, term: u64) -> TermFence {
+        TermFence { term, lease: Arc::clone(&self.lease), standing: Arc::clone(&self.standing) }
     }
 
     /// Waits until the leader of `term` may serve, unless it does not lead any more or that takes too long.

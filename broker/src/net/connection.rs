@@ -496,7 +496,8 @@ impl Writer {
                 }
             };
             if self.write(&mut sink, &frames, wrote).await.is_err() {
-                break;
+                // It may have stopped within a frame, where the client would read a farewell as the rest of it.
+                return;
             }
             // What a transport says by itself is no heartbeat.
             if !frames.is_empty() {
@@ -509,7 +510,8 @@ impl Writer {
         sink.close(farewell.get().unwrap_or(&Farewell::Left)).await;
     }
 
-    /// Writes frames, those that were `taken` from the outbox or others, unless the client does not read and others need the memory.
+    /// Writes frames, those that were `taken` from the outbox or others, unless the client does not read and others need the memory,
+    /// or this node does not lead any more.
     async fn write(&self, sink: &mut impl Sink, frames: &[u8], taken: bool) -> io::Result<()> {
         let wrote = |bytes| {
             if taken && self.outbox.wrote(bytes) {
@@ -518,11 +520,11 @@ impl Writer {
         };
         let mut write = pin!(sink.write(frames, &wrote));
         loop {
-            if let Ok(written) = timeout(LOOK_AGAIN, &mut write).await {
+            if let Ok(written) = timeout(LOOK_AGAIN, self.outbox.fenced(write.as_mut())).await {
                 if !taken {
                     self.outbox.end_own();
                 }
-                return written;
+                return written.unwrap_or_else(|| Err(io::ErrorKind::ConnectionAborted.into()));
             }
             if self.outbox.is_in_the_way() {
                 tracing::warn!(

@@ -3,14 +3,17 @@
 //! Requests go through `requests::handle` and come back through an outbox, so no rule of the broker is written a second time for HTTP. It
 //! knows neither JSON nor paths; those are `http/api/`'s.
 
-use std::pin::Pin;
+use std::future::ready;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 use qwerq_proto::{ErrorCode, Frame, FrameDecoder, MAX_FRAME_BYTES, Opcode, wire};
+use tokio::time::timeout;
 
+use crate::limits::QUORUM_PATIENCE;
 use crate::session::{Caller, Outbox, Room};
 use crate::shard::Command;
 
@@ -134,6 +137,11 @@ impl LocalSession {
                 Some(frame) => return Ok(frame),
                 None => match self.outbox.take(Vec::new()).await {
                     Some(frames) => {
+                        if let Some(cluster) = &self.shared.cluster
+                            && timeout(QUORUM_PATIENCE, self.outbox.fenced(pin!(ready(())))).await != Ok(Some(()))
+                        {
+                            return Err(cluster.status().not_leader());
+                        }
                         self.received.extend_from_slice(&frames);
                         self.outbox.wrote(frames.len());
                     }

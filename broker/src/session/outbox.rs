@@ -4,7 +4,10 @@
 //! It knows how far its client has read. Who does not read gets no further deliveries, is not read from, and is in the way when others need
 //! the memory.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::task::Poll;
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -22,6 +25,12 @@ pub(crate) trait DirectWrite: Send + Sync {
     fn write_now(&self, bytes: &[u8]) -> usize;
 }
 
+/// Keeps a node of a cluster from sending what a later leader may know better.
+pub(crate) trait Fence: std::fmt::Debug + Send + Sync {
+    /// Whether no other node can lead at this moment.
+    fn is_open(&self) -> bool;
+}
+
 /// A connection's outgoing frames.
 #[derive(Debug)]
 pub struct Outbox {
@@ -30,6 +39,7 @@ pub struct Outbox {
     /// Something was written.
     read: Notify,
     pool: Arc<Pool>,
+    fence: OnceLock<Box<dyn Fence>>,
 }
 
 #[derive(Debug)]
@@ -42,6 +52,8 @@ struct Inner {
     /// Bytes ever appended, and ever written.
     appended: u64,
     written: u64,
+    /// Where the last frame that was held ends, counted like `written`.
+    released: u64,
     /// The writer writes something of its own, such as a heartbeat.
     writes_own: bool,
     /// When the writer began, or had last written so much that it counts; and how much it had written then.
@@ -83,6 +95,7 @@ impl Outbox {
             writes_own: false,
             appended: 0,
             written: 0,
+            released: 0,
             moved: (Instant::now(), 0),
             awaited: None,
             closed: false,
@@ -91,7 +104,7 @@ impl Outbox {
             direct: None,
             wrote_directly: None,
         };
-        Outbox { inner: Mutex::new(inner), filled: Notify::new(), read: Notify::new(), pool: Arc::clone(pool) }
+        Outbox { inner: Mutex::new(inner), filled: Notify::new(), read: Notify::new(), pool: Arc::clone(pool), fence: OnceLock::new() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -120,6 +133,9 @@ impl Outbox {
     /// Sends what was held.
     pub(crate) fn release(&self) {
         let mut inner = self.lock();
+        if !inner.held.is_empty() {
+            inner.released = inner.appended;
+        }
         let Inner { buffer, held, .. } = &mut *inner;
         if buffer.is_empty() {
             std::mem::swap(buffer, held);
@@ -128,6 +144,32 @@ impl Outbox {
         }
         drop(inner);
         self.wake();
+    }
+
+    /// Lets released frames leave only while `fence` is open. A connection ends with its leadership, so it has one fence.
+    pub(crate) fn set_fence(&self, fence: impl Fence + 'static) {
+        self.fence.get_or_init(|| Box::new(fence));
+    }
+
+    /// Runs `write`, which sends frames that were taken, and checks the fence each time it goes on. Much time can pass between a release
+    /// and a write: the process is paused, or the client reads slowly. `None`: the frames must never leave.
+    pub(crate) async fn fenced<W: Future>(&self, mut write: Pin<&mut W>) -> Option<W::Output> {
+        const LOOK_AGAIN: Duration = Duration::from_millis(20);
+        loop {
+            let done = poll_fn(|context| if self.may_write() { write.as_mut().poll(context).map(Some) } else { Poll::Ready(None) }).await;
+            if done.is_some() || self.lock().closed {
+                return done;
+            }
+            // The lease may come back. If it does not, the shard closes the outbox.
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    fn may_write(&self) -> bool {
+        self.fence.get().is_none_or(|fence| fence.is_open()) || {
+            let inner = self.lock();
+            inner.written >= inner.released
+        }
     }
 
     /// Drops what was held: it is not true any more.
@@ -376,6 +418,10 @@ impl Default for Outbox {
 
 #[cfg(test)]
 mod tests {
+    use std::future::ready;
+    use std::pin::pin;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
     use super::*;
 
     fn put(text: &'static str) -> impl FnOnce(&mut Vec<u8>) {
@@ -425,6 +471,43 @@ mod tests {
         outbox.end_own();
         assert_eq!(outbox.take(Vec::new()).await.unwrap(), b"one");
         assert!(socket.0.lock().unwrap().is_empty());
+    }
+
+    impl Fence for Arc<AtomicBool> {
+        fn is_open(&self) -> bool {
+            self.load(Ordering::Relaxed)
+        }
+    }
+
+    /// A writer has taken a released frame, and the fence is shut.
+    async fn at_the_fence() -> (Outbox, Arc<AtomicBool>) {
+        let (outbox, is_open) = (Outbox::default(), Arc::<AtomicBool>::default());
+        outbox.set_fence(Arc::clone(&is_open));
+        outbox.hold(put("old"));
+        outbox.release();
+        assert_eq!(outbox.take(Vec::new()).await.unwrap(), b"old");
+        (outbox, is_open)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_released_frame_waits_until_the_fence_opens_again() {
+        let (outbox, is_open) = at_the_fence().await;
+        let write = pin!(ready(()));
+        let mut write = pin!(outbox.fenced(write));
+        assert!(tokio::time::timeout(Duration::from_secs(1), &mut write).await.is_err());
+        is_open.store(true, Ordering::Relaxed);
+        assert_eq!(write.await, Some(()));
+    }
+
+    #[tokio::test]
+    async fn a_deposed_leader_says_so_only_if_its_released_frames_have_left() {
+        for (written, outcome) in [(2, None), (3, Some(()))] {
+            let (outbox, _) = at_the_fence().await;
+            outbox.wrote(written);
+            outbox.append(put("another node leads"));
+            outbox.close();
+            assert_eq!(outbox.fenced(pin!(ready(()))).await, outcome);
+        }
     }
 
     #[tokio::test]

@@ -159,11 +159,13 @@ impl Shard {
     pub(super) fn is_served(&mut self, session: SessionId, command: &Command) -> bool {
         let follows = self.follows();
         let cluster = self.parts.cluster.as_ref();
-        let observers = &mut self.in_cluster.as_mut().expect("only a shard of a cluster comes here").observers;
+        let InCluster { link, leadership, observers } = self.in_cluster.as_deref_mut().expect("only a shard of a cluster comes here");
         if let Command::Opened { outbox, any_node, .. } = command {
             if *any_node {
                 observers.add(session, outbox);
-            } else if follows {
+            } else if let Some(term) = leadership.serving() {
+                outbox.set_fence(link.fence(term));
+            } else {
                 turn_away(outbox, &not_leader(cluster));
             }
             return !follows && !*any_node;
