@@ -180,7 +180,7 @@ pub(crate) const BACKLOG_BYTES_MAX: u64 = 32 << 20;
 pub(crate) const AT_SHARD_BYTES: u64 = 3 * BATCH_BYTES_SOFT_MAX as u64;
 
 /// How long a client may keep memory that others wait for, without reading or sending `PROGRESS_BYTES`.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Bytes that count as progress.
 pub(crate) const PROGRESS_BYTES: u64 = 64 << 10;
@@ -190,7 +190,7 @@ const _: () = assert!(*BUDGET_BYTES.start() / 2 >= FRAME_BYTES_MAX as u64);
 const _: () = assert!(DELIVERED_BYTES_MAX + FRAME_BYTES_MAX as u64 <= BACKLOG_BYTES_MAX);
 // What was read before that and is not answered yet fits too.
 const _: () = assert!(BACKLOG_BYTES_MAX + FRAME_BYTES_MAX as u64 <= OUTBOX_BYTES_MAX as u64);
-const _: () = assert!(PATIENCE.as_millis() < SILENCE.as_millis());
+const _: () = assert!(STALL_TIMEOUT.as_millis() < SILENCE.as_millis());
 
 // A cluster.
 
@@ -210,7 +210,7 @@ pub(crate) const COMMITTED_BYTES_MAX: usize = 64 << 20;
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
 /// How long a node may take over a chunk of a snapshot: the one that sends it, and the one that takes it.
-pub(crate) const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often a leader shows that it lives. A request to another node may take as long.
 pub(crate) const LEADER_HEARTBEAT: Duration = Duration::from_millis(150);
@@ -225,10 +225,10 @@ pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(1_000);
 pub(crate) const LEADER_LEASE: Duration = Duration::from_millis(800);
 
 /// How long a leader waits for a quorum before it stops serving.
-pub(crate) const QUORUM_PATIENCE: Duration = ELECTION_MAX.saturating_mul(2);
+pub(crate) const QUORUM_TIMEOUT: Duration = ELECTION_MAX.saturating_mul(2);
 
 /// How long it waits for what it has proposed while a quorum follows it: the largest turn takes that long over 20 Mbit/s to two followers.
-pub(crate) const PROPOSAL_PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A node that answered the leader so short a time ago is alive.
 pub(crate) const NODE_ALIVE: Duration = Duration::from_secs(1);
@@ -268,7 +268,7 @@ pub(crate) const LAST_ANSWERS: Duration = Duration::from_secs(1);
 /// The longest stop, without the time that the disk takes for the last commit. In a cluster that waits for a quorum.
 const STOP_MAX: Duration = longer(DRAIN, HAND_OVER.saturating_add(DRAIN_MIN))
     .saturating_add(LAST_FRAMES)
-    .saturating_add(QUORUM_PATIENCE)
+    .saturating_add(QUORUM_TIMEOUT)
     .saturating_add(LAST_ANSWERS);
 
 const _: () = assert!(STOP_MAX.as_millis() < ENGINES_WAIT.as_millis());

@@ -12,7 +12,7 @@ use qwerq_tls::{Trust, server_name};
 use rustls::{ClientConnection, StreamOwned};
 
 /// How long to wait for a connection, and for the answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Bytes of the answer that are read at most.
 const ANSWER_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -46,9 +46,9 @@ fn connect(address: &str) -> Result<TcpStream, String> {
     let candidates = address.to_socket_addrs().map_err(|error| error.to_string())?;
     let mut last = "the name has no address".to_owned();
     for candidate in candidates {
-        match TcpStream::connect_timeout(&candidate, PATIENCE) {
+        match TcpStream::connect_timeout(&candidate, REQUEST_TIMEOUT) {
             Ok(stream) => {
-                let limited = stream.set_read_timeout(Some(PATIENCE)).and_then(|()| stream.set_write_timeout(Some(PATIENCE)));
+                let limited = stream.set_read_timeout(Some(REQUEST_TIMEOUT)).and_then(|()| stream.set_write_timeout(Some(REQUEST_TIMEOUT)));
                 return limited.map(|()| stream).map_err(|error| error.to_string());
             }
             Err(error) => last = error.to_string(),

@@ -19,7 +19,7 @@ const MESSAGES: u64 = 100;
 const SINGLE_LINES: usize = 1_000;
 
 /// After so long a reader is taken for a late one.
-const PATIENCE: Duration = Duration::from_secs(1);
+const READER_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn broker() -> Broker {
     let broker = Broker::start(&[]);
@@ -66,7 +66,7 @@ fn head(broker: &Broker, args: &[&str], lines: usize) -> (Output, u64) {
         slowest = slowest.max(last.elapsed());
         last = Instant::now();
     }
-    assert!(taken == lines || lines > SINGLE_LINES || slowest >= PATIENCE, "{taken} lines were there for one who wanted {lines}");
+    assert!(taken == lines || lines > SINGLE_LINES || slowest >= READER_TIMEOUT, "{taken} lines were there for one who wanted {lines}");
     drop(stdout);
     (consumer.finish(), taken as u64)
 }

@@ -115,8 +115,8 @@ fn a_node_whose_votes_are_damaged_does_not_start() {
     let mut nodes = Nodes::formed(3);
     let follower = nodes.followers(nodes.leader())[0];
     nodes.kill(follower);
-    let points = nodes.data(follower).join("cluster.json");
-    flip(&points, 20, 0x55);
+    let hard_state = nodes.data(follower).join("cluster.json");
+    flip(&hard_state, 20, 0x55);
     let output = std::process::Command::new(crate::support::broker::BINARY)
         .args(["serve", "--port", "0", "--metrics-port", "0", "--cluster-bind", "127.0.0.1:0", "--cluster-node-id"])
         .arg(follower.to_string())

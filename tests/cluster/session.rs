@@ -11,7 +11,7 @@ use qwerq_proto::{Frame, FrameDecoder, MAX_FRAME_BYTES, Opcode, encode_frame, wi
 use crate::support::certificates::Certificates;
 
 /// How long a node that is paused or cut off is waited for.
-const PATIENCE: Duration = Duration::from_secs(4);
+const NODE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Why a session has ended.
 #[derive(Debug)]
@@ -100,8 +100,8 @@ impl Session {
 }
 
 fn dial(address: SocketAddr) -> Result<TcpStream, Ended> {
-    let stream = TcpStream::connect_timeout(&address, PATIENCE).map_err(|_| Ended::Gone)?;
-    stream.set_read_timeout(Some(PATIENCE)).expect("TCP");
+    let stream = TcpStream::connect_timeout(&address, NODE_TIMEOUT).map_err(|_| Ended::Gone)?;
+    stream.set_read_timeout(Some(NODE_TIMEOUT)).expect("TCP");
     stream.set_nodelay(true).expect("TCP");
     Ok(stream)
 }

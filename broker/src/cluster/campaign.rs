@@ -30,7 +30,7 @@ use crate::files::Files;
 use crate::limits::{ELECTION_MAX, LEADER_HEARTBEAT};
 
 /// How long others may take to say whether they would vote for this node.
-const PATIENCE: Duration = ELECTION_MAX;
+const PRE_VOTE_TIMEOUT: Duration = ELECTION_MAX;
 
 /// How long a candidate that has not won rests at most, times the campaigns that it has lost so far: longer than an election timeout, or the
 /// rest would part nobody.
@@ -43,7 +43,7 @@ const LOST_MAX: u32 = 3;
 const LOW_WAITS: Duration = ELECTION_MAX.saturating_mul(2);
 
 /// How long a leader's disk may hang before it lets others lead.
-const DISK_PATIENCE: Duration = Duration::from_secs(3);
+const DISK_HANG_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether this node has heard a leader of late.
 pub(crate) fn hears(standing: &Standing) -> bool {
@@ -74,7 +74,7 @@ pub(crate) async fn watch<F: Files, A>(
         if hangs != hung {
             if hangs {
                 tracing::warn!(
-                    "this node's disk hangs: nothing was synced for {DISK_PATIENCE:?}; the node does not lead until the disk works again"
+                    "this node's disk hangs: nothing was synced for {DISK_HANG_TIMEOUT:?}; the node does not lead until the disk works again"
                 );
             } else {
                 tracing::info!("this node's disk works again");
@@ -118,7 +118,7 @@ impl Disk {
         if synced == last || synced != self.synced {
             *self = Disk { synced, waits_since: None };
         }
-        synced != last && now().saturating_duration_since(*self.waits_since.get_or_insert_with(now)) > DISK_PATIENCE
+        synced != last && now().saturating_duration_since(*self.waits_since.get_or_insert_with(now)) > DISK_HANG_TIMEOUT
     }
 }
 
@@ -154,7 +154,7 @@ where
 {
     let membership = Arc::clone(&raft.metrics().borrow().membership_config);
     let membership = membership.membership();
-    let (own, last) = (log.points().node_id, log.last());
+    let (own, last) = (log.hard_state().node_id, log.last());
     let others = membership.nodes().filter(|(id, _)| **id != own && membership.get_joint_config().iter().any(|voters| voters.contains(id)));
     let mut willing = BTreeSet::from([own]);
     let is_quorum = |willing: &BTreeSet<u64>| {
@@ -166,7 +166,7 @@ where
         return true;
     }
     // Nobody waits for those that a majority does without.
-    until_enough(others.map(|(id, address)| (*id, asked(*id, address.clone(), last))), PATIENCE, |id, would_vote| {
+    until_enough(others.map(|(id, address)| (*id, asked(*id, address.clone(), last))), PRE_VOTE_TIMEOUT, |id, would_vote| {
         if would_vote {
             willing.insert(id);
         }

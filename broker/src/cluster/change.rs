@@ -33,7 +33,7 @@ const CLOSE: u64 = 64;
 const STEP: Duration = Duration::from_secs(10);
 
 /// How long the leader's disk may be low before another node is to lead.
-const LOW_PATIENCE: Duration = Duration::from_secs(3);
+const LOW_DISK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long after a try in vain that is tried again.
 const LOW_REST: Duration = Duration::from_secs(30);
@@ -220,7 +220,7 @@ impl Changer {
             *since = None;
             return;
         };
-        if since.get_or_insert_with(Instant::now).elapsed() < LOW_PATIENCE {
+        if since.get_or_insert_with(Instant::now).elapsed() < LOW_DISK_TIMEOUT {
             return;
         }
         let Some(id) = status.successors().into_iter().find(|id| self.lease.has_ample_room(*id, Instant::now())) else { return };
@@ -244,7 +244,7 @@ impl Changer {
         .await?;
         self.standing.be_silent(&self.raft, true);
         tokio::time::sleep(ELECTION_MAX + LEADER_HEARTBEAT).await;
-        let cluster = self.log.points().cluster_id;
+        let cluster = self.log.hard_state().cluster_id;
         tell_to_elect(&self.identity, cluster, id, address)
             .await
             .map_err(|error| ClusterError::Unfinished(format!("node {id} does not answer at {address}: {error}; this node still leads")))?;
@@ -285,9 +285,9 @@ impl Changer {
     }
 
     async fn write_down(&self, voters: BTreeSet<u64>) -> io::Result<()> {
-        let points = self.log.points();
-        let Some(cluster_id) = points.cluster_id else { return Ok(()) };
-        let now = KnownMembers { node_id: points.node_id, cluster_id, voters };
+        let hard_state = self.log.hard_state();
+        let Some(cluster_id) = hard_state.cluster_id else { return Ok(()) };
+        let now = KnownMembers { node_id: hard_state.node_id, cluster_id, voters };
         let mut known = self.known.lock().await;
         if known.as_ref() != Some(&now) {
             let (data_dir, saved) = (self.data_dir.clone(), now.clone());
@@ -304,7 +304,7 @@ impl Changer {
         }
         self.correct_own_address(&status).await;
         self.look_for_moved(&status).await;
-        for (id, address) in self.log.points().invited {
+        for (id, address) in self.log.hard_state().invited {
             let Ok(status) = self.leading() else { return };
             match self.add(&status, id, &address).await {
                 Ok(()) => self.forget_invited(id).await,
@@ -332,7 +332,7 @@ impl Changer {
         claimed.retain(|id, address| {
             *id != leader.id && status.members.iter().any(|member| member.id == *id && member.raft_address != address.raft)
         });
-        let left = Left { invited: self.log.points().invited, claimed };
+        let left = Left { invited: self.log.hard_state().invited, claimed };
         if left.invited.is_empty() && left.claimed.is_empty() {
             return;
         }
@@ -346,8 +346,8 @@ impl Changer {
     }
 
     async fn forget_invited(&self, id: u64) {
-        if self.log.points().invited.iter().any(|(invited, _)| *invited == id) {
-            let forgotten = self.log.change_points(move |points| points.invited.retain(|(invited, _)| *invited != id)).await;
+        if self.log.hard_state().invited.iter().any(|(invited, _)| *invited == id) {
+            let forgotten = self.log.change_hard_state(move |hard_state| hard_state.invited.retain(|(invited, _)| *invited != id)).await;
             if let Err(error) = forgotten {
                 tracing::warn!(node = id, error = %chain(&error), "the node stays in the list of nodes to add");
             }

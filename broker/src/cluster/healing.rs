@@ -7,8 +7,8 @@
 //! It has caught up once it holds what was committed when a leader had committed an entry of its own term: such a leader has everything
 //! that was ever acknowledged.
 
+use super::hard_state::Healing;
 use super::log::{Log, LogError};
-use super::points::Healing;
 use super::raft::{LogId, Vote};
 use crate::files::Files;
 
@@ -17,12 +17,12 @@ pub(crate) async fn heard<F: Files>(log: &Log<F>, leader: Vote, commit: Option<L
     if !log.is_healing() {
         return Ok(());
     }
-    if let Some(Healing { until: None, .. }) = log.points().healing
+    if let Some(Healing { until: None, .. }) = log.hard_state().healing
         && let Some(commit) = commit.filter(|commit| leader.committed && commit.leader_id.term == leader.leader_id.term)
     {
         tracing::info!(through = commit.index, "this node copies everything that was committed from the other nodes");
-        log.change_points(move |points| {
-            if let Some(healing) = &mut points.healing {
+        log.change_hard_state(move |hard_state| {
+            if let Some(healing) = &mut hard_state.healing {
                 healing.until = Some(commit.index);
             }
         })
@@ -36,10 +36,10 @@ pub(crate) async fn look<F: Files>(log: &Log<F>) -> Result<(), LogError> {
     if !log.is_healing() {
         return Ok(());
     }
-    let Some(Healing { until: Some(until), last: others_had, .. }) = log.points().healing else { return Ok(()) };
+    let Some(Healing { until: Some(until), last: others_had, .. }) = log.hard_state().healing else { return Ok(()) };
     let last = log.at_most_synced(log.last());
     if last.is_some_and(|last| last.index >= until) && last >= others_had {
-        log.change_points(|points| points.healing = None).await?;
+        log.change_hard_state(|hard_state| hard_state.healing = None).await?;
         tracing::info!(through = until, "this node has everything that was committed, and may vote");
     }
     Ok(())

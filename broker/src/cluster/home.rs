@@ -8,8 +8,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use super::hard_state::{self, HardState, HardStateError};
 use super::mark::Mark;
-use super::points::{self, Points, PointsError};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal, JournalError};
 use crate::store::{Store, StoreError, StoreOptions};
@@ -28,7 +28,7 @@ pub(crate) enum HomeError {
     #[error(transparent)]
     Journal(#[from] JournalError),
     #[error(transparent)]
-    Points(#[from] PointsError),
+    HardState(#[from] HardStateError),
 }
 
 fn on<'a>(path: &'a Path, action: &'static str) -> impl FnOnce(io::Error) -> HomeError + 'a {
@@ -73,7 +73,7 @@ fn remove(path: &Path) -> Result<(), HomeError> {
 }
 
 /// Has a complete snapshot take the place of store and journal; forgets an incomplete one. Every step may be repeated after a crash.
-/// `files` is where the points are.
+/// `files` is where the hard state is.
 pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), HomeError> {
     let incoming = data_dir.join(INCOMING);
     if !incoming.exists() {
@@ -94,13 +94,13 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), HomeError
         options.begins_after = Some(applied);
         Journal::open(journal_files, options, applied, &mut |_| Ok(()))?.close()?;
         // The log begins behind the snapshot.
-        match Points::load(files) {
-            Ok(Some(mut points)) => {
-                points.purged = Mark::of(&store)?.and_then(|mark| mark.last).or(points.purged);
-                points.save(files)?;
+        match HardState::load(files) {
+            Ok(Some(mut hard_state)) => {
+                hard_state.purged = Mark::of(&store)?.and_then(|mark| mark.last).or(hard_state.purged);
+                hard_state.save(files)?;
             }
             // Whoever needs them finds out.
-            Ok(None) | Err(PointsError::Damaged { .. }) => {}
+            Ok(None) | Err(HardStateError::Damaged { .. }) => {}
             Err(error) => return Err(error.into()),
         }
         sync(data_dir).map_err(on(data_dir, "syncing it"))?;
@@ -138,7 +138,7 @@ pub(crate) fn replace_damaged(data_dir: &Path) -> Result<PathBuf, HomeError> {
     complete_incoming(data_dir).map_err(on(data_dir, "keeping the new store"))?;
     let place = set_aside(data_dir)?;
     // Where the votes are elsewhere, the node's next start does it.
-    if data_dir.join(points::NAME).exists() {
+    if data_dir.join(hard_state::NAME).exists() {
         let files = DiskFiles::open(data_dir).map_err(on(data_dir, "opening it"))?;
         settle(data_dir, &files)?;
     }

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::points::Points;
+use super::hard_state::HardState;
 
 /// The file's name, in the data directory.
 const NAME: &str = "members.json";
@@ -24,8 +24,12 @@ pub(crate) struct KnownMembers {
 
 impl KnownMembers {
     /// Of a node that nobody else votes with.
-    pub(crate) fn alone(points: &Points) -> KnownMembers {
-        KnownMembers { node_id: points.node_id, cluster_id: points.cluster_id.clone().unwrap_or_default(), voters: [points.node_id].into() }
+    pub(crate) fn alone(hard_state: &HardState) -> KnownMembers {
+        KnownMembers {
+            node_id: hard_state.node_id,
+            cluster_id: hard_state.cluster_id.clone().unwrap_or_default(),
+            voters: [hard_state.node_id].into(),
+        }
     }
 
     /// What a directory says. `None`: nothing, or nothing that can be read; nobody depends on it.
@@ -49,7 +53,7 @@ impl KnownMembers {
     }
 
     /// Whether it is of the node and the cluster that these votes are of.
-    pub(crate) fn belongs_to(&self, points: &Points) -> bool {
-        self.node_id == points.node_id && Some(&self.cluster_id) == points.cluster_id.as_ref()
+    pub(crate) fn belongs_to(&self, hard_state: &HardState) -> bool {
+        self.node_id == hard_state.node_id && Some(&self.cluster_id) == hard_state.cluster_id.as_ref()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::limits::{PROPOSAL_PATIENCE, QUORUM_PATIENCE};
+use crate::limits::{PROPOSAL_TIMEOUT, QUORUM_TIMEOUT};
 
 /// Where a shard stands between two leaderships or within one.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl Leadership {
     /// serve in.
     pub(crate) fn seeks(&mut self, term: Option<u64>, now: Instant) -> Option<(u64, u64)> {
         let term = term.filter(|_| self.serving.is_none())?;
-        let waits = |asked: Asked| asked.term == term && now.saturating_duration_since(asked.at) < QUORUM_PATIENCE;
+        let waits = |asked: Asked| asked.term == term && now.saturating_duration_since(asked.at) < QUORUM_TIMEOUT;
         if self.asked.is_some_and(waits) {
             return None;
         }
@@ -92,8 +92,8 @@ impl Leadership {
     /// Whether a leader that waits for its proposal since `since` waits on, given the term that Raft leads in and whether others follow it. They do
     /// while a large proposal is on its way to them over slow links.
     pub(crate) fn waits(&self, since: Instant, now: Instant, raft_term: Option<u64>, is_followed: bool) -> bool {
-        let patience = if is_followed { PROPOSAL_PATIENCE } else { QUORUM_PATIENCE };
-        raft_term == self.serving && now.saturating_duration_since(since) < patience
+        let timeout = if is_followed { PROPOSAL_TIMEOUT } else { QUORUM_TIMEOUT };
+        raft_term == self.serving && now.saturating_duration_since(since) < timeout
     }
 }
 
@@ -134,10 +134,10 @@ mod tests {
         assert_eq!(leadership.seeks(None, now), None);
         assert!(leadership.seeks(Some(1), now).is_some());
         assert_eq!(leadership.seeks(Some(1), now), None);
-        assert!(leadership.seeks(Some(1), now + QUORUM_PATIENCE).is_some());
-        assert!(leadership.seeks(Some(2), now + QUORUM_PATIENCE).is_some());
+        assert!(leadership.seeks(Some(1), now + QUORUM_TIMEOUT).is_some());
+        assert!(leadership.seeks(Some(2), now + QUORUM_TIMEOUT).is_some());
         leadership.begin(2);
-        assert_eq!(leadership.seeks(Some(2), now + 2 * QUORUM_PATIENCE), None);
+        assert_eq!(leadership.seeks(Some(2), now + 2 * QUORUM_TIMEOUT), None);
     }
 
     #[test]
@@ -146,9 +146,9 @@ mod tests {
         leadership.begin(2);
         let now = Instant::now();
         assert!(leadership.waits(now, now, Some(2), false));
-        assert!(!leadership.waits(now, now + QUORUM_PATIENCE, Some(2), false));
-        assert!(leadership.waits(now, now + QUORUM_PATIENCE, Some(2), true));
-        assert!(!leadership.waits(now, now + PROPOSAL_PATIENCE, Some(2), true));
+        assert!(!leadership.waits(now, now + QUORUM_TIMEOUT, Some(2), false));
+        assert!(leadership.waits(now, now + QUORUM_TIMEOUT, Some(2), true));
+        assert!(!leadership.waits(now, now + PROPOSAL_TIMEOUT, Some(2), true));
         assert!(!leadership.waits(now, now, Some(3), true));
         assert!(!leadership.waits(now, now, None, true));
     }

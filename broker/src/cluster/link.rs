@@ -11,16 +11,16 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::committed::{Committed, Content, Queue};
+use super::hard_state::HardState;
 use super::lease::Lease;
 use super::log::Log;
 use super::mark::Mark;
-use super::points::Points;
 use super::raft::{Raft, Turn};
 use super::record;
 use super::runtime::{now, sleep};
 use crate::files::{DiskFiles, Files};
 use crate::journal::Position;
-use crate::limits::{ELECTION_MAX, QUORUM_PATIENCE};
+use crate::limits::{ELECTION_MAX, QUORUM_TIMEOUT};
 use crate::session::Fence;
 use crate::store::RowChange;
 
@@ -51,8 +51,8 @@ pub(crate) struct Standing {
 
 impl Standing {
     /// Of a node that starts now.
-    pub(crate) fn new(points: &Points) -> Standing {
-        let has_followed = points.vote.is_some_and(|vote| vote.leader_id.voted_for != Some(points.node_id));
+    pub(crate) fn new(hard_state: &HardState) -> Standing {
+        let has_followed = hard_state.vote.is_some_and(|vote| vote.leader_id.voted_for != Some(hard_state.node_id));
         Standing { restarted: has_followed.then(now), ..Standing::default() }
     }
 
@@ -163,7 +163,7 @@ impl<F: Files> Link<F> {
     /// Waits until the leader of `term` may serve, unless it does not lead any more or that takes too long.
     pub(crate) fn await_lease(&self, term: u64) -> bool {
         const LOOK_AGAIN: Duration = Duration::from_millis(5);
-        let until = now() + QUORUM_PATIENCE;
+        let until = now() + QUORUM_TIMEOUT;
         while !self.may_serve(term) {
             if self.leads() != Some(term) || now() >= until {
                 return false;

@@ -21,7 +21,7 @@ use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError};
 use tokio::sync::{oneshot, watch};
 
-use super::points::{Points, PointsError};
+use super::hard_state::{HardState, HardStateError};
 use super::raft::{Entry, LogId, Raft, StorageError, Vote};
 use super::record::{self, NoEntry, journal_index};
 use super::runtime::blocking;
@@ -42,9 +42,9 @@ pub(crate) enum LogError {
     /// The files failed.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The points failed.
+    /// The hard state failed.
     #[error(transparent)]
-    Points(#[from] PointsError),
+    HardState(#[from] HardStateError),
     /// A record cannot be read.
     #[error(transparent)]
     NoEntry(#[from] NoEntry),
@@ -91,14 +91,14 @@ struct Cache {
     last: Option<LogId>,
     /// What is below this index has been applied.
     applied: u64,
-    points: Points,
+    hard_state: HardState,
 }
 
 enum Job<F: Files> {
     Append { entries: Vec<Entry>, done: Option<LogFlushed<Raft>> },
     Truncate { index: u64, done: Done },
     Purge { through: LogId, done: Done },
-    Change { change: Box<dyn FnOnce(&mut Points) + Send>, done: Done },
+    Change { change: Box<dyn FnOnce(&mut HardState) + Send>, done: Done },
     Spare(Result<Spare<F::File>, JournalError>),
     Stop,
 }
@@ -164,19 +164,25 @@ pub(crate) fn next(log_id: Option<LogId>) -> u64 {
 
 impl<F: Files> Log<F> {
     /// Takes over an open journal whose last entry is `last`. What is applied ends below `applied`.
-    pub(crate) fn start(journal: Journal<F>, files: F, points: Points, last: Option<LogId>, applied: u64) -> io::Result<Log<F>> {
-        let (log, writer, inbox) = Log::new(journal, files, points, last, applied);
+    pub(crate) fn start(journal: Journal<F>, files: F, hard_state: HardState, last: Option<LogId>, applied: u64) -> io::Result<Log<F>> {
+        let (log, writer, inbox) = Log::new(journal, files, hard_state, last, applied);
         let thread = std::thread::Builder::new().name("raft log".to_owned()).spawn(move || writer.run(&inbox))?;
         *log.shared.thread.lock().unwrap_or_else(PoisonError::into_inner) = Some(thread);
         Ok(log)
     }
 
-    fn new(journal: Journal<F>, files: F, mut points: Points, last: Option<LogId>, applied: u64) -> (Log<F>, Writer<F>, Receiver<Job<F>>) {
-        points.forget_leader();
+    fn new(
+        journal: Journal<F>,
+        files: F,
+        mut hard_state: HardState,
+        last: Option<LogId>,
+        applied: u64,
+    ) -> (Log<F>, Writer<F>, Receiver<Job<F>>) {
+        hard_state.forget_leader();
         let (jobs, inbox) = channel();
         let reader = journal.reader();
-        let node_id = points.node_id;
-        let cache = Cache { entries: VecDeque::new(), bytes: 0, last, applied, points };
+        let node_id = hard_state.node_id;
+        let cache = Cache { entries: VecDeque::new(), bytes: 0, last, applied, hard_state };
         let shared = Arc::new(Shared {
             node_id,
             cache: Mutex::new(cache),
@@ -238,18 +244,18 @@ impl<F: Files> Log<F> {
     }
 
     /// Who this node is and what it has promised.
-    pub(crate) fn points(&self) -> Points {
-        self.shared.cache().points.clone()
+    pub(crate) fn hard_state(&self) -> HardState {
+        self.shared.cache().hard_state.clone()
     }
 
     /// Whether the node has lost its files and has not caught up yet.
     pub(crate) fn is_healing(&self) -> bool {
-        self.shared.cache().points.healing.is_some()
+        self.shared.cache().hard_state.healing.is_some()
     }
 
     /// Whether the node has lost its votes and may follow nobody yet.
     pub(crate) fn has_no_promises(&self) -> bool {
-        self.shared.cache().points.healing.is_some_and(|healing| healing.has_no_promises)
+        self.shared.cache().hard_state.healing.is_some_and(|healing| healing.has_no_promises)
     }
 
     /// What the journal takes on the disk.
@@ -257,8 +263,8 @@ impl<F: Files> Log<F> {
         self.shared.disk_bytes.load(Ordering::Relaxed)
     }
 
-    /// Changes the points; durable on return.
-    pub(crate) async fn change_points(&self, change: impl FnOnce(&mut Points) + Send + 'static) -> Result<(), LogError> {
+    /// Changes the hard state; durable on return.
+    pub(crate) async fn change_hard_state(&self, change: impl FnOnce(&mut HardState) + Send + 'static) -> Result<(), LogError> {
         self.job(|done| Job::Change { change: Box::new(change), done }).await
     }
 
@@ -270,7 +276,8 @@ impl<F: Files> Log<F> {
 
     /// Whether these are entries that this node proposes as the leader that it is.
     fn are_own(&self, cache: &Cache, entries: &[Entry]) -> bool {
-        let Some(vote) = cache.points.vote.filter(|vote| vote.committed && vote.leader_id.voted_for == Some(self.shared.node_id)) else {
+        let Some(vote) = cache.hard_state.vote.filter(|vote| vote.committed && vote.leader_id.voted_for == Some(self.shared.node_id))
+        else {
             return false;
         };
         entries.iter().all(|entry| entry.log_id.leader_id.term == vote.leader_id.term)
@@ -280,7 +287,7 @@ impl<F: Files> Log<F> {
     pub(crate) async fn holds(&self, log_id: LogId) -> Result<bool, StorageError> {
         let (applied, purged) = {
             let cache = self.shared.cache();
-            (cache.applied, next(cache.points.purged))
+            (cache.applied, next(cache.hard_state.purged))
         };
         if log_id.index < applied.max(purged) {
             return Ok(true);
@@ -382,7 +389,7 @@ impl<F: Files> RaftLogReader<Raft> for Log<F> {
         range: R,
     ) -> Result<Vec<Entry>, StorageError> {
         let (start, end) = bounds(range);
-        let kept = next(self.shared.cache().points.purged);
+        let kept = next(self.shared.cache().hard_state.purged);
         self.read(start.max(kept), end, usize::MAX).await
     }
 
@@ -396,7 +403,7 @@ impl<F: Files> RaftLogStorage<Raft> for Log<F> {
 
     async fn get_log_state(&mut self) -> Result<LogState<Raft>, StorageError> {
         let cache = self.shared.cache();
-        Ok(LogState { last_purged_log_id: cache.points.purged, last_log_id: cache.last })
+        Ok(LogState { last_purged_log_id: cache.hard_state.purged, last_log_id: cache.last })
     }
 
     async fn get_log_reader(&mut self) -> Log<F> {
@@ -405,12 +412,12 @@ impl<F: Files> RaftLogStorage<Raft> for Log<F> {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         let vote = *vote;
-        let saved = self.change_points(move |points| points.vote = Some(vote)).await;
+        let saved = self.change_hard_state(move |hard_state| hard_state.vote = Some(vote)).await;
         saved.map_err(|error| StorageIOError::write_vote(&error).into())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(self.shared.cache().points.vote)
+        Ok(self.shared.cache().hard_state.vote)
     }
 
     async fn append<I>(&mut self, entries: I, callback: LogFlushed<Raft>) -> Result<(), StorageError>
@@ -605,7 +612,7 @@ impl<F: Files> Writer<F> {
 
     /// The id of the last entry in the files.
     fn last_held(&self) -> Result<Option<LogId>, LogError> {
-        let purged = self.shared.cache().points.purged;
+        let purged = self.shared.cache().hard_state.purged;
         let end = self.journal.last().index;
         if end <= purged.map_or(0, |purged| journal_index(purged.index)) {
             return Ok(purged);
@@ -628,7 +635,7 @@ impl<F: Files> Writer<F> {
             drop(cache);
             self.shared.synced.send_replace(Synced::Through(Some(through)));
         }
-        self.change(Box::new(move |points| points.purged = Some(through)))?;
+        self.change(Box::new(move |hard_state| hard_state.purged = Some(through)))?;
         let mut cache = self.shared.cache();
         while let Some(entry) = cache.entries.pop_front_if(|entry| entry.log_id.index <= through.index) {
             cache.bytes -= bytes_of(&entry);
@@ -639,11 +646,11 @@ impl<F: Files> Writer<F> {
         Ok(())
     }
 
-    fn change(&mut self, change: Box<dyn FnOnce(&mut Points) + Send>) -> Result<(), LogError> {
-        let mut points = self.shared.cache().points.clone();
-        change(&mut points);
-        points.save(&self.files)?;
-        self.shared.cache().points = points;
+    fn change(&mut self, change: Box<dyn FnOnce(&mut HardState) + Send>) -> Result<(), LogError> {
+        let mut hard_state = self.shared.cache().hard_state.clone();
+        change(&mut hard_state);
+        hard_state.save(&self.files)?;
+        self.shared.cache().hard_state = hard_state;
         Ok(())
     }
 }
@@ -658,8 +665,14 @@ pub(crate) struct ManualWriter<F: Files> {
 
 #[cfg(test)]
 impl<F: Files> ManualWriter<F> {
-    pub(crate) fn open(journal: Journal<F>, files: F, points: Points, last: Option<LogId>, applied: u64) -> (Log<F>, ManualWriter<F>) {
-        let (log, writer, inbox) = Log::new(journal, files, points, last, applied);
+    pub(crate) fn open(
+        journal: Journal<F>,
+        files: F,
+        hard_state: HardState,
+        last: Option<LogId>,
+        applied: u64,
+    ) -> (Log<F>, ManualWriter<F>) {
+        let (log, writer, inbox) = Log::new(journal, files, hard_state, last, applied);
         (log, ManualWriter { writer, inbox, next: None })
     }
 

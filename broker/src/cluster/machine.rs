@@ -8,7 +8,7 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, SnapshotMeta, St
 use super::committed::{Committed, Content, Queue};
 use super::log::{Log, LogError, Synced, next};
 use super::mark::Mark;
-use super::raft::{Entry, Image, LogId, Raft, StorageError, StoredMembership};
+use super::raft::{Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
 use crate::files::Files;
 use crate::store::{Store, StoreError};
 
@@ -46,7 +46,7 @@ fn snapshot(store: &Store) -> Result<Snapshot, StoreError> {
     let mark = Mark::of_snapshot(&view)?.unwrap_or_default();
     let snapshot_id = mark.last.map(|last| last.to_string()).unwrap_or_default();
     let meta = SnapshotMeta { last_log_id: mark.last, last_membership: mark.membership, snapshot_id };
-    Ok(Snapshot { meta, snapshot: Box::new(Image(view)) })
+    Ok(Snapshot { meta, snapshot: Box::new(SnapshotData(view)) })
 }
 
 fn on_read(error: &StoreError) -> StorageError {
@@ -91,11 +91,11 @@ impl<F: Files> RaftStateMachine<Raft> for Machine<F> {
         Builder { store: Arc::clone(&self.store) }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Image>, StorageError> {
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotData>, StorageError> {
         Err(StorageIOError::write_snapshot(None, &Elsewhere).into())
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta<u64, super::raft::Address>, _: Box<Image>) -> Result<(), StorageError> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta<u64, super::raft::Address>, _: Box<SnapshotData>) -> Result<(), StorageError> {
         Err(StorageIOError::write_snapshot(Some(meta.signature()), &Elsewhere).into())
     }
 

@@ -18,17 +18,17 @@ use super::change::{Changer, change_members};
 use super::committed::Queue;
 use super::config::ClusterConfig;
 use super::formats::Formats;
+use super::hard_state::{HardState, HardStateError};
 use super::home::{self, HomeError};
 use super::known_members::KnownMembers;
 use super::lease::Lease;
 use super::link::{Link, Standing};
 use super::log::{Log, Synced, chain, next};
+use super::log_throttle::LogThrottle;
 use super::machine::Machine;
 use super::mark::Mark;
 use super::network::{Answering, Dialler, Heart, Identity, Whereabouts, pre_vote, serve};
-use super::points::{Points, PointsError};
 use super::raft::{Address, LogId, Membership, Metrics, Raft, StoredMembership, config};
-use super::said::Said;
 use super::state::State;
 use super::status::{Change, Cluster, ClusterError, ClusterStatus, Member, Role};
 use super::succession::{self, Successor};
@@ -46,7 +46,7 @@ const SEGMENTS_KEPT: usize = 8;
 pub enum MemberError {
     /// Its votes cannot be read or written.
     #[error(transparent)]
-    Points(#[from] Box<dyn std::error::Error + Send + Sync>),
+    HardState(#[from] Box<dyn std::error::Error + Send + Sync>),
     /// The directory is another node's.
     #[error("it belongs to node {found}, not to node {wanted}; start with --cluster-node-id {found}, or choose another --data-dir")]
     OtherNode {
@@ -106,7 +106,7 @@ pub enum MemberError {
         "it holds the data of a node of a cluster, but not the file {}, without which the node could vote twice. If the other nodes run, \
          start this one with an empty directory, and they fill it. If it was the only one, or a majority is lost for good, `qwer-q cluster \
          recover` goes on with what is there",
-        super::points::NAME
+        super::hard_state::NAME
     )]
     NoVotes,
     /// The files of a cluster's only node are damaged.
@@ -117,15 +117,15 @@ pub enum MemberError {
     Raft(String),
 }
 
-impl From<PointsError> for MemberError {
-    fn from(error: PointsError) -> MemberError {
-        MemberError::Points(Box::new(error))
+impl From<HardStateError> for MemberError {
+    fn from(error: HardStateError) -> MemberError {
+        MemberError::HardState(Box::new(error))
     }
 }
 
 impl From<HomeError> for MemberError {
     fn from(error: HomeError) -> MemberError {
-        MemberError::Points(Box::new(error))
+        MemberError::HardState(Box::new(error))
     }
 }
 
@@ -196,7 +196,7 @@ impl Node {
             tls,
             whereabouts,
             formats: Formats::default(),
-            said: Said::default(),
+            log_throttle: LogThrottle::default(),
             recovered_as: watch::Sender::default(),
         });
         let view = Arc::new(View::default());
@@ -227,8 +227,8 @@ impl Node {
 
     /// Whether this node is to begin a cluster and has yet to ask the others whether there is one.
     pub(crate) fn must_ask(&self) -> Result<bool, MemberError> {
-        let is_member = match Points::load(&self.files)? {
-            Some(points) => points.cluster_id.is_some(),
+        let is_member = match HardState::load(&self.files)? {
+            Some(hard_state) => hard_state.cluster_id.is_some(),
             None => self.has_lost_votes(),
         };
         Ok(self.config.bootstrap && !is_member && self.beginning.get().is_none() && !self.peers().is_empty())
@@ -252,26 +252,26 @@ impl Node {
     }
 
     /// Makes the directories what the last run meant them to be, and says what the node has promised. `None`: it is to begin a cluster.
-    pub(crate) fn prepare(&self) -> Result<Option<Points>, MemberError> {
+    pub(crate) fn prepare(&self) -> Result<Option<HardState>, MemberError> {
         home::settle(&self.data_dir, &self.files)?;
-        let found = Points::load(&self.files)?;
-        if let Some(points) = &found {
-            if points.node_id != self.config.node_id {
-                return Err(MemberError::OtherNode { found: points.node_id, wanted: self.config.node_id });
+        let found = HardState::load(&self.files)?;
+        if let Some(hard_state) = &found {
+            if hard_state.node_id != self.config.node_id {
+                return Err(MemberError::OtherNode { found: hard_state.node_id, wanted: self.config.node_id });
             }
-            let own = points.cluster_id.clone().unwrap_or_default();
-            match points.gives_way_to.clone() {
+            let own = hard_state.cluster_id.clone().unwrap_or_default();
+            match hard_state.gives_way_to.clone() {
                 None => {}
                 Some(Successor::Elected(other)) => return Err(MemberError::GivesWay { own, other }),
                 Some(Successor::Recovered(other)) => return Err(MemberError::Recovered { own, other }),
             }
-            if points.is_recovering {
+            if hard_state.is_recovering {
                 return Err(MemberError::Recovering);
             }
         }
         let begins = self.config.bootstrap && !matches!(self.beginning.get(), Some(Beginning::Joins { .. }));
         match found {
-            Some(points) if points.cluster_id.is_some() || !begins => Ok(Some(points)),
+            Some(hard_state) if hard_state.cluster_id.is_some() || !begins => Ok(Some(hard_state)),
             None if self.has_lost_votes() => Err(MemberError::NoVotes),
             _ if begins => Ok(None),
             _ if home::holds_data(&self.data_dir) => match self.beginning.get().cloned() {
@@ -279,9 +279,9 @@ impl Node {
                 Some(Beginning::Begins) | None => Err(MemberError::Alone),
             },
             _ => {
-                let points = Points::new(self.config.node_id);
-                points.save(&self.files)?;
-                Ok(Some(points))
+                let hard_state = HardState::new(self.config.node_id);
+                hard_state.save(&self.files)?;
+                Ok(Some(hard_state))
             }
         }
     }
@@ -295,29 +295,29 @@ impl Node {
     }
 
     /// Takes note that the cluster has begun: its first mark is in the store, and the journal begins after it.
-    pub(crate) fn begin(&self, applied: Applied) -> Result<Points, MemberError> {
+    pub(crate) fn begin(&self, applied: Applied) -> Result<HardState, MemberError> {
         let cluster_id = format!("{:032x}", rand::random::<u128>());
-        let points = Points {
+        let hard_state = HardState {
             cluster_id: Some(cluster_id),
             purged: Some(founding(applied)),
             invited: self.peers(),
             healing: None,
-            ..Points::new(self.config.node_id)
+            ..HardState::new(self.config.node_id)
         };
-        points.save(&self.files)?;
-        KnownMembers::alone(&points).save(&self.data_dir).map_err(|error| MemberError::Points(Box::new(error)))?;
-        tracing::info!(cluster = points.cluster_id, node = points.node_id, "a cluster begins with this node");
-        Ok(points)
+        hard_state.save(&self.files)?;
+        KnownMembers::alone(&hard_state).save(&self.data_dir).map_err(|error| MemberError::HardState(Box::new(error)))?;
+        tracing::info!(cluster = hard_state.cluster_id, node = hard_state.node_id, "a cluster begins with this node");
+        Ok(hard_state)
     }
 
     /// Sets damaged files aside: the node begins empty and gets everything from its peers. It keeps them if it has none.
-    pub(crate) fn heal(&self, mut points: Points, damage: &dyn std::error::Error) -> Result<Points, MemberError> {
-        if KnownMembers::of(&self.data_dir).is_some_and(|known| known.belongs_to(&points) && known.is_alone()) {
+    pub(crate) fn heal(&self, mut hard_state: HardState, damage: &dyn std::error::Error) -> Result<HardState, MemberError> {
+        if KnownMembers::of(&self.data_dir).is_some_and(|known| known.belongs_to(&hard_state) && known.is_alone()) {
             return Err(MemberError::OnlyCopy(chain(damage)));
         }
-        points.lose_log();
+        hard_state.lose_log();
         // First: a node that is empty and does not know why would vote.
-        points.save(&self.files)?;
+        hard_state.save(&self.files)?;
         let place = home::set_aside(&self.data_dir)?;
         tracing::error!(
             damage = %chain(damage),
@@ -325,25 +325,30 @@ impl Node {
             "THIS NODE'S FILES ARE DAMAGED. They were moved aside, and the node copies everything from the other nodes. It does not vote \
              before that"
         );
-        Ok(points)
+        Ok(hard_state)
     }
 
     /// Starts Raft on what the shard has opened. `wake` tells the shard to look for committed entries.
-    pub(crate) fn start(&self, points: Points, opened: Opened, wake: impl Fn() + Send + Sync + 'static) -> Result<Link, MemberError> {
+    pub(crate) fn start(
+        &self,
+        hard_state: HardState,
+        opened: Opened,
+        wake: impl Fn() + Send + Sync + 'static,
+    ) -> Result<Link, MemberError> {
         let Opened { store, journal, last } = opened;
-        let mark = Mark::of(&store).map_err(|error| MemberError::Points(Box::new(error)))?.unwrap_or_default();
-        let last = last.map_or(mark.last.max(points.purged), |(term, index)| Some(super::record::log_id(term, index)));
-        if points.cluster_id.is_none() {
+        let mark = Mark::of(&store).map_err(|error| MemberError::HardState(Box::new(error)))?.unwrap_or_default();
+        let last = last.map_or(mark.last.max(hard_state.purged), |(term, index)| Some(super::record::log_id(term, index)));
+        if hard_state.cluster_id.is_none() {
             tracing::info!(
                 "this node waits until it is added to a cluster: `qwer-q cluster add {}=HOST:PORT` at the leader",
-                points.node_id
+                hard_state.node_id
             );
         }
         let applied = next(mark.last);
-        let name = points.cluster_id.clone().unwrap_or_default();
-        let io = |error: std::io::Error| MemberError::Points(Box::new(error));
-        let log = Log::start(journal, self.files.clone(), points, last, applied).map_err(io)?;
-        let standing = Arc::new(Standing::new(&log.points()));
+        let name = hard_state.cluster_id.clone().unwrap_or_default();
+        let io = |error: std::io::Error| MemberError::HardState(Box::new(error));
+        let log = Log::start(journal, self.files.clone(), hard_state, last, applied).map_err(io)?;
+        let standing = Arc::new(Standing::new(&log.hard_state()));
         standing.applied.store(applied, Ordering::Release);
         let lease = Arc::new(Lease::new(self.config.node_id));
         let queue = Queue::new(wake);
@@ -481,7 +486,7 @@ impl Task {
                 heart.beat(),
                 watch.follow(raft),
                 campaign::watch(raft, &self.log, &self.standing, &self.lease, |id, address, last| {
-                    let (identity, cluster) = (Arc::clone(&self.identity), self.log.points().cluster_id);
+                    let (identity, cluster) = (Arc::clone(&self.identity), self.log.hard_state().cluster_id);
                     async move { pre_vote(&identity, cluster, id, &address.raft, last).await.ok() }
                 }),
                 async {
@@ -526,7 +531,7 @@ impl View {
         let waits = self.waits.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let Some(Running { metrics, log, lease, standing }) = running else { return unknown(node_id, waits.as_ref()) };
         let metrics = metrics.borrow().clone();
-        let points = log.points();
+        let hard_state = log.hard_state();
         let now = Instant::now();
         let state = State::of(&log, &standing, &lease);
         let serves = state.rights().serves && standing.serving.load(Ordering::Acquire) != 0;
@@ -573,7 +578,7 @@ impl View {
         };
         let applied_index = standing.applied.load(Ordering::Acquire);
         ClusterStatus {
-            cluster_id: points.cluster_id.unwrap_or_default(),
+            cluster_id: hard_state.cluster_id.unwrap_or_default(),
             node_id,
             role,
             term: metrics.current_term,
@@ -584,7 +589,7 @@ impl View {
             applied_index,
             snapshot_index: metrics.snapshot.map_or(0, |last| last.index + 1),
             purged_index: metrics.purged.map_or(0, |last| last.index + 1),
-            healing: points.healing.is_some(),
+            healing: hard_state.healing.is_some(),
             waits: None,
             state: Some(state),
             members: membership.nodes().map(member).collect(),

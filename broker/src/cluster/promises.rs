@@ -45,7 +45,7 @@ where
     A: Future<Output = Option<VoteResponse<u64>>> + Send + 'static,
 {
     let Some(led) = led.filter(|_| log.has_no_promises()) else { return Ok(()) };
-    let own = log.points().node_id;
+    let own = log.hard_state().node_id;
     let others: BTreeSet<u64> = led.voters.iter().flatten().copied().filter(|id| *id != own).collect();
     let asked = others.iter().filter_map(|id| Some((*id, asked(*id, led.members.get(id)?.clone()))));
     let (mut answered, mut term, mut last) = (BTreeSet::new(), 0, None::<LogId>);
@@ -67,8 +67,8 @@ where
         return Err(RpcError::Unknowing { silent: Vec::new() });
     }
     tracing::info!(term, "this node is empty; the others have told it from which term on it may follow a leader");
-    log.change_points(move |points| {
-        if let Some(healing) = &mut points.healing {
+    log.change_hard_state(move |hard_state| {
+        if let Some(healing) = &mut hard_state.healing {
             (healing.has_no_promises, healing.last) = (false, last);
         }
     })

@@ -20,7 +20,7 @@ openraft::declare_raft_types!(
         R = (),
         NodeId = u64,
         Node = Address,
-        SnapshotData = Image,
+        SnapshotData = SnapshotData,
         AsyncRuntime = Runtime,
 );
 
@@ -114,11 +114,11 @@ impl<'de> Deserialize<'de> for Turn {
     }
 }
 
-/// A snapshot: the store as of its last checkpoint. See `image.rs` for how it travels.
-pub(crate) struct Image(pub(crate) Snapshot);
+/// A snapshot: the store as of its last checkpoint. See `snapshot.rs` for how it travels.
+pub(crate) struct SnapshotData(pub(crate) Snapshot);
 
-impl fmt::Debug for Image {
+impl fmt::Debug for SnapshotData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("image")
+        f.write_str("snapshot")
     }
 }

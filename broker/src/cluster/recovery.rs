@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use openraft::{EntryPayload, LeaderId};
 
+use super::hard_state::{HardState, HardStateError};
 use super::home::{self, HomeError};
 use super::known_members::KnownMembers;
 use super::mark::Mark;
-use super::points::{Points, PointsError};
 use super::raft::{Address, Entry, LogId, Membership, Vote};
 use super::record::{self, journal_index};
 use crate::files::DiskFiles;
@@ -73,7 +73,7 @@ macro_rules! from_files {
     };
 }
 
-from_files!(HomeError, PointsError, StoreError, JournalError);
+from_files!(HomeError, HardStateError, StoreError, JournalError);
 
 /// What is left of a cluster in a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,7 +96,7 @@ pub struct Survivor {
 pub struct Recovery {
     data_dir: PathBuf,
     files: DiskFiles,
-    points: Points,
+    hard_state: HardState,
     journal: Journal<DiskFiles>,
     last: LogId,
     membership: Membership,
@@ -128,8 +128,8 @@ impl Recovery {
         if !place.exists() {
             return Err(nobody());
         }
-        let votes = match Points::load(&files) {
-            Err(PointsError::Damaged { .. }) => None,
+        let votes = match HardState::load(&files) {
+            Err(HardStateError::Damaged { .. }) => None,
             votes => votes?,
         };
         let store = Store::open(&place, StoreOptions::default())?;
@@ -140,45 +140,45 @@ impl Recovery {
         let known = || {
             let known = KnownMembers::of(data_dir).map(|known| (known.node_id, known.cluster_id));
             let (node_id, cluster_id) = known.or_else(|| named.0.zip(named.1.map(str::to_owned)))?;
-            Some(Points { cluster_id: Some(cluster_id), purged: mark.last, healing: None, ..Points::new(node_id) })
+            Some(HardState { cluster_id: Some(cluster_id), purged: mark.last, healing: None, ..HardState::new(node_id) })
         };
-        let mut points = votes.or_else(known).ok_or_else(|| RecoveryError::Nameless(cluster_dir.join(super::points::NAME)))?;
+        let mut hard_state = votes.or_else(known).ok_or_else(|| RecoveryError::Nameless(cluster_dir.join(super::hard_state::NAME)))?;
         let path = data_dir.join("journal");
         let journal_files = DiskFiles::open(&path).map_err(|source| RecoveryError::Io { path, source })?;
         let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
-        options.keep_from = points.kept_from();
-        mark.last = mark.last.max(points.purged);
+        options.keep_from = hard_state.kept_from();
+        mark.last = mark.last.max(hard_state.purged);
         let journal = Journal::open(journal_files, options, store.applied()?, &mut |found| {
             mark.follow(&found)?;
             Ok(())
         })?;
-        let last = mark.last.ok_or(RecoveryError::Empty(points.node_id))?;
+        let last = mark.last.ok_or(RecoveryError::Empty(hard_state.node_id))?;
         let membership = mark.membership.membership().clone();
         if !has_votes {
-            let own = points.node_id;
+            let own = hard_state.node_id;
             if membership.get_node(&own).is_none() {
                 let members = membership.nodes().map(|(id, _)| id.to_string()).collect::<Vec<_>>().join(", ");
                 return Err(RecoveryError::OtherNumber { node: own, members });
             }
             // The next election is in a later term than all that it has.
-            points.vote = Some(Vote { leader_id: LeaderId { term: last.leader_id.term, voted_for: None }, committed: false });
-        } else if !points.is_recovering && points.gives_way_to.is_none() && membership.voter_ids().eq([points.node_id]) {
-            return Err(RecoveryError::Alone { node: points.node_id, cluster: points.cluster_id.unwrap_or_default() });
+            hard_state.vote = Some(Vote { leader_id: LeaderId { term: last.leader_id.term, voted_for: None }, committed: false });
+        } else if !hard_state.is_recovering && hard_state.gives_way_to.is_none() && membership.voter_ids().eq([hard_state.node_id]) {
+            return Err(RecoveryError::Alone { node: hard_state.node_id, cluster: hard_state.cluster_id.unwrap_or_default() });
         }
-        Ok(Recovery { data_dir: data_dir.to_owned(), files, points, journal, last, membership, _store: store })
+        Ok(Recovery { data_dir: data_dir.to_owned(), files, hard_state, journal, last, membership, _store: store })
     }
 
     /// What is left.
     #[must_use]
     pub fn survivor(&self) -> Survivor {
-        let others = self.membership.nodes().filter(|(id, _)| **id != self.points.node_id);
+        let others = self.membership.nodes().filter(|(id, _)| **id != self.hard_state.node_id);
         // Nobody has heard yet of the name that a command has given which was cut short.
-        let lost = if self.points.is_recovering { self.points.recovered_from.last() } else { self.points.cluster_id.as_ref() };
+        let lost = if self.hard_state.is_recovering { self.hard_state.recovered_from.last() } else { self.hard_state.cluster_id.as_ref() };
         Survivor {
-            node_id: self.points.node_id,
+            node_id: self.hard_state.node_id,
             cluster_id: lost.cloned().unwrap_or_default(),
             others: others.map(|(id, address)| (*id, address.raft.clone())).collect(),
-            lacks_more: self.points.healing.is_some(),
+            lacks_more: self.hard_state.healing.is_some(),
             last_log_term: self.last.leader_id.term,
             last_log_index: self.last.index + 1,
         }
@@ -192,30 +192,30 @@ impl Recovery {
     pub fn finish(mut self) -> Result<String, RecoveryError> {
         self.leave()?;
         self.stand_alone()?;
-        KnownMembers::alone(&self.points)
+        KnownMembers::alone(&self.hard_state)
             .save(&self.data_dir)
             .map_err(|source| RecoveryError::Io { path: self.data_dir.clone(), source })?;
-        self.points.is_recovering = false;
-        self.points.save(&self.files)?;
-        Ok(self.points.cluster_id.unwrap_or_default())
+        self.hard_state.is_recovering = false;
+        self.hard_state.save(&self.files)?;
+        Ok(self.hard_state.cluster_id.unwrap_or_default())
     }
 
     /// Gives the node's cluster another name: from here on no node of the old one speaks to this one.
     pub(super) fn leave(&mut self) -> Result<(), RecoveryError> {
-        if self.points.is_recovering {
+        if self.hard_state.is_recovering {
             return Ok(());
         }
-        let lost = self.points.cluster_id.replace(format!("{:032x}", rand::random::<u128>()));
-        self.points.recovered_from.extend(lost);
-        (self.points.healing, self.points.gives_way_to, self.points.invited) = (None, None, Vec::new());
-        self.points.is_recovering = true;
-        self.points.save(&self.files)?;
+        let lost = self.hard_state.cluster_id.replace(format!("{:032x}", rand::random::<u128>()));
+        self.hard_state.recovered_from.extend(lost);
+        (self.hard_state.healing, self.hard_state.gives_way_to, self.hard_state.invited) = (None, None, Vec::new());
+        self.hard_state.is_recovering = true;
+        self.hard_state.save(&self.files)?;
         Ok(())
     }
 
     /// Writes that it is the only member.
     fn stand_alone(&mut self) -> Result<(), RecoveryError> {
-        let own = self.points.node_id;
+        let own = self.hard_state.node_id;
         let address = self.membership.get_node(&own).cloned().unwrap_or_else(Address::default);
         let membership = Membership::new(vec![[own].into()], BTreeMap::from([(own, address)]));
         let before = journal_index(self.last.index);

@@ -22,7 +22,7 @@ pub(crate) enum Successor {
 
 /// Stops the node for good: its shard ends, and what follows refuses to start (`Node::prepare`).
 pub(crate) async fn give_way<F: Files>(log: &Log<F>, standing: &Standing, queue: &Queue, to: Successor) -> Result<(), LogError> {
-    log.change_points(move |points| points.gives_way_to = Some(to)).await?;
+    log.change_hard_state(move |hard_state| hard_state.gives_way_to = Some(to)).await?;
     standing.replaced.store(true, Ordering::Release);
     queue.nudge();
     Ok(())

@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// How long a node that has its snapshot may stand still.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct Trailing {
@@ -19,7 +19,7 @@ pub(crate) struct Trailing {
 struct Behind {
     /// The index of the last entry that it has, or will have.
     through: u64,
-    /// Since when that is so; `None`: its snapshot is under way, which has a patience of its own.
+    /// Since when that is so; `None`: its snapshot is under way, which has a timeout of its own.
     since: Option<Instant>,
 }
 
@@ -59,7 +59,7 @@ impl Trailing {
                 *behind = Behind { through: has, since: Some(now) };
                 return has < until;
             }
-            let waits = now.saturating_duration_since(since) < PATIENCE;
+            let waits = now.saturating_duration_since(since) < CATCH_UP_TIMEOUT;
             if !waits {
                 tracing::warn!(node, "a node has made no progress since it got a snapshot; the log is no longer kept for it");
             }
@@ -82,7 +82,7 @@ mod tests {
         let (trailing, now) = (Trailing::default(), Instant::now());
         assert_eq!(trailing.spares(500, Some(&nobody), now), 500);
         trailing.sends(2, 100);
-        assert_eq!(trailing.spares(500, Some(&nobody), now + 10 * PATIENCE), 100, "a transfer takes as long as it takes");
+        assert_eq!(trailing.spares(500, Some(&nobody), now + 10 * CATCH_UP_TIMEOUT), 100, "a transfer takes as long as it takes");
         trailing.has_sent(2, true, now);
         assert_eq!(trailing.spares(600, Some(&nobody), now), 100);
         assert_eq!(trailing.spares(600, Some(&|node| (node == 2).then_some(300)), now), 300);
@@ -95,8 +95,8 @@ mod tests {
         let (trailing, now) = (Trailing::default(), Instant::now());
         trailing.sends(2, 100);
         trailing.has_sent(2, true, now);
-        assert_eq!(trailing.spares(500, Some(&|_| Some(100)), now + PATIENCE / 2), 100);
-        assert_eq!(trailing.spares(500, Some(&|_| Some(100)), now + PATIENCE), 500);
+        assert_eq!(trailing.spares(500, Some(&|_| Some(100)), now + CATCH_UP_TIMEOUT / 2), 100);
+        assert_eq!(trailing.spares(500, Some(&|_| Some(100)), now + CATCH_UP_TIMEOUT), 500);
         trailing.sends(3, 200);
         trailing.has_sent(3, false, now);
         assert_eq!(trailing.spares(500, Some(&nobody), now), 500);

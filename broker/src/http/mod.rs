@@ -122,10 +122,10 @@ fn router(state: HttpState) -> (Router, OpenApi) {
         router.method_not_allowed_fallback(method_not_allowed)
     };
     let access = state.access();
-    let patient = api::patient_routes().route_layer(from_fn_with_state(api::PATIENCE, in_time));
+    let long_polls = api::long_poll_routes().route_layer(from_fn_with_state(api::LONG_POLL_TIMEOUT, in_time));
     let prompt = api::routes().routes(routes!(asyncapi::asyncapi_json)).route_layer(from_fn_with_state(REQUEST_TIMEOUT, in_time));
     let events = OpenApiRouter::new().route("/api/v1/ws", any(events::events));
-    let api = prompt.merge(patient).merge(events).route_layer(from_fn_with_state(state.clone(), when_ready));
+    let api = prompt.merge(long_polls).merge(events).route_layer(from_fn_with_state(state.clone(), when_ready));
     let scraped = group(scraped()).layer(from_fn_with_state(Arc::clone(access), access::require_token));
     let open = group(open().route_layer(from_fn_with_state(REQUEST_TIMEOUT, in_time)))
         .layer(from_fn_with_state(Arc::clone(access), access::without_token));

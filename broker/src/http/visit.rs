@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::limits::{ALLOWANCE_BYTES, PATIENCE, PROGRESS_BYTES};
+use crate::limits::{ALLOWANCE_BYTES, PROGRESS_BYTES, STALL_TIMEOUT};
 use crate::session::{Budget, Room};
 
 /// Memory that a request takes for each byte of its body: the body, what is read from it, and the frame that is made of that.
@@ -248,7 +248,7 @@ impl Progress {
             let again = self.again.get_or_insert_with(|| Box::pin(sleep(LOOK_AGAIN)));
             ready!(again.as_mut().poll(context));
             self.again = None;
-            if now - since >= PATIENCE && visit.is_in_the_way() {
+            if now - since >= STALL_TIMEOUT && visit.is_in_the_way() {
                 tracing::warn!("an HTTP client makes no progress, and others need the memory; the broker closes its connection");
                 return Poll::Ready(io::ErrorKind::TimedOut.into());
             }

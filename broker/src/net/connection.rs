@@ -19,7 +19,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::accept::Accepted;
-use crate::limits::{HEARTBEAT, HELLO_TIMEOUT, PATIENCE, PROGRESS_BYTES, SILENCE};
+use crate::limits::{HEARTBEAT, HELLO_TIMEOUT, PROGRESS_BYTES, SILENCE, STALL_TIMEOUT};
 use crate::metrics::Transport;
 use crate::session::{Budget, Caller, Outbox, Room, Way};
 use crate::shard::Command;
@@ -203,9 +203,9 @@ async fn converse(
 
 /// Reads what a refused peer still sends, for a moment: a socket that is closed with unread bytes takes the error back from the peer.
 async fn linger(source: &mut impl Source) {
-    const PATIENCE: Duration = Duration::from_secs(1);
+    const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
     // Whatever becomes of it, the connection is over.
-    let _ = timeout(PATIENCE, source.discard(1 << 20)).await;
+    let _ = timeout(LINGER_TIMEOUT, source.discard(1 << 20)).await;
 }
 
 /// Completes when the token of a client that speaks of the cluster only lets it in no more. The shard, which ends the others, knows no token of it.
@@ -455,7 +455,7 @@ async fn read_on(source: &mut impl Source, buffer: &mut BytesMut, arriving: &mut
         if (buffer.len() - arriving.moved.1) as u64 >= PROGRESS_BYTES {
             arriving.moved = (Instant::now(), buffer.len());
         }
-        if arriving.moved.0.elapsed() >= PATIENCE && budget.requests.is_wanted() {
+        if arriving.moved.0.elapsed() >= STALL_TIMEOUT && budget.requests.is_wanted() {
             let text = format!("{} bytes of a frame came, the rest does not, and others wait for the memory", buffer.len());
             return Err(Ending::protocol(ErrorCode::HeartbeatLost.with(text)));
         }
@@ -692,7 +692,7 @@ mod tests {
         // It has begun to come.
         frame.resize(100 << 10, 0);
         client.write_all(&frame).await.expect("a pipe");
-        tokio::time::sleep(PATIENCE).await;
+        tokio::time::sleep(STALL_TIMEOUT).await;
         // Nobody has needed it until now.
         let _room = shared.budget.requests.take(1 << 40).await;
         let error = next(&mut client, &mut buffer).await;
@@ -706,7 +706,7 @@ mod tests {
         let Ok(Command::Opened { outbox, .. }) = inbox.recv() else { panic!("a connection opens first") };
         outbox.append(|out| out.resize(1 << 20, 0));
         outbox.wake();
-        tokio::time::sleep(2 * PATIENCE).await;
+        tokio::time::sleep(2 * STALL_TIMEOUT).await;
         assert!(inbox.try_recv().is_err(), "it may take its time while nobody needs the memory");
         shared.budget.answers.add(1 << 40);
         tokio::time::sleep(2 * LOOK_AGAIN).await;

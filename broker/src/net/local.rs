@@ -13,7 +13,7 @@ use prost::Message;
 use qwerq_proto::{ErrorCode, Frame, FrameDecoder, MAX_FRAME_BYTES, Opcode, wire};
 use tokio::time::timeout;
 
-use crate::limits::QUORUM_PATIENCE;
+use crate::limits::QUORUM_TIMEOUT;
 use crate::session::{Caller, Outbox, Room};
 use crate::shard::Command;
 
@@ -138,7 +138,7 @@ impl LocalSession {
                 None => match self.outbox.take(Vec::new()).await {
                     Some(frames) => {
                         if let Some(cluster) = &self.shared.cluster
-                            && timeout(QUORUM_PATIENCE, self.outbox.fenced(pin!(ready(())))).await != Ok(Some(()))
+                            && timeout(QUORUM_TIMEOUT, self.outbox.fenced(pin!(ready(())))).await != Ok(Some(()))
                         {
                             return Err(cluster.status().not_leader());
                         }

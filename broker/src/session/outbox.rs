@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::limits::{
-    ALLOWANCE_BYTES, ANSWER_BYTES_MAX, BACKLOG_BYTES_MAX, DELIVERED_BYTES_MAX, OUTBOX_BYTES_MAX, PATIENCE, PROGRESS_BYTES,
+    ALLOWANCE_BYTES, ANSWER_BYTES_MAX, BACKLOG_BYTES_MAX, DELIVERED_BYTES_MAX, OUTBOX_BYTES_MAX, PROGRESS_BYTES, STALL_TIMEOUT,
 };
 
 use super::budget::Pool;
@@ -258,7 +258,7 @@ impl Outbox {
     /// Whether the connection should end, since its client does not read and others need the memory.
     pub(crate) fn is_in_the_way(&self) -> bool {
         let inner = self.lock();
-        inner.given_up || (self.pool.is_full() && charged(inner.memory()) > 0 && inner.is_stalled(PATIENCE))
+        inner.given_up || (self.pool.is_full() && charged(inner.memory()) > 0 && inner.is_stalled(STALL_TIMEOUT))
     }
 
     /// Lets the writer write a heartbeat, which it has not taken from here, after it has been silent `since` then.

@@ -10,7 +10,7 @@ use qwerq_core::{Body, Dispatch, Entry, MessageIds, Pending, State};
 
 use crate::calls::Calls;
 use crate::cluster::runtime;
-use crate::cluster::{self, Cluster, Link, Mark, MemberError, Node, Opened, Points};
+use crate::cluster::{self, Cluster, HardState, Link, Mark, MemberError, Node, Opened};
 use crate::config::{Config, Durability};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal, JournalError};
@@ -118,7 +118,7 @@ enum As<'a> {
     /// The same, to begin a cluster with. A start that was cut short may have begun that.
     Founder,
     /// The data of a member.
-    Member(&'a Points),
+    Member(&'a HardState),
 }
 
 /// What has started.
@@ -178,22 +178,22 @@ impl Shard {
     }
 
     fn start_member(parts: Parts, commands: Receiver<Command>, node: &Node) -> Result<Shard, StartError> {
-        let points = match node.prepare()? {
-            Some(points) => points,
+        let hard_state = match node.prepare()? {
+            Some(hard_state) => hard_state,
             None => begin_cluster(&parts, node)?,
         };
-        let (points, found) = match open(&parts, As::Member(&points)) {
+        let (hard_state, found) = match open(&parts, As::Member(&hard_state)) {
             Err(error) if error.is_damage() => {
-                let points = node.heal(points, &error)?;
-                let found = open(&parts, As::Member(&points))?;
-                (points, found)
+                let hard_state = node.heal(hard_state, &error)?;
+                let found = open(&parts, As::Member(&hard_state))?;
+                (hard_state, found)
             }
-            found => (points, found?),
+            found => (hard_state, found?),
         };
-        Shard::with(parts, commands, found, Some((node, points)))
+        Shard::with(parts, commands, found, Some((node, hard_state)))
     }
 
-    fn with(parts: Parts, commands: Receiver<Command>, found: Found, member: Option<(&Node, Points)>) -> Result<Shard, StartError> {
+    fn with(parts: Parts, commands: Receiver<Command>, found: Found, member: Option<(&Node, HardState)>) -> Result<Shard, StartError> {
         let Found { store, state, journal, locations, bytes, last } = found;
         let stored = store.reader().beside(JournalPayloads(journal.reader()));
         let payloads = Payloads::new(locations, journal.reader(), stored).with_prefetch(parts.back.clone());
@@ -203,11 +203,11 @@ impl Shard {
         let checkpoints = Checkpoints::new(checkpointer, bytes, bytes_max);
         let (log, in_cluster) = match member {
             None => (Log::new(journal), None),
-            Some((node, points)) => {
+            Some((node, hard_state)) => {
                 let log = Log::proposing(journal.batch_bytes_max());
                 let back = parts.back.clone();
                 let opened = Opened { store: Arc::clone(&store), journal, last };
-                let link: Link = node.start(points, opened, move || drop(back.send(Command::Committed)))?;
+                let link: Link = node.start(hard_state, opened, move || drop(back.send(Command::Committed)))?;
                 (log, Some(InCluster::new(link)))
             }
         };
@@ -291,7 +291,7 @@ fn open(parts: &Parts, opening: As<'_>) -> Result<Found, StartError> {
         As::Alone if Mark::of(&store)?.is_some() => return Err(MemberError::Member.into()),
         As::Founder if Mark::of(&store)?.is_some_and(|mark| !mark.is_first()) => return Err(MemberError::NoVotes.into()),
         As::Alone | As::Founder => None,
-        As::Member(points) => Some(points),
+        As::Member(hard_state) => Some(hard_state),
     };
     let mut state = load(&store)?;
     let files = DiskFiles::open(&config.data_dir.join("journal"))
@@ -305,7 +305,7 @@ fn open(parts: &Parts, opening: As<'_>) -> Result<Found, StartError> {
     };
     options.has_begun = store.has_journal()?;
     options.slow_commits = Arc::clone(&parts.metrics.journal_slow_commits);
-    options.keep_from = member.and_then(Points::kept_from);
+    options.keep_from = member.and_then(HardState::kept_from);
     options.kept = store.kept_segments()?;
     let after = store.applied()?;
     let mut locations = Locations::default();
@@ -331,7 +331,7 @@ fn open(parts: &Parts, opening: As<'_>) -> Result<Found, StartError> {
 
 /// Makes of a broker that ran alone, or of an empty directory, the first node of a cluster: what it has goes into the store together with
 /// the cluster's first members, and the log begins behind it. Every step may be repeated after a crash.
-fn begin_cluster(parts: &Parts, node: &Node) -> Result<Points, StartError> {
+fn begin_cluster(parts: &Parts, node: &Node) -> Result<HardState, StartError> {
     let Found { store, mut state, mut journal, mut locations, .. } = open(parts, As::Founder)?;
     let last = journal.last();
     // The entry before the first of the cluster's log has an index of its own.

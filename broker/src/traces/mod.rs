@@ -34,7 +34,7 @@ const BATCH_MAX: usize = 1_024;
 const COMPANY: Duration = Duration::from_millis(500);
 
 /// How long the collector may take for one request.
-const PATIENCE: Duration = Duration::from_secs(10);
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often a collector that fails is complained about.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
@@ -90,7 +90,7 @@ async fn export(mut received: mpsc::Receiver<Sent>, endpoint: Endpoint, metrics:
         open = collect(&mut received, &mut spans, &mut waiting).await;
         if !spans.is_empty() {
             let body = otlp::request(&spans, epoch, &instance).encode_to_vec();
-            let outcome = timeout(PATIENCE, endpoint.send(body)).await.unwrap_or_else(|_| Err("it does not answer".to_owned()));
+            let outcome = timeout(EXPORT_TIMEOUT, endpoint.send(body)).await.unwrap_or_else(|_| Err("it does not answer".to_owned()));
             let count = spans.len() as u64;
             match outcome {
                 Ok(()) => metrics.spans_exported.add(count),

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 const WINDOW_MAX: usize = 1_000;
 
 /// How long a call may take before the run fails.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a run gave.
 pub(super) struct Calls {
@@ -68,7 +68,7 @@ async fn one_at_a_time(client: &Client, queue: &str, load: &Load, sample: &Sampl
     let mut pace = load.pace();
     while pace.due(1).await > 0 {
         let due = pace.due_at(pace.sent - 1);
-        client.call(queue, sample.message(), PATIENCE).await?;
+        client.call(queue, sample.message(), CALL_TIMEOUT).await?;
         latency.record(Instant::now().saturating_duration_since(due));
     }
     Ok(latency)
@@ -84,7 +84,7 @@ async fn windowed(client: &Client, queue: &str, load: &Load, sample: &Sample, wi
         let (client, queue, sample, mut pace) = (client.clone(), queue.to_owned(), sample.clone(), each.pace());
         callers.spawn(async move {
             while pace.due(1).await > 0 {
-                client.call(&queue, sample.message(), PATIENCE).await?;
+                client.call(&queue, sample.message(), CALL_TIMEOUT).await?;
             }
             Ok::<u64, Failure>(pace.sent)
         });

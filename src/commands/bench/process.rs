@@ -15,7 +15,7 @@ use crate::broker::http;
 use crate::failure::Failure;
 
 /// How long a broker may take to become ready.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How to start a broker.
 #[derive(Debug, Clone)]
@@ -112,7 +112,7 @@ impl BrokerProcess {
             if status.is_some_and(|status| status.is_ok_and(|status| voters(&status.body) == NODES)) {
                 break;
             }
-            if started.elapsed() > START_PATIENCE {
+            if started.elapsed() > START_TIMEOUT {
                 return Err(nodes[0].why_not("the nodes did not form a cluster within a minute".into()));
             }
             std::thread::sleep(Duration::from_millis(20));
@@ -166,7 +166,7 @@ impl BrokerProcess {
             if self.addresses.as_ref().is_some_and(is_ready) {
                 return Ok(());
             }
-            if started.elapsed() > START_PATIENCE {
+            if started.elapsed() > START_TIMEOUT {
                 return Err(self.why_not("the broker did not become ready within a minute".into()));
             }
             std::thread::sleep(Duration::from_millis(2));

@@ -274,9 +274,9 @@ async fn publish_bytes(target: &Target, bytes: u64) -> Result<(), Failure> {
 /// Waits until a checkpoint has ended that began after this.
 async fn checkpoint(target: &Target) -> Result<(), Failure> {
     /// The broker makes one within ten seconds after the first entry.
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
     let (before, began) = (target.checkpoints(), Instant::now());
-    while target.checkpoints() <= before && began.elapsed() < PATIENCE {
+    while target.checkpoints() <= before && began.elapsed() < CHECKPOINT_TIMEOUT {
         pause(Duration::from_millis(100)).await?;
     }
     Ok(())

@@ -25,7 +25,7 @@ const PAGE_BYTES: usize = 4096;
 const SINGLE_LINES: u32 = 1_000;
 
 /// How long a reader may leave a line alone before it gets the next ones: it may only read when the command has ended.
-const PATIENCE: Duration = Duration::from_secs(1);
+const READER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Between two looks at what a late reader has taken.
 pub(super) const LOOK: Duration = Duration::from_millis(100);
@@ -65,7 +65,7 @@ impl Lines {
             pipe.restore();
         }
         if pipe.before.is_some() {
-            match timeout_at(pipe.written_at + PATIENCE, pipe.room()).await {
+            match timeout_at(pipe.written_at + READER_TIMEOUT, pipe.room()).await {
                 Ok(room) => return room,
                 Err(_) => pipe.restore(),
             }

@@ -27,7 +27,7 @@ export const broker = {
 };
 
 /** How long a test waits for something that does not come, in milliseconds. */
-const PATIENCE_MS = 60_000;
+const WAIT_TIMEOUT_MS = 60_000;
 
 let running;
 
@@ -37,7 +37,7 @@ async function browser() {
     executablePath: process.env.QWERQ_CHROMIUM ?? "/usr/bin/chromium",
     headless: true,
     chromiumSandbox: false,
-    timeout: PATIENCE_MS,
+    timeout: WAIT_TIMEOUT_MS,
     args: [
       "--disable-gpu",
       "--disable-quic",
@@ -67,7 +67,7 @@ after(async () => {
 export async function newPage(t, options = {}) {
   const { width = 1280, height = 800, scheme = "light", refusals = [], ...others } = options;
   const context = await (await browser()).newContext({ viewport: { width, height }, colorScheme: scheme, baseURL: broker.origin, ...others });
-  context.setDefaultTimeout(PATIENCE_MS);
+  context.setDefaultTimeout(WAIT_TIMEOUT_MS);
   const page = await context.newPage();
   const problems = [];
   page.on("console", (message) => {

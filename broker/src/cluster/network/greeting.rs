@@ -139,7 +139,7 @@ impl Identity {
     /// Tells whoever has said HELLO why it may not speak; the log says so too, but not each time.
     pub(crate) async fn refuse(&self, hello: &Hello, peer: SocketAddr, refused: &Refused, wire: &mut Wire) -> io::Result<()> {
         let reason = &refused.reason;
-        if self.said.is_news(&format!("refused {} {} {reason}", peer.ip(), hello.from)) {
+        if self.log_throttle.allows(&format!("refused {} {} {reason}", peer.ip(), hello.from)) {
             tracing::warn!(%peer, node = hello.from, "another node is refused: {reason}");
         }
         wire.send_json(kind::REFUSED, refused).await

@@ -24,7 +24,7 @@ use crate::files::Files;
 use crate::limits::LEADER_HEARTBEAT;
 
 /// How long a node may leave heartbeats unanswered before the connection counts as lost.
-const PATIENCE: Duration = Duration::from_secs(4);
+const HEARTBEAT_ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What heartbeats take.
 pub(crate) struct Heart<F: Files> {
@@ -67,7 +67,7 @@ impl<F: Files> Heart<F> {
     /// What this node has been elected with, unless others are to lead.
     fn vote(&self) -> Option<Vote> {
         let own = Some(self.identity.node_id);
-        let vote = self.log.points().vote.filter(|vote| vote.committed && vote.leader_id.voted_for == own);
+        let vote = self.log.hard_state().vote.filter(|vote| vote.committed && vote.leader_id.voted_for == own);
         vote.filter(|_| !self.standing.silent.load(Ordering::Acquire))
     }
 
@@ -98,7 +98,7 @@ impl<F: Files> Heart<F> {
                 }
                 _ = due.tick() => {
                     let Some(vote) = self.vote() else { return Ok(()) };
-                    if unanswered.front().is_some_and(|(_, sent)| sent.elapsed() > PATIENCE) {
+                    if unanswered.front().is_some_and(|(_, sent)| sent.elapsed() > HEARTBEAT_ANSWER_TIMEOUT) {
                         return Err(io::ErrorKind::TimedOut.into());
                     }
                     let request = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };

@@ -33,7 +33,7 @@ impl Wire {
             Ok(stream) => Ok(Wire::new(Either::Right(Box::new(stream.into())))),
             Err(error) if tls.is_optional() && has_closed(&error) => Ok(Wire::new(Either::Left(prompt(connect().await?)))),
             Err(error) => {
-                if identity.said.is_news(&format!("no TLS with {to}: {error}")) {
+                if identity.log_throttle.allows(&format!("no TLS with {to}: {error}")) {
                     tracing::warn!(node = to, address, "TLS with another node failed: {error}");
                 }
                 Err(error)
@@ -50,7 +50,7 @@ impl Wire {
             Some(tls) if speaks_tls => {
                 let stream = tls.accept(stream, until).await.map_err(qwerq_tls::explained).inspect_err(|error| {
                     // A node that connects may give up at any time.
-                    if !has_closed(error) && identity.said.is_news(&format!("no TLS from {}: {error}", peer.ip())) {
+                    if !has_closed(error) && identity.log_throttle.allows(&format!("no TLS from {}: {error}", peer.ip())) {
                         tracing::warn!(%peer, "TLS failed with a client that connected to the port for nodes: {error}");
                     }
                 })?;
@@ -59,7 +59,7 @@ impl Wire {
             }
             Some(tls) if !tls.is_optional() => (Either::Left(stream), Some(WITHOUT_TLS.to_owned())),
             None if speaks_tls => {
-                if identity.said.is_news(&format!("TLS from {}", peer.ip())) {
+                if identity.log_throttle.allows(&format!("TLS from {}", peer.ip())) {
                     tracing::info!(%peer, "another node uses TLS, and this one has no --tls-cert; the other node may continue without TLS");
                 }
                 return Err(io::Error::new(io::ErrorKind::Unsupported, "it speaks TLS"));

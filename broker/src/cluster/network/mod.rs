@@ -27,8 +27,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::formats::Formats;
+use super::log_throttle::LogThrottle;
 use super::raft::{Address, Vote};
-use super::said::Said;
 use crate::limits::NODE_FRAME_BYTES_MAX;
 use crate::tls::Tls;
 use crate::token::Token;
@@ -61,11 +61,11 @@ mod kind {
     pub(super) const PRE_VOTED: u8 = 17;
     pub(super) const LEAVE: u8 = 18;
     pub(super) const LEFT: u8 = 19;
-    pub(super) const IMAGE: u8 = 20;
-    pub(super) const IMAGE_WANTED: u8 = 21;
+    pub(super) const SNAPSHOT: u8 = 20;
+    pub(super) const SNAPSHOT_WANTED: u8 = 21;
     pub(super) const CHUNK: u8 = 22;
-    pub(super) const IMAGE_END: u8 = 23;
-    pub(super) const IMAGE_TAKEN: u8 = 24;
+    pub(super) const SNAPSHOT_END: u8 = 23;
+    pub(super) const SNAPSHOT_TAKEN: u8 = 24;
 }
 
 /// What every connection of a node needs.
@@ -80,8 +80,8 @@ pub(crate) struct Identity {
     pub(crate) whereabouts: Whereabouts,
     /// What the others read.
     pub(crate) formats: Formats,
-    /// What the log has said of them.
-    pub(crate) said: Said,
+    /// Keeps repeated warnings about other nodes out of the log.
+    pub(crate) log_throttle: LogThrottle,
     /// The cluster that counts instead of this node's, whose majority was lost, once another node has said so.
     pub(crate) recovered_as: watch::Sender<Option<String>>,
 }
@@ -117,14 +117,14 @@ impl Appended {
 
 /// Announces a snapshot.
 #[derive(Debug, Serialize, Deserialize)]
-struct ImageHead {
+struct SnapshotHead {
     vote: Vote,
     meta: openraft::SnapshotMeta<u64, Address>,
 }
 
 /// Whether it is wanted.
 #[derive(Debug, Serialize, Deserialize)]
-struct ImageWanted {
+struct SnapshotWanted {
     wanted: bool,
     /// What the answering node has voted.
     vote: Vote,
@@ -132,7 +132,7 @@ struct ImageWanted {
 
 /// Ends a snapshot.
 #[derive(Debug, Serialize, Deserialize)]
-struct ImageEnd {
+struct SnapshotEnd {
     chunks: u64,
     crc: u32,
 }

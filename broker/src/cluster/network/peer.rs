@@ -16,17 +16,17 @@ use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::super::image;
 use super::super::lease::Lease;
 use super::super::log::{Log, next};
 use super::super::raft::{Address, LogId, Raft, Vote};
+use super::super::snapshot;
 use super::super::{promises, rpc};
 use super::{
-    Appended, Hello, Identity, ImageEnd, ImageHead, ImageWanted, Led, Left, Refused, VERSION, Welcome, Wire, append, begin, broken, end,
-    json, kind,
+    Appended, Hello, Identity, Led, Left, Refused, SnapshotEnd, SnapshotHead, SnapshotWanted, VERSION, Welcome, Wire, append, begin,
+    broken, end, json, kind,
 };
 use crate::files::Files;
-use crate::limits::{NODE_FRAME_BYTES_MAX, SNAPSHOT_PATIENCE};
+use crate::limits::{NODE_FRAME_BYTES_MAX, SNAPSHOT_CHUNK_TIMEOUT};
 
 /// How long a connection may take to be made.
 const CONNECT: Duration = Duration::from_secs(1);
@@ -132,7 +132,7 @@ async fn dial(identity: &Identity, cluster: Option<String>, to: u64, address: &s
         wire.send_json(kind::HELLO, &hello).await?;
         let answer = wire.expect(kind::WELCOME).await;
         if let Some(refused) = answer.as_ref().err().and_then(Refused::of) {
-            if identity.said.is_news(&format!("refused by {to}: {refused}")) {
+            if identity.log_throttle.allows(&format!("refused by {to}: {refused}")) {
                 tracing::warn!(node = to, address, "another node refuses this one: {refused}");
             }
             if refused.recovered_as.is_some() {
@@ -166,7 +166,7 @@ pub(super) async fn log_wire<F: Files>(identity: &Identity, log: &Log<F>, lease:
     for (id, address) in &mut led.members {
         *address = identity.whereabouts.of(*id, address);
     }
-    dial(identity, log.points().cluster_id, to, address, Purpose::Log(led)).await.map(|(wire, _)| wire)
+    dial(identity, log.hard_state().cluster_id, to, address, Purpose::Log(led)).await.map(|(wire, _)| wire)
 }
 
 /// Asks a node who it is.
@@ -223,7 +223,7 @@ impl<F: Files> Peer<F> {
         if let Some(wire) = self.wire.take() {
             return Ok(wire);
         }
-        let cluster = self.log.points().cluster_id;
+        let cluster = self.log.hard_state().cluster_id;
         dial(&self.identity, cluster, self.target, &self.address, Purpose::Request).await.map(|(wire, _)| wire)
     }
 
@@ -343,7 +343,7 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
         self.log.trailing().sends(target, next(snapshot.meta.last_log_id).saturating_sub(1));
         let log = self.log.clone();
         let outcome = tokio::select! {
-            sent = self.send_image(vote, snapshot) => match sent {
+            sent = self.send_snapshot(vote, snapshot) => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(error) => {
                     tracing::warn!(node = target, %error, "the snapshot was not received; it is sent again");
@@ -368,17 +368,17 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
 
 impl<F: Files> Peer<F> {
     /// Sends a snapshot in chunks; returns the other node's vote.
-    async fn send_image(&mut self, vote: Vote, snapshot: Snapshot<Raft>) -> io::Result<Vote> {
+    async fn send_snapshot(&mut self, vote: Vote, snapshot: Snapshot<Raft>) -> io::Result<Vote> {
         let slow = || io::Error::new(io::ErrorKind::TimedOut, "the node takes too long to receive the snapshot");
         let mut wire = self.log_wire().await?;
-        wire.send_json(kind::IMAGE, &ImageHead { vote, meta: snapshot.meta }).await?;
-        let answer = timeout(SNAPSHOT_PATIENCE, wire.expect(kind::IMAGE_WANTED)).await.map_err(|_| slow())??;
-        let answer: ImageWanted = json(&answer)?;
+        wire.send_json(kind::SNAPSHOT, &SnapshotHead { vote, meta: snapshot.meta }).await?;
+        let answer = timeout(SNAPSHOT_CHUNK_TIMEOUT, wire.expect(kind::SNAPSHOT_WANTED)).await.map_err(|_| slow())??;
+        let answer: SnapshotWanted = json(&answer)?;
         if !answer.wanted {
             return Ok(answer.vote);
         }
-        let mut ending = ImageEnd { chunks: 0, crc: 0 };
-        let mut chunks = image::read(*snapshot.snapshot);
+        let mut ending = SnapshotEnd { chunks: 0, crc: 0 };
+        let mut chunks = snapshot::read(*snapshot.snapshot);
         while let Some(chunk) = chunks.recv().await {
             let chunk = chunk.map_err(io::Error::other)?;
             let mut frame = Vec::with_capacity(chunk.len() + 16);
@@ -387,10 +387,10 @@ impl<F: Files> Peer<F> {
             frame.extend_from_slice(&chunk);
             ending.chunks += 1;
             ending.crc = crc32c::crc32c_append(ending.crc, &chunk);
-            timeout(SNAPSHOT_PATIENCE, wire.send_frame(&end(frame)?)).await.map_err(|_| slow())??;
+            timeout(SNAPSHOT_CHUNK_TIMEOUT, wire.send_frame(&end(frame)?)).await.map_err(|_| slow())??;
         }
-        wire.send_json(kind::IMAGE_END, &ending).await?;
-        timeout(SNAPSHOT_PATIENCE, wire.expect(kind::IMAGE_TAKEN)).await.map_err(|_| slow())??;
+        wire.send_json(kind::SNAPSHOT_END, &ending).await?;
+        timeout(SNAPSHOT_CHUNK_TIMEOUT, wire.expect(kind::SNAPSHOT_TAKEN)).await.map_err(|_| slow())??;
         Ok(answer.vote)
     }
 }

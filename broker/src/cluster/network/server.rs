@@ -12,20 +12,20 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::super::committed::Queue;
-use super::super::image::Incoming;
 use super::super::lease::Lease;
 use super::super::link::Standing;
 use super::super::log::Log;
 use super::super::raft::{LogId, Raft, Vote};
 use super::super::record;
+use super::super::snapshot::Incoming;
 use super::super::state::State;
 use super::super::succession::{self, Successor};
 use super::super::{home, promises, rpc};
 use super::peer::ask_vote;
-use super::{Appended, Hello, Identity, ImageEnd, ImageHead, ImageWanted, Left, Refused, Wire, append, broken, json, kind};
+use super::{Appended, Hello, Identity, Left, Refused, SnapshotEnd, SnapshotHead, SnapshotWanted, Wire, append, broken, json, kind};
 use crate::accept::Entrance;
 use crate::files::Files;
-use crate::limits::{NODE_FRAME_BYTES_MAX, SNAPSHOT_PATIENCE};
+use crate::limits::{NODE_FRAME_BYTES_MAX, SNAPSHOT_CHUNK_TIMEOUT};
 use crate::store::Applied;
 
 /// What answering takes.
@@ -81,9 +81,9 @@ async fn converse<F: Files>(stream: TcpStream, peer: SocketAddr, answering: Arc<
 impl<F: Files> Answering<F> {
     /// Answers HELLO, and gives it back; `None`: it is refused.
     async fn greet(&self, hello: Hello, wire: &mut Wire, peer: SocketAddr) -> io::Result<Option<Hello>> {
-        let own = self.log.points().cluster_id;
+        let own = self.log.hard_state().cluster_id;
         if let Err(mut refused) = self.identity.check(&hello, own.as_deref()) {
-            let recovered_from = self.log.points().recovered_from;
+            let recovered_from = self.log.hard_state().recovered_from;
             if hello.cluster.as_ref().is_some_and(|theirs| recovered_from.contains(theirs)) && !self.is_older(&hello) {
                 refused.recovered_as.clone_from(&own);
             }
@@ -94,7 +94,7 @@ impl<F: Files> Answering<F> {
         if own.is_none() && !hello.probe && hello.cluster.is_some() {
             let cluster = hello.cluster.clone();
             tracing::info!(node = hello.from, cluster, "this node is added to a cluster");
-            self.log.change_points(move |points| points.cluster_id = cluster).await.map_err(io::Error::other)?;
+            self.log.change_hard_state(move |hard_state| hard_state.cluster_id = cluster).await.map_err(io::Error::other)?;
         }
         if let Some(address) = hello.address.clone().filter(|_| own.is_some() && own == hello.cluster) {
             self.identity.whereabouts.claims(hello.from, address);
@@ -120,7 +120,7 @@ impl<F: Files> Answering<F> {
             metrics.membership_config.membership().voter_ids().eq([node_id])
         };
         let is_listed = led.has_majority && led.members.contains_key(&node_id);
-        let counts = !self.log.points().recovered_from.is_empty() && !self.is_older(hello);
+        let counts = !self.log.hard_state().recovered_from.is_empty() && !self.is_older(hello);
         if self.identity.check_node(hello).is_err() || !is_alone || !is_listed || counts {
             return Ok(());
         }
@@ -129,9 +129,9 @@ impl<F: Files> Answering<F> {
     }
 
     async fn answer(&self, wire: &mut Wire, kind: u8, body: bytes::Bytes, hello: &Hello) -> io::Result<()> {
-        if matches!(kind, kind::APPEND | kind::IMAGE) {
+        if matches!(kind, kind::APPEND | kind::SNAPSHOT) {
             let asked = |id, address: String| {
-                let (identity, cluster) = (Arc::clone(&self.identity), self.log.points().cluster_id);
+                let (identity, cluster) = (Arc::clone(&self.identity), self.log.hard_state().cluster_id);
                 // The leader may have moved since it was added.
                 let claimed = hello.address.as_ref().filter(|_| id == hello.from).map_or_else(|| address.clone(), |own| own.raft.clone());
                 async move {
@@ -144,14 +144,14 @@ impl<F: Files> Answering<F> {
             };
             let learnt = promises::learn(&self.raft, &self.log, hello.leads.as_ref(), asked).await;
             if let Err(error) = &learnt
-                && self.identity.said.is_news(&error.to_string())
+                && self.identity.log_throttle.allows(&error.to_string())
             {
                 tracing::warn!(leader = hello.from, "{error}");
             }
             learnt.map_err(io::Error::other)?;
         }
-        if kind == kind::IMAGE {
-            return self.receive_image(wire, &json(&body)?, hello.from).await;
+        if kind == kind::SNAPSHOT {
+            return self.receive_snapshot(wire, &json(&body)?, hello.from).await;
         }
         let ended = self.ended.read().await;
         if *ended {
@@ -185,9 +185,9 @@ impl<F: Files> Answering<F> {
             kind::LEAVE => {
                 let Left { mut invited, claimed } = json(&body)?;
                 claimed.into_iter().for_each(|(node, address)| self.identity.whereabouts.claims(node, address));
-                let noted = self.log.change_points(move |points| {
-                    invited.retain(|(id, _)| points.invited.iter().all(|(known, _)| known != id));
-                    points.invited.extend(invited);
+                let noted = self.log.change_hard_state(move |hard_state| {
+                    invited.retain(|(id, _)| hard_state.invited.iter().all(|(known, _)| known != id));
+                    hard_state.invited.extend(invited);
                 });
                 noted.await.map_err(io::Error::other)?;
                 wire.send(kind::LEFT, &[]).await
@@ -201,23 +201,23 @@ impl<F: Files> Answering<F> {
     }
 
     /// Puts a snapshot together beside the data, and has the node start from it.
-    async fn receive_image(&self, wire: &mut Wire, head: &ImageHead, from: u64) -> io::Result<()> {
+    async fn receive_snapshot(&self, wire: &mut Wire, head: &SnapshotHead, from: u64) -> io::Result<()> {
         let Ok(_alone) = self.receiving.try_lock() else {
             return wire.send_json(kind::REFUSED, &Refused::because("another snapshot is being taken")).await;
         };
         let vote = self.raft.metrics().borrow().vote;
         let Some(last) = head.meta.last_log_id else { return Err(broken("a snapshot of nothing")) };
         let wanted = self.wants(head.vote, last).await?;
-        wire.send_json(kind::IMAGE_WANTED, &ImageWanted { wanted, vote }).await?;
+        wire.send_json(kind::SNAPSHOT_WANTED, &SnapshotWanted { wanted, vote }).await?;
         if !wanted {
             return Ok(());
         }
         tracing::info!(node = from, through = last.index, "the leader sends a snapshot");
         let directory = home::begin_incoming(&self.data_dir)?;
         let mut incoming = blocking(move || Incoming::begin(&directory).map_err(io::Error::other)).await?;
-        let mut received = ImageEnd { chunks: 0, crc: 0 };
+        let mut received = SnapshotEnd { chunks: 0, crc: 0 };
         loop {
-            let received_next = tokio::time::timeout(SNAPSHOT_PATIENCE, wire.receive()).await;
+            let received_next = tokio::time::timeout(SNAPSHOT_CHUNK_TIMEOUT, wire.receive()).await;
             let (kind, body) = received_next.map_err(|_| io::ErrorKind::TimedOut)??.ok_or(io::ErrorKind::UnexpectedEof)?;
             match kind {
                 kind::CHUNK => {
@@ -234,8 +234,8 @@ impl<F: Files> Answering<F> {
                     })
                     .await?;
                 }
-                kind::IMAGE_END => {
-                    let end: ImageEnd = json(&body)?;
+                kind::SNAPSHOT_END => {
+                    let end: SnapshotEnd = json(&body)?;
                     if (end.chunks, end.crc) != (received.chunks, received.crc) {
                         return Err(broken("the snapshot does not match its checksum"));
                     }
@@ -257,13 +257,13 @@ impl<F: Files> Answering<F> {
         // Nobody listens any more only when the node is stopping; the next start finds the snapshot.
         let _ = self.replaced.send(());
         tracing::info!(chunks = received.chunks, "the snapshot is complete");
-        wire.send(kind::IMAGE_TAKEN, &[]).await
+        wire.send(kind::SNAPSHOT_TAKEN, &[]).await
     }
 
     /// Whether a snapshot of a leader with that vote is more than what this node has.
     async fn wants(&self, vote: Vote, last: LogId) -> io::Result<bool> {
         let own = self.raft.metrics().borrow().vote;
-        let promised = self.log.points().vote.is_none_or(|promised| vote >= promised);
+        let promised = self.log.hard_state().vote.is_none_or(|promised| vote >= promised);
         Ok(vote >= own && promised && !self.log.holds(last).await.map_err(io::Error::other)?)
     }
 }

@@ -20,7 +20,7 @@ use crate::session::{Asker, Caller, Outbox};
 use crate::shard::Command;
 
 /// How long a client waits for an answer.
-const PATIENCE: Duration = Duration::from_millis(1_200);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_200);
 
 /// Where clients and the cluster reach a shard.
 #[derive(Clone)]
@@ -120,7 +120,7 @@ impl Connection {
         let id = Some(self.requests);
         let _ = self.commands.send(command(Asker::in_tests(self.session, id)));
         loop {
-            let frame = timeout(PATIENCE, self.frames.recv()).await.ok()??;
+            let frame = timeout(ANSWER_TIMEOUT, self.frames.recv()).await.ok()??;
             if frame.request_id == id {
                 return Some(frame).filter(|frame| frame.opcode != Opcode::Error as u8);
             }

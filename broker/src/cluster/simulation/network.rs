@@ -19,12 +19,12 @@ use openraft::{OptionalSend, Snapshot};
 use tokio::sync::oneshot;
 
 use super::super::committed::Queue;
-use super::super::image::{self, Incoming};
 use super::super::lease::Lease;
 use super::super::link::Standing;
 use super::super::log::{Log, next};
 use super::super::network::{Led, append};
 use super::super::raft::{Address, LogId, Raft, Vote};
+use super::super::snapshot::{self, Incoming};
 use super::super::{promises, record, rpc};
 use super::connection::Door;
 use super::ledger::Ledger;
@@ -257,7 +257,7 @@ struct FromLeader<T> {
 impl<T> FromLeader<T> {
     /// As `network/server.rs` does before it takes anything.
     async fn let_learn(&self, end: &End) -> Option<()> {
-        let own = end.log.points().node_id;
+        let own = end.log.hard_state().node_id;
         let asked = |id, _| {
             let net = self.net.clone();
             async move { net.ask(own, id, promises::question(), answer_vote).await.ok() }
@@ -293,7 +293,7 @@ struct Parcel {
 }
 
 /// As `network/server.rs` takes a snapshot in.
-fn answer_image(end: End, request: FromLeader<Parcel>) -> Answering<Vote> {
+fn answer_snapshot(end: End, request: FromLeader<Parcel>) -> Answering<Vote> {
     Box::pin(async move {
         request.let_learn(&end).await?;
         let parcel = request.sent;
@@ -349,7 +349,7 @@ impl RaftNetwork<Raft> for Peer {
         _: RPCOption,
     ) -> Result<SnapshotResponse<u64>, StreamingError<Raft, Fatal<u64>>> {
         let mut chunks = Vec::new();
-        image::each_chunk(&snapshot.snapshot, |chunk| {
+        snapshot::each_chunk(&snapshot.snapshot, |chunk| {
             chunks.push(chunk.expect("the store can be read"));
             true
         });
@@ -360,7 +360,7 @@ impl RaftNetwork<Raft> for Peer {
         let outcome = tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = self.net.ask(self.node, self.target, self.sends(parcel), answer_image) => match sent {
+            sent = self.net.ask(self.node, self.target, self.sends(parcel), answer_snapshot) => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(error) => Err(StreamingError::Unreachable(Unreachable::new(&error))),
             },

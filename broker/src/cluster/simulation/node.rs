@@ -8,12 +8,12 @@ use std::sync::{Arc, Mutex};
 
 use super::super::campaign;
 use super::super::committed::Queue;
+use super::super::hard_state::HardState;
 use super::super::lease::Lease;
 use super::super::link::{Link, Standing};
 use super::super::log::{ManualWriter, Synced, next};
 use super::super::machine::Machine;
 use super::super::mark::Mark;
-use super::super::points::Points;
 use super::super::raft::{Address, LogId, Membership, Raft, StoredMembership, config};
 use super::super::record;
 use super::super::watch::Watch;
@@ -51,7 +51,7 @@ pub(super) struct Node {
     pub(super) id: u64,
     net: Net,
     dir: PathBuf,
-    points: SimFiles,
+    hard_state: SimFiles,
     pub(super) journal: SimFiles,
     /// What the journal of a fresh directory begins after.
     begins_after: Option<Applied>,
@@ -91,7 +91,7 @@ impl Node {
             id,
             net: net.clone(),
             dir,
-            points: files(),
+            hard_state: files(),
             journal: files(),
             begins_after: None,
             slow: false,
@@ -110,8 +110,9 @@ impl Node {
         std::fs::create_dir_all(self.dir.join("store")).unwrap();
         found(&self.dir.join("store"), &mark, FOUNDING);
         self.begins_after = Some(FOUNDING);
-        let points = Points { cluster_id: Some("simulated".to_owned()), purged: Some(last), healing: None, ..Points::new(self.id) };
-        points.save(&self.points).unwrap();
+        let hard_state =
+            HardState { cluster_id: Some("simulated".to_owned()), purged: Some(last), healing: None, ..HardState::new(self.id) };
+        hard_state.save(&self.hard_state).unwrap();
     }
 
     /// Has a snapshot that was received take the place of store and journal.
@@ -129,19 +130,19 @@ impl Node {
         let applied = store.applied().unwrap();
         self.journal = files();
         self.begins_after = Some(applied);
-        let mut points = Points::load(&self.points).unwrap().unwrap_or_else(|| Points::new(self.id));
-        points.purged = Mark::of(&store).unwrap().and_then(|mark| mark.last).or(points.purged);
-        points.save(&self.points).unwrap();
+        let mut hard_state = HardState::load(&self.hard_state).unwrap().unwrap_or_else(|| HardState::new(self.id));
+        hard_state.purged = Mark::of(&store).unwrap().and_then(|mark| mark.last).or(hard_state.purged);
+        hard_state.save(&self.hard_state).unwrap();
         self.net.ledger.note(self.id, format!("takes over a snapshot through {}", applied.index));
         self.net.ledger.count(|covered| &mut covered.snapshots);
     }
 
-    fn open(&self, points: &Points) -> Result<(Store, Journal<DiskFiles>, Option<LogId>), JournalError> {
+    fn open(&self, hard_state: &HardState) -> Result<(Store, Journal<DiskFiles>, Option<LogId>), JournalError> {
         std::fs::create_dir_all(self.dir.join("store")).unwrap();
         let store = Store::open(&self.dir.join("store"), store_options()).unwrap();
         let mut options = journal::Options::new(u128::from(self.id));
         options.segment_bytes = SEGMENT_BYTES;
-        options.keep_from = points.kept_from();
+        options.keep_from = hard_state.kept_from();
         // A directory that was written to says itself what it begins after.
         let written = !self.journal.list().unwrap().is_empty();
         options.begins_after = self.begins_after.filter(|_| !written);
@@ -156,31 +157,31 @@ impl Node {
     /// Starts it on what its disk holds.
     pub(super) fn start(&mut self) {
         self.settle();
-        let mut points = match Points::load(&self.points).unwrap() {
-            Some(points) => points,
-            None => Points::new(self.id),
+        let mut hard_state = match HardState::load(&self.hard_state).unwrap() {
+            Some(hard_state) => hard_state,
+            None => HardState::new(self.id),
         };
-        let opened = match self.open(&points) {
+        let opened = match self.open(&hard_state) {
             Err(error) if error.is_damage() => {
                 self.net.ledger.note(self.id, format!("is damaged and begins empty: {error}"));
-                points.lose_log();
-                points.save(&self.points).unwrap();
+                hard_state.lose_log();
+                hard_state.save(&self.hard_state).unwrap();
                 self.journal = files();
                 self.begins_after = None;
                 std::fs::remove_dir_all(self.dir.join("store")).unwrap();
-                self.open(&points)
+                self.open(&hard_state)
             }
             opened => opened,
         };
         let (store, journal, last) = opened.unwrap();
         let store = Arc::new(store);
         let mark = Mark::of(&store).unwrap().unwrap_or_default();
-        let last = last.or_else(|| mark.last.max(points.purged));
+        let last = last.or_else(|| mark.last.max(hard_state.purged));
         let applied = next(mark.last);
-        let healing = points.healing.is_some();
+        let healing = hard_state.healing.is_some();
         let reader = journal.reader();
-        let (log, writer) = ManualWriter::open(journal, self.points.clone().into(), points, last, applied);
-        let standing = Arc::new(Standing::new(&log.points()));
+        let (log, writer) = ManualWriter::open(journal, self.hard_state.clone().into(), hard_state, last, applied);
+        let standing = Arc::new(Standing::new(&log.hard_state()));
         let lease = Arc::new(Lease::new(self.id));
         let (back, commands) = channel();
         let door = Door::new(self.id, back.clone());
@@ -263,7 +264,7 @@ impl Node {
         super::runtime::kill(self.id);
         super::runtime::pause(self.id, false);
         self.up = None;
-        for files in [&self.journal, &self.points] {
+        for files in [&self.journal, &self.hard_state] {
             if power { files.power_loss() } else { files.kill() }
         }
     }
@@ -278,7 +279,7 @@ impl Node {
 
     /// Its disk is replaced by an empty one, as if a volume were not mounted.
     pub(super) fn lose_disk(&mut self) {
-        (self.points, self.journal, self.begins_after) = (files(), files(), None);
+        (self.hard_state, self.journal, self.begins_after) = (files(), files(), None);
         for part in ["store", "incoming"] {
             let path = self.dir.join(part);
             if path.exists() {
@@ -341,7 +342,7 @@ impl Node {
     pub(super) fn is_over(&self) -> Option<&'static str> {
         use std::sync::atomic::Ordering::Acquire;
         let up = self.up.as_ref()?;
-        if self.journal.is_down() || self.points.is_down() {
+        if self.journal.is_down() || self.hard_state.is_down() {
             return Some("crashes in the middle of a write");
         }
         if up.standing.failed.load(Acquire) {

@@ -4,7 +4,7 @@ use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, SnapshotMeta};
 
 use super::super::machine::{Builder, Machine};
-use super::super::raft::{Address, Entry, Image, LogId, Raft, StorageError, StoredMembership};
+use super::super::raft::{Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
 use super::ledger::Ledger;
 use crate::files::DiskFiles;
 
@@ -40,11 +40,11 @@ impl RaftStateMachine<Raft> for Witness {
         self.machine.get_snapshot_builder().await
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Image>, StorageError> {
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotData>, StorageError> {
         self.machine.begin_receiving_snapshot().await
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta<u64, Address>, snapshot: Box<Image>) -> Result<(), StorageError> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta<u64, Address>, snapshot: Box<SnapshotData>) -> Result<(), StorageError> {
         self.machine.install_snapshot(meta, snapshot).await
     }
 

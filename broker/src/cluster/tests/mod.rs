@@ -10,8 +10,8 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
+use super::hard_state::HardState;
 use super::log::Log;
-use super::points::Points;
 use super::raft::LogId;
 use super::record;
 use crate::files::DiskFiles;
@@ -30,17 +30,17 @@ fn run(work: impl Future<Output = ()>) {
 /// A log over small segments, whose store would have included nothing but what was purged.
 fn open_log(path: &Path) -> Log<DiskFiles> {
     let files = DiskFiles::open(path).unwrap();
-    let points = Points::load(&files).unwrap().unwrap_or_else(|| Points::new(1));
+    let hard_state = HardState::load(&files).unwrap().unwrap_or_else(|| HardState::new(1));
     let mut options = journal::Options { segment_bytes: 64 * 1024, ..journal::Options::new(1) };
-    options.keep_from = points.kept_from();
+    options.keep_from = hard_state.kept_from();
     let journal_files = DiskFiles::open(&path.join("journal")).unwrap();
     let after = purged_record(path);
-    let mut last: Option<LogId> = points.purged;
+    let mut last: Option<LogId> = hard_state.purged;
     let journal = Journal::open(journal_files, options, after, &mut |record| {
         last = Some(record::log_id_of(&record)?);
         Ok(())
     });
-    Log::start(journal.unwrap(), files, points, last, 0).unwrap()
+    Log::start(journal.unwrap(), files, hard_state, last, 0).unwrap()
 }
 
 /// What a store's checkpoint would say: tests keep it beside the log.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use super::super::hard_state::HardState;
 use super::super::mark::Mark;
-use super::super::points::Points;
 use super::super::raft::{Address, Membership, StoredMembership};
 use super::super::record::log_id;
 use super::super::recovery::{Recovery, RecoveryError};
@@ -34,8 +34,8 @@ fn survivor(path: &Path) {
     let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
     options.begins_after = Some(applied);
     Journal::open(DiskFiles::open(&path.join("journal")).unwrap(), options, applied, &mut |_| Ok(())).unwrap().close().unwrap();
-    let points = Points { cluster_id: Some("lost".to_owned()), purged: last, healing: None, ..Points::new(2) };
-    points.save(&DiskFiles::open(path).unwrap()).unwrap();
+    let hard_state = HardState { cluster_id: Some("lost".to_owned()), purged: last, healing: None, ..HardState::new(2) };
+    hard_state.save(&DiskFiles::open(path).unwrap()).unwrap();
 }
 
 #[test]
@@ -50,9 +50,9 @@ fn a_node_that_has_lost_its_votes_is_recovered_by_the_names_that_its_user_knows(
     let recovery = open(Some(2), Some("lost")).unwrap();
     assert_eq!(recovery.survivor().others.len(), 2);
     recovery.finish().unwrap();
-    let points = Points::load(&DiskFiles::open(home.path()).unwrap()).unwrap().unwrap();
-    assert_eq!((points.node_id, points.recovered_from), (2, vec!["lost".to_owned()]));
-    assert_eq!(points.vote.map(|vote| vote.leader_id.term), Some(3), "what comes next is newer than its log");
+    let hard_state = HardState::load(&DiskFiles::open(home.path()).unwrap()).unwrap().unwrap();
+    assert_eq!((hard_state.node_id, hard_state.recovered_from), (2, vec!["lost".to_owned()]));
+    assert_eq!(hard_state.vote.map(|vote| vote.leader_id.term), Some(3), "what comes next is newer than its log");
 }
 
 #[test]
@@ -65,8 +65,8 @@ fn a_recovery_that_was_cut_short_goes_on_and_forgets_nothing() {
     let left = again.survivor();
     assert_eq!((left.cluster_id.as_str(), left.others.len()), ("lost", 2), "its user knows no other name");
     let name = again.finish().unwrap();
-    let points = Points::load(&DiskFiles::open(home.path()).unwrap()).unwrap().unwrap();
-    assert_eq!((points.cluster_id, points.recovered_from), (Some(name.clone()), vec!["lost".to_owned()]));
+    let hard_state = HardState::load(&DiskFiles::open(home.path()).unwrap()).unwrap().unwrap();
+    assert_eq!((hard_state.cluster_id, hard_state.recovered_from), (Some(name.clone()), vec!["lost".to_owned()]));
     let Err(RecoveryError::Alone { node: 2, cluster }) = open() else { panic!("it needs nobody any more") };
     assert_eq!(cluster, name);
 }

@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::Path;
 
+use super::super::hard_state::HardState;
 use super::super::home::{begin_incoming, complete_incoming, settle};
-use super::super::image::{self, Incoming};
 use super::super::mark::Mark;
-use super::super::points::Points;
-use super::super::raft::Image;
+use super::super::raft::SnapshotData;
 use super::super::record::log_id;
+use super::super::snapshot::{self, Incoming};
 use super::{home, run};
 use crate::files::DiskFiles;
 use crate::journal::{self, Batch, Journal};
@@ -67,7 +67,7 @@ fn rows(store: &Store) -> usize {
 
 /// A node's files: some rows, three records.
 fn old(path: &Path) {
-    Points::new(1).save(&DiskFiles::open(path).unwrap()).unwrap();
+    HardState::new(1).save(&DiskFiles::open(path).unwrap()).unwrap();
     let store = Store::open(&path.join("store"), StoreOptions::default()).unwrap();
     let files = DiskFiles::open(&path.join("journal")).unwrap();
     let options = journal::Options::new(u128::from_be_bytes(store.store_id()));
@@ -87,7 +87,7 @@ async fn receive(path: &Path) {
     let store = Store::open(source.path(), StoreOptions::default()).unwrap();
     fill(&store, 5_000, Applied { term: 3, index: 40, crc: 77 });
     let mut incoming = Incoming::begin(&begin_incoming(path).unwrap()).unwrap();
-    let mut chunks = image::read(Image(store.snapshot().unwrap()));
+    let mut chunks = snapshot::read(SnapshotData(store.snapshot().unwrap()));
     let mut count = 0;
     while let Some(chunk) = chunks.recv().await {
         incoming.add(&chunk.unwrap()).unwrap();
@@ -102,8 +102,8 @@ fn settle_in(path: &Path) {
 }
 
 fn assert_new(path: &Path) {
-    let points = Points::load(&DiskFiles::open(path).unwrap()).unwrap().unwrap();
-    assert_eq!(points.purged, Some(log_id(NEW.term, NEW.index)), "the log begins behind the snapshot");
+    let hard_state = HardState::load(&DiskFiles::open(path).unwrap()).unwrap().unwrap();
+    assert_eq!(hard_state.purged, Some(log_id(NEW.term, NEW.index)), "the log begins behind the snapshot");
     let store = Store::open(&path.join("store"), StoreOptions::default()).unwrap();
     assert_eq!((store.applied().unwrap(), rows(&store)), (NEW, 5_000));
     let reader = store.reader();

@@ -9,12 +9,12 @@ use openraft::{OptionalSend, SnapshotMeta};
 use tempfile::TempDir;
 
 use super::super::committed::{Content, Queue};
-use super::super::image::{self, Incoming};
 use super::super::log::Log;
 use super::super::machine::{Builder, Machine};
 use super::super::mark::Mark;
-use super::super::raft::{Address, Entry, Image, LogId, Raft, StorageError, StoredMembership};
+use super::super::raft::{Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
 use super::super::record::journal_index;
+use super::super::snapshot::{self, Incoming};
 use super::{home, open_log};
 use crate::files::DiskFiles;
 use crate::store::{Applied, Checkpoint, Location, Payloads, Store, StoreOptions};
@@ -87,16 +87,16 @@ impl RaftStateMachine<Raft> for Played {
         self.machine.get_snapshot_builder().await
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Image>, StorageError> {
-        Ok(Box::new(Image(self.store.snapshot().unwrap())))
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotData>, StorageError> {
+        Ok(Box::new(SnapshotData(self.store.snapshot().unwrap())))
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta<u64, Address>, snapshot: Box<Image>) -> Result<(), StorageError> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta<u64, Address>, snapshot: Box<SnapshotData>) -> Result<(), StorageError> {
         self.installed += 1;
         let path = self.directory.path().join(format!("installed-{}", self.installed));
         std::fs::create_dir(&path).unwrap();
         let mut incoming = Incoming::begin(&path).unwrap();
-        let mut chunks = image::read(*snapshot);
+        let mut chunks = snapshot::read(*snapshot);
         while let Some(chunk) = chunks.recv().await {
             incoming.add(&chunk.unwrap()).unwrap();
         }

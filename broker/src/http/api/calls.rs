@@ -34,7 +34,7 @@ const TIMEOUT_MS: u64 = 30_000;
 const MAY_HAVE_LEFT: Duration = Duration::from_secs(5);
 
 /// It waits for its reply.
-pub(super) fn patient_routes() -> OpenApiRouter<HttpState> {
+pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(call))
 }
 

@@ -22,7 +22,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 }
 
 /// Those that wait for a node to catch up, or to lead.
-pub(super) fn patient_routes() -> OpenApiRouter<HttpState> {
+pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(add)).routes(routes!(remove)).routes(routes!(transfer))
 }
 

@@ -31,7 +31,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 }
 
 /// Those that may wait.
-pub(super) fn patient_routes() -> OpenApiRouter<HttpState> {
+pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(fetch))
 }
 

@@ -35,7 +35,7 @@ use utoipa_axum::router::OpenApiRouter;
 use super::HttpState;
 
 /// How long a request may take that waits for a message or a reply, and has been told how long at most.
-pub(super) const PATIENCE: Duration = Duration::from_millis(calls::TIMEOUT_MS_MAX + 30_000);
+pub(super) const LONG_POLL_TIMEOUT: Duration = Duration::from_millis(calls::TIMEOUT_MS_MAX + 30_000);
 
 /// Every route of REST but those that wait.
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
@@ -59,6 +59,6 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 }
 
 /// Those that wait for a message, a reply or another node.
-pub(super) fn patient_routes() -> OpenApiRouter<HttpState> {
-    leases::patient_routes().merge(calls::patient_routes()).merge(cluster::patient_routes())
+pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
+    leases::long_poll_routes().merge(calls::long_poll_routes()).merge(cluster::long_poll_routes())
 }

@@ -31,7 +31,7 @@ use view::{Event, GroupView, Watch};
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 
 /// How long a client may take to read one event.
-const PATIENCE: Duration = Duration::from_secs(30);
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Opens the stream of events.
 pub(super) async fn events(
@@ -154,7 +154,7 @@ impl Watcher {
     }
 
     async fn send(&mut self, message: Message) -> Result<(), Gone> {
-        match timeout(PATIENCE, self.socket.send(message)).await {
+        match timeout(SEND_TIMEOUT, self.socket.send(message)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Gone),
         }

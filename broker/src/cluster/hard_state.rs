@@ -1,5 +1,7 @@
-//! What a node must never forget besides its log: who it is, whom it voted for, what is gone from its log. One small file, replaced as a
-//! whole, so that after a crash it is the old one or the new one.
+//! Raft's hard state: what a node must keep besides its log. That is its identity, its vote, and the last purged entry.
+//!
+//! It is one small file that is replaced atomically, so a crash leaves either the old or the new state. This module does not decide when
+//! the state changes. Read on in `log.rs`.
 
 use std::io;
 
@@ -17,50 +19,51 @@ pub(crate) const NAME: &str = "cluster.json";
 /// The file's format.
 const VERSION: u32 = 1;
 
+/// The content of the file. The names of the fields are stored, so they must not change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Points {
+pub(crate) struct HardState {
     pub(crate) version: u32,
     pub(crate) node_id: u64,
-    /// None: no cluster has taken this node up.
+    /// `None`: the node has not joined a cluster yet.
     pub(crate) cluster_id: Option<String>,
     pub(crate) vote: Option<Vote>,
-    /// The last entry that is gone from the log.
+    /// The last entry that was purged from the log.
     pub(crate) purged: Option<LogId>,
-    /// Nodes that the bootstrap still has to take up: `id=host:port`.
+    /// Nodes that the bootstrap still has to add, each with its id and its `host:port`.
     pub(crate) invited: Vec<(u64, String)>,
-    /// The node has no files yet, or has lost them, and does not vote before it has this entry, or, while none is known, at all.
+    /// Set while the node has no files yet or has lost them. The node does not vote until it has caught up.
     pub(crate) healing: Option<Healing>,
-    /// The cluster that counts instead of this one; the node does not start.
+    /// The cluster that has replaced this one. If it is set, the node refuses to start.
     #[serde(default)]
     pub(crate) gives_way_to: Option<Successor>,
-    /// The clusters whose majority was lost, if `qwer-q cluster recover` has made the first node of a new one of this node.
+    /// The clusters that lost their majority, if `qwer-q cluster recover` has made this node the first node of a new cluster.
     #[serde(default)]
     pub(crate) recovered_from: Vec<String>,
-    /// That command was cut short; only the same command goes on.
+    /// `qwer-q cluster recover` was interrupted. The node does not start until that command has run again.
     #[serde(default)]
     pub(crate) is_recovering: bool,
 }
 
-/// How far a node that lost its files must come.
+/// How far a node that has lost its files must catch up before it votes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Healing {
-    /// The leader's last index when it was first heard of.
+    /// The leader's last index when this node first heard from it. `None`: it has not heard from a leader yet.
     pub(crate) until: Option<u64>,
-    /// It has lost its votes too, and has not learnt yet which leaders it may follow: see `promises.rs`.
+    /// The node has also lost its vote, and does not know yet which leaders it may follow. See `promises.rs`.
     #[serde(default)]
     pub(crate) has_no_promises: bool,
-    /// The last entry that the others had when it learnt that.
+    /// The last entry that the other nodes had when this node learnt which leaders it may follow.
     #[serde(default)]
     pub(crate) last: Option<LogId>,
 }
 
 /// Why the file cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PointsError {
-    /// The system refuses.
+pub(crate) enum HardStateError {
+    /// A file operation failed.
     #[error("{file}: {action} failed")]
     Io { file: String, action: &'static str, source: io::Error },
-    /// It is damaged.
+    /// The file is damaged.
     #[error(
         "{file} is damaged, and without it this node could vote twice; it cannot come back under its number. Remove it from the cluster \
          (`qwer-q cluster remove`), empty its data directory, and start it with a new --cluster-node-id to add it again"
@@ -71,11 +74,11 @@ pub(crate) enum PointsError {
     Newer { file: String, found: u32 },
 }
 
-impl Points {
-    /// Of a node with an empty directory. It may be one that voted before and has lost its disk, so it must catch up before it votes.
-    pub(crate) fn new(node_id: u64) -> Points {
+impl HardState {
+    /// The state of a node with an empty directory. The node may have voted before and lost its disk, so it must catch up before it votes.
+    pub(crate) fn new(node_id: u64) -> HardState {
         let healing = Some(Healing { has_no_promises: true, ..Healing::default() });
-        Points {
+        HardState {
             version: VERSION,
             node_id,
             cluster_id: None,
@@ -95,9 +98,11 @@ impl Points {
         self.purged = None;
     }
 
-    /// After a start nobody leads before somebody is heard. A leader that comes back does not go on in its term, which openraft would have it
-    /// do: it may have lost entries that others have already (see `log.rs`), and would give their indexes to other entries of the same term.
-    /// It stands for election again. Of another leader it is not known whether it lives. The vote itself stays.
+    /// Keeps the vote, but forgets that it made a leader. A node does this at each start.
+    ///
+    /// Otherwise openraft would let a restarted leader continue its term. That leader may have lost entries that its followers already have
+    /// (see `log.rs`), and would use their indexes for other entries of the same term. So it must win a new election. If another node was
+    /// the leader, this node cannot know whether it is still alive.
     pub(crate) fn forget_leader(&mut self) {
         if let Some(vote) = &mut self.vote {
             vote.committed = false;
@@ -110,14 +115,14 @@ impl Points {
     }
 
     /// Reads the file; `None` when there is none.
-    pub(crate) fn load<F: Files>(files: &F) -> Result<Option<Points>, PointsError> {
-        let io = |action| move |source| PointsError::Io { file: files.display(NAME), action, source };
+    pub(crate) fn load<F: Files>(files: &F) -> Result<Option<HardState>, HardStateError> {
+        let io = |action| move |source| HardStateError::Io { file: files.display(NAME), action, source };
         if !files.list().map_err(io("listing the directory"))?.iter().any(|name| name == NAME) {
             return Ok(None);
         }
         let file = files.open(NAME).map_err(io("opening it"))?;
         let length = file.len().map_err(io("reading it"))?;
-        let damaged = || PointsError::Damaged { file: files.display(NAME) };
+        let damaged = || HardStateError::Damaged { file: files.display(NAME) };
         let mut bytes = vec![0; usize::try_from(length).map_err(|_| damaged())?];
         file.read_at(0, &mut bytes).map_err(io("reading it"))?;
         let (crc, json) = bytes.split_first_chunk::<9>().ok_or_else(damaged)?;
@@ -126,14 +131,14 @@ impl Points {
         }
         let found: Version = serde_json::from_slice(json).map_err(|_| damaged())?;
         if found.version > VERSION {
-            return Err(PointsError::Newer { file: files.display(NAME), found: found.version });
+            return Err(HardStateError::Newer { file: files.display(NAME), found: found.version });
         }
         serde_json::from_slice(json).map(Some).map_err(|_| damaged())
     }
 
     /// Replaces the file; durable on return.
-    pub(crate) fn save<F: Files>(&self, files: &F) -> Result<(), PointsError> {
-        let io = |action| move |source| PointsError::Io { file: files.display(NAME), action, source };
+    pub(crate) fn save<F: Files>(&self, files: &F) -> Result<(), HardStateError> {
+        let io = |action| move |source| HardStateError::Io { file: files.display(NAME), action, source };
         let json = serde_json::to_vec(self).expect("numbers and text");
         let new = format!("{NAME}.new");
         if files.list().map_err(io("listing the directory"))?.contains(&new) {
@@ -167,13 +172,13 @@ mod tests {
     fn points_come_back_and_a_damaged_file_is_refused() {
         let home = tempfile::tempdir().unwrap();
         let files = DiskFiles::open(home.path()).unwrap();
-        assert_eq!(Points::load(&files).unwrap(), None);
-        let mut points = Points::new(3);
-        points.save(&files).unwrap();
-        points.vote = Some(Vote::new_committed(7, 3));
-        points.healing = Some(Healing::default());
-        points.save(&files).unwrap();
-        assert_eq!(Points::load(&files).unwrap(), Some(points));
+        assert_eq!(HardState::load(&files).unwrap(), None);
+        let mut hard_state = HardState::new(3);
+        hard_state.save(&files).unwrap();
+        hard_state.vote = Some(Vote::new_committed(7, 3));
+        hard_state.healing = Some(Healing::default());
+        hard_state.save(&files).unwrap();
+        assert_eq!(HardState::load(&files).unwrap(), Some(hard_state));
 
         let path = home.path().join(NAME);
         let whole = std::fs::read(&path).unwrap();
@@ -181,9 +186,9 @@ mod tests {
             let mut bytes = whole.clone();
             bytes[at] ^= 1;
             std::fs::write(&path, &bytes).unwrap();
-            assert!(matches!(Points::load(&files), Err(PointsError::Damaged { .. })), "byte {at}");
+            assert!(matches!(HardState::load(&files), Err(HardStateError::Damaged { .. })), "byte {at}");
             std::fs::write(&path, &whole[..at]).unwrap();
-            assert!(matches!(Points::load(&files), Err(PointsError::Damaged { .. })), "{at} bytes");
+            assert!(matches!(HardState::load(&files), Err(HardStateError::Damaged { .. })), "{at} bytes");
         }
     }
 }

@@ -1,44 +1,45 @@
-//! A snapshot as it travels: all rows and messages of a store, in chunks, and the store that is built of them on the other side.
+//! The transfer of a snapshot. The sender cuts all rows and messages of its store into chunks. The receiver builds a store from them.
 //!
 //! A chunk is a series of items. `0 | key length u32 | value length u32 | key | value` is a row, `1 | key (13 bytes) | length u32 | payload`
-//! a message; numbers are little-endian, rows come before messages, each in key order. It knows nothing of sockets nor of what a row means.
+//! is a message. Numbers are little-endian. Rows come before messages, and both are in key order.
+//!
+//! This module knows neither sockets nor the meaning of a row. `network/peer.rs` sends the chunks, and `network/server.rs` receives them.
 
 use std::io;
 use std::path::Path;
 
 use tokio::sync::mpsc;
 
-use super::raft::Image;
+use super::raft::SnapshotData;
 use crate::limits::SNAPSHOT_CHUNK_BYTES;
 use crate::store::{Applied, Checkpoint, Location, MessageKey, MessageRun, Payloads, RowChange, Store, StoreError, StoreOptions};
 
 /// Chunks that are read ahead.
-const AHEAD: usize = 2;
+const READ_AHEAD_CHUNKS: usize = 2;
 
 const ROW: u8 = 0;
 const MESSAGE: u8 = 1;
 
-/// Reads a snapshot in chunks, on a thread of its own, until all is read or nobody receives any more.
-pub(crate) fn read(image: Image) -> mpsc::Receiver<Result<Vec<u8>, StoreError>> {
-    let (chunks, receiver) = mpsc::channel(AHEAD);
+/// Reads a snapshot in chunks, on a thread of its own, until it has read everything or the receiver is dropped.
+pub(crate) fn read(snapshot: SnapshotData) -> mpsc::Receiver<Result<Vec<u8>, StoreError>> {
+    let (chunks, receiver) = mpsc::channel(READ_AHEAD_CHUNKS);
     tokio::task::spawn_blocking(move || {
-        // Nobody receives any more: then nobody wants the rest.
-        each_chunk(&image, |chunk| chunks.blocking_send(chunk).is_ok());
+        each_chunk(&snapshot, |chunk| chunks.blocking_send(chunk).is_ok());
     });
     receiver
 }
 
-/// Gives `take` the chunks of a snapshot, until it wants no more or one cannot be read.
-pub(crate) fn each_chunk(image: &Image, mut take: impl FnMut(Result<Vec<u8>, StoreError>) -> bool) {
+/// Passes the chunks of a snapshot to `take`, until `take` returns false or a chunk cannot be read.
+pub(crate) fn each_chunk(snapshot: &SnapshotData, mut take: impl FnMut(Result<Vec<u8>, StoreError>) -> bool) {
     let mut rows_from = Some(Vec::new());
     let mut messages_from = Some(MessageKey { queue: 0, space: 0, number: 0 });
     loop {
         let mut chunk = Vec::with_capacity(SNAPSHOT_CHUNK_BYTES + (64 << 10));
         let read = if let Some(from) = rows_from.take() {
-            image.0.rows(&from, SNAPSHOT_CHUNK_BYTES, &mut |key, value| put_row(&mut chunk, key, value)).map(|next| rows_from = next)
+            snapshot.0.rows(&from, SNAPSHOT_CHUNK_BYTES, &mut |key, value| put_row(&mut chunk, key, value)).map(|next| rows_from = next)
         } else if let Some(from) = messages_from.take() {
             let each = &mut |key: MessageKey, payload: &[u8]| put_message(&mut chunk, key, payload);
-            image.0.messages(from, SNAPSHOT_CHUNK_BYTES, each).map(|next| messages_from = next)
+            snapshot.0.messages(from, SNAPSHOT_CHUNK_BYTES, each).map(|next| messages_from = next)
         } else {
             return;
         };
@@ -68,18 +69,18 @@ fn put_length(chunk: &mut Vec<u8>, length: usize) {
     chunk.extend_from_slice(&u32::try_from(length).expect("rows and messages are smaller than 4 GiB").to_le_bytes());
 }
 
-/// A store that is being built of a snapshot.
+/// A store that is being built from the chunks of a snapshot.
 pub(crate) struct Incoming {
     store: Store,
 }
 
-/// Why a chunk is not taken.
+/// Why a chunk cannot be added.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum IncomingError {
     /// The new store cannot be written.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// It is no chunk.
+    /// The bytes are not a valid chunk.
     #[error("a chunk of the snapshot does not decode")]
     Broken,
 }
@@ -119,14 +120,14 @@ impl Incoming {
         Ok(())
     }
 
-    /// Ends the store: it reaches `applied`. Durable on return.
+    /// Completes the store, which includes all entries up to `applied`. It is durable on return.
     pub(crate) fn finish(self, applied: Applied) -> Result<(), IncomingError> {
         self.store.checkpoint(Checkpoint { applied, ..Checkpoint::default() }, &Chunk(&[]))?;
         Ok(())
     }
 }
 
-/// Adds a message to the run that it continues.
+/// Appends a message to the last run if its key follows that run. Otherwise it begins a new run.
 fn push(runs: &mut Vec<MessageRun>, key: MessageKey, location: Location) {
     if let Some(run) = runs.last_mut() {
         let next = MessageKey { number: run.first.number + run.locations.len() as u64, ..run.first };
@@ -150,7 +151,7 @@ fn bytes<'a>(rest: &mut &'a [u8], length: usize) -> Result<&'a [u8], IncomingErr
     Ok(bytes)
 }
 
-/// The payloads of a chunk, at their places in it.
+/// Lets the store read payloads from a chunk. A location is an offset in the chunk.
 struct Chunk<'a>(&'a [u8]);
 
 impl Payloads for Chunk<'_> {
