@@ -19,7 +19,7 @@ pub(crate) struct LogThrottle(Mutex<BTreeMap<String, Instant>>);
 impl LogThrottle {
     /// Whether a line with this key may be logged now. If so, it counts as logged.
     pub(crate) fn allows(&self, key: &str) -> bool {
-        self.allows_at(what, Instant::now())
+        self.allows_at(key, Instant::now())
     }
 
     fn allows_at(&self, key: &str, now: Instant) -> bool {
