@@ -48,7 +48,7 @@ pub struct State {
     pub(crate) dues: BTreeSet<(Millis, QueueId)>,
     dirty: Dirty,
     /// Queues that were deleted, until somebody takes them.
-    gone: Vec<Queue>,
+    deleted_queues: Vec<Queue>,
 }
 
 /// What the next checkpoint must write.
@@ -414,13 +414,13 @@ impl State {
             self.dues.remove(&(first.due, id));
         }
         self.drop_orphans(queue.schemas.versions.iter().flat_map(|record| record.contents().copied()).collect());
-        self.gone.push(queue);
+        self.deleted_queues.push(queue);
         Applied::Queue(id)
     }
 
     /// Takes the queues that were deleted since the last call. They may be large: whoever drops them takes a while.
-    pub fn take_gone(&mut self) -> Vec<Queue> {
-        std::mem::take(&mut self.gone)
+    pub fn take_deleted_queues(&mut self) -> Vec<Queue> {
+        std::mem::take(&mut self.deleted_queues)
     }
 
     /// Removes those of these files that no version refers to any more.

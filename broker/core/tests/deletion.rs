@@ -51,7 +51,7 @@ fn files_of_contracts_go_with_the_last_queue_that_has_them() {
 fn a_deleted_queue_is_dropped_by_whoever_takes_it() {
     let mut state = two_queues();
     delete(&mut state, "orders");
-    let gone = state.take_gone();
+    let gone = state.take_deleted_queues();
     assert_eq!(gone.iter().map(|queue| &*queue.name).collect::<Vec<_>>(), ["orders"]);
-    assert!(state.take_gone().is_empty());
+    assert!(state.take_deleted_queues().is_empty());
 }

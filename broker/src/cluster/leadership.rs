@@ -1,4 +1,4 @@
-//! When a shard serves: the rules of a leadership, without the shard. `shard/leadership.rs` lives by them.
+//! When a shard serves: the rules of a leadership, without the shard. `shard/replication/` lives by them.
 
 use std::time::{Duration, Instant};
 

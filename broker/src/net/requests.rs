@@ -212,7 +212,7 @@ fn of_queue(command: fn(Asker, String) -> Command, (asker, queue): (Asker, wire:
 /// Asks for something that may be large, and returns when the answer is made: what follows on this connection waits for it.
 async fn look(shared: &Shared, command: Command) -> Result<(), Refused> {
     let (taken, made) = oneshot::channel();
-    shared.send(Command::Look(Box::new(command), taken));
+    shared.send(Command::LargeReply(Box::new(command), taken));
     // The shard drops the sender when the answer is made, and when it ends.
     let _ = made.await;
     Ok(())

@@ -118,9 +118,9 @@ mod tests {
     use prost::Message;
     use qwerq_proto::{Opcode, wire};
 
-    use super::super::Command;
-    use super::super::tests::{CLIENT, Stepped};
     use super::*;
+    use crate::shard::Command;
+    use crate::shard::tests::{CLIENT, Stepped};
 
     const HOUR: Millis = 3_600_000;
 

@@ -16,7 +16,7 @@ use crate::store::{Checkpoint, Checkpointed, StoreError};
 use qwerq_contracts::Contract;
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict};
 
-use super::traces::Traced;
+use super::monitoring::traces::Traced;
 
 /// A publish whose payloads were checked by the connection that brought it.
 #[derive(Debug)]
@@ -153,7 +153,7 @@ pub enum Command {
     /// A connection wants to know when the shard has come to this; then the sender is dropped.
     Mark(oneshot::Sender<()>),
     /// A request whose answer may be large. It waits until there is room for the answer; when the answer is made, the sender is dropped.
-    Look(Box<Command>, oneshot::Sender<()>),
+    LargeReply(Box<Command>, oneshot::Sender<()>),
     /// A frame that the connection has made itself and that must keep its place among the replies.
     Reply {
         /// The connection.
@@ -261,7 +261,7 @@ impl Command {
             Command::Register(command) => Some(command.asker),
             Command::SchemaActivate(command) => Some(command.asker),
             Command::Settle(asker, _, settle) => settle.confirm.then_some(*asker),
-            Command::Look(command, _) => command.asker(),
+            Command::LargeReply(command, _) => command.asker(),
             Command::Consume(asker, _)
             | Command::Fetch(asker, _)
             | Command::Unsubscribe(asker, _)

@@ -2,107 +2,71 @@
 //!
 //! The thread works in turns: take what has arrived, admit it into a batch, commit the batch with one sync, apply it, answer, deliver.
 //! While it waits for the disk, connections collect the next batch; that is the whole of group commit. Where a commit takes long the turn does
-//! not wait for it (`pipeline.rs`). Nothing leaves the shard before the commit of what it depends on. It never waits for a socket: frames go
-//! into outboxes. Read on in `turn` below, then `publish.rs`.
+//! not wait for it (`commit/pipeline.rs`). Nothing leaves the shard before the commit of what it depends on. It never waits for a socket:
+//! frames go into outboxes.
+//!
+//! Read on in `turn` below. A message then passes through `publish/`, `commit/` and `delivery/`. docs/architecture.md lists all folders.
 
-use crate::cluster::runtime;
-use crate::limits::{BATCH_BYTES_SOFT_MAX, LEADER_HEARTBEAT};
-
-mod activity;
-mod audit;
-mod checkpoint;
-mod clients;
+mod admin;
 mod clock;
 mod command;
-mod consume;
-mod consumers;
-mod damage;
+mod commit;
+mod connections;
 mod dead_letters;
-mod deliver;
-mod due;
-mod ending;
-mod explain;
-mod explanation;
+mod delivery;
 mod fault;
-mod fetch;
-mod free_space;
-mod gone;
-mod known_clients;
-mod latencies;
-mod leadership;
-mod log;
-mod looks;
-mod new_queues;
-mod observers;
-mod payloads;
-mod pipeline;
-mod prefetch;
+mod monitoring;
 mod publish;
-mod queues;
-mod read;
-mod readers;
-mod redrive;
-mod reply;
-mod schema_check;
-mod schema_versions;
-mod schemas;
-mod serve;
-mod sessions;
-#[cfg(test)]
-mod simulated;
+mod replication;
 mod start;
-mod stats;
-mod tail;
+mod storage;
 #[cfg(test)]
 mod tests;
-mod tokens;
-mod traces;
-mod waiting;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use qwerq_core::dispatch::{Ending, Reason};
-use qwerq_core::entry::{Item, Origin};
-use qwerq_core::{Applied, Body, Dispatch, MessageIds, Pending, Proposal, SessionId, Space, State};
-use qwerq_proto::wire;
+use qwerq_core::{Dispatch, MessageIds, Pending, State};
 
-use crate::config::Durability;
-use crate::store::{Location, Store};
+use crate::cluster::runtime;
+use crate::limits::{BATCH_BYTES_SOFT_MAX, LEADER_HEARTBEAT};
+use crate::store::Store;
 
-use activity::Activities;
-use audit::Auditing;
-pub(crate) use audit::denied_to;
-pub(crate) use checkpoint::messages_of;
-use checkpoint::{Checkpoints, Syncs};
-use clients::Clients;
-use clock::Clock;
+pub(crate) use admin::audit::denied_to;
+pub use admin::schema_check::compare;
 pub use command::{ActivateCommand, Check, Command, Compare, ConsumerInfo, Protected, PublishCommand, RegisterCommand};
-pub(crate) use damage::{Damage, Step, dead_letter_steps};
-use deliver::DeliverFrames;
-use explain::Explaining;
+pub(crate) use commit::apply::apply_entry;
+pub(crate) use dead_letters::damage::{Damage, Step, dead_letter_steps};
 pub use fault::Fault;
-use fetch::Fetches;
-use free_space::FreeSpace;
-use latencies::Latencies;
-use leadership::InCluster;
-use log::{Committed, Log};
-use looks::Looks;
-use new_queues::NewQueues;
-pub(crate) use payloads::Locations;
-use payloads::Payloads;
-use pipeline::Pipeline;
-use reply::{ItemReply, PublishReply, Reply};
-pub use schema_check::compare;
-use sessions::Sessions;
+pub use monitoring::traces::Traced;
 #[cfg(test)]
-pub(crate) use simulated::Member;
+pub(crate) use replication::simulated::Member;
 pub use start::StartError;
 pub(crate) use start::{Parts, Started};
-pub use traces::Traced;
-use traces::Traces;
+pub(crate) use storage::checkpoint::messages_of;
+pub(crate) use storage::payloads::Locations;
+
+use admin::audit::{self, Auditing};
+use admin::clients::Clients;
+use admin::explain::Explaining;
+use clock::Clock;
+use commit::log::Log;
+use commit::pipeline::Pipeline;
+use connections::large_replies::LargeReplies;
+use connections::reply::{self, Reply};
+use connections::sessions::Sessions;
+use delivery::DeliverFrames;
+use delivery::fetch::Fetches;
+use monitoring::activity::Activities;
+use monitoring::latencies::Latencies;
+use monitoring::traces::Traces;
+use publish::new_queues::NewQueues;
+use replication::InCluster;
+use storage::checkpoint::{Checkpoints, Syncs};
+use storage::free_space::FreeSpace;
+use storage::payloads::Payloads;
 
 /// Commands taken in one turn at most, so that replies and deliveries are not put off for long.
 const COMMANDS_PER_TURN: usize = 4_096;
@@ -131,7 +95,7 @@ pub struct Shard {
     auditing: Auditing,
     frames: DeliverFrames,
     fetches: Fetches,
-    looks: Looks,
+    large_replies: LargeReplies,
     /// First sequences of the Publish entries that are applied and not answered yet, by position among all entries since the last answers.
     firsts: Vec<u64>,
     scratch: Vec<u8>,
@@ -204,7 +168,7 @@ impl Shard {
             return self.follow(busy);
         }
         let has_arrived = self.begin_turn()?;
-        self.look_further()?;
+        self.resume_large_replies()?;
         self.replies.extend(self.fetches.take_postponed());
         // What is answered by now does not wait for the next command.
         let first = self.wait(busy || has_arrived || !self.replies.is_empty());
@@ -224,7 +188,7 @@ impl Shard {
         self.sessions.flush();
         self.traces.delivered();
         self.maintain()?;
-        Ok(more || self.more_due || self.looks.has_next() || self.fetches.are_postponed() || !self.searches.is_empty())
+        Ok(more || self.more_due || self.large_replies.has_next() || self.fetches.are_postponed() || !self.searches.is_empty())
     }
 
     /// Waits for a command, or until time itself asks for something.
@@ -234,7 +198,7 @@ impl Shard {
         }
         let deadlines = [self.dispatch.next_deadline(), self.fetches.next_deadline(), self.state.next_due()];
         let until_deadline = deadlines.into_iter().flatten().min().map(|at| self.clock.until(at));
-        let timeout = until_deadline.into_iter().chain(self.until_upkeep()).chain(self.looks.until_next_try()).min();
+        let timeout = until_deadline.into_iter().chain(self.until_upkeep()).chain(self.large_replies.until_next_try()).min();
         runtime::receive(&self.commands, timeout)
     }
 
@@ -323,7 +287,7 @@ impl Shard {
             Command::Heartbeat(_) | Command::Mark(_) => {}
             Command::Unheard(session) => self.dispatch.stop_listening(session),
             Command::Listening(session) => self.dispatch.listen(self.clock.now(), session),
-            Command::Look(command, taken) => self.look(*command, taken)?,
+            Command::LargeReply(command, taken) => self.reply_when_room(*command, taken)?,
             Command::Reply { session, frames } => self.replies.push(Reply::Frames { session, bytes: frames }),
             Command::Publish(command) => self.publish(*command)?,
             Command::Consume(asker, consume) => self.consume(asker, &consume)?,
@@ -394,17 +358,6 @@ impl Shard {
         Ok(())
     }
 
-    fn closed(&mut self, session: SessionId, graceful: bool) {
-        let now = self.clock.now();
-        self.client_gone(session, now);
-        self.forget_fetches(session);
-        for proposal in self.dispatch.disconnect(&self.state, now, session, graceful) {
-            self.propose(now, proposal);
-        }
-        // The outbox is closed behind the replies that still wait for the commit.
-        self.replies.push(Reply::End(session));
-    }
-
     fn tick(&mut self) -> Result<(), Fault> {
         // From here on the broker acts by itself.
         self.auditing.asking = None;
@@ -416,266 +369,5 @@ impl Shard {
         self.note_clients(now);
         self.write_denials();
         self.fall_due(now)
-    }
-
-    /// Takes up what dispatch proposes, and counts how messages end.
-    fn propose(&mut self, now: qwerq_core::Millis, proposal: Proposal) {
-        match &proposal {
-            Proposal::Settle { group, ending: Ending::Acked, .. } => self.activities.of(group.queue).acked += 1,
-            Proposal::Settle { ending: Ending::Dropped, .. } => self.parts.metrics.dropped.add(1),
-            Proposal::Settle { ending: Ending::Expired, .. } => self.parts.metrics.expired.add(1),
-            Proposal::Remove { ending: Ending::Expired, seqs, .. } => self.parts.metrics.expired.add(seqs.len() as u64),
-            Proposal::DeadLetter(dead_letter) if dead_letter.reason == Reason::Expired => self.parts.metrics.expired.add(1),
-            _ => {}
-        }
-        self.log.propose(now, proposal);
-    }
-
-    /// Makes the batch durable, applies it, and answers what waited for it.
-    fn commit(&mut self) -> Result<(), Fault> {
-        self.dead_letter_damaged()?;
-        self.write_dead_letters()?;
-        self.write()?;
-        self.pending.clear();
-        self.answer()?;
-        self.firsts.clear();
-        Ok(())
-    }
-
-    /// Makes room for another `bytes` in the batch, if there is not enough. What was in it is applied, and answered with the rest.
-    fn make_room(&mut self, bytes: usize) -> Result<(), Fault> {
-        if !self.log.has_room(bytes) {
-            self.write()?;
-            self.pending.clear();
-        }
-        Ok(())
-    }
-
-    /// Makes what is in the batch durable and applies it; nobody is answered yet.
-    fn write(&mut self) -> Result<(), Fault> {
-        if self.in_cluster.is_some() {
-            return self.replicate();
-        }
-        self.await_all()?;
-        let now = self.clock.now();
-        let started = runtime::now();
-        if let Some(committed) = self.log.commit(now)? {
-            self.pipeline.took(runtime::since(started));
-            self.traces.committed(started);
-            self.wrote(started, committed, self.pending.messages);
-        }
-        Ok(())
-    }
-
-    /// Applies a batch that is durable now, with so many new messages.
-    fn wrote(&mut self, started: Instant, committed: Committed, messages: u64) {
-        self.parts.metrics.journal_sync_us.observe_duration(runtime::since(started));
-        self.parts.metrics.journal_batch_entries.observe(messages.max(committed.entries.len() as u64));
-        self.parts.metrics.journal_batch_bytes.observe(committed.appended.buffer.len() as u64);
-        self.checkpoints.grew(committed.appended.buffer.len());
-        self.apply(committed);
-    }
-
-    fn apply(&mut self, committed: Committed) {
-        let Committed { appended, entries } = committed;
-        let now = self.clock.now();
-        for logged in entries {
-            if let Body::Publish(publish) = &logged.body {
-                let count = publish.items.len() as u64;
-                self.parts.metrics.published.add(count);
-                self.checkpoints.published(count);
-                self.activities.of(publish.queue).published += count;
-            }
-            let (start, record) = (appended.position(logged.payload_at), &appended.buffer[logged.payload_at..]);
-            let locate = |range: &_| Location::within(start, record, range);
-            let applied = apply_entry(&mut self.state, &mut self.payloads.locations, logged.now, logged.body, locate);
-            let first = match &applied {
-                Applied::Published { first, .. } => *first,
-                Applied::Moved { origin, moved, .. } => {
-                    self.count_moved(origin, moved.len() as u64);
-                    0
-                }
-                _ => 0,
-            };
-            self.firsts.push(first);
-            self.dispatch.applied(&self.state, now, &applied);
-        }
-        if let Some(buffer) = self.payloads.keep(appended) {
-            self.log.reuse(buffer);
-        }
-    }
-
-    fn count_moved(&mut self, origin: &Origin, count: u64) {
-        match origin {
-            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } => {
-                self.parts.metrics.dead_lettered.add(count);
-                self.activities.of(*queue).dead_lettered += count;
-            }
-            Origin::Redriven { .. } => self.parts.metrics.redriven.add(count),
-            Origin::Due { .. } => {}
-        }
-    }
-
-    /// Commits one entry by itself: for changes of queues, groups and contracts, which later commands must see.
-    fn commit_alone(&mut self, body: Body) -> Result<(), Fault> {
-        self.commit()?;
-        self.push_change(body);
-        self.commit()
-    }
-
-    /// Sends the replies that waited for the commit.
-    fn answer(&mut self) -> Result<(), Fault> {
-        let mut replies = std::mem::take(&mut self.replies);
-        self.auditing.answered += replies.len();
-        let now = runtime::now();
-        for reply in replies.drain(..) {
-            match reply {
-                Reply::Frames { session, bytes } => {
-                    self.count_refusal(&bytes);
-                    self.send(session, |out| out.extend_from_slice(&bytes));
-                }
-                Reply::Publish(reply) => {
-                    self.latencies.published(reply.received, now);
-                    if let Some((queue, traced)) = &reply.traced {
-                        self.traces.published(queue, traced, &reply.items, reply.received, now);
-                    }
-                    self.answer_publish(reply);
-                }
-                Reply::Fetch(fetch) => self.begin_fetch(fetch)?,
-                Reply::End(session) => {
-                    // It gets nothing later in this turn.
-                    self.hold_lease()?;
-                    self.sessions.end(session);
-                }
-            }
-        }
-        self.replies = replies;
-        Ok(())
-    }
-
-    /// Whatever way an ERROR came about, it goes out here.
-    fn count_refusal(&self, frames: &[u8]) {
-        if let Some(error) = audit::refusal_in(frames) {
-            self.parts.metrics.refused(&error);
-        }
-    }
-
-    fn answer_publish(&mut self, reply: PublishReply) {
-        let mut results = std::mem::take(&mut self.scratch);
-        results.clear();
-        let mut duplicates = 0;
-        for item in reply.items {
-            match item {
-                ItemReply::Stored { id, entry, at } => {
-                    let seq = self.firsts[entry] + u64::from(at);
-                    reply::put_stored_result(&mut results, id, Some(seq), reply.schema_version, false);
-                }
-                ItemReply::Delayed { id } => reply::put_stored_result(&mut results, id, None, reply.schema_version, false),
-                ItemReply::Duplicate { id, seq } => {
-                    duplicates += 1;
-                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, true);
-                }
-                ItemReply::DuplicateOfPending { id, queue, key } => {
-                    duplicates += 1;
-                    let seq = self.state.queue(queue).and_then(|queue| queue.remembered(&key));
-                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, true);
-                }
-                ItemReply::Refused(error) => {
-                    self.parts.metrics.refused(&error);
-                    reply::put_refused_result(&mut results, *error);
-                }
-                ItemReply::DeadLettered { id, error } => reply::put_dead_lettered_result(&mut results, id, *error),
-            }
-        }
-        if duplicates > 0 {
-            self.parts.metrics.duplicates.add(duplicates);
-        }
-        let durability = match self.parts.config.durability {
-            _ if self.in_cluster.is_some() => wire::Durability::Quorum,
-            Durability::Fsync => wire::Durability::Fsync,
-            Durability::Interval(_) => wire::Durability::Interval,
-            Durability::None => wire::Durability::None,
-        };
-        // Before the client hears of it: it may publish again at once.
-        drop(reply.place);
-        self.send(reply.asker.session, |out| {
-            reply::put_publish_ack(out, reply.asker, &mut results, durability, reply.contract_unknown);
-        });
-        self.scratch = results;
-    }
-
-    /// Appends frames to a connection's outbox, if it is still there. Says how many bytes its client has not read by then.
-    fn send(&mut self, id: SessionId, write: impl FnOnce(&mut Vec<u8>)) -> u64 {
-        self.sessions.send(id, write)
-    }
-}
-
-/// Applies one entry to the state and to what is known of payloads; for live batches and for replay.
-pub(crate) fn apply_entry(
-    state: &mut State,
-    locations: &mut Locations,
-    now: qwerq_core::Millis,
-    body: Body,
-    locate: impl Fn(&std::ops::Range<u32>) -> Location,
-) -> Applied {
-    let mut arriving = Vec::new();
-    let stored = |state: &State, queue| state.queue(queue).map_or(0, |queue| queue.messages().count());
-    let mut before = 0;
-    match &body {
-        Body::Publish(publish) => {
-            let queue = state.queue(publish.queue).expect("admission checked that the queue exists");
-            let located = |delayed: bool| {
-                let items = publish.items.iter().filter(move |item: &&Item| (item.due != 0) == delayed);
-                items.map(|item| locate(&item.stored))
-            };
-            locations.add((queue.id, Space::Live), queue.next_seq(), located(false));
-            locations.add((queue.id, Space::Delayed), queue.next_delayed(), located(true));
-        }
-        Body::Moved(moved) => arriving = moved.items.iter().map(|item| locate(&item.stored)).collect(),
-        Body::GroupDeleted { queue, .. } | Body::Sought { queue, .. } | Body::SettledThrough { queue, .. } => {
-            before = stored(state, *queue)
-        }
-        _ => {}
-    }
-    let applied = state.apply(qwerq_core::Entry { now, body });
-    match &applied {
-        Applied::Settled(settle) => forget_removed(state, locations, settle.queue, &settle.seqs),
-        Applied::Moved { origin, to, first, moved, .. } => {
-            match origin {
-                Origin::Due { queue, keys } => {
-                    keys.iter().for_each(|key| locations.remove((*queue, Space::Delayed), key.number..key.number + 1));
-                }
-                Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => {
-                    forget_removed(state, locations, *queue, seqs);
-                }
-                Origin::Invalid { .. } => {}
-            }
-            locations.add((*to, Space::Live), *first, moved.iter().map(|at| arriving[*at]));
-        }
-        Applied::Removed { queue, seqs, .. } => forget_removed(state, locations, *queue, seqs),
-        Applied::Floored { queue, to, delayed_to, .. } => {
-            locations.remove((*queue, Space::Live), 0..*to);
-            locations.remove((*queue, Space::Delayed), 0..*delayed_to);
-        }
-        Applied::Queue(queue) if state.queue(*queue).is_none() => {
-            locations.drop_queue(*queue);
-            gone::give_back(state.take_gone());
-        }
-        // All locations are looked at, so only when something went.
-        Applied::Group(queue, _) | Applied::Sought(queue, _) | Applied::SettledThrough(queue, _) => {
-            if let Some(queue) = state.queue(*queue).filter(|queue| queue.messages().count() < before) {
-                locations.retain((queue.id, Space::Live), |seq| queue.messages().get(seq).is_some());
-            }
-        }
-        _ => {}
-    }
-    applied
-}
-
-/// Forgets where those of `seqs` are that are not stored any more.
-fn forget_removed(state: &State, locations: &mut Locations, queue: qwerq_core::QueueId, seqs: &[qwerq_core::Seq]) {
-    let Some(messages) = state.queue(queue).map(qwerq_core::Queue::messages) else { return };
-    for seq in seqs.iter().filter(|seq| messages.get(**seq).is_none()) {
-        locations.remove((queue, Space::Live), *seq..*seq + 1);
     }
 }

@@ -2,18 +2,20 @@
 
 use std::path::Path;
 use std::sync::mpsc::{Sender, channel};
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 use qwerq_contracts::registry::Registry;
+use qwerq_core::SessionId;
 use qwerq_core::options::SchemaMode;
-use qwerq_proto::{ErrorCode, FrameDecoder, MAX_FRAME_BYTES, Opcode};
+use qwerq_proto::{ErrorCode, FrameDecoder, MAX_FRAME_BYTES, Opcode, wire};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
 use super::*;
 use crate::calls::Calls;
-use crate::config::Config;
+use crate::config::{Config, Durability};
 use crate::limits::{MESSAGE_BYTES_MAX, PUBLISH_ITEMS_MAX};
 use crate::metrics::{GroupsOf, Metrics, Stats};
 use crate::policies::Policies;
@@ -319,7 +321,7 @@ async fn the_next_large_answer_waits_until_the_last_one_is_read() {
     for _ in 0..4 {
         let (taken, is_made) = oneshot::channel();
         let peek = Command::Peek(CLIENT, wire::Peek { queue: "orders".to_owned(), ..wire::Peek::default() });
-        scene.send(Command::Look(Box::new(peek), taken));
+        scene.send(Command::LargeReply(Box::new(peek), taken));
         made.push(is_made);
     }
     // Somebody else is answered meanwhile, once a turn.

@@ -1,4 +1,4 @@
-//! A node: its disk, which outlives it, and what runs while it is up. Starting one is what `node.rs` and `shard/start.rs` do with real
+//! A node: its disk, which outlives it, and what runs while it is up. Starting one is what `node.rs` and `shard/start/` do with real
 //! directories: settle a snapshot, open, heal, begin where the log begins.
 
 use std::collections::{BTreeMap, BTreeSet};

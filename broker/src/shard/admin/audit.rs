@@ -1,0 +1,281 @@
+//! The audit trail: who has changed what, from where, and what came of it.
+//!
+//! A record goes into the batch of its change, so that both are durable or neither is. What is refused is summed up first
+//! (`metrics/denied.rs`). How long records are kept is the core's.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use prost::Message;
+use qwerq_core::options::SchemaMode;
+use qwerq_core::{Audited, Body, Queue, QueueId, QueueOptions, SessionId};
+use qwerq_proto::queue_option::given;
+use qwerq_proto::{FrameDecoder, Opcode, wire};
+
+use crate::limits::LISTED_BYTES_MAX;
+use crate::metrics::{Denied, is_denial};
+use crate::queue_options::options_on_wire;
+use crate::session::{Asker, Caller};
+
+use crate::shard::Shard;
+use crate::shard::command::Command;
+use crate::shard::connections::reply;
+use crate::shard::connections::reply::Reply;
+
+/// Records that AUDIT gives when the request does not say how many, and at most.
+const LISTED: (u32, u32) = (100, 1_000);
+
+/// Records that one request looks at.
+const LOOKED_AT_MAX: usize = 10_000;
+
+/// A record takes no more than this in a batch: the names in it are bounded, and a queue has some twenty options.
+pub(in crate::shard) const RECORD_BYTES_MAX: usize = 4 << 10;
+
+/// Characters that are kept of what a client calls itself.
+const CLIENT_CHARS_MAX: usize = 64;
+
+/// What a change came to.
+const DONE: &str = "done";
+
+/// What the shard does at the moment.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct Auditing {
+    /// Whose command it is.
+    pub(in crate::shard) asking: Option<SessionId>,
+    /// How many replies have gone out.
+    pub(in crate::shard) answered: usize,
+}
+
+/// What a command is to change: the action, and the queue.
+pub(in crate::shard) fn deed(command: &Command) -> Option<(&'static str, String)> {
+    let (action, queue) = match command {
+        Command::QueueCreate(_, create) => ("queue.create", &create.name),
+        Command::QueueUpdate(_, update) => ("queue.update", &update.name),
+        Command::QueueDelete(_, queue) => ("queue.delete", queue),
+        Command::QueuePurge(_, queue) => ("queue.purge", queue),
+        Command::GroupDelete(_, group) => ("group.delete", &group.queue),
+        Command::Seek(_, group) => ("group.seek", &group.queue),
+        Command::Register(register) if !register.dry_run => ("contract.register", &register.queue),
+        Command::SchemaActivate(activate) => ("contract.activate", &activate.select.queue),
+        Command::SchemaRetire(_, select) => ("contract.retire", &select.queue),
+        Command::SchemaDelete(_, queue) => ("contract.delete", queue),
+        Command::Redrive(_, redrive) => ("dlq.redrive", redrive.letters.as_ref().map(|dead_letters| &dead_letters.queue)?),
+        Command::DeadLettersPurge(_, dead_letters) => ("dlq.purge", &dead_letters.queue),
+        Command::TokenCreate(..) => ("token.create", &String::new()),
+        Command::TokenRotate(..) => ("token.rotate", &String::new()),
+        Command::TokenRevoke(..) => ("token.revoke", &String::new()),
+        _ => return None,
+    };
+    Some((action, queue.clone()))
+}
+
+/// A value that has changed; what was not there before, or is not any more, is empty.
+pub(in crate::shard) fn value(name: &str, before: impl ToString, after: impl ToString) -> wire::AuditValue {
+    wire::AuditValue { name: name.to_owned(), before: before.to_string(), after: after.to_string() }
+}
+
+/// The options that differ, as users write them.
+fn changed(before: &QueueOptions, after: &QueueOptions, schema_mode: SchemaMode) -> Vec<wire::AuditValue> {
+    let written =
+        |options| given(&options_on_wire(options, schema_mode)).into_iter().map(|(option, value)| (option, option.kind.written(&value)));
+    let pairs = written(before).zip(written(after)).filter(|((_, before), (_, after))| before != after);
+    pairs.map(|((option, before), (_, after))| value(option.name, before, after)).collect()
+}
+
+impl Shard {
+    /// Puts a change into the batch, and a record of it if it is one that operators make.
+    pub(in crate::shard) fn push_change(&mut self, body: Body) {
+        let record = self.record_of(&body);
+        self.log.push(self.clock.now(), body);
+        if let Some(record) = record {
+            self.push_record(record);
+        }
+    }
+
+    /// Puts a record of a change into the batch, which has the change too.
+    pub(super) fn push_record(&mut self, record: wire::AuditRecord) {
+        let record = match self.auditing.asking.and_then(|session| self.sessions.get(session)) {
+            Some(session) => {
+                wire::AuditRecord { client: session.client.chars().take(CLIENT_CHARS_MAX).collect(), ..by(&session.caller, record) }
+            }
+            None => wire::AuditRecord { who: "broker".to_owned(), ..record },
+        };
+        self.push_done(record);
+    }
+
+    /// Puts a record of a change into the batch that was made elsewhere.
+    pub(in crate::shard) fn deed_done(&mut self, caller: &Caller, record: wire::AuditRecord) {
+        self.push_done(by(caller, record));
+    }
+
+    fn push_done(&mut self, record: wire::AuditRecord) {
+        self.push_audited(Audited::Change, wire::AuditRecord { at_ms: self.clock.wall(), outcome: DONE.to_owned(), ..record });
+    }
+
+    /// The same for one that has all that it is to say.
+    fn push_audited(&mut self, what: Audited, record: wire::AuditRecord) {
+        // Each entry of a batch has another number, also where an older version reads it.
+        let number = self.state.next_audited() + self.log.len() as u64;
+        self.log.push(self.clock.now(), Body::Audited { what, number, record: record.encode_to_vec() });
+    }
+
+    /// What a record says of an entry; `None`: the entry is none of its business.
+    fn record_of(&self, body: &Body) -> Option<wire::AuditRecord> {
+        let schema_mode = self.parts.config.schema_mode;
+        let record = |action: &str, queue: &str, subject: String, values| wire::AuditRecord {
+            action: action.to_owned(),
+            queue: queue.to_owned(),
+            subject,
+            values,
+            ..wire::AuditRecord::default()
+        };
+        let about = |id: &QueueId, action: &str, tell: &dyn Fn(&Queue) -> (String, Vec<wire::AuditValue>)| {
+            let queue = self.state.queue(*id)?;
+            let (subject, values) = tell(queue);
+            Some(record(action, &queue.name, subject, values))
+        };
+        let active = |queue: &Queue| queue.schemas().active().map_or_else(String::new, |active| active.version.to_string());
+        match body {
+            Body::QueueCreated { name, options, .. } => {
+                let values = changed(&self.parts.config.queue_defaults, options, schema_mode);
+                let values = values.into_iter().map(|value| wire::AuditValue { before: String::new(), ..value }).collect();
+                Some(record("queue.create", name, String::new(), values))
+            }
+            Body::QueueUpdated { queue, options } => {
+                about(queue, "queue.update", &|queue| (String::new(), changed(&queue.options, options, schema_mode)))
+                    .filter(|record| !record.values.is_empty())
+            }
+            Body::QueueDeleted { queue } => {
+                about(queue, "queue.delete", &|queue| (String::new(), vec![value("messages", queue.stored_messages(), "")]))
+            }
+            Body::Purged { queue, .. } => {
+                about(queue, "queue.purge", &|queue| (String::new(), vec![value("messages", queue.stored_messages(), 0)]))
+            }
+            Body::GroupDeleted { queue, group } => about(queue, "group.delete", &|queue| {
+                let group = queue.groups().get(group);
+                (group.map_or_else(String::new, |group| group.name.clone()), Vec::new())
+            }),
+            Body::Sought { queue, group, to } => about(queue, "group.seek", &|queue| {
+                let group = queue.groups().get(group);
+                let (name, floor) = group.map_or_else(Default::default, |group| (group.name.clone(), group.ack_floor()));
+                (name, vec![value("position", floor, to)])
+            }),
+            Body::SchemaVersion { queue, record } => about(queue, "contract.register", &|queue| {
+                (record.message_type.clone(), vec![value("version", active(queue), record.version)])
+            }),
+            Body::SchemaRefreshed { queue, record } => {
+                about(queue, "contract.refresh", &|_| (record.message_type.clone(), vec![value("version", record.version, record.version)]))
+            }
+            Body::SchemaActive { queue, version } => {
+                about(queue, "contract.activate", &|queue| (String::new(), vec![value("version", active(queue), version)]))
+            }
+            Body::SchemaRetired { queue, version } => about(queue, "contract.retire", &|_| (format!("version {version}"), Vec::new())),
+            Body::SchemaDeleted { queue } => {
+                about(queue, "contract.delete", &|queue| (String::new(), vec![value("version", active(queue), "")]))
+            }
+            Body::Token { name, facts } => {
+                let action = match (facts, self.state.token(name)) {
+                    (None, _) => "token.revoke",
+                    (Some(_), Some(_)) => "token.rotate",
+                    (Some(_), None) => "token.create",
+                };
+                Some(record(action, "", name.clone(), Vec::new()))
+            }
+            // Messages, what consumers do with them, and what the broker notes for itself.
+            Body::Epoch { .. }
+            | Body::Publish(_)
+            | Body::Settle(_)
+            | Body::AttemptEnded(_)
+            | Body::Floor { .. }
+            | Body::GroupCreated { .. }
+            | Body::SchemaFile { .. }
+            | Body::Moved(_)
+            | Body::Removed { .. }
+            | Body::SettledThrough { .. }
+            | Body::KeysForgotten { .. }
+            | Body::WallClock { .. }
+            | Body::ClientSeen { .. }
+            | Body::ClientsWatched
+            | Body::Audited { .. } => None,
+        }
+    }
+
+    /// How many replies there have been so far, those that wait included.
+    pub(in crate::shard) fn replies_made(&self) -> usize {
+        self.auditing.answered + self.replies.len()
+    }
+
+    /// Notes that a command was refused, if the last reply says so and has come since there were `before`.
+    pub(in crate::shard) fn note_refusal(&self, (action, queue): (&'static str, String), before: usize) {
+        let last = self.replies.last().filter(|_| self.replies_made() > before);
+        let Some(Reply::Frames { session, bytes }) = last else { return };
+        let (Some(error), Some(session)) = (refusal_in(bytes), self.sessions.get(*session)) else { return };
+        if is_denial(&error) {
+            let denied = Denied { action: action.to_owned(), queue, ..denied_to(&session.caller) };
+            self.parts.metrics.denials.note(self.clock.wall(), denied, &error);
+        }
+    }
+
+    /// When sums of refusals want a turn.
+    pub(in crate::shard) fn until_denials_due(&self) -> Option<Duration> {
+        self.parts.metrics.denials.until_due(self.clock.wall()).map(Duration::from_millis)
+    }
+
+    /// Puts the sums of refusals into the batch when they are due, or when this is the last turn.
+    pub(in crate::shard) fn write_denials(&mut self) {
+        let is_due = self.until_denials_due().is_some_and(|left| left.is_zero() || self.stopping);
+        if is_due && self.log.has_room(RECORD_BYTES_MAX * 101) {
+            for sum in self.parts.metrics.denials.take() {
+                self.push_audited(Audited::Refusal, sum);
+            }
+        }
+    }
+
+    /// AUDIT.
+    pub(in crate::shard) fn audit(&mut self, asker: Asker, request: &wire::Audit) {
+        let limit = if request.limit == 0 { LISTED.0 } else { request.limit.min(LISTED.1) } as usize;
+        let is_wanted = |record: &wire::AuditRecord| {
+            (request.queue.is_empty() || record.queue == request.queue)
+                && request.since_ms.is_none_or(|since| record.at_ms.max(record.until_ms) >= since)
+        };
+        // What is still being summed up is newer than all records.
+        let mut records = if request.before.is_none() { self.parts.metrics.denials.so_far() } else { Vec::new() };
+        records.retain(is_wanted);
+        let (mut last, mut bytes, mut is_more) = (0, 0, false);
+        for (looked_at, (number, _, record)) in self.state.audited_before(request.before.unwrap_or(u64::MAX)).enumerate() {
+            if looked_at >= LOOKED_AT_MAX || records.len() >= limit || bytes >= LISTED_BYTES_MAX {
+                is_more = true;
+                break;
+            }
+            last = number;
+            // A newer version may have written what this one does not read.
+            let Ok(decoded) = wire::AuditRecord::decode(record) else { continue };
+            if is_wanted(&decoded) {
+                bytes += record.len();
+                records.push(wire::AuditRecord { number: Some(number), ..decoded });
+            }
+        }
+        let response = wire::AuditRecords { records, next: is_more.then_some(last) };
+        self.replies.push(reply::frame(asker, Opcode::AuditRecords, &response));
+    }
+}
+
+/// A record with whoever asked.
+fn by(caller: &Caller, record: wire::AuditRecord) -> wire::AuditRecord {
+    wire::AuditRecord { who: caller.who.to_string(), from: caller.peer.to_string(), by: caller.way.to_string(), ..record }
+}
+
+/// Whom a refusal hits. Connections of one address are one.
+pub(crate) fn denied_to(caller: &Caller) -> Denied {
+    let from = caller.peer.rsplit_once(':').map_or(&*caller.peer, |(address, _)| address);
+    Denied { who: caller.who.to_string(), from: from.to_owned(), by: caller.way.to_string(), ..Denied::default() }
+}
+
+/// The error that frames begin with, if they do.
+pub(in crate::shard) fn refusal_in(frames: &[u8]) -> Option<wire::Error> {
+    if frames.first() != Some(&(Opcode::Error as u8)) {
+        return None;
+    }
+    let frame = FrameDecoder::new(u32::MAX).decode(&mut BytesMut::from(frames)).ok()??;
+    wire::Error::decode(frame.payload).ok()
+}

@@ -1,0 +1,291 @@
+//! Dead letters as operators handle them: listed, purged, redriven, chosen by group, id, reason and time. Each request looks at a bounded
+//! number of dead letters and says where to go on, so that a large dead letter queue holds nobody up.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message;
+use qwerq_core::dispatch::Reason;
+use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
+use qwerq_core::stored::{Content, key_hash};
+use qwerq_core::{Body, GroupId, MessageId, NewMessage, Queue, QueueId, Seq};
+use qwerq_proto::wire;
+use qwerq_proto::{ErrorCode, Opcode, name};
+
+use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
+use crate::session::{Asker, RESERVED_HEADER};
+
+use super::audit::value;
+use crate::shard::commit::log::MovedMessage;
+use crate::shard::connections::reply;
+use crate::shard::dead_letters::{FAILED_AT, GROUP, REASON, SOURCE_SEQ, rfc3339};
+use crate::shard::{Fault, Shard};
+
+/// Dead letters that DEAD_LETTERS gives when the request does not say how many.
+const LISTED_DEFAULT: u32 = 100;
+
+/// Dead letters that a purge of them all looks at.
+const LETTERS_LOOKED_AT_MAX: usize = 10_000;
+
+/// Dead letters that were chosen, and where to go on.
+struct Chosen {
+    queue: QueueId,
+    dead_letters: Vec<(Seq, wire::Delivered)>,
+    /// None when the request has as many as it wants.
+    next: Option<Seq>,
+    /// The same for whoever reads page by page.
+    next_page: Option<Seq>,
+}
+
+fn header<'a>(dead_letter: &'a wire::Delivered, name: &str) -> Option<&'a str> {
+    dead_letter.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str())
+}
+
+/// Where a dead letter's message was, and its id; none: it never was in its queue.
+fn source_of(dead_letter: &wire::Delivered) -> Option<(Seq, MessageId)> {
+    Some((header(dead_letter, SOURCE_SEQ)?.parse().ok()?, MessageId(dead_letter.id.as_ref().try_into().ok()?)))
+}
+
+fn matches(wanted: &wire::DeadLetters, dead_letter: &wire::Delivered) -> bool {
+    (wanted.id.is_empty() || wanted.id == dead_letter.id)
+        && (wanted.group.is_empty() || header(dead_letter, GROUP) == Some(&wanted.group))
+        && (wanted.reason.is_empty() || header(dead_letter, REASON) == Some(&wanted.reason))
+        && wanted.since_ms.is_none_or(|since| header(dead_letter, FAILED_AT) >= Some(rfc3339(since).as_str()))
+        && wanted.until_ms.is_none_or(|until| header(dead_letter, FAILED_AT) < Some(rfc3339(until).as_str()))
+}
+
+/// Another payload is for one message: in place of many payloads it would be a mistake.
+fn check_payload(redrive: &wire::Redrive, wanted: &wire::DeadLetters) -> Result<(), wire::Error> {
+    match redrive.payload.is_some() && wanted.id.is_empty() {
+        false => Ok(()),
+        true => Err(ErrorCode::InvalidArgument.with("a redrive with another payload is for one message; name it by its id")),
+    }
+}
+
+impl Shard {
+    pub(in crate::shard) fn dead_letters(&mut self, asker: Asker, wanted: &wire::DeadLetters) -> Result<(), Fault> {
+        let wanted = wire::DeadLetters { max: if wanted.max == 0 { LISTED_DEFAULT } else { wanted.max }, ..wanted.clone() };
+        let reply = match self.choose(&wanted)? {
+            Ok(chosen) => {
+                let next_seq = chosen.next_page;
+                let messages = chosen.dead_letters.into_iter().map(|(seq, dead_letter)| wire::Delivered { seq, ..dead_letter }).collect();
+                reply::frame(asker, Opcode::Fetched, &wire::Fetched { messages, next_seq })
+            }
+            Err(error) => reply::error(asker, &error),
+        };
+        self.replies.push(reply);
+        Ok(())
+    }
+
+    pub(in crate::shard) fn dead_letters_purge(&mut self, asker: Asker, wanted: &wire::DeadLetters) -> Result<(), Fault> {
+        self.commit()?;
+        let reply = match self.choose(wanted)? {
+            Ok(Chosen { queue, dead_letters, next, .. }) => {
+                let messages = dead_letters.len() as u64;
+                if !dead_letters.is_empty() {
+                    let sources = dead_letters.iter().filter_map(|(_, dead_letter)| source_of(dead_letter)).collect();
+                    self.forget_keys(&wanted.queue, &sources);
+                    self.log.push(self.clock.now(), Body::Removed { queue, seqs: dead_letters.into_iter().map(|(seq, _)| seq).collect() });
+                    self.push_record(wire::AuditRecord {
+                        action: "dlq.purge".to_owned(),
+                        queue: wanted.queue.clone(),
+                        values: vec![value("letters", messages, "")],
+                        ..wire::AuditRecord::default()
+                    });
+                    self.commit()?;
+                }
+                reply::frame(asker, Opcode::QueuePurged, &wire::Purged { messages, next_seq: next })
+            }
+            Err(error) => reply::error(asker, &error),
+        };
+        self.replies.push(reply);
+        Ok(())
+    }
+
+    /// Enters that the idempotency keys of messages are forgotten whose dead letters go, so that they can be published again.
+    fn forget_keys(&mut self, source: &str, messages: &BTreeSet<(Seq, MessageId)>) {
+        let Some(queue) = self.state.queue_named(source) else { return };
+        let (queue, remembered) = (queue.id, queue.remembered_among(messages));
+        for seqs in remembered.chunks(MESSAGES_PER_ENTRY_MAX) {
+            self.log.push(self.clock.now(), Body::KeysForgotten { queue, seqs: seqs.to_vec() });
+        }
+    }
+
+    /// The same for all dead letters of a queue. Dead letters that are older than the keys can be are not looked at, nor more than a purge has
+    /// time for.
+    pub(super) fn forget_keys_of_dead_letters(&mut self, dlq: QueueId) -> Result<(), Fault> {
+        let dead_letters = self.state.queue(dlq).expect("just looked up");
+        let Some(source) = dead_letters.source_name().and_then(|source| self.state.queue_named(source)) else { return Ok(()) };
+        if !source.remembers_keys() {
+            return Ok(());
+        }
+        let (name, since) = (source.name.to_string(), self.clock.now().saturating_sub(source.options.dedup_window_ms));
+        let (mut next, mut messages) = (dead_letters.messages().first_since(since), BTreeSet::new());
+        for _ in 0..LETTERS_LOOKED_AT_MAX {
+            let Some(seq) = next else { break };
+            next = self.state.queue(dlq).expect("just looked up").messages().next_at(seq + 1);
+            let source = |stored: &[u8]| source_of(&wire::Delivered::decode(stored).expect("what is stored was encoded by us"));
+            messages.extend(self.payloads.with(dlq, seq, source)?.flatten());
+        }
+        self.forget_keys(&name, &messages);
+        Ok(())
+    }
+
+    pub(in crate::shard) fn redrive(&mut self, asker: Asker, redrive: &wire::Redrive) -> Result<(), Fault> {
+        // Dead letters that are being written, and publishes that count in the target's limits, come first.
+        self.commit()?;
+        let wanted = redrive.letters.clone().unwrap_or_default();
+        let chosen = match check_payload(redrive, &wanted).and_then(|()| self.redrive_target(redrive, &wanted.queue)) {
+            Ok(to) => self.choose(&wanted)?.map(|chosen| (to, chosen)),
+            Err(error) => Err(error),
+        };
+        let reply = match chosen {
+            Ok((to, chosen)) => reply::frame(asker, Opcode::Redriven, &self.redrive_all(redrive, to, chosen)?),
+            Err(error) => reply::error(asker, &error),
+        };
+        self.replies.push(reply);
+        Ok(())
+    }
+
+    /// The queue that dead letters go to.
+    fn redrive_target(&self, redrive: &wire::Redrive, source: &str) -> Result<QueueId, wire::Error> {
+        let to = if redrive.to.is_empty() { source } else { &redrive.to };
+        if name::is_dlq(to) {
+            return Err(ErrorCode::ReservedQueue
+                .with(format!("`{to}` holds dead letters, and only the broker writes to it; redrive to another queue"))
+                .detail("queue", to));
+        }
+        Ok(self.queue_of(to)?.id)
+    }
+
+    fn redrive_all(&mut self, redrive: &wire::Redrive, to: QueueId, chosen: Chosen) -> Result<wire::Redriven, Fault> {
+        let mut outcome = wire::Redriven { next_seq: chosen.next, ..wire::Redriven::default() };
+        let mut by_group: BTreeMap<Option<GroupId>, (Vec<Seq>, Vec<MovedMessage>)> = BTreeMap::new();
+        let anew = redrive.all_groups || !redrive.to.is_empty();
+        for (seq, mut dead_letter) in chosen.dead_letters {
+            if let Some(payload) = &redrive.payload {
+                dead_letter.payload = payload.clone();
+                // Whatever the dead letter was accepted under, these bytes were not.
+                dead_letter.schema_version = 0;
+            }
+            let admitted = match header(&dead_letter, REASON) == Some(Reason::Damaged.word()) && redrive.payload.is_none() {
+                true => Err(ErrorCode::InvalidArgument.with("the disk has damaged this message: redrive it with the payload that it had")),
+                false => self.admit_dead_letter(to, &dead_letter, anew),
+            };
+            match admitted {
+                Ok((only, message)) => {
+                    let (seqs, messages) = by_group.entry(only).or_default();
+                    seqs.push(seq);
+                    messages.push(message);
+                    outcome.redriven += 1;
+                }
+                Err(error) => {
+                    outcome.refused += 1;
+                    outcome.refusal.get_or_insert(error);
+                }
+            }
+        }
+        for (only, (seqs, messages)) in by_group {
+            let now = self.clock.now();
+            self.log.push_moved(now, Origin::Redriven { from: chosen.queue, seqs, to, only }, messages);
+        }
+        if outcome.redriven > 0 {
+            self.push_record(wire::AuditRecord {
+                action: "dlq.redrive".to_owned(),
+                queue: redrive.letters.as_ref().map(|dead_letters| dead_letters.queue.clone()).unwrap_or_default(),
+                subject: redrive.to.clone(),
+                values: vec![value("letters", outcome.redriven, "")],
+                ..wire::AuditRecord::default()
+            });
+        }
+        self.commit()?;
+        Ok(outcome)
+    }
+
+    /// What arrives instead of a dead letter, and for which group alone, if its queue takes it.
+    fn admit_dead_letter(
+        &mut self,
+        to: QueueId,
+        dead_letter: &wire::Delivered,
+        anew: bool,
+    ) -> Result<(Option<GroupId>, MovedMessage), wire::Error> {
+        let queue = self.state.queue(to).expect("just looked up");
+        let group = header(dead_letter, GROUP).filter(|_| !anew);
+        let only = group
+            .map(|group| self.group_of(&queue.name, group).map(|(_, id)| id))
+            .transpose()
+            .map_err(|error| wire::Error { message: format!("{}; redrive for all groups or to another queue", error.message), ..error })?;
+        let schema_version = self.check_dead_letter(queue, dead_letter)?;
+        let kept = || dead_letter.headers.iter().filter(|header| !header.name.starts_with(RESERVED_HEADER));
+        let size = dead_letter.payload.len() + kept().map(|header| header.name.len() + header.value.len()).sum::<usize>();
+        let message = NewMessage { size: size as u64, idempotency_key: "" };
+        let id = <[u8; 16]>::try_from(dead_letter.id.as_ref()).map(MessageId).expect("a stored id has 16 bytes");
+        let now = self.clock.now();
+        queue.admit(&self.pending, now, &message).map_err(|rejection| self.refused(queue, now, &rejection))?;
+        self.pending.add(to, &message, id);
+        let mut stored = Vec::with_capacity(dead_letter.payload.len() + 64);
+        let content = Content {
+            id,
+            published_at: dead_letter.published_at_ms,
+            schema_version,
+            headers: kept().map(|header| (header.name.as_str(), header.value.as_str())),
+            ordering_key: &dead_letter.ordering_key,
+            payload: &dead_letter.payload,
+        };
+        content.encode(&mut stored);
+        let size = u32::try_from(size).expect("a message fits a frame");
+        Ok((only, MovedMessage { head: ItemHead { size, key: key_hash(&dead_letter.ordering_key), ..ItemHead::default() }, stored }))
+    }
+
+    /// The version of the target's contract that a dead letter keeps: the active one, else the one that it was accepted under.
+    fn check_dead_letter(&self, queue: &Queue, dead_letter: &wire::Delivered) -> Result<u32, wire::Error> {
+        let Some(contract) = self.parts.registry.get(&queue.name) else { return Ok(0) };
+        let Some(active) = contract.active() else { return Ok(0) };
+        let unknown = self.parts.policies.unknown(&queue.name);
+        let Err(violation) = active.contract.validate(&dead_letter.payload, unknown) else { return Ok(active.version) };
+        let accepted = contract.version(dead_letter.schema_version);
+        match accepted.filter(|version| version.contract.validate(&dead_letter.payload, unknown).is_ok()) {
+            Some(version) => Ok(version.version),
+            None => Err(violation.to_error(active.version)),
+        }
+    }
+
+    /// The dead letters that a request means, from where it begins, as many as one request handles.
+    fn choose(&mut self, wanted: &wire::DeadLetters) -> Result<Result<Chosen, wire::Error>, Fault> {
+        if name::is_dlq(&wanted.queue) {
+            let source = wanted.queue.trim_end_matches(".dlq");
+            return Ok(Err(ErrorCode::InvalidArgument.with(format!("name the queue that the letters come from: `{source}`"))));
+        }
+        let dlq = format!("{}.dlq", wanted.queue);
+        let Some(queue) = self.state.queue_named(&dlq) else {
+            // A queue without dead letters has none to choose from.
+            return Ok(self.queue_of(&wanted.queue).map(|queue| Chosen {
+                queue: queue.id,
+                dead_letters: Vec::new(),
+                next: None,
+                next_page: None,
+            }));
+        };
+        let queue = (queue.id, queue.messages().next_at(wanted.from_seq));
+        let (id, mut next) = queue;
+        let max = if wanted.max == 0 { usize::MAX } else { wanted.max as usize };
+        let (mut dead_letters, mut looked_at, mut bytes) = (Vec::new(), 0, 0);
+        while let Some(seq) = next.filter(|_| looked_at < LISTED_MAX && bytes < LISTED_BYTES_MAX && dead_letters.len() < max) {
+            let messages = self.state.queue(id).expect("just found").messages();
+            let facts = messages.get(seq).expect("a stored message has facts");
+            if !dead_letters.is_empty() && bytes + facts.size as usize > LISTED_BYTES_MAX {
+                break;
+            }
+            next = messages.next_at(seq + 1);
+            looked_at += 1;
+            let dead_letter =
+                self.payloads.with(id, seq, |stored| wire::Delivered::decode(stored).expect("what is stored was encoded by us"))?;
+            let Some(dead_letter) = dead_letter else { continue };
+            if matches(wanted, &dead_letter) {
+                bytes += facts.size as usize;
+                dead_letters.push((seq, dead_letter));
+            }
+        }
+        let next_page = next;
+        Ok(Ok(Chosen { queue: id, next: next.filter(|_| dead_letters.len() < max), dead_letters, next_page }))
+    }
+}

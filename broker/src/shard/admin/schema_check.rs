@@ -1,0 +1,151 @@
+//! The compatibility check at the moment of registration: which versions count now, and what the verdict says of them.
+//!
+//! Comparing is not done here: linking a large contract would hold up every queue. The shard hands out the versions, a blocking task
+//! compares, and the command comes back with the verdict; if another version has become active meanwhile, once more.
+
+use std::collections::BTreeSet;
+
+use qwerq_core::Queue;
+use qwerq_core::options::{Against, Level};
+use qwerq_proto::{ErrorCode, wire};
+
+use qwerq_contracts::compatibility::{Candidate, Reader, Verdict, describe, is_break};
+
+use super::clients::Who;
+use crate::shard::Shard;
+use crate::shard::command::{Check, Protected};
+
+/// Breaks that a refusal spells out at most; `schema check --json` lists the rest.
+const SPELLED_OUT_MAX: usize = 1_000;
+
+/// Where the check stands.
+pub(super) enum Progress {
+    /// Done.
+    Done(Checked),
+    /// These versions are to be compared with, for these readers.
+    Compare(Vec<Candidate>, Vec<Reader>),
+}
+
+/// What a check has come to.
+#[derive(Debug, Default)]
+pub(super) struct Checked {
+    /// Breaks and warnings.
+    pub(super) findings: Vec<wire::SchemaFinding>,
+    pub(super) refused: bool,
+    /// The readers that something breaks.
+    pub(super) broken: BTreeSet<Who>,
+    /// Clients that nothing breaks, and whose word was taken against the queue's rule.
+    pub(super) trusted: Vec<String>,
+    /// Why the queue's rule decided, though only known clients were to.
+    pub(super) untrusted_because: String,
+}
+
+impl Checked {
+    /// What a reply says of it.
+    pub(super) fn on_wire(self, queue: &Queue) -> wire::SchemaResponse {
+        wire::SchemaResponse {
+            findings: self.findings,
+            compatibility: queue.options.compatibility.to_string(),
+            trusted: self.trusted,
+            untrusted_because: self.untrusted_because,
+            ..wire::SchemaResponse::default()
+        }
+    }
+}
+
+impl Shard {
+    /// Checks a candidate, which is the version `known` if it is registered already, against what the queue's rule names.
+    pub(super) fn check(&self, queue: &Queue, known: Option<u32>, protected: Protected, check: &Check) -> Progress {
+        let now = self.clock.now();
+        let versions = versions_that_count(queue, known);
+        if versions.is_empty() {
+            return Progress::Done(Checked::default());
+        }
+        let readers = self.reading_clients(queue, known, now);
+        let wanted = readers.wanted();
+        let Some(verdict) = check.verdict.as_ref().filter(|verdict| verdict.covers(&versions, &wanted)) else {
+            let mut bases = versions;
+            bases.extend(wanted.iter().map(|reader| reader.version));
+            let mut seen = BTreeSet::new();
+            bases.retain(|version| seen.insert(*version));
+            return Progress::Compare(bases.into_iter().map(|version| self.candidate(queue, version)).collect(), wanted);
+        };
+        let mut findings = verdict.findings(&versions, queue.options.compatibility);
+        let by_rule = findings.iter().any(is_break);
+        let broken = readers.check(verdict, queue, &mut findings, now);
+        let checked = Checked { findings, refused: by_rule, broken, ..Checked::default() };
+        Progress::Done(match (protected, self.why_unknown(now)) {
+            (Protected::Everybody, _) => checked,
+            (Protected::KnownClients, Some(reason)) => Checked { untrusted_because: reason, ..checked },
+            (Protected::KnownClients, None) if !checked.broken.is_empty() => Checked { refused: true, ..checked },
+            (Protected::KnownClients, None) => {
+                let trusted = if by_rule { readers.names() } else { Vec::new() };
+                Checked { refused: false, trusted, ..checked }
+            }
+        })
+    }
+
+    /// A stored version, for comparison.
+    pub(super) fn candidate(&self, queue: &Queue, version: u32) -> Candidate {
+        let record = queue.schemas().version(version).expect("the caller has it from the queue");
+        Candidate {
+            version,
+            message_type: record.message_type.clone(),
+            reply_type: record.reply_type.clone(),
+            files: self.schema_files(record),
+        }
+    }
+}
+
+/// The versions that a candidate is compared with, the active one first.
+fn versions_that_count(queue: &Queue, known: Option<u32>) -> Vec<u32> {
+    let rule = queue.options.compatibility;
+    let schemas = queue.schemas();
+    let active = schemas.active().map(|record| record.version);
+    if rule.level == Level::None || (active.is_some() && active == known) {
+        return Vec::new();
+    }
+    let mut versions: Vec<u32> = active.into_iter().collect();
+    if rule.against == Against::All {
+        let others = schemas.versions().iter().rev().map(|record| record.version);
+        versions.extend(others.filter(|version| Some(*version) != active && !schemas.is_retired(*version)));
+    }
+    versions.retain(|version| Some(*version) != known);
+    versions
+}
+
+/// The refusal that a verdict amounts to, if it is one; `clients` are those that it would hit.
+pub(super) fn refusal(queue: &Queue, checked: &Checked, protected: Protected, clients: Option<String>) -> Option<wire::Error> {
+    let for_clients = protected == Protected::KnownClients && checked.untrusted_because.is_empty();
+    let hits = |finding: &wire::SchemaFinding| finding.clients.iter().any(|client| client.breaks);
+    let counts = |finding: &&wire::SchemaFinding| if for_clients { hits(finding) } else { is_break(finding) };
+    let breaks: Vec<_> = checked.findings.iter().filter(|_| checked.refused).filter(counts).collect();
+    let first = breaks.first()?;
+    let places = if breaks.len() == 1 { "one place".to_owned() } else { format!("{} places", breaks.len()) };
+    let what = if for_clients { "clients that the broker knows".to_owned() } else { format!("the rule {}", queue.options.compatibility) };
+    let mut text = format!("the new version of `{}` breaks {what} in {places}:", queue.name);
+    for finding in breaks.iter().take(SPELLED_OUT_MAX) {
+        text.push_str("\n  ");
+        text.push_str(&describe(finding));
+    }
+    if breaks.len() > SPELLED_OUT_MAX {
+        text.push_str(&format!("\n  and {} more", breaks.len() - SPELLED_OUT_MAX));
+    }
+    if !checked.untrusted_because.is_empty() {
+        text.push_str(&format!("\n  known clients do not decide, since {}", checked.untrusted_because));
+    }
+    if let Some(clients) = clients {
+        text.push_str(&format!("\n  it would hit: {clients}"));
+    }
+    let error = ErrorCode::SchemaIncompatible.with(text);
+    Some(error.detail("queue", &queue.name).detail("breaks", breaks.len()).detail("rule", &first.rule).detail("path", &first.path))
+}
+
+/// Compares what a shard wants compared; `own` is a candidate that the shard does not have.
+///
+/// # Errors
+/// As [`Verdict::check`].
+pub fn compare(wanted: &crate::shard::Compare, own: Option<&Candidate>) -> Result<Verdict, qwerq_contracts::SchemaError> {
+    let candidate = wanted.candidate.as_ref().or(own).expect("a candidate comes from the shard or from the connection");
+    Verdict::check(candidate, &wanted.bases, &wanted.readers)
+}

@@ -1,0 +1,292 @@
+//! The batch being collected and the journal that it goes to. Entries are written straight into the batch's buffer; acks of one group
+//! share an entry.
+
+use bytes::Bytes;
+use qwerq_core::dispatch::{DeadLetter, GroupKey};
+use qwerq_core::entry::{
+    AttemptEnded, Ended, ItemHead, ItemWriter, MESSAGES_PER_ENTRY_MAX, MOVED_KIND, Moved, Origin, PUBLISH_KIND, Publish, Settle,
+};
+use qwerq_core::{Body, Entry, Millis, Proposal, QueueId, Seq};
+use rustc_hash::FxHashMap;
+
+use crate::cluster::turn::{self, Draft};
+use crate::files::{DiskFiles, Files};
+use crate::journal::{Ahead, Appended, Batch, Journal, JournalError};
+use crate::limits::BATCH_SLACK_BYTES;
+
+/// An entry of the batch, and where its payload begins in the buffer.
+#[derive(Debug)]
+pub(in crate::shard) struct Logged {
+    pub(in crate::shard) now: Millis,
+    pub(in crate::shard) body: Body,
+    pub(super) payload_at: usize,
+}
+
+/// The sync of a batch that was written ahead.
+pub(super) type AheadOnDisk = Ahead<<DiskFiles as Files>::File>;
+
+/// A batch that is durable as far as the durability mode goes.
+pub(in crate::shard) struct Committed {
+    pub(in crate::shard) appended: Appended,
+    pub(in crate::shard) entries: Vec<Logged>,
+}
+
+/// The journal and the batch that is being collected for it.
+pub(in crate::shard) struct Log {
+    /// Raft's log thread has it in a cluster.
+    journal: Option<Journal<DiskFiles>>,
+    batch_bytes_max: usize,
+    batch: Draft,
+    /// Memory for the batch after it.
+    spare: Vec<u8>,
+    entries: Vec<Logged>,
+    settles: FxHashMap<GroupKey, Vec<Seq>>,
+    ended: FxHashMap<GroupKey, Vec<Ended>>,
+    /// Groups with settles or ended attempts, in the order in which they came up.
+    groups: Vec<GroupKey>,
+    /// Dead letters, whose payloads have to be read before they can be written.
+    dead_letters: Vec<DeadLetter>,
+}
+
+/// A message that moves, in the form in which it arrives.
+pub(crate) struct MovedMessage {
+    pub(crate) head: ItemHead,
+    pub(crate) stored: Vec<u8>,
+}
+
+impl Log {
+    pub(in crate::shard) fn new(journal: Journal<DiskFiles>) -> Log {
+        Log::with(journal.batch_bytes_max(), Some(journal), Draft::records())
+    }
+
+    /// A log whose batches are proposed to a cluster, whose journals take as much.
+    pub(in crate::shard) fn proposing(batch_bytes_max: usize) -> Log {
+        Log::with(batch_bytes_max, None, Draft::proposal(Vec::new()))
+    }
+
+    fn with(batch_bytes_max: usize, journal: Option<Journal<DiskFiles>>, batch: Draft) -> Log {
+        Log {
+            journal,
+            batch_bytes_max,
+            batch,
+            spare: Vec::new(),
+            entries: Vec::new(),
+            settles: FxHashMap::default(),
+            ended: FxHashMap::default(),
+            groups: Vec::new(),
+            dead_letters: Vec::new(),
+        }
+    }
+
+    /// The journal, of a broker that runs alone.
+    pub(in crate::shard) fn journal(&mut self) -> Option<&mut Journal<DiskFiles>> {
+        self.journal.as_mut()
+    }
+
+    /// What the journal takes on the disk, of a broker that runs alone.
+    pub(in crate::shard) fn journal_bytes(&self) -> Option<u64> {
+        self.journal.as_ref().map(Journal::disk_bytes)
+    }
+
+    /// Entries so far.
+    pub(in crate::shard) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Whether there is nothing to commit.
+    pub(in crate::shard) fn is_empty(&self) -> bool {
+        self.entries.is_empty() && self.groups.is_empty() && self.dead_letters.is_empty()
+    }
+
+    /// Takes the dead letters that wait to be written.
+    pub(in crate::shard) fn take_dead_letters(&mut self) -> Vec<DeadLetter> {
+        std::mem::take(&mut self.dead_letters)
+    }
+
+    /// Bytes of the batch so far.
+    pub(in crate::shard) fn bytes(&self) -> usize {
+        self.batch.len()
+    }
+
+    /// Whether another `bytes` fit into the batch.
+    pub(in crate::shard) fn has_room(&self, bytes: usize) -> bool {
+        self.batch.len() + bytes + BATCH_SLACK_BYTES <= self.batch_bytes_max
+    }
+
+    /// Adds an entry that carries no payloads.
+    pub(in crate::shard) fn push(&mut self, now: Millis, body: Body) {
+        // A group that moves counts nothing that it settled before as settled afterwards.
+        if matches!(body, Body::Sought { .. }) {
+            self.gather(now);
+        }
+        self.batch.begin_entry(body.kind());
+        let payload_at = self.batch.buffer().len();
+        let entry = Entry { now, body };
+        entry.encode(self.batch.buffer());
+        self.batch.end_entry();
+        self.entries.push(Logged { now, body: entry.body, payload_at });
+    }
+
+    /// Begins a Publish entry; [`Log::end_publish`] ends it.
+    pub(in crate::shard) fn begin_publish(&mut self, now: Millis, queue: QueueId, items: usize) -> (ItemWriter, usize) {
+        self.batch.begin_entry(PUBLISH_KIND);
+        let payload_at = self.batch.buffer().len();
+        (ItemWriter::begin_publish(self.batch.buffer(), now, queue, items), payload_at)
+    }
+
+    /// The batch's buffer, for the items of a Publish entry.
+    pub(in crate::shard) fn buffer(&mut self) -> &mut Vec<u8> {
+        self.batch.buffer()
+    }
+
+    /// Ends a Publish entry; one without items leaves no trace.
+    pub(in crate::shard) fn end_publish(&mut self, now: Millis, queue: QueueId, writer: ItemWriter, payload_at: usize) {
+        if writer.is_empty() {
+            self.batch.abandon_entry();
+            return;
+        }
+        self.batch.end_entry();
+        self.entries.push(Logged { now, body: Body::Publish(Publish { queue, items: writer.finish() }), payload_at });
+    }
+
+    /// Adds a Moved entry, with a message for each that the origin names.
+    pub(in crate::shard) fn push_moved(&mut self, now: Millis, origin: Origin, messages: Vec<MovedMessage>) {
+        self.batch.begin_entry(MOVED_KIND);
+        let payload_at = self.batch.buffer().len();
+        let mut writer = ItemWriter::begin_moved(self.batch.buffer(), now, &origin);
+        for MovedMessage { head, stored } in messages {
+            writer.item(self.batch.buffer(), head, |out| out.extend_from_slice(&stored));
+        }
+        self.batch.end_entry();
+        self.entries.push(Logged { now, body: Body::Moved(Moved { origin, items: writer.finish() }), payload_at });
+    }
+
+    /// Adds what dispatch proposes.
+    pub(in crate::shard) fn propose(&mut self, now: Millis, proposal: Proposal) {
+        match proposal {
+            Proposal::Settle { group, seq, .. } => {
+                self.note_group(group);
+                self.settles.entry(group).or_default().push(seq);
+            }
+            Proposal::AttemptEnded { group, ended } => {
+                self.note_group(group);
+                self.ended.entry(group).or_default().push(ended);
+            }
+            Proposal::DeadLetter(dead_letter) => self.dead_letters.push(*dead_letter),
+            Proposal::Remove { queue, seqs, .. } => self.push(now, Body::Removed { queue, seqs }),
+            Proposal::Floor { queue, to } => self.push(now, Body::Floor { queue, to }),
+            Proposal::DeleteGroup { group: GroupKey { queue, group } } => self.push(now, Body::GroupDeleted { queue, group }),
+        }
+    }
+
+    fn note_group(&mut self, group: GroupKey) {
+        if self.settles.get(&group).is_none_or(Vec::is_empty) && self.ended.get(&group).is_none_or(Vec::is_empty) {
+            self.groups.push(group);
+        }
+    }
+
+    /// Whether the next batch may be collected before this one is applied: it has new messages, messages that a group is done with, and notes
+    /// that nobody acts on.
+    pub(super) fn may_go_ahead(&self) -> bool {
+        let is_simple =
+            |logged: &Logged| matches!(logged.body, Body::Publish(_) | Body::Settle(_) | Body::ClientSeen { .. } | Body::WallClock { .. });
+        let has_ended = |group| self.ended.get(group).is_some_and(|ended| !ended.is_empty());
+        self.dead_letters.is_empty() && self.entries.iter().all(is_simple) && !self.groups.iter().any(has_ended)
+    }
+
+    /// Writes the batch; with the durability mode `fsync` it is on the disk when this returns. `None`: there was nothing to write.
+    pub(in crate::shard) fn commit(&mut self, now: Millis) -> Result<Option<Committed>, JournalError> {
+        let Some((batch, entries)) = self.take_records(now) else { return Ok(None) };
+        let appended = self.own_journal().append(batch)?;
+        Ok(Some(Committed { appended, entries }))
+    }
+
+    /// Writes the batch, which is not empty, without waiting for the disk. It is committed once its sync has run, and those of all batches
+    /// before it.
+    pub(super) fn write_ahead(&mut self, now: Millis) -> Result<(Committed, AheadOnDisk), JournalError> {
+        let (batch, entries) = self.take_records(now).expect("the batch is not empty");
+        let (appended, sync) = self.own_journal().append_ahead(batch)?;
+        Ok((Committed { appended, entries }, sync))
+    }
+
+    fn own_journal(&mut self) -> &mut Journal<DiskFiles> {
+        self.journal.as_mut().expect("a broker that runs alone has its journal")
+    }
+
+    /// Takes the batch, unless there is nothing to write.
+    fn take_records(&mut self, now: Millis) -> Option<(Batch, Vec<Logged>)> {
+        self.gather(now);
+        if self.entries.is_empty() {
+            return None;
+        }
+        let Draft::Records(batch) = self.take_batch() else {
+            unreachable!("a batch that is to be proposed is not written");
+        };
+        Some((batch, std::mem::take(&mut self.entries)))
+    }
+
+    /// The batch as a proposal to the cluster. `None`: there was nothing to propose.
+    pub(in crate::shard) fn proposal(&mut self, now: Millis, term: u64, serial: u64) -> Option<(Bytes, Vec<Logged>)> {
+        self.gather(now);
+        if self.entries.is_empty() {
+            return None;
+        }
+        let Draft::Proposal { buffer, .. } = self.take_batch() else {
+            unreachable!("a batch that is to be written is not proposed");
+        };
+        Some((turn::seal(buffer, term, serial), std::mem::take(&mut self.entries)))
+    }
+
+    fn take_batch(&mut self) -> Draft {
+        let next = self.batch.next(std::mem::take(&mut self.spare));
+        std::mem::replace(&mut self.batch, next)
+    }
+
+    /// Forgets the batch.
+    pub(in crate::shard) fn discard(&mut self) {
+        self.batch = self.batch.next(Vec::new());
+        self.entries.clear();
+        self.settles.clear();
+        self.ended.clear();
+        self.groups.clear();
+        self.dead_letters.clear();
+    }
+
+    /// Makes entries of what groups have to say.
+    fn gather(&mut self, now: Millis) {
+        for group in std::mem::take(&mut self.groups) {
+            let settles = self.settles.get_mut(&group).map(std::mem::take).unwrap_or_default();
+            for seqs in settles.chunks(MESSAGES_PER_ENTRY_MAX) {
+                self.push(now, Body::Settle(Settle { queue: group.queue, group: group.group, seqs: seqs.to_vec() }));
+            }
+            let ended = self.ended.get_mut(&group).map(std::mem::take).unwrap_or_default();
+            for ended in ended.chunks(MESSAGES_PER_ENTRY_MAX) {
+                self.push(now, Body::AttemptEnded(AttemptEnded { queue: group.queue, group: group.group, ended: ended.to_vec() }));
+            }
+        }
+    }
+
+    /// Lets a later batch use this memory.
+    pub(super) fn reuse(&mut self, buffer: Vec<u8>) {
+        self.spare = buffer;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use qwerq_core::GroupId;
+    use qwerq_core::dispatch::Ending;
+
+    use super::*;
+
+    #[test]
+    fn what_a_group_has_settled_stands_before_its_seek() {
+        let mut log = Log::proposing(1 << 20);
+        let (queue, group) = (QueueId(0), GroupId(0));
+        log.propose(5, Proposal::Settle { group: GroupKey { queue, group }, seq: 7, ending: Ending::Acked });
+        log.push(5, Body::Sought { queue, group, to: 0 });
+        let (_, entries) = log.proposal(5, 1, 1).expect("two entries");
+        let bodies: Vec<_> = entries.into_iter().map(|logged| logged.body).collect();
+        assert_eq!(bodies, [Body::Settle(Settle { queue, group, seqs: vec![7] }), Body::Sought { queue, group, to: 0 }]);
+    }
+}

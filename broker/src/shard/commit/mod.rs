@@ -1,0 +1,129 @@
+//! The commit: the shard makes a batch durable, applies it, and sends the replies that waited for it.
+//!
+//! It does not know which requests filled the batch. `log.rs` collects the batch, `pipeline.rs` overlaps commits that take long, and
+//! `apply.rs` applies one entry.
+
+pub(super) mod apply;
+mod deleted_queues;
+pub(super) mod log;
+pub(super) mod pipeline;
+
+use std::time::Instant;
+
+use qwerq_core::dispatch::{Ending, Reason};
+use qwerq_core::entry::Origin;
+use qwerq_core::{Applied, Body, Proposal};
+
+use crate::cluster::runtime;
+use crate::store::Location;
+
+use super::{Fault, Shard};
+use apply::apply_entry;
+use log::Committed;
+
+impl Shard {
+    /// Takes up what dispatch proposes, and counts how messages end.
+    pub(super) fn propose(&mut self, now: qwerq_core::Millis, proposal: Proposal) {
+        match &proposal {
+            Proposal::Settle { group, ending: Ending::Acked, .. } => self.activities.of(group.queue).acked += 1,
+            Proposal::Settle { ending: Ending::Dropped, .. } => self.parts.metrics.dropped.add(1),
+            Proposal::Settle { ending: Ending::Expired, .. } => self.parts.metrics.expired.add(1),
+            Proposal::Remove { ending: Ending::Expired, seqs, .. } => self.parts.metrics.expired.add(seqs.len() as u64),
+            Proposal::DeadLetter(dead_letter) if dead_letter.reason == Reason::Expired => self.parts.metrics.expired.add(1),
+            _ => {}
+        }
+        self.log.propose(now, proposal);
+    }
+
+    /// Makes the batch durable, applies it, and answers what waited for it.
+    pub(super) fn commit(&mut self) -> Result<(), Fault> {
+        self.dead_letter_damaged()?;
+        self.write_dead_letters()?;
+        self.write()?;
+        self.pending.clear();
+        self.answer()?;
+        self.firsts.clear();
+        Ok(())
+    }
+
+    /// Makes room for another `bytes` in the batch, if there is not enough. What was in it is applied, and answered with the rest.
+    pub(super) fn make_room(&mut self, bytes: usize) -> Result<(), Fault> {
+        if !self.log.has_room(bytes) {
+            self.write()?;
+            self.pending.clear();
+        }
+        Ok(())
+    }
+
+    /// Makes what is in the batch durable and applies it; nobody is answered yet.
+    pub(super) fn write(&mut self) -> Result<(), Fault> {
+        if self.in_cluster.is_some() {
+            return self.replicate();
+        }
+        self.await_all()?;
+        let now = self.clock.now();
+        let started = runtime::now();
+        if let Some(committed) = self.log.commit(now)? {
+            self.pipeline.took(runtime::since(started));
+            self.traces.committed(started);
+            self.wrote(started, committed, self.pending.messages);
+        }
+        Ok(())
+    }
+
+    /// Applies a batch that is durable now, with so many new messages.
+    pub(super) fn wrote(&mut self, started: Instant, committed: Committed, messages: u64) {
+        self.parts.metrics.journal_sync_us.observe_duration(runtime::since(started));
+        self.parts.metrics.journal_batch_entries.observe(messages.max(committed.entries.len() as u64));
+        self.parts.metrics.journal_batch_bytes.observe(committed.appended.buffer.len() as u64);
+        self.checkpoints.grew(committed.appended.buffer.len());
+        self.apply(committed);
+    }
+
+    fn apply(&mut self, committed: Committed) {
+        let Committed { appended, entries } = committed;
+        let now = self.clock.now();
+        for logged in entries {
+            if let Body::Publish(publish) = &logged.body {
+                let count = publish.items.len() as u64;
+                self.parts.metrics.published.add(count);
+                self.checkpoints.published(count);
+                self.activities.of(publish.queue).published += count;
+            }
+            let (start, record) = (appended.position(logged.payload_at), &appended.buffer[logged.payload_at..]);
+            let locate = |range: &_| Location::within(start, record, range);
+            let applied = apply_entry(&mut self.state, &mut self.payloads.locations, logged.now, logged.body, locate);
+            let first = match &applied {
+                Applied::Published { first, .. } => *first,
+                Applied::Moved { origin, moved, .. } => {
+                    self.count_moved(origin, moved.len() as u64);
+                    0
+                }
+                _ => 0,
+            };
+            self.firsts.push(first);
+            self.dispatch.applied(&self.state, now, &applied);
+        }
+        if let Some(buffer) = self.payloads.keep(appended) {
+            self.log.reuse(buffer);
+        }
+    }
+
+    fn count_moved(&mut self, origin: &Origin, count: u64) {
+        match origin {
+            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } => {
+                self.parts.metrics.dead_lettered.add(count);
+                self.activities.of(*queue).dead_lettered += count;
+            }
+            Origin::Redriven { .. } => self.parts.metrics.redriven.add(count),
+            Origin::Due { .. } => {}
+        }
+    }
+
+    /// Commits one entry by itself: for changes of queues, groups and contracts, which later commands must see.
+    pub(super) fn commit_alone(&mut self, body: Body) -> Result<(), Fault> {
+        self.commit()?;
+        self.push_change(body);
+        self.commit()
+    }
+}

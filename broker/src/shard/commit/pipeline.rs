@@ -1,0 +1,375 @@
+//! The pipelined commit, for slow disks and for clusters: while batches are under way to the disk, or to a quorum, the shard admits and sends
+//! off the next ones, delivers, and answers what does not depend on them. Where a commit is quick a turn waits for its own, which costs less
+//! (docs/adr/0034).
+//!
+//! Batches are applied and answered in order, each when it and all before it are committed. So nothing that is said or delivered can be lost,
+//! and until then they are one batch for whatever is admitted: `Pending` counts them all. Only new messages and settled ones go this way;
+//! [`Shard::commit`] waits for everything. The cluster's part is in `replication/mod.rs`.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use qwerq_core::SessionId;
+use qwerq_proto::Opcode;
+
+use crate::cluster::runtime;
+use crate::config::Durability;
+use crate::journal::{Appended, Arrived, JournalError};
+use crate::traces::Span;
+
+use super::log::{AheadOnDisk, Committed, Logged};
+use crate::shard::command::Command;
+use crate::shard::connections::reply::{ItemReply, Reply};
+use crate::shard::replication::JournalPlace;
+use crate::shard::{Fault, Shard};
+
+/// Batches under way at once.
+const UNDER_WAY_MAX: usize = 16;
+
+/// Batches leave at least this part of a commit's usual time apart, so that the next one never has to wait for the oldest.
+const APART: u32 = 16;
+
+/// They are never further apart.
+const APART_MAX: Duration = Duration::from_millis(1);
+
+/// New messages that a batch has before it leaves although more have arrived.
+const MESSAGES_MIN: u64 = 64;
+
+/// The same where commits are quick: half of the window that clients have by default.
+const HALF_WINDOW: u64 = 512;
+
+/// One more quick commit pays if the turn has worked for at least this part of a commit's usual time.
+const WORKED_PART: u32 = 6;
+
+/// A commit that usually takes longer is worth a hop to another thread.
+const SLOW: Duration = Duration::from_micros(2_000);
+
+/// One that usually takes less than this is not any more.
+const FAST: Duration = Duration::from_micros(1_000);
+
+/// Batches under way.
+pub(in crate::shard) struct Pipeline {
+    /// The oldest first.
+    under_way: VecDeque<UnderWay>,
+    /// How many have arrived: the number of the oldest under way.
+    arrived: u64,
+    /// They begin when they are needed.
+    syncers: Option<Syncers>,
+    /// What a commit takes, as an average of the last ones.
+    usual: Duration,
+    is_slow: bool,
+    /// The last turn ended its batch before it had taken all that may have arrived.
+    pub(in crate::shard) has_left_some: bool,
+}
+
+/// A batch that is not known to be committed.
+struct UnderWay {
+    way: Way,
+    batch: Batch,
+}
+
+/// What is done with a batch once it is committed.
+struct Batch {
+    entries: Vec<Logged>,
+    /// New messages in it.
+    messages: u64,
+    /// What waits for it, and what its connections asked after that.
+    replies: Vec<Reply>,
+    acks: Vec<Span>,
+    started: Instant,
+}
+
+/// Where a batch is under way to.
+enum Way {
+    /// It is written, and its sync has ended or not.
+    Disk { appended: Appended, synced: Option<Arrived> },
+    /// It is proposed to the cluster.
+    Quorum { serial: u64, proposal: Bytes },
+}
+
+impl UnderWay {
+    fn is_synced(&self) -> bool {
+        matches!(self.way, Way::Disk { synced: Some(_), .. })
+    }
+}
+
+/// Threads that sync batches.
+struct Syncers {
+    jobs: Sender<(u64, AheadOnDisk)>,
+    outcomes: Receiver<(u64, Result<Arrived, JournalError>)>,
+}
+
+impl Syncers {
+    /// Starts them. Each outcome wakes the shard.
+    fn start(back: &Sender<Command>) -> io::Result<Syncers> {
+        let (jobs, inbox) = channel::<(u64, AheadOnDisk)>();
+        let (done, outcomes) = channel();
+        let inbox = Arc::new(Mutex::new(inbox));
+        for _ in 0..UNDER_WAY_MAX {
+            let (inbox, done, back) = (Arc::clone(&inbox), done.clone(), back.clone());
+            let next = move || inbox.lock().unwrap_or_else(PoisonError::into_inner).recv().ok();
+            let work = move || {
+                while let Some((number, sync)) = next() {
+                    if done.send((number, sync.run())).is_err() || back.send(Command::Committed).is_err() {
+                        return;
+                    }
+                }
+            };
+            thread::Builder::new().name("journal sync".to_owned()).spawn(work)?;
+        }
+        Ok(Syncers { jobs, outcomes })
+    }
+}
+
+impl Pipeline {
+    pub(in crate::shard) fn new() -> Pipeline {
+        Pipeline { under_way: VecDeque::new(), arrived: 0, syncers: None, usual: Duration::ZERO, is_slow: false, has_left_some: false }
+    }
+
+    pub(in crate::shard) fn is_empty(&self) -> bool {
+        self.under_way.is_empty()
+    }
+
+    /// Takes note of what a commit took.
+    pub(in crate::shard) fn took(&mut self, took: Duration) {
+        self.usual = (self.usual * 7 + took) / 8;
+        self.is_slow = self.usual > if self.is_slow { FAST } else { SLOW };
+    }
+
+    /// How far apart batches leave.
+    fn apart(&self) -> Duration {
+        (self.usual / APART).min(APART_MAX)
+    }
+
+    /// Whether a turn that has worked so long, and has so many new messages, sends them off and leaves the rest to the next one. What leaves in
+    /// parts comes back in parts, so that clients answer some while others are on their way. All at once, they would wait for each other.
+    pub(in crate::shard) fn is_time(&self, worked: Duration, messages: u64, batch_interval: Duration) -> bool {
+        if self.is_slow {
+            return messages >= MESSAGES_MIN && worked >= self.apart();
+        }
+        // The turn waits for each commit. So there are only two parts, however much has arrived. A batch interval asks for few syncs.
+        batch_interval.is_zero() && !self.has_left_some && messages >= HALF_WINDOW && worked >= self.usual / WORKED_PART
+    }
+
+    /// How long the next batch goes on collecting: many small ones would all be under way at once, and the next one would wait for them.
+    pub(in crate::shard) fn until_next(&self) -> Duration {
+        let last = self.under_way.back().filter(|last| self.is_slow && matches!(last.way, Way::Disk { .. }));
+        last.map_or(Duration::ZERO, |last| self.apart().saturating_sub(runtime::since(last.batch.started)))
+    }
+
+    /// The answers that wait for each batch.
+    pub(in crate::shard) fn replies(&mut self) -> impl Iterator<Item = &mut Vec<Reply>> {
+        self.under_way.iter_mut().map(|under_way| &mut under_way.batch.replies)
+    }
+
+    /// The number of the oldest proposal, and since when it is under way.
+    pub(in crate::shard) fn oldest_proposal(&self) -> Option<(u64, Instant)> {
+        self.under_way.front().and_then(|oldest| match oldest.way {
+            Way::Quorum { serial, .. } => Some((serial, oldest.batch.started)),
+            Way::Disk { .. } => None,
+        })
+    }
+
+    /// Forgets what is under way: nobody hears of it.
+    pub(in crate::shard) fn abandon(&mut self) {
+        self.under_way.clear();
+    }
+
+    /// Takes note of how a sync ended; they end in any order.
+    fn note(&mut self, (number, outcome): (u64, Result<Arrived, JournalError>)) -> Result<(), JournalError> {
+        let at = usize::try_from(number - self.arrived).expect("few are under way");
+        if let Way::Disk { synced, .. } = &mut self.under_way[at].way {
+            *synced = Some(outcome?);
+        }
+        Ok(())
+    }
+
+    /// Takes note of what there is, and waits for the oldest if that is wanted.
+    fn look(&mut self, wait: bool) -> Result<(), JournalError> {
+        loop {
+            let is_waiting = wait && self.under_way.front().is_some_and(|oldest| !oldest.is_synced());
+            let Some(syncers) = &self.syncers else { return Ok(()) };
+            let outcome = if is_waiting { syncers.outcomes.recv().ok() } else { syncers.outcomes.try_recv().ok() };
+            match outcome {
+                Some(outcome) => self.note(outcome)?,
+                None => return Ok(()),
+            }
+        }
+    }
+}
+
+impl Reply {
+    fn session(&self) -> SessionId {
+        match self {
+            Reply::Publish(reply) => reply.asker.session,
+            Reply::Fetch(fetch) => fetch.session(),
+            Reply::End(session) | Reply::Frames { session, .. } => *session,
+        }
+    }
+
+    /// Whether it says that something is durable which may be in the batch.
+    fn is_promise(&self) -> bool {
+        match self {
+            Reply::Publish(reply) => !reply.items.iter().all(|item| matches!(item, ItemReply::Refused(_) | ItemReply::Duplicate { .. })),
+            Reply::Frames { bytes, .. } => bytes.first() == Some(&(Opcode::Settled as u8)),
+            Reply::Fetch(_) | Reply::End(_) => false,
+        }
+    }
+}
+
+impl Shard {
+    /// Ends a turn's batch: commits it, or sends it on its way where that takes long.
+    pub(in crate::shard) fn end_batch(&mut self) -> Result<(), Fault> {
+        if !self.may_go_ahead() {
+            return self.commit();
+        }
+        self.answer_what_may_go()?;
+        if self.log.is_empty() {
+            if let Some(last) = self.pipeline.under_way.back_mut() {
+                last.batch.replies.append(&mut self.replies);
+            }
+            return Ok(());
+        }
+        if self.pipeline.under_way.len() == UNDER_WAY_MAX {
+            self.await_oldest()?;
+        }
+        self.depart()
+    }
+
+    /// Whether the next batch may be admitted before this one is applied.
+    fn may_go_ahead(&self) -> bool {
+        self.pipeline.is_slow
+            && (self.in_cluster.is_some() || self.parts.config.durability == Durability::Fsync)
+            && !(self.log.is_empty() && self.pipeline.is_empty())
+            && !self.stopping
+            && self.firsts.is_empty()
+            && self.new_queues.are_none()
+            && self.payloads.damages.is_empty()
+            // A checkpoint holds all that is written.
+            && !self.checkpoints.is_due()
+            && self.log.may_go_ahead()
+    }
+
+    /// Answers whoever waits for no batch. The others stay in order.
+    fn answer_what_may_go(&mut self) -> Result<(), Fault> {
+        let mut waiting = Vec::with_capacity(self.replies.len());
+        let mut free = Vec::new();
+        for reply in self.replies.drain(..) {
+            let session = self.sessions.get_mut(reply.session());
+            if reply.is_promise() || session.as_ref().is_some_and(|session| session.awaited > 0) {
+                if let Some(session) = session {
+                    session.awaited += 1;
+                }
+                waiting.push(reply);
+            } else {
+                free.push(reply);
+            }
+        }
+        self.replies = free;
+        self.answer()?;
+        self.replies = waiting;
+        Ok(())
+    }
+
+    /// Sends the batch on its way.
+    fn depart(&mut self) -> Result<(), Fault> {
+        let started = runtime::now();
+        let (way, entries) = if self.in_cluster.is_some() {
+            let (serial, proposal, entries) = self.propose_batch()?.expect("the batch is not empty");
+            (Way::Quorum { serial, proposal }, entries)
+        } else {
+            let (Committed { appended, entries }, sync) = self.log.write_ahead(self.clock.now())?;
+            self.sync_beside(sync)?;
+            (Way::Disk { appended, synced: None }, entries)
+        };
+        let (messages, replies, acks) = (self.pending.depart(), std::mem::take(&mut self.replies), self.traces.take_acks());
+        self.pipeline.under_way.push_back(UnderWay { way, batch: Batch { entries, messages, replies, acks, started } });
+        Ok(())
+    }
+
+    /// Has the next batch's sync run on another thread.
+    fn sync_beside(&mut self, sync: AheadOnDisk) -> Result<(), Fault> {
+        let syncers = match &mut self.pipeline.syncers {
+            Some(syncers) => syncers,
+            none => {
+                let started = Syncers::start(&self.parts.back);
+                none.insert(started.map_err(|source| Fault::Io { action: "starting the threads `journal sync`".to_owned(), source })?)
+            }
+        };
+        let number = self.pipeline.arrived + self.pipeline.under_way.len() as u64;
+        syncers.jobs.send((number, sync)).expect("the threads live as long as the pipeline");
+        Ok(())
+    }
+
+    /// Applies and answers the batches that have arrived on the disk.
+    pub(in crate::shard) fn take_synced(&mut self) -> Result<(), Fault> {
+        if self.pipeline.is_empty() || self.in_cluster.is_some() {
+            return Ok(());
+        }
+        self.pipeline.look(false)?;
+        while self.pipeline.under_way.front().is_some_and(UnderWay::is_synced) {
+            self.arrived_on_disk()?;
+        }
+        Ok(())
+    }
+
+    /// Waits until all batches have arrived.
+    pub(in crate::shard) fn await_all(&mut self) -> Result<(), Fault> {
+        while !self.pipeline.is_empty() {
+            self.await_oldest()?;
+        }
+        Ok(())
+    }
+
+    fn await_oldest(&mut self) -> Result<(), Fault> {
+        if let Some((serial, since)) = self.pipeline.oldest_proposal() {
+            let place = self.await_proposal(serial, since)?;
+            return self.arrived_at_quorum(place);
+        }
+        self.pipeline.look(true)?;
+        self.arrived_on_disk()
+    }
+
+    fn arrived_on_disk(&mut self) -> Result<(), Fault> {
+        let UnderWay { way, batch } = self.pipeline.under_way.pop_front().expect("one has arrived");
+        let Way::Disk { appended, synced: Some(arrived) } = way else { unreachable!("its sync has ended") };
+        self.log.journal().expect("a broker that runs alone has its journal").arrived(arrived);
+        self.arrive(appended, batch)
+    }
+
+    /// The oldest proposal has come back from the cluster.
+    pub(in crate::shard) fn arrived_at_quorum(&mut self, place: JournalPlace) -> Result<(), Fault> {
+        let UnderWay { way, batch } = self.pipeline.under_way.pop_front().expect("one has come back");
+        let Way::Quorum { proposal, .. } = way else { unreachable!("it was proposed") };
+        self.arrive(place.of(proposal), batch)
+    }
+
+    /// Applies a batch that is committed, and answers what waited for it.
+    fn arrive(&mut self, appended: Appended, batch: Batch) -> Result<(), Fault> {
+        assert!(self.firsts.is_empty(), "what is applied and not answered is of no later batch");
+        let Batch { entries, messages, replies, acks, started } = batch;
+        self.pipeline.arrived += 1;
+        self.pipeline.took(runtime::since(started));
+        self.traces.arrived(started, acks);
+        self.pending.arrived();
+        self.wrote(started, Committed { appended, entries }, messages);
+        for reply in &replies {
+            if let Some(session) = self.sessions.get_mut(reply.session()) {
+                session.awaited -= 1;
+            }
+        }
+        let later = std::mem::replace(&mut self.replies, replies);
+        self.answer()?;
+        self.replies = later;
+        self.firsts.clear();
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,277 @@
+//! The pipelined commit over syncs that end when a test says so, and over a disk that loses its power.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use bytes::Bytes;
+use prost::Message;
+use qwerq_proto::wire;
+
+use super::*;
+use crate::files::DiskFiles;
+use crate::files::rng::Rng;
+use crate::files::sim::{Failure, SimFiles};
+use crate::shard::tests::{CLIENT, Stepped};
+
+/// Longer than a test takes.
+const LONG: Duration = Duration::from_secs(60 * 60 * 24);
+
+/// The syncs of a shard, in place of its threads.
+struct Syncs {
+    jobs: Receiver<(u64, AheadOnDisk)>,
+    done: Sender<(u64, Result<Arrived, JournalError>)>,
+    waiting: Vec<(u64, AheadOnDisk)>,
+}
+
+impl Syncs {
+    fn of(shard: &mut Shard) -> Syncs {
+        let (jobs, inbox) = channel();
+        let (done, outcomes) = channel();
+        shard.pipeline.syncers = Some(Syncers { jobs, outcomes });
+        shard.checkpoints.hurry(LONG);
+        slow_down(shard);
+        Syncs { jobs: inbox, done, waiting: Vec::new() }
+    }
+
+    /// Runs one of those that wait.
+    fn run(&mut self, at: usize) {
+        self.waiting.extend(self.jobs.try_iter());
+        let (number, sync) = self.waiting.remove(at);
+        self.done.send((number, sync.run())).expect("the shard is there");
+    }
+}
+
+/// Has a shard take its disk for a slow one.
+fn slow_down(shard: &mut Shard) {
+    shard.pipeline.usual = LONG;
+    shard.pipeline.is_slow = true;
+}
+
+fn item(payload: &str) -> wire::PublishItem {
+    wire::PublishItem { payload: Bytes::copy_from_slice(payload.as_bytes()), ..wire::PublishItem::default() }
+}
+
+fn consume() -> Command {
+    let consume = wire::Consume { queue: "orders".to_owned(), subscription: 1, prefetch: 10_000, ..wire::Consume::default() };
+    Command::Consume(CLIENT, Box::new(consume))
+}
+
+fn ack(leases: Vec<Bytes>) -> Command {
+    Command::Settle(CLIENT, Opcode::Ack, wire::Settle { lease_ids: leases, confirm: true, ..wire::Settle::default() })
+}
+
+/// A shard with the queue `orders`, whose disk is fast so far.
+async fn start(data: &Path) -> Stepped {
+    let mut stepped = Stepped::start_durable(data);
+    stepped.publish(0, "orders", item("first"));
+    stepped.send(consume());
+    while stepped.turn() {}
+    stepped.frames().await;
+    stepped
+}
+
+/// The frames that the client has got, if any.
+async fn heard(stepped: &Stepped) -> Vec<qwerq_proto::Frame> {
+    if stepped.is_silent() { Vec::new() } else { stepped.frames().await }
+}
+
+fn requests(frames: &[qwerq_proto::Frame]) -> Vec<Option<u32>> {
+    frames.iter().filter(|frame| frame.opcode == Opcode::PublishAck as u8).map(|frame| frame.request_id).collect()
+}
+
+#[test]
+fn a_quick_disk_takes_a_window_in_two_parts() {
+    let mut pipeline = Pipeline::new();
+    (0..100).for_each(|_| pipeline.took(FAST / 2));
+    assert!(pipeline.is_time(FAST / 4, HALF_WINDOW, Duration::ZERO));
+    assert!(!pipeline.is_time(FAST / 4, HALF_WINDOW - 1, Duration::ZERO));
+    assert!(!pipeline.is_time(FAST / 100, HALF_WINDOW, Duration::ZERO), "another commit would take much longer than the work");
+    assert!(!pipeline.is_time(FAST / 4, HALF_WINDOW, FAST), "a batch interval keeps the batch whole");
+    pipeline.has_left_some = true;
+    assert!(!pipeline.is_time(FAST, 100 * HALF_WINDOW, Duration::ZERO), "the second part has all the rest");
+}
+
+#[tokio::test]
+async fn publishes_are_answered_and_delivered_in_order_once_everything_before_them_is_on_the_disk() {
+    let data = tempfile::tempdir().expect("a folder");
+    let mut stepped = start(data.path()).await;
+    let mut syncs = Syncs::of(&mut stepped.shard);
+    for number in 1..4 {
+        stepped.publish(number, "orders", item("x"));
+        stepped.turn();
+    }
+    assert!(stepped.is_silent(), "nothing is on the disk");
+    syncs.run(1);
+    stepped.turn();
+    assert!(stepped.is_silent(), "the first is not on the disk, so a start could find neither");
+    syncs.run(0);
+    stepped.turn();
+    let frames = heard(&stepped).await;
+    assert_eq!(requests(&frames), [Some(1), Some(2)]);
+    let delivered = frames.iter().filter(|frame| frame.opcode == Opcode::Message as u8);
+    let messages = delivered.flat_map(|frame| wire::Deliver::decode(frame.payload.clone()).expect("a MESSAGE").messages);
+    assert_eq!(messages.map(|message| message.seq).collect::<Vec<_>>(), [1, 2]);
+    syncs.run(0);
+    stepped.turn();
+    assert_eq!(requests(&heard(&stepped).await), [Some(3)]);
+}
+
+#[tokio::test]
+async fn a_read_waits_for_the_publishes_of_its_own_connection_only() {
+    let data = tempfile::tempdir().expect("a folder");
+    let mut stepped = start(data.path()).await;
+    let other = crate::session::Asker::in_tests(SessionId(2), Some(7));
+    let outbox: Arc<crate::session::Outbox> = Arc::default();
+    stepped.send(Command::Opened {
+        session: other.session,
+        caller: crate::session::Caller::in_tests(),
+        outbox: Arc::clone(&outbox),
+        client: "another".to_owned(),
+        client_version: String::new(),
+        schema_events: false,
+        any_node: false,
+    });
+    let mut syncs = Syncs::of(&mut stepped.shard);
+    stepped.publish(1, "orders", item("x"));
+    stepped.send(Command::QueueInfo(CLIENT, "orders".to_owned()));
+    stepped.send(Command::QueueInfo(other, "orders".to_owned()));
+    stepped.turn();
+    assert!(stepped.is_silent() && outbox.waiting_bytes() > 0);
+    stepped.send(Command::QueueInfo(CLIENT, "orders".to_owned()));
+    stepped.turn();
+    assert!(stepped.is_silent(), "its publish was asked for before that");
+    syncs.run(0);
+    stepped.turn();
+    let opcodes: Vec<_> = heard(&stepped).await.into_iter().map(|frame| frame.opcode).collect();
+    let info = Opcode::QueueInfoResponse as u8;
+    assert_eq!(opcodes, [Opcode::PublishAck as u8, info, info, Opcode::Message as u8]);
+}
+
+#[tokio::test]
+async fn a_message_that_comes_again_while_the_first_is_under_way_is_answered_with_its_position() {
+    let data = tempfile::tempdir().expect("a folder");
+    let mut stepped = start(data.path()).await;
+    let mut syncs = Syncs::of(&mut stepped.shard);
+    let once = wire::PublishItem { idempotency_key: "once".to_owned(), ..item("x") };
+    for number in 1..4 {
+        stepped.publish(number, "orders", once.clone());
+        stepped.turn();
+    }
+    assert!(stepped.is_silent());
+    syncs.run(0);
+    stepped.turn();
+    let answers = heard(&stepped).await.into_iter().filter(|frame| frame.opcode == Opcode::PublishAck as u8);
+    let results = answers.map(|frame| wire::PublishAck::decode(frame.payload).expect("a PUBLISH_ACK").results.remove(0));
+    let results: Vec<_> = results.map(|result| (result.seq, result.duplicate)).collect();
+    assert_eq!(results, [(Some(1), false), (Some(1), true), (Some(1), true)]);
+}
+
+#[tokio::test]
+async fn a_sync_that_fails_ends_the_shard_and_answers_nobody() {
+    let data = tempfile::tempdir().expect("a folder");
+    let disk = SimFiles::new(1);
+    DiskFiles::simulate(&data.path().join("journal"), disk.clone());
+    let mut stepped = start(data.path()).await;
+    let mut syncs = Syncs::of(&mut stepped.shard);
+    for number in 1..3 {
+        stepped.publish(number, "orders", item("x"));
+        stepped.turn();
+    }
+    disk.arm(0, Failure::Sync);
+    syncs.run(1);
+    assert!(matches!(stepped.shard.turn(true), Err(Fault::Journal(_))));
+    assert!(stepped.is_silent());
+}
+
+/// What a client knows of its messages, by their payloads.
+#[derive(Default)]
+struct Known {
+    published: BTreeSet<String>,
+    delivered: BTreeSet<String>,
+    /// It has sent their acks.
+    acked: BTreeSet<String>,
+    /// It has heard that the acks count.
+    settled: BTreeSet<String>,
+}
+
+#[tokio::test]
+async fn what_was_said_is_true_after_a_crash_at_any_moment() {
+    let mut under_way = 0;
+    for seed in 0..10 {
+        let data = tempfile::tempdir().expect("a folder");
+        let (mut rng, disk) = (Rng::new(seed), SimFiles::new(seed));
+        DiskFiles::simulate(&data.path().join("journal"), disk.clone());
+        let mut known = Known::default();
+        for life in 0..3 {
+            let mut stepped = start(data.path()).await;
+            check(&mut stepped.shard, &known, seed);
+            let how = if rng.percent(20) { Failure::Sync } else { Failure::Crash };
+            disk.arm(rng.next() % 60, how);
+            work(&mut stepped, &mut rng, &mut known, life).await;
+            under_way += stepped.shard.pipeline.under_way.len();
+            drop(stepped);
+            disk.power_loss();
+        }
+    }
+    assert!(under_way > 0, "no crash came while batches were under way");
+}
+
+/// Publishes and consumes until the disk fails.
+async fn work(stepped: &mut Stepped, rng: &mut Rng, known: &mut Known, life: u32) {
+    let mut asked: Vec<Vec<String>> = Vec::new();
+    let mut acking = std::collections::VecDeque::new();
+    let mut leases = Vec::new();
+    loop {
+        // Its syncs are quick, so that batches leave one after the other.
+        stepped.shard.pipeline.is_slow = true;
+        for _ in 0..rng.below(4) {
+            let payload = format!("{life}/{}", asked.len());
+            // The first request of `start` is number 0.
+            asked.push(vec![payload.clone()]);
+            stepped.publish(u32::try_from(asked.len()).expect("few"), "orders", item(&payload));
+        }
+        if rng.percent(30) && !leases.is_empty() {
+            let (ids, payloads): (Vec<Bytes>, Vec<String>) = std::mem::take(&mut leases).into_iter().unzip();
+            known.acked.extend(payloads.iter().cloned());
+            acking.push_back(payloads);
+            stepped.send(ack(ids));
+        }
+        let ended = stepped.shard.turn(true).is_err();
+        for frame in heard(stepped).await {
+            if frame.opcode == Opcode::PublishAck as u8 {
+                let number = frame.request_id.expect("a request's answer") as usize;
+                known.published.extend(asked[number - 1].iter().cloned());
+            } else if frame.opcode == Opcode::Settled as u8 {
+                known.settled.extend(acking.pop_front().expect("there was an ack"));
+            } else if frame.opcode == Opcode::Message as u8 {
+                for message in wire::Deliver::decode(frame.payload).expect("a MESSAGE").messages {
+                    let payload = String::from_utf8(message.payload.to_vec()).expect("text");
+                    known.delivered.insert(payload.clone());
+                    leases.push((message.lease_id, payload));
+                }
+            }
+        }
+        if ended {
+            return;
+        }
+    }
+}
+
+/// Holds what a start has found against what was said before.
+fn check(shard: &mut Shard, known: &Known, seed: u64) {
+    let queue = shard.state.queue_named("orders").expect("it was made");
+    let (id, seqs) = (queue.id, std::iter::successors(queue.messages().next_at(0), |seq| queue.messages().next_at(seq + 1)));
+    let mut stored = BTreeSet::new();
+    for seq in seqs.collect::<Vec<_>>() {
+        let payload =
+            |stored: &[u8]| String::from_utf8(wire::Delivered::decode(stored).expect("a message").payload.to_vec()).expect("text");
+        let payload = shard.payloads.with(id, seq, payload).expect("no fault").expect("no damage");
+        assert!(payload == "first" || stored.insert(payload), "seed {seed}: a message is there twice");
+    }
+    for payload in known.published.union(&known.delivered).filter(|payload| !known.acked.contains(*payload)) {
+        assert!(stored.contains(payload), "seed {seed}: {payload} was acknowledged or delivered, and is lost");
+    }
+    for payload in &known.settled {
+        assert!(!stored.contains(payload), "seed {seed}: {payload} comes again after its ack was confirmed");
+    }
+}

@@ -1,0 +1,171 @@
+//! Requests whose answers may be large, such as PEEK. A turn makes few bytes of them, so that others do not wait long, and one for which
+//! there is no room waits: its client has not read the last ones, or others have left much unread. The connection is not read from
+//! meanwhile, so nothing overtakes it.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use qwerq_core::SessionId;
+use qwerq_proto::wire;
+use tokio::sync::oneshot;
+
+use crate::cluster::runtime;
+use crate::limits::{ALLOWANCE_BYTES, ANSWER_BYTES_MAX, LISTED_BYTES_MAX, LISTED_MAX};
+
+use super::reply::Reply;
+use crate::shard::command::Command;
+use crate::shard::delivery::consume::start_of;
+use crate::shard::{Fault, Shard};
+
+/// Bytes of such answers after which a turn makes no more.
+const MADE_PER_TURN: usize = 1 << 20;
+
+/// How often the shard checks whether there is room again.
+const AGAIN: Duration = Duration::from_millis(5);
+
+/// A request that waits.
+struct Request {
+    command: Command,
+    session: SessionId,
+    /// The connection is read from again when this is dropped.
+    taken: oneshot::Sender<()>,
+    /// Bytes of its answer, as far as they are known.
+    bytes: u64,
+    /// How many came before it.
+    number: u64,
+}
+
+/// The requests that wait.
+#[derive(Default)]
+pub(in crate::shard) struct LargeReplies {
+    /// For a turn that has made less.
+    next: VecDeque<Request>,
+    /// For room.
+    blocked: Vec<Request>,
+    last_try: Option<Instant>,
+    /// How many have come.
+    count: u64,
+    /// The next one for which there is room is looked for among the last ones first.
+    from_the_end: bool,
+    /// Bytes of answers that this turn has made.
+    made: usize,
+}
+
+impl LargeReplies {
+    /// Whether one can be tried at once.
+    pub(in crate::shard) fn has_next(&self) -> bool {
+        !self.next.is_empty()
+    }
+
+    /// When those that wait for room want a turn.
+    pub(in crate::shard) fn until_next_try(&self) -> Option<Duration> {
+        let since = self.last_try.map_or(AGAIN, runtime::since);
+        (!self.blocked.is_empty()).then(|| AGAIN.saturating_sub(since))
+    }
+
+    /// Whether this turn has made as much as it should.
+    pub(in crate::shard) fn are_enough(&self) -> bool {
+        self.made >= MADE_PER_TURN
+    }
+
+    /// Counts an answer that was made.
+    pub(in crate::shard) fn made(&mut self, bytes: usize) {
+        self.made += bytes;
+    }
+}
+
+impl Shard {
+    /// Answers such a request, or lets it wait.
+    pub(in crate::shard) fn reply_when_room(&mut self, command: Command, taken: oneshot::Sender<()>) -> Result<(), Fault> {
+        let Some(session) = command.session() else { return Ok(()) };
+        let mut request = Request { command, session, taken, bytes: ANSWER_BYTES_MAX, number: self.large_replies.count };
+        self.large_replies.count += 1;
+        // Most are made at once, however long they are.
+        if !self.large_replies.are_enough() && self.has_room(&request) {
+            return self.make(request);
+        }
+        request.bytes = if let Command::Peek(_, peek) = &request.command { self.peeked_bytes(peek) } else { 0 };
+        if !self.has_room(&request) {
+            self.large_replies.blocked.push(request);
+        } else if self.large_replies.are_enough() && request.bytes > ALLOWANCE_BYTES {
+            self.large_replies.next.push_back(request);
+        } else {
+            self.make(request)?;
+        }
+        Ok(())
+    }
+
+    /// Begins a turn: answers what the last ones have left, as far as there is room.
+    pub(in crate::shard) fn resume_large_replies(&mut self) -> Result<(), Fault> {
+        self.large_replies.made = 0;
+        if self.large_replies.until_next_try() == Some(Duration::ZERO) {
+            self.large_replies.last_try = Some(runtime::now());
+            // Whose connection is gone waits for nothing.
+            let mut blocked = std::mem::take(&mut self.large_replies.blocked);
+            blocked.retain(|request| !request.taken.is_closed());
+            blocked.sort_by_key(|request| request.number);
+            // In turns from both ends: those that have waited for long may be of clients that do not read either.
+            let found = match self.large_replies.from_the_end {
+                true => blocked.iter().rposition(|request| self.has_room(request)),
+                false => blocked.iter().position(|request| self.has_room(request)),
+            };
+            if let Some(at) = found {
+                self.large_replies.from_the_end = !self.large_replies.from_the_end;
+                self.large_replies.next.push_back(blocked.remove(at));
+            }
+            self.large_replies.blocked = blocked;
+        }
+        while !self.large_replies.are_enough()
+            && let Some(request) = self.large_replies.next.pop_front()
+        {
+            if !request.taken.is_closed() {
+                self.make(request)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn has_room(&self, request: &Request) -> bool {
+        self.sessions.get(request.session).is_none_or(|session| session.outbox.takes_answer(request.bytes))
+    }
+
+    /// Makes an answer. If it turns out that there is no room for it, it is made again when there is.
+    fn make(&mut self, mut request: Request) -> Result<(), Fault> {
+        let before = self.replies.len();
+        match &request.command {
+            Command::Peek(asker, peek) => self.peek(*asker, peek)?,
+            Command::DeadLetters(asker, dead_letters) => self.dead_letters(*asker, dead_letters)?,
+            Command::QueueList(asker, list) => self.queue_list(*asker, list),
+            Command::Audit(asker, audit) => self.audit(*asker, audit),
+            Command::SchemaGet(asker, get) => self.schema_get(*asker, get),
+            Command::SchemaList(asker, list) => self.schema_list(*asker, list),
+            _ => unreachable!("connections send nothing else as a request for a large reply"),
+        }
+        let bytes = self.replies[before..].iter().map(Reply::bytes).sum();
+        self.large_replies.made(bytes);
+        request.bytes = bytes as u64;
+        if !self.has_room(&request) {
+            self.replies.truncate(before);
+            self.large_replies.blocked.push(request);
+        }
+        Ok(())
+    }
+
+    /// Bytes of the messages that a PEEK shows, without reading them.
+    fn peeked_bytes(&self, peek: &wire::Peek) -> u64 {
+        let Some(queue) = self.state.queue_named(&peek.queue) else { return 0 };
+        let messages = queue.messages();
+        let mut next = messages.next_at(peek.start_at.as_ref().map_or(peek.from_seq, |start| start_of(queue, &self.clock, Some(start))));
+        let mut bytes = 0;
+        for _ in 0..(peek.max as usize).clamp(1, LISTED_MAX) {
+            let Some(seq) = next else { break };
+            let size = messages.get(seq).map_or(0, |facts| u64::from(facts.size));
+            if bytes > 0 && bytes + size > LISTED_BYTES_MAX as u64 {
+                break;
+            }
+            bytes += size;
+            next = messages.next_at(seq + 1);
+        }
+        bytes
+    }
+}

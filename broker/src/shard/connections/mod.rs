@@ -1,0 +1,131 @@
+//! The connections that a shard serves, and the replies that it sends them.
+//!
+//! The shard never touches a socket: it appends frames to outboxes. `sessions.rs` has the connections, `reply.rs` the replies that wait for
+//! a commit, and `large_replies.rs` the requests that wait until their reply fits.
+
+pub(super) mod large_replies;
+pub(super) mod reply;
+pub(super) mod sessions;
+
+use qwerq_core::SessionId;
+use qwerq_proto::wire;
+
+use crate::cluster::runtime;
+use crate::config::Durability;
+
+use super::admin::audit;
+use super::{Fault, Shard};
+use reply::{ItemReply, PublishReply, Reply};
+
+impl Shard {
+    /// Sends the replies that waited for the commit.
+    pub(super) fn answer(&mut self) -> Result<(), Fault> {
+        let mut replies = std::mem::take(&mut self.replies);
+        self.auditing.answered += replies.len();
+        let now = runtime::now();
+        for reply in replies.drain(..) {
+            match reply {
+                Reply::Frames { session, bytes } => {
+                    self.count_refusal(&bytes);
+                    self.send(session, |out| out.extend_from_slice(&bytes));
+                }
+                Reply::Publish(reply) => {
+                    self.latencies.published(reply.received, now);
+                    if let Some((queue, traced)) = &reply.traced {
+                        self.traces.published(queue, traced, &reply.items, reply.received, now);
+                    }
+                    self.answer_publish(reply);
+                }
+                Reply::Fetch(fetch) => self.begin_fetch(fetch)?,
+                Reply::End(session) => {
+                    // It gets nothing later in this turn.
+                    self.hold_lease()?;
+                    self.sessions.end(session);
+                }
+            }
+        }
+        self.replies = replies;
+        Ok(())
+    }
+
+    /// Whatever way an ERROR came about, it goes out here.
+    fn count_refusal(&self, frames: &[u8]) {
+        if let Some(error) = audit::refusal_in(frames) {
+            self.parts.metrics.refused(&error);
+        }
+    }
+
+    fn answer_publish(&mut self, reply: PublishReply) {
+        let mut results = std::mem::take(&mut self.scratch);
+        results.clear();
+        let mut duplicates = 0;
+        for item in reply.items {
+            match item {
+                ItemReply::Stored { id, entry, at } => {
+                    let seq = self.firsts[entry] + u64::from(at);
+                    reply::put_stored_result(&mut results, id, Some(seq), reply.schema_version, false);
+                }
+                ItemReply::Delayed { id } => reply::put_stored_result(&mut results, id, None, reply.schema_version, false),
+                ItemReply::Duplicate { id, seq } => {
+                    duplicates += 1;
+                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, true);
+                }
+                ItemReply::DuplicateOfPending { id, queue, key } => {
+                    duplicates += 1;
+                    let seq = self.state.queue(queue).and_then(|queue| queue.remembered(&key));
+                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, true);
+                }
+                ItemReply::Refused(error) => {
+                    self.parts.metrics.refused(&error);
+                    reply::put_refused_result(&mut results, *error);
+                }
+                ItemReply::DeadLettered { id, error } => reply::put_dead_lettered_result(&mut results, id, *error),
+            }
+        }
+        if duplicates > 0 {
+            self.parts.metrics.duplicates.add(duplicates);
+        }
+        let durability = match self.parts.config.durability {
+            _ if self.in_cluster.is_some() => wire::Durability::Quorum,
+            Durability::Fsync => wire::Durability::Fsync,
+            Durability::Interval(_) => wire::Durability::Interval,
+            Durability::None => wire::Durability::None,
+        };
+        // Before the client hears of it: it may publish again at once.
+        drop(reply.place);
+        self.send(reply.asker.session, |out| {
+            reply::put_publish_ack(out, reply.asker, &mut results, durability, reply.contract_unknown);
+        });
+        self.scratch = results;
+    }
+
+    /// Appends frames to a connection's outbox, if it is still there. Says how many bytes its client has not read by then.
+    pub(super) fn send(&mut self, id: SessionId, write: impl FnOnce(&mut Vec<u8>)) -> u64 {
+        self.sessions.send(id, write)
+    }
+
+    pub(super) fn closed(&mut self, session: SessionId, graceful: bool) {
+        let now = self.clock.now();
+        self.client_gone(session, now);
+        self.forget_fetches(session);
+        for proposal in self.dispatch.disconnect(&self.state, now, session, graceful) {
+            self.propose(now, proposal);
+        }
+        // The outbox is closed behind the replies that still wait for the commit.
+        self.replies.push(Reply::End(session));
+    }
+
+    /// A connection has got a delivery and has much to read: it gets no further ones until it has caught up.
+    pub(super) fn hold_back(&mut self, session: SessionId) {
+        if self.sessions.get(session).is_some_and(|session| session.outbox.falls_behind()) {
+            self.dispatch.pause(session);
+        }
+    }
+
+    /// A connection shows a sign of life. Whoever has not read what it got is not heard: it would get as much again.
+    pub(super) fn heard(&mut self, session: SessionId) {
+        if self.dispatch.awaits(session) && self.sessions.get(session).is_none_or(|session| session.outbox.has_read()) {
+            self.dispatch.heard(session);
+        }
+    }
+}

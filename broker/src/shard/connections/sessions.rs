@@ -1,0 +1,105 @@
+//! The connections that a shard serves, and what it says to them. Frames leave once a turn; in a cluster they are held until the lease was
+//! checked again, since it may turn out by the end of the turn that another node leads.
+
+use std::sync::Arc;
+
+use qwerq_core::SessionId;
+use rustc_hash::FxHashMap;
+
+use crate::session::{Caller, Outbox};
+
+/// A turn that answers at most so many connections writes to them itself. For more, their writers work beside the next turn.
+const DIRECT_MAX: usize = 2;
+
+/// A connection as the shard sees it.
+pub(in crate::shard) struct Session {
+    pub(in crate::shard) outbox: Arc<Outbox>,
+    pub(in crate::shard) caller: Arc<Caller>,
+    pub(in crate::shard) client: String,
+    /// Its client wants to hear of contracts that change.
+    pub(in crate::shard) schema_events: bool,
+    /// Something was appended this turn.
+    touched: bool,
+    /// Its commands wait, in order, for a checkpoint to make room.
+    pub(in crate::shard) holding: bool,
+    /// Answers to it that wait for batches under way.
+    pub(in crate::shard) awaited: usize,
+}
+
+/// The connections.
+pub(in crate::shard) struct Sessions {
+    all: FxHashMap<SessionId, Session>,
+    /// Those that got something this turn.
+    touched: Vec<SessionId>,
+    /// Frames are held until [`Sessions::flush`].
+    holds_frames: bool,
+}
+
+impl Sessions {
+    pub(in crate::shard) fn new(holds_frames: bool) -> Sessions {
+        Sessions { all: FxHashMap::default(), touched: Vec::new(), holds_frames }
+    }
+
+    pub(in crate::shard) fn open(&mut self, id: SessionId, outbox: Arc<Outbox>, caller: Arc<Caller>, client: String, schema_events: bool) {
+        self.all.insert(id, Session { outbox, caller, client, schema_events, touched: false, holding: false, awaited: 0 });
+    }
+
+    pub(in crate::shard) fn get(&self, id: SessionId) -> Option<&Session> {
+        self.all.get(&id)
+    }
+
+    pub(in crate::shard) fn get_mut(&mut self, id: SessionId) -> Option<&mut Session> {
+        self.all.get_mut(&id)
+    }
+
+    pub(in crate::shard) fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(in crate::shard) fn iter(&self) -> impl Iterator<Item = (SessionId, &Session)> {
+        self.all.iter().map(|(id, session)| (*id, session))
+    }
+
+    /// Appends frames to a connection's outbox, if it is still there. Says how many bytes its client has not read by then.
+    #[inline]
+    pub(in crate::shard) fn send(&mut self, id: SessionId, write: impl FnOnce(&mut Vec<u8>)) -> u64 {
+        let Some(session) = self.all.get_mut(&id) else { return 0 };
+        let unread = if self.holds_frames { session.outbox.hold(write) } else { session.outbox.append(write) };
+        if !session.touched {
+            session.touched = true;
+            self.touched.push(id);
+        }
+        unread
+    }
+
+    /// Sends what connections got this turn.
+    pub(in crate::shard) fn flush(&mut self) {
+        let are_few = self.touched.len() <= DIRECT_MAX;
+        for id in self.touched.drain(..) {
+            if let Some(session) = self.all.get_mut(&id) {
+                session.touched = false;
+                if self.holds_frames {
+                    session.outbox.release();
+                } else if are_few {
+                    session.outbox.send_now();
+                } else {
+                    session.outbox.wake();
+                }
+            }
+        }
+    }
+
+    /// Ends a connection behind what it has got.
+    pub(in crate::shard) fn end(&mut self, id: SessionId) {
+        if let Some(session) = self.all.remove(&id) {
+            session.outbox.release();
+            session.outbox.close();
+        }
+    }
+
+    /// Takes all of them out, with nothing to say.
+    pub(in crate::shard) fn take_all(&mut self) -> impl Iterator<Item = Session> {
+        self.touched.clear();
+        self.all.drain().map(|(_, session)| session)
+    }
+}

@@ -1,0 +1,123 @@
+//! What becomes of a stored message that the disk has damaged: a dead letter with the reason `damaged` and without a payload, since nobody may
+//! work on a wrong one. The others of its queue go on.
+//!
+//! It uses entries that every version reads: the message leaves for all groups, and the dead letter arrives. In a cluster the other nodes have the
+//! message, so the one that cannot read it stops, and another one leads. A cluster's only node does as a broker that runs alone.
+
+use std::collections::BTreeMap;
+
+use qwerq_core::dispatch::Reason;
+use qwerq_core::entry::{ItemHead, Origin};
+use qwerq_core::stored::{Content, Fields};
+use qwerq_core::{Body, MessageId, Millis, QueueId, Seq, Space, State};
+
+use crate::limits::DEAD_LETTER_OVERHEAD_BYTES;
+
+use super::Cause;
+use crate::shard::commit::log::MovedMessage;
+use crate::shard::{Fault, Shard};
+
+/// What is wrong with a message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Damage {
+    pub(crate) what: String,
+    /// The bytes that are left of it; not to be trusted.
+    pub(crate) rest: Vec<u8>,
+}
+
+/// Damaged messages that somebody came upon.
+#[derive(Default)]
+pub(in crate::shard) struct Damages(BTreeMap<(QueueId, Space, u64), Damage>);
+
+impl Damages {
+    pub(in crate::shard) fn note(&mut self, (queue, space): (QueueId, Space), number: u64, damage: Damage) {
+        self.0.entry((queue, space, number)).or_insert(damage);
+    }
+
+    pub(in crate::shard) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl Shard {
+    /// Writes what becomes of the damaged messages that were found since the last commit.
+    pub(in crate::shard) fn dead_letter_damaged(&mut self) -> Result<(), Fault> {
+        if self.payloads.damages.is_empty() {
+            return Ok(());
+        }
+        for ((queue, space, number), damage) in std::mem::take(&mut self.payloads.damages).0 {
+            if self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.link.has_replicas()) {
+                let name = self.state.queue(queue).map_or_else(String::new, |queue| queue.name.to_string());
+                return Err(Fault::Damaged { queue: name, seq: number, damage: damage.what });
+            }
+            if space == Space::Delayed {
+                // The position that it gets must be known.
+                self.write()?;
+                self.pending.clear();
+            }
+            self.make_room(2 * DEAD_LETTER_OVERHEAD_BYTES)?;
+            self.dead_letter_one(queue, space, number, &damage);
+        }
+        Ok(())
+    }
+
+    fn dead_letter_one(&mut self, id: QueueId, space: Space, number: u64, damage: &Damage) {
+        let now = self.clock.now();
+        let steps = dead_letter_steps(&self.state, self.clock.wall(), (id, space), number, damage);
+        let Some(queue) = self.state.queue(id).filter(|_| !steps.is_empty()) else { return };
+        tracing::error!(
+            queue = %queue.name,
+            seq = (space == Space::Live).then_some(number),
+            damage = damage.what,
+            "A STORED MESSAGE IS DAMAGED. It becomes a dead letter without its payload; the others go on. Check the disk"
+        );
+        self.parts.metrics.damaged.add(1);
+        for step in steps {
+            match step {
+                Step::Move(origin, dead_letter) => self.log.push_moved(now, origin, vec![dead_letter]),
+                Step::Remove(queue, seq) => self.log.push(now, Body::Removed { queue, seqs: vec![seq] }),
+            }
+        }
+    }
+}
+
+/// An entry of those that take a damaged message away.
+pub(crate) enum Step {
+    /// A message moves, and this arrives.
+    Move(Origin, MovedMessage),
+    /// A dead letter goes for good: dead letters of dead letters there are none.
+    Remove(QueueId, Seq),
+}
+
+/// What becomes of a damaged message, at a time of the wall clock; nothing when it is not there any more. All steps are one batch, with
+/// nothing before them.
+pub(crate) fn dead_letter_steps(state: &State, wall: Millis, (id, space): (QueueId, Space), number: u64, damage: &Damage) -> Vec<Step> {
+    let Some(queue) = state.queue(id) else { return Vec::new() };
+    let mut steps = Vec::new();
+    let seq = match space {
+        Space::Live if queue.messages().get(number).is_some() => number,
+        Space::Live => return steps,
+        Space::Delayed => {
+            let Some((key, _)) = queue.delayed().iter().find(|(key, _)| key.number == number) else { return steps };
+            // It has no position yet, so it gets one, and leaves it in the same batch.
+            steps.push(Step::Move(Origin::Due { queue: id, keys: vec![key] }, substitute(&queue.name, None, damage, wall)));
+            queue.next_seq()
+        }
+    };
+    steps.push(match queue.is_dlq() {
+        true => Step::Remove(id, seq),
+        false => Step::Move(Origin::Failed { queue: id, group: None, seqs: vec![seq] }, substitute(&queue.name, Some(seq), damage, wall)),
+    });
+    steps
+}
+
+/// What arrives in place of a damaged message: its id, as far as that can be read, and what is wrong.
+fn substitute(queue: &str, seq: Option<u64>, damage: &Damage, now: Millis) -> MovedMessage {
+    let id = Fields::of(&damage.rest).id().map_or_else(|| MessageId::ulid(now, 0, QueueId(0), rand::random()), MessageId);
+    let mut stored = Vec::new();
+    Content { id, published_at: now, schema_version: 0, headers: std::iter::empty(), ordering_key: "", payload: &[] }.encode(&mut stored);
+    let cause = Cause { reason: Reason::Damaged.word(), error: &damage.what, queue, seq, group: None, attempts: 0, first_at: now, now };
+    let size = cause.append(&mut stored);
+    let size = u32::try_from(size).expect("headers are short");
+    MovedMessage { head: ItemHead { size, ..ItemHead::default() }, stored }
+}

@@ -1,0 +1,204 @@
+//! Dead letters: a message that failed moves to its queue's dead letter queue in one entry, with headers that say why.
+
+pub(super) mod damage;
+
+use std::collections::BTreeMap;
+
+use qwerq_core::dispatch::DeadLetter;
+use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
+use qwerq_core::stored::header;
+use qwerq_core::{GroupId, Millis, QueueId};
+
+use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, MOVED_BYTES};
+
+use super::commit::log::MovedMessage;
+use super::{Fault, Shard};
+
+/// Why the message is a dead letter.
+pub(super) const REASON: &str = "qwerq-reason";
+/// The consumer's words, or the broker's.
+pub(super) const ERROR: &str = "qwerq-error";
+/// The message's position in its queue; absent: it had none.
+pub(super) const SOURCE_SEQ: &str = "qwerq-source-seq";
+/// The group that dead-lettered it; absent: no group did.
+pub(super) const GROUP: &str = "qwerq-group";
+
+/// When it became a dead letter.
+pub(super) const FAILED_AT: &str = "qwerq-failed-at";
+
+/// What a dead letter's headers say; times are those of the wall clock.
+pub(super) struct Cause<'a> {
+    pub(super) reason: &'a str,
+    pub(super) error: &'a str,
+    pub(super) queue: &'a str,
+    pub(super) seq: Option<u64>,
+    pub(super) group: Option<&'a str>,
+    pub(super) attempts: u32,
+    pub(super) first_at: Millis,
+    pub(super) now: Millis,
+}
+
+impl Cause<'_> {
+    /// Appends the headers to a stored form; says how many bytes they add to the message's size.
+    pub(super) fn append(&self, stored: &mut Vec<u8>) -> usize {
+        let mut size = 0;
+        let mut put = |name: &str, value: &str| {
+            header(stored, name, value);
+            size += name.len() + value.len();
+        };
+        put(REASON, self.reason);
+        put(ERROR, truncated(self.error));
+        put("qwerq-source-queue", self.queue);
+        if let Some(seq) = self.seq {
+            put(SOURCE_SEQ, &seq.to_string());
+        }
+        if let Some(group) = self.group {
+            put(GROUP, group);
+        }
+        put("qwerq-attempts", &self.attempts.to_string());
+        put("qwerq-first-failed-at", &rfc3339(self.first_at));
+        put(FAILED_AT, &rfc3339(self.now));
+        size
+    }
+}
+
+fn truncated(text: &str) -> &str {
+    &text[..text.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)]
+}
+
+/// Always with three digits of a second, so that times sort as text.
+pub(super) fn rfc3339(at: Millis) -> String {
+    let at = i64::try_from(at).ok().and_then(|at| jiff::Timestamp::from_millisecond(at).ok());
+    format!("{:.3}", at.unwrap_or(jiff::Timestamp::MAX))
+}
+
+impl Shard {
+    /// Writes the dead letters that dispatch has proposed into the batch. Nothing was committed since, so what they name is still there,
+    /// but for what an entry of the same batch takes away first; that is passed over when it is applied.
+    pub(super) fn write_dead_letters(&mut self) -> Result<(), Fault> {
+        let mut by_group: BTreeMap<(QueueId, Option<GroupId>), Vec<DeadLetter>> = BTreeMap::new();
+        for dead_letter in self.log.take_dead_letters() {
+            by_group.entry((dead_letter.queue, dead_letter.group)).or_default().push(dead_letter);
+        }
+        for ((queue, group), dead_letters) in by_group {
+            let mut dead_letters = dead_letters.into_iter().peekable();
+            while dead_letters.peek().is_some() {
+                self.write_some_dead_letters(queue, group, &mut dead_letters)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn write_some_dead_letters(
+        &mut self,
+        queue: QueueId,
+        group: Option<GroupId>,
+        dead_letters: &mut impl Iterator<Item = DeadLetter>,
+    ) -> Result<(), Fault> {
+        let now = self.clock.now();
+        let (mut seqs, mut messages, mut bytes) = (Vec::new(), Vec::new(), 0);
+        while seqs.len() < MESSAGES_PER_ENTRY_MAX && bytes < MOVED_BYTES {
+            let Some(dead_letter) = dead_letters.next() else { break };
+            let Some(message) = self.make_dead_letter(&dead_letter, now)? else { continue };
+            bytes += message.stored.len();
+            seqs.push(dead_letter.seq);
+            messages.push(message);
+        }
+        if seqs.is_empty() {
+            return Ok(());
+        }
+        self.make_room(bytes)?;
+        self.log.push_moved(now, Origin::Failed { queue, group, seqs }, messages);
+        Ok(())
+    }
+
+    /// The message with its headers; none when it is gone.
+    fn make_dead_letter(&mut self, dead_letter: &DeadLetter, now: Millis) -> Result<Option<MovedMessage>, Fault> {
+        let Some(queue) = self.state.queue(dead_letter.queue) else { return Ok(None) };
+        let Some(facts) = queue.messages().get(dead_letter.seq) else { return Ok(None) };
+        let Some(mut stored) = self.payloads.with(dead_letter.queue, dead_letter.seq, <[u8]>::to_vec)? else { return Ok(None) };
+        let cause = Cause {
+            reason: dead_letter.reason.word(),
+            error: &dead_letter.error,
+            queue: &queue.name,
+            seq: Some(dead_letter.seq),
+            group: dead_letter.group.and_then(|group| queue.groups().get(&group)).map(|group| group.name.as_str()),
+            attempts: dead_letter.attempts,
+            first_at: self.clock.wall_at(dead_letter.first_at),
+            now: self.clock.wall_at(now),
+        };
+        let added = cause.append(&mut stored);
+        let size = facts.size.saturating_add(u32::try_from(added).unwrap_or(u32::MAX));
+        Ok(Some(MovedMessage { head: ItemHead { size, key: facts.key, ..ItemHead::default() }, stored }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+    use qwerq_core::MessageId;
+    use qwerq_core::stored::Content;
+    use qwerq_proto::name::NAME_BYTES_MAX;
+    use qwerq_proto::wire;
+
+    use super::*;
+    use crate::limits::{DEAD_LETTER_HEADERS, DEAD_LETTER_OVERHEAD_BYTES};
+
+    #[test]
+    fn headers_behind_a_stored_message_are_headers_of_it() {
+        let mut stored = Vec::new();
+        let headers = [("a", "1")].into_iter();
+        Content { id: MessageId([7; 16]), published_at: 5, schema_version: 2, headers, ordering_key: "k", payload: b"p" }
+            .encode(&mut stored);
+        let cause = Cause {
+            reason: "rejected",
+            error: "no such customer",
+            queue: "orders",
+            seq: Some(3),
+            group: Some("billing"),
+            attempts: 2,
+            first_at: 1_700_000_000_000,
+            now: 1_700_000_001_500,
+        };
+        let added = cause.append(&mut stored);
+        let dead_letter = wire::Delivered::decode(stored.as_slice()).unwrap();
+        let headers: Vec<_> = dead_letter.headers.iter().map(|header| (header.name.as_str(), header.value.as_str())).collect();
+        assert_eq!(
+            headers,
+            [
+                ("a", "1"),
+                ("qwerq-reason", "rejected"),
+                ("qwerq-error", "no such customer"),
+                ("qwerq-source-queue", "orders"),
+                ("qwerq-source-seq", "3"),
+                ("qwerq-group", "billing"),
+                ("qwerq-attempts", "2"),
+                ("qwerq-first-failed-at", "2023-11-14T22:13:20.000Z"),
+                ("qwerq-failed-at", "2023-11-14T22:13:21.500Z"),
+            ]
+        );
+        assert_eq!(added, headers[1..].iter().map(|(name, value)| name.len() + value.len()).sum::<usize>());
+        assert_eq!(headers.len() - 1, DEAD_LETTER_HEADERS);
+        assert_eq!(
+            (dead_letter.payload.as_ref(), dead_letter.ordering_key.as_str(), dead_letter.published_at_ms),
+            (b"p".as_slice(), "k", 5)
+        );
+    }
+
+    #[test]
+    fn the_headers_are_no_longer_than_a_frame_keeps_free_for_them() {
+        let name = "n".repeat(NAME_BYTES_MAX);
+        let cause = Cause {
+            reason: "max-deliveries",
+            error: &"e".repeat(1 << 20),
+            queue: &name,
+            seq: Some(u64::MAX),
+            group: Some(&name),
+            attempts: u32::MAX,
+            first_at: u64::MAX,
+            now: u64::MAX,
+        };
+        let added = cause.append(&mut Vec::new());
+        assert!(added > DEAD_LETTER_TEXT_BYTES_MAX && added <= DEAD_LETTER_OVERHEAD_BYTES, "{added}");
+    }
+}

@@ -1,0 +1,44 @@
+//! Subscriptions of the role SERVE. Their calls never pass through here; their numbers do, since a connection's subscriptions of all
+//! roles share them.
+
+use qwerq_core::SubscriptionKey;
+use qwerq_core::dispatch::Bounds;
+use qwerq_proto::{Opcode, wire};
+
+use crate::limits::PREFETCH_BYTES_DEFAULT;
+use crate::session::Asker;
+
+use super::consume::{PREFETCH_DEFAULT, or_default};
+use crate::shard::connections::reply;
+use crate::shard::{Fault, Shard};
+
+impl Shard {
+    pub(super) fn serve_calls(&mut self, asker: Asker, consume: &wire::Consume) -> Result<(), Fault> {
+        let key = SubscriptionKey { session: asker.session, number: consume.subscription.into() };
+        let granted = if self.has_subscription(key) {
+            Err(reply::refusal(&qwerq_core::Rejection::SubscriptionExists { number: key.number }))
+        } else {
+            self.parts.calls.check_serve(consume)
+        };
+        if let Err(error) = granted {
+            let error = wire::Error { subscription: Some(consume.subscription), ..error };
+            self.replies.push(reply::error(asker, &error));
+            return Ok(());
+        }
+        let bounds = Bounds {
+            messages: or_default(consume.prefetch, PREFETCH_DEFAULT),
+            bytes: or_default(consume.prefetch_bytes, PREFETCH_BYTES_DEFAULT),
+        };
+        let ack = wire::ConsumeAck { subscription: consume.subscription, ..wire::ConsumeAck::default() };
+        self.replies.push(reply::frame(asker, Opcode::ConsumeAck, &ack));
+        // The replies up to this one are out before the first call is.
+        self.commit()?;
+        self.parts.calls.serve(key, bounds, consume);
+        Ok(())
+    }
+
+    /// Whether the connection has a subscription of that number, in any role.
+    pub(super) fn has_subscription(&self, key: SubscriptionKey) -> bool {
+        self.dispatch.has_subscription(key) || self.parts.calls.has_responder(key)
+    }
+}

@@ -1,0 +1,62 @@
+//! Delayed messages that fall due: they move into their queue with their payloads, and get their sequence there.
+
+use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
+use qwerq_core::stored::Fields;
+use qwerq_core::{DelayedKey, DelayedMessage, MessageId, Millis, QueueId, Space};
+
+use crate::limits::MOVED_BYTES;
+
+use crate::shard::commit::log::MovedMessage;
+use crate::shard::{Fault, Shard};
+
+impl Shard {
+    /// Moves what is due, as much as one turn takes.
+    pub(in crate::shard) fn fall_due(&mut self, now: Millis) -> Result<(), Fault> {
+        self.more_due = false;
+        if self.state.next_due().is_none_or(|at| at > now) {
+            return Ok(());
+        }
+        let due: Vec<(QueueId, Vec<_>)> =
+            self.state.due_queues(now).map(|queue| (queue.id, queue.delayed().due(now).take(MESSAGES_PER_ENTRY_MAX).collect())).collect();
+        for (queue, messages) in due {
+            self.more_due |= messages.len() == MESSAGES_PER_ENTRY_MAX;
+            if !self.log.has_room(MOVED_BYTES + self.largest_message(queue)) {
+                self.more_due = true;
+                return Ok(());
+            }
+            self.move_due(now, queue, &messages)?;
+        }
+        Ok(())
+    }
+
+    fn largest_message(&self, queue: QueueId) -> usize {
+        self.state.queue(queue).map_or(0, |queue| queue.options.max_message_bytes as usize)
+    }
+
+    fn move_due(&mut self, now: Millis, queue: QueueId, messages: &[(DelayedKey, DelayedMessage)]) -> Result<(), Fault> {
+        let mut moved = Vec::with_capacity(messages.len());
+        let (mut keys, mut bytes) = (Vec::with_capacity(messages.len()), 0);
+        for (key, message) in messages {
+            if bytes >= MOVED_BYTES {
+                self.more_due = true;
+                break;
+            }
+            let Some(stored) = self.payloads.with_in((queue, Space::Delayed), key.number, <[u8]>::to_vec)? else { continue };
+            let dedup = self.key_of(queue, &stored);
+            bytes += stored.len() + dedup.as_ref().map_or(0, |(key, _)| key.len());
+            let head = ItemHead { size: message.size, key: message.key, expires_at: message.expires_at, dedup, ..ItemHead::default() };
+            moved.push(MovedMessage { head, stored });
+            keys.push(*key);
+        }
+        if !keys.is_empty() {
+            self.log.push_moved(now, Origin::Due { queue, keys }, moved);
+        }
+        Ok(())
+    }
+
+    /// The idempotency key of a delayed message, which learns its position.
+    fn key_of(&self, queue: QueueId, stored: &[u8]) -> Option<(String, MessageId)> {
+        let id = MessageId(Fields::of(stored).id()?);
+        Some((self.state.queue(queue)?.key_of_delayed(id)?.to_owned(), id))
+    }
+}

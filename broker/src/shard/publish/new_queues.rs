@@ -1,0 +1,85 @@
+//! Queues that are made by whoever publishes to them or asks for them. They go into the batch of the turn all together, and what wants them
+//! waits for that batch: a client that publishes to a thousand new queues costs one sync more, not a thousand.
+//!
+//! Whatever else the same connection sends meanwhile keeps its place behind it.
+
+use qwerq_core::{Body, SessionId};
+use rustc_hash::FxHashSet;
+
+use crate::shard::admin::audit::RECORD_BYTES_MAX;
+use crate::shard::{Command, Fault, Shard};
+
+/// Bytes that the entry of a new queue takes at most in the batch, its name and its options, with the record of who makes it.
+const ENTRY_BYTES: usize = (1 << 10) + RECORD_BYTES_MAX;
+
+/// Commands that wait for queues of this turn's batch.
+#[derive(Default)]
+pub(in crate::shard) struct NewQueues {
+    waiting: Vec<Command>,
+    /// Whose commands wait.
+    sessions: FxHashSet<SessionId>,
+    /// Names of queues that are in the batch.
+    made: FxHashSet<String>,
+}
+
+impl NewQueues {
+    /// Whether nobody waits for a queue.
+    pub(in crate::shard) fn are_none(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Whether commands of a connection wait.
+    pub(in crate::shard) fn has(&self, session: SessionId) -> bool {
+        self.sessions.contains(&session)
+    }
+}
+
+impl Shard {
+    /// Puts a queue into the batch, and the command that wants it on the list.
+    pub(in crate::shard) fn wait_for_queue(&mut self, command: Command, name: &str, mut body: Body) -> Result<(), Fault> {
+        let before = u32::try_from(self.new_queues.made.len()).expect("a batch is small");
+        if self.new_queues.made.insert(name.to_owned()) {
+            // Each entry says its queue's own number, so that a journal which has lost one of them is still read right.
+            if let Body::QueueCreated { queue, .. } = &mut body {
+                queue.0 += before;
+            }
+            self.make_room(ENTRY_BYTES)?;
+            self.push_change(body);
+        }
+        self.new_queues.sessions.extend(command.session());
+        self.new_queues.waiting.push(command);
+        Ok(())
+    }
+
+    /// Takes a command whose connection has others that wait for their queues. Gives back any other command.
+    pub(in crate::shard) fn wait_behind(&mut self, command: Command) -> Result<Option<Command>, Fault> {
+        if self.new_queues.waiting.is_empty() || command.session().is_none_or(|session| !self.new_queues.sessions.contains(&session)) {
+            return Ok(Some(command));
+        }
+        let wanted = match &command {
+            Command::Publish(publish) if matches!(self.publish_target(publish), Ok(None)) => {
+                let name = publish.publish.queue.clone();
+                Some((self.state.create_queue(&name, self.parts.config.queue_defaults.clone()), name))
+            }
+            Command::QueueCreate(_, create) => self.plan_create(create).ok().flatten().map(|body| (body, create.name.clone())),
+            _ => None,
+        };
+        match wanted {
+            Some((body, name)) => self.wait_for_queue(command, &name, body)?,
+            None => self.new_queues.waiting.push(command),
+        }
+        Ok(None)
+    }
+
+    /// Goes on with what waited, now that the batch with the queues is committed.
+    pub(in crate::shard) fn serve_new_queues(&mut self) -> Result<(), Fault> {
+        // A command that deletes a queue may stand before one that wants it again.
+        while !self.new_queues.waiting.is_empty() {
+            for command in std::mem::take(&mut self.new_queues).waiting {
+                self.handle(command)?;
+            }
+            self.commit()?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,341 @@
+//! A shard in a cluster: it serves while its node leads, and applies what is committed while another one does.
+//!
+//! A leadership begins when the Epoch that the shard has proposed in its node's term is applied: then everything that was committed before is
+//! applied too, and dispatch is built from it. It ends when the node does not lead any more, or cannot know that it does: every connection
+//! hears `not-leader` and is closed, leases are gone. What the leadership had proposed and not seen committed may be committed later; then it is
+//! applied like the entries of another leader.
+
+mod observers;
+#[cfg(test)]
+pub(super) mod simulated;
+pub(super) mod waiting;
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use qwerq_core::{Applied, Body, Dispatch, Entry, Pending, SessionId, State};
+
+use crate::cluster::runtime;
+use crate::cluster::turn::Turn;
+use crate::cluster::{Applicable, Consequence, Interruption, LOOK_AGAIN, Leadership, Link};
+use crate::journal::{Appended, Position};
+use crate::limits::LEADER_HEARTBEAT;
+use crate::store::Location;
+
+use super::admin::clients::Clients;
+use super::clock::Clock;
+use super::command::Command;
+use super::commit::log::{Committed, Logged};
+use super::connections::large_replies::LargeReplies;
+use super::delivery::fetch::Fetches;
+use super::fault::Fault;
+use super::publish::new_queues::NewQueues;
+use super::{Shard, apply_entry};
+use observers::{Observers, turn_away};
+use waiting::not_leader;
+
+/// Commands and committed entries that a shard takes at once while another node leads.
+const AT_ONCE: usize = 1_024;
+
+/// What the journal grows by with an entry, besides its bytes.
+const ENTRY_BYTES: usize = 64;
+
+/// The cluster's side of a shard.
+pub(super) struct InCluster {
+    pub(super) link: Link,
+    /// Whether it serves.
+    leadership: Leadership,
+    observers: Observers,
+}
+
+impl InCluster {
+    pub(super) fn new(link: Link) -> InCluster {
+        InCluster { link, leadership: Leadership::new(runtime::random()), observers: Observers::default() }
+    }
+}
+
+/// Where the journal has a proposal of this shard that is committed.
+pub(super) struct JournalPlace {
+    index: u64,
+    position: Position,
+}
+
+impl JournalPlace {
+    /// A proposal as the journal has it.
+    pub(super) fn of(&self, buffer: Bytes) -> Appended {
+        let JournalPlace { index, position } = *self;
+        Appended { first_index: index, last_index: index, segment: position.segment, base: position.offset, buffer, synced: true }
+    }
+}
+
+/// What a broker that runs alone never does is kept out of the way of what it does all the time.
+impl Shard {
+    /// Whether another node leads, so that nobody is served here.
+    pub(super) fn follows(&self) -> bool {
+        self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.leadership.serving().is_none())
+    }
+
+    /// Makes sure that this node may serve at this moment.
+    pub(super) fn hold_lease(&self) -> Result<(), Fault> {
+        let Some(in_cluster) = &self.in_cluster else { return Ok(()) };
+        let Some(term) = in_cluster.leadership.serving() else { return Err(Fault::Deposed) };
+        match in_cluster.link.may_serve(term) || in_cluster.link.await_lease(term) {
+            true => Ok(()),
+            false => Err(Fault::Deposed),
+        }
+    }
+
+    /// A turn's beginning for a leader: it holds the lease, and has seen what is committed. Says whether that were batches of its own.
+    pub(super) fn begin_turn(&mut self) -> Result<bool, Fault> {
+        if self.in_cluster.is_none() {
+            return Ok(false);
+        }
+        self.hold_lease()?;
+        let mut has_arrived = false;
+        while let Some(entry) = self.link().take() {
+            match self.pipeline.oldest_proposal().and_then(|(serial, _)| self.own(&entry, serial)) {
+                Some(place) => {
+                    self.checkpoints.grew(ENTRY_BYTES);
+                    self.arrived_at_quorum(place)?;
+                    has_arrived = true;
+                }
+                None => self.apply_foreign(&entry)?,
+            }
+        }
+        self.interruption()?;
+        if let Some((_, since)) = self.pipeline.oldest_proposal() {
+            self.wait_on(since)?;
+        }
+        Ok(has_arrived)
+    }
+
+    /// A turn while another node leads.
+    #[inline(never)]
+    pub(super) fn follow(&mut self, busy: bool) -> Result<bool, Fault> {
+        // It may come from a leadership, in which it looked for what is committed without being woken.
+        let first = match busy || !self.link().may_leave() {
+            true => self.commands.try_recv().ok(),
+            false => {
+                let look = self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.link.leads().is_some()).then_some(LOOK_AGAIN);
+                runtime::receive(&self.commands, self.until_upkeep().into_iter().chain(look).min())
+            }
+        };
+        if let Some(first) = first {
+            self.handle(first)?;
+        }
+        for _ in 1..AT_ONCE {
+            let Ok(command) = self.commands.try_recv() else { break };
+            self.handle(command)?;
+        }
+        let mut taken = 0;
+        while taken < AT_ONCE
+            && let Some(entry) = self.link().take()
+        {
+            self.apply_foreign(&entry)?;
+            taken += 1;
+        }
+        self.interruption()?;
+        // Of what was asked before; nobody hears it.
+        self.replies.clear();
+        self.seek_leadership();
+        self.maintain()?;
+        Ok(taken == AT_ONCE)
+    }
+
+    fn link(&mut self) -> &mut Link {
+        &mut self.in_cluster.as_mut().expect("only a shard of a cluster comes here").link
+    }
+
+    fn interruption(&mut self) -> Result<(), Fault> {
+        match self.link().interruption() {
+            None => Ok(()),
+            Some(Interruption::Failed) => Err(Fault::Cluster),
+            Some(Interruption::Replaced) => {
+                self.stopping = true;
+                self.replaced = true;
+                Ok(())
+            }
+        }
+    }
+
+    /// Whether a connection's command is for the shard to carry out: it serves, and the connection wants more than to speak of the cluster.
+    /// Others are answered here.
+    #[inline(never)]
+    pub(super) fn is_served(&mut self, session: SessionId, command: &Command) -> bool {
+        let follows = self.follows();
+        let cluster = self.parts.cluster.as_ref();
+        let InCluster { link, leadership, observers } = self.in_cluster.as_deref_mut().expect("only a shard of a cluster comes here");
+        if let Command::Opened { outbox, any_node, .. } = command {
+            if *any_node {
+                observers.add(session, outbox);
+            } else if let Some(term) = leadership.serving() {
+                outbox.set_fence(link.fence(term));
+            } else {
+                turn_away(outbox, &not_leader(cluster));
+            }
+            return !follows && !*any_node;
+        }
+        // One that was turned away is not served when this node leads a moment later: its client has heard that it is not.
+        !observers.answer(session, command, || not_leader(cluster)) && !follows && self.sessions.get(session).is_some()
+    }
+
+    /// Lets connections go that only speak of the cluster.
+    pub(super) fn close_observers(&mut self) {
+        if let Some(in_cluster) = &mut self.in_cluster {
+            in_cluster.observers.close();
+        }
+    }
+
+    /// Proposes the Epoch that begins a leadership, once this node leads.
+    fn seek_leadership(&mut self) {
+        let clock = Clock::after(&self.state);
+        let epoch = self.state.epoch() + 1;
+        let Some(in_cluster) = self.in_cluster.as_mut() else { return };
+        let term = in_cluster.link.leads().filter(|term| in_cluster.link.may_serve(*term));
+        let Some((term, serial)) = in_cluster.leadership.seeks(term, runtime::now()) else { return };
+        self.log.push(clock.now(), Body::Epoch { epoch });
+        self.log.push(clock.now(), Body::ClientsWatched);
+        let proposal = self.log.proposal(clock.now(), term, serial).expect("there is an entry");
+        self.link().propose(proposal.0);
+    }
+
+    /// Applies a committed entry that this turn has not proposed.
+    #[inline(never)]
+    fn apply_foreign(&mut self, entry: &Applicable) -> Result<(), Fault> {
+        let Some((bytes, position)) = &entry.turn else {
+            self.checkpoints.grew(ENTRY_BYTES);
+            return Ok(());
+        };
+        self.checkpoints.grew(ENTRY_BYTES + bytes.len());
+        let unreadable = || Fault::Unreadable { index: entry.index };
+        let mut turn = Turn::read(bytes).ok_or_else(unreadable)?;
+        if !Leadership::counts(turn.term, entry.term) {
+            tracing::debug!(index = entry.index, "a turn has outlived its leadership; no node applies it");
+            return Ok(());
+        }
+        let appended = JournalPlace { index: entry.index, position: *position }.of(bytes.clone());
+        self.payloads.keep(appended.clone());
+        let mut has_tokens = false;
+        while let Some(next) = turn.next_entry() {
+            let (kind, at, payload) = next.ok_or_else(unreadable)?;
+            let Entry { now, mut body } = Entry::decode(kind, &payload).map_err(|_| unreadable())?;
+            if let Body::Epoch { epoch } = &mut body {
+                // The proposer may not have known the last one.
+                *epoch = self.state.epoch() + 1;
+            }
+            let base = appended.position(at);
+            let locate = |range: &_| Location::within(base, &payload, range);
+            has_tokens |= apply_entry(&mut self.state, &mut self.payloads.locations, now, body, locate) == Applied::Token;
+        }
+        if has_tokens {
+            self.follow_tokens();
+        }
+        let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
+        match in_cluster.leadership.applied(turn.serial, in_cluster.link.leads()) {
+            Consequence::None => Ok(()),
+            Consequence::Begins(term) => self.begin_leadership(term),
+            Consequence::Ends => Err(Fault::Deposed),
+        }
+    }
+
+    fn begin_leadership(&mut self, term: u64) -> Result<(), Fault> {
+        self.clock = Clock::after(&self.state);
+        self.parts.registry.clear();
+        self.parts.policies.clear();
+        self.restore_contracts()?;
+        self.dispatch = Dispatch::new(&self.state, runtime::random());
+        self.pending = Pending::default();
+        self.clients = Clients::known(&self.state);
+        let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
+        in_cluster.leadership.begin(term);
+        in_cluster.link.set_serving(Some(term));
+        tracing::info!(term, epoch = self.state.epoch(), "this node leads and serves clients");
+        Ok(())
+    }
+
+    /// Ends the leadership: everybody is sent away.
+    #[inline(never)]
+    pub(super) fn depose(&mut self) {
+        let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
+        in_cluster.leadership.end();
+        in_cluster.link.set_serving(None);
+        tracing::warn!(connections = self.sessions.count(), "this node does not lead any more; its connections are closed");
+        let error = not_leader(self.parts.cluster.as_ref());
+        for session in self.sessions.take_all() {
+            // Of this turn, and maybe from a state that others have changed since.
+            session.outbox.forget_held();
+            turn_away(&session.outbox, &error);
+        }
+        self.replies.clear();
+        self.held.clear();
+        self.new_queues = NewQueues::default();
+        self.searches.clear();
+        self.firsts.clear();
+        self.clients = Clients::default();
+        self.fetches = Fetches::default();
+        self.large_replies = LargeReplies::default();
+        self.dispatch = Dispatch::new(&State::default(), 0);
+        self.pending = Pending::default();
+        self.log.discard();
+        self.more_due = false;
+        self.pipeline.abandon();
+    }
+
+    /// Proposes what is in the batch, and applies it once it is committed; nobody is answered yet.
+    #[inline(never)]
+    pub(super) fn replicate(&mut self) -> Result<(), Fault> {
+        self.await_all()?;
+        let started = runtime::now();
+        let Some((serial, proposal, entries)) = self.propose_batch()? else { return Ok(()) };
+        let place = self.await_proposal(serial, started)?;
+        self.pipeline.took(runtime::since(started));
+        self.traces.committed(started);
+        self.wrote(started, Committed { appended: place.of(proposal), entries }, self.pending.messages);
+        Ok(())
+    }
+
+    /// Proposes what is in the batch; gives its number, its bytes and its entries. `None`: there is nothing.
+    pub(super) fn propose_batch(&mut self) -> Result<Option<(u64, Bytes, Vec<Logged>)>, Fault> {
+        let now = self.clock.now();
+        let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
+        let Some(term) = in_cluster.leadership.serving() else { return Err(Fault::Deposed) };
+        let serial = in_cluster.leadership.number();
+        let Some((proposal, entries)) = self.log.proposal(now, term, serial) else { return Ok(None) };
+        in_cluster.link.propose(proposal.clone());
+        Ok(Some((serial, proposal, entries)))
+    }
+
+    /// Waits until a proposal of this leadership is committed.
+    pub(super) fn await_proposal(&mut self, serial: u64, since: Instant) -> Result<JournalPlace, Fault> {
+        loop {
+            let Some(entry) = self.link().wait(runtime::now() + LEADER_HEARTBEAT) else {
+                self.interruption()?;
+                self.wait_on(since)?;
+                continue;
+            };
+            if let Some(place) = self.own(&entry, serial) {
+                self.checkpoints.grew(ENTRY_BYTES);
+                return Ok(place);
+            }
+            self.apply_foreign(&entry)?;
+        }
+    }
+
+    /// Whether a leader waits on for what it has proposed then.
+    fn wait_on(&self, since: Instant) -> Result<(), Fault> {
+        let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
+        let is_followed = in_cluster.leadership.serving().is_some_and(|term| in_cluster.link.may_serve(term));
+        match in_cluster.leadership.waits(since, runtime::now(), in_cluster.link.raft_term(), is_followed) {
+            true => Ok(()),
+            false => Err(Fault::Deposed),
+        }
+    }
+
+    /// Where a committed entry is, if it is the proposal of this leadership with that number.
+    fn own(&self, entry: &Applicable, serial: u64) -> Option<JournalPlace> {
+        let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
+        let (bytes, position) = entry.turn.as_ref()?;
+        let is_own = Some(entry.term) == in_cluster.leadership.serving() && Turn::read(bytes).is_some_and(|turn| turn.serial == serial);
+        is_own.then_some(JournalPlace { index: entry.index, position: *position })
+    }
+}

@@ -1,0 +1,57 @@
+//! Connections to a node that does not serve them: those that only speak of the cluster stay, others hear who leads and are closed.
+
+use std::sync::Arc;
+
+use qwerq_core::SessionId;
+use qwerq_proto::{Opcode, encode_frame, wire};
+use rustc_hash::FxHashMap;
+
+use crate::session::Outbox;
+
+use crate::shard::command::Command;
+
+/// The connections that stay.
+#[derive(Default)]
+pub(super) struct Observers {
+    outboxes: FxHashMap<SessionId, Arc<Outbox>>,
+}
+
+impl Observers {
+    /// Keeps a connection that only speaks of the cluster.
+    pub(super) fn add(&mut self, session: SessionId, outbox: &Arc<Outbox>) {
+        self.outboxes.insert(session, Arc::clone(outbox));
+    }
+
+    /// Answers a command of one of them; says whether it was one.
+    pub(super) fn answer(&mut self, session: SessionId, command: &Command, not_leader: impl FnOnce() -> wire::Error) -> bool {
+        let Some(outbox) = self.outboxes.get(&session).map(Arc::clone) else { return false };
+        match command {
+            Command::Reply { frames, .. } => {
+                outbox.append(|out| out.extend_from_slice(frames));
+            }
+            Command::Closed { .. } => {
+                outbox.close();
+                self.outboxes.remove(&session);
+            }
+            other => {
+                if let Some(asker) = other.asker() {
+                    let error = not_leader();
+                    outbox.append(|out| encode_frame(out, Opcode::Error, asker.request_id, &error));
+                }
+            }
+        }
+        outbox.wake();
+        true
+    }
+
+    /// Lets all of them go.
+    pub(super) fn close(&mut self) {
+        self.outboxes.drain().for_each(|(_, outbox)| outbox.close());
+    }
+}
+
+/// Sends a connection away that wants to be served.
+pub(super) fn turn_away(outbox: &Outbox, not_leader: &wire::Error) {
+    outbox.append(|out| encode_frame(out, Opcode::Error, None, not_leader));
+    outbox.close();
+}

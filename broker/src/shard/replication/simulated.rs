@@ -1,0 +1,49 @@
+//! How the cluster's simulation runs a shard: on files that it has opened itself, with checkpoints that come soon and take no time.
+
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+use std::time::Duration;
+
+use qwerq_core::State;
+
+use crate::cluster::Link;
+use crate::files::DiskFile;
+use crate::journal::Reader;
+use crate::limits::GENERATION_BYTES;
+use crate::store::{Checkpointer, Store};
+
+use super::InCluster;
+use crate::shard::commit::log::Log;
+use crate::shard::start::{Data, load};
+use crate::shard::storage::checkpoint::{Checkpoints, JournalPayloads};
+use crate::shard::storage::payloads::{Locations, Payloads};
+use crate::shard::{Command, Ended, Fault, Parts, Shard};
+
+/// What a member's shard is made from.
+pub(crate) struct Member {
+    pub(crate) store: Arc<Store>,
+    pub(crate) journal: Reader<DiskFile>,
+    pub(crate) batch_bytes_max: usize,
+    pub(crate) link: Link,
+    /// How long until a checkpoint.
+    pub(crate) generation: Duration,
+}
+
+impl Member {
+    /// Runs the shard until its node ends; `watch` sees its state between turns.
+    pub(crate) fn run(self, parts: Parts, commands: Receiver<Command>, mut watch: impl FnMut(&State)) -> Result<Ended, Fault> {
+        let Member { store, journal, batch_bytes_max, link, generation } = self;
+        let checkpointer = Checkpointer::at_once(Arc::clone(&store), JournalPayloads(journal.clone()));
+        let mut checkpoints = Checkpoints::new(checkpointer, 0, GENERATION_BYTES);
+        checkpoints.hurry(generation);
+        let data = Data {
+            state: load(&store)?,
+            payloads: Payloads::new(Locations::default(), journal, store.reader()),
+            store,
+            checkpoints,
+            log: Log::proposing(batch_bytes_max),
+        };
+        let shard = Shard::on(parts, commands, data, Some(InCluster::new(link))).expect("the files are open");
+        shard.run_watched(|shard| watch(&shard.state))
+    }
+}

@@ -1,0 +1,65 @@
+//! What stands in for a shard while a node asks the others whether there is a cluster already (`cluster/beginning.rs`): it has opened no
+//! files, and answers clients that nobody leads.
+
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+
+use qwerq_proto::wire;
+
+use crate::cluster::{Cluster, Node};
+
+use super::observers::{Observers, turn_away};
+use crate::shard::command::Command;
+use crate::shard::fault::Fault;
+use crate::shard::{Ended, Parts};
+
+/// A node that does not know yet whether it is to begin a cluster.
+pub(crate) struct Waiting {
+    pub(in crate::shard) parts: Parts,
+    pub(in crate::shard) commands: Receiver<Command>,
+    pub(in crate::shard) node: Arc<Node>,
+}
+
+impl Waiting {
+    /// Waits until that is clear, or until told to stop.
+    pub(in crate::shard) fn run(self) -> Result<Ended, Fault> {
+        let Waiting { parts, commands, node } = self;
+        // It has no queue that somebody could get at.
+        parts.tokens.load(std::iter::empty());
+        let back = parts.back.clone();
+        let asking = node.ask(move || drop(back.send(Command::Committed)));
+        let asking = asking.map_err(|source| Fault::Io { action: "listening for other nodes".to_owned(), source })?;
+        let mut observers = Observers::default();
+        loop {
+            let command = commands.recv().expect("the parts hold a sender");
+            match &command {
+                Command::Stop => {
+                    observers.close();
+                    return Ok(Ended::Stopped);
+                }
+                Command::Committed => {
+                    if let Some(outcome) = asking.outcome() {
+                        node.asked(outcome.map_err(|source| Fault::Io { action: "asking the other nodes".to_owned(), source })?);
+                        break;
+                    }
+                }
+                Command::Opened { session, outbox, any_node: true, .. } => observers.add(*session, outbox),
+                Command::Opened { outbox, .. } => turn_away(outbox, &not_leader(parts.cluster.as_ref())),
+                other => {
+                    if let Some(session) = other.session() {
+                        observers.answer(session, other, || not_leader(parts.cluster.as_ref()));
+                    }
+                }
+            }
+        }
+        observers.close();
+        // The port between nodes is the node's again.
+        drop(asking);
+        Ok(Ended::Replaced(parts, commands))
+    }
+}
+
+/// What clients of a node hear that does not lead.
+pub(super) fn not_leader(cluster: Option<&Cluster>) -> wire::Error {
+    cluster.expect("only a node of a cluster comes here").status().not_leader()
+}

@@ -1,0 +1,52 @@
+//! What a start says of the run before it: whether it ended in order, and how many messages may have been in what cannot be read.
+
+use bytes::Bytes;
+use qwerq_core::{Body, Entry};
+
+use crate::cluster::turn::Turn;
+use crate::journal::{Ending, Unread};
+
+/// Tells the log how the journal ended.
+pub(super) fn report(ending: &Ending) {
+    if ending.in_order == Some(false) {
+        tracing::info!("the broker was not stopped in order; it reads everything again that it had acknowledged");
+    }
+    if ending.mended {
+        tracing::warn!(
+            "THE DISK HAS DAMAGED THE JOURNAL: one bit of its last write was wrong. It is corrected, and nothing is lost. Check the disk"
+        );
+    }
+    if let Some(unread) = &ending.unread {
+        let Unread { file, offset, records } = unread;
+        let messages: u64 = records.iter().map(|(kind, payload)| messages_in(*kind, payload)).sum();
+        tracing::warn!(
+            file,
+            offset,
+            messages,
+            "the last write of the journal cannot be read. It was cut off by a kill or a power loss, and nothing of it was acknowledged; \
+             or the disk has damaged it, and up to so many messages are lost"
+        );
+    }
+}
+
+/// Kinds of records from here on are a cluster's.
+const CLUSTER_KINDS: u8 = 64;
+
+/// No stored message is shorter, in bytes: it has an id and a time.
+const MESSAGE_BYTES_MIN: usize = 25;
+
+/// Messages that a record would have added, at most. It may be damaged.
+fn messages_in(kind: u8, payload: &[u8]) -> u64 {
+    if kind >= CLUSTER_KINDS {
+        let Some(mut turn) = Turn::read(&Bytes::copy_from_slice(payload)) else { return 0 };
+        return std::iter::from_fn(|| turn.next_entry()?)
+            .map(|(kind, _, payload)| messages_in(kind.min(CLUSTER_KINDS - 1), &payload))
+            .sum();
+    }
+    match Entry::decode(kind, payload).map(|entry| entry.body) {
+        Ok(Body::Publish(publish)) => publish.items.len() as u64,
+        Ok(Body::Moved(moved)) => moved.items.len() as u64,
+        Ok(_) => 0,
+        Err(_) => (payload.len() / MESSAGE_BYTES_MIN) as u64,
+    }
+}

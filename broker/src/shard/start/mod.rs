@@ -1,0 +1,358 @@
+//! Starting a shard: lock and open the store, load the rows, replay the journal above the last checkpoint, begin an epoch. In a cluster the
+//! journal is not replayed: Raft says what of it is committed.
+
+mod last_run;
+
+use std::collections::VecDeque;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender};
+
+use qwerq_core::{Body, Dispatch, Entry, MessageIds, Pending, State};
+
+use crate::calls::Calls;
+use crate::cluster::runtime;
+use crate::cluster::{self, Cluster, HardState, Link, Mark, MemberError, Node, Opened};
+use crate::config::{Config, Durability};
+use crate::files::DiskFiles;
+use crate::journal::{self, Journal, JournalError};
+use crate::limits::GENERATION_BYTES;
+use crate::metrics::Metrics;
+use crate::policies::Policies;
+use crate::store::{self, Applied, Checkpoint, Checkpointer, Location, Store, StoreError, StoreOptions};
+use crate::system::remote_file_system;
+use crate::token::Tokens;
+use crate::traces::Tracer;
+use qwerq_contracts::registry::Registry;
+
+use super::admin::audit::Auditing;
+use super::admin::clients::Clients;
+use super::clock::Clock;
+use super::command::Command;
+use super::commit::log::Log;
+use super::commit::pipeline::Pipeline;
+use super::connections::large_replies::LargeReplies;
+use super::connections::sessions::Sessions;
+use super::delivery::DeliverFrames;
+use super::delivery::fetch::Fetches;
+use super::fault::Fault;
+use super::monitoring::activity::Activities;
+use super::monitoring::latencies::Latencies;
+use super::monitoring::traces::Traces;
+use super::publish::new_queues::NewQueues;
+use super::replication::InCluster;
+use super::replication::waiting::Waiting;
+use super::storage::checkpoint::{Checkpoints, JournalPayloads, Syncs, generation_bytes_max, messages_of};
+use super::storage::free_space::FreeSpace;
+use super::storage::payloads::{Locations, Payloads};
+use super::{Ended, Shard, apply_entry};
+
+/// Why a shard does not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The store cannot be opened or read.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The journal cannot be opened or read.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    /// It cannot be the node of a cluster that it is meant to be.
+    #[error(transparent)]
+    Member(#[from] MemberError),
+    /// The first commit failed, or what is stored does not hold together.
+    #[error(transparent)]
+    Fault(#[from] Fault),
+}
+
+impl StartError {
+    /// Whether files are damaged that other nodes have copies of.
+    fn is_damage(&self) -> bool {
+        match self {
+            StartError::Store(error) => error.is_damage(),
+            StartError::Journal(error) => error.is_damage(),
+            StartError::Member(_) | StartError::Fault(_) => false,
+        }
+    }
+}
+
+/// What a shard is started with.
+#[derive(Clone)]
+pub(crate) struct Parts {
+    pub(crate) config: Arc<Config>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) policies: Arc<Policies>,
+    pub(crate) calls: Arc<Calls>,
+    pub(crate) tokens: Arc<Tokens>,
+    pub(crate) tracer: Option<Arc<Tracer>>,
+    /// For the shard's own helpers to report with.
+    pub(crate) back: Sender<Command>,
+    /// The node of a cluster that this shard is to be, and how the cluster is seen.
+    pub(crate) node: Option<Arc<Node>>,
+    pub(crate) cluster: Option<Cluster>,
+}
+
+/// A data directory that is open.
+struct Found {
+    store: Arc<Store>,
+    state: State,
+    journal: Journal<DiskFiles>,
+    locations: Locations,
+    /// Bytes of the journal above the checkpoint.
+    bytes: usize,
+    /// The last entry of a cluster's log above the checkpoint.
+    last: Option<(u64, u64)>,
+}
+
+/// What a shard works on.
+pub(super) struct Data {
+    pub(super) store: Arc<Store>,
+    pub(super) state: State,
+    pub(super) payloads: Payloads,
+    pub(super) checkpoints: Checkpoints,
+    pub(super) log: Log,
+}
+
+/// What a data directory is opened as.
+enum As<'a> {
+    /// The data of a broker that runs alone.
+    Alone,
+    /// The same, to begin a cluster with. A start that was cut short may have begun that.
+    Founder,
+    /// The data of a member.
+    Member(&'a HardState),
+}
+
+/// What has started.
+pub(crate) enum Started {
+    /// A shard.
+    Shard(Box<Shard>),
+    /// A node that has to ask the others first.
+    Waiting(Waiting),
+}
+
+impl Started {
+    /// Starts a shard, unless its node has to ask the others first whether it may begin a cluster.
+    ///
+    /// # Errors
+    /// [`StartError`]; it names the file and what to do.
+    pub(crate) fn start(parts: Parts, commands: Receiver<Command>) -> Result<Started, StartError> {
+        match parts.node.clone() {
+            Some(node) if node.must_ask()? => Ok(Started::Waiting(Waiting { parts, commands, node })),
+            _ => Shard::start(parts, commands).map(|shard| Started::Shard(Box::new(shard))),
+        }
+    }
+
+    /// Works until told to stop.
+    ///
+    /// # Errors
+    /// A [`Fault`]: the process must end, and nothing unacknowledged has been acknowledged.
+    pub(crate) fn run(self) -> Result<Ended, Fault> {
+        match self {
+            Started::Shard(shard) => shard.run(),
+            Started::Waiting(waiting) => waiting.run(),
+        }
+    }
+}
+
+impl Shard {
+    /// Opens the data directory and brings the shard to where it was.
+    ///
+    /// # Errors
+    /// [`StartError`]; it names the file and what to do.
+    pub(crate) fn start(parts: Parts, commands: Receiver<Command>) -> Result<Shard, StartError> {
+        match parts.node.clone() {
+            None => Shard::start_alone(parts, commands),
+            Some(node) => Shard::start_member(parts, commands, &node),
+        }
+    }
+
+    fn start_alone(parts: Parts, commands: Receiver<Command>) -> Result<Shard, StartError> {
+        let found = open(&parts, As::Alone)?;
+        let mut shard = Shard::with(parts, commands, found, None)?;
+        shard.restore_contracts()?;
+        let epoch = shard.state.epoch() + 1;
+        shard.log.push(shard.clock.now(), Body::Epoch { epoch });
+        shard.commit_alone_with(Body::ClientsWatched)?;
+        shard.clients = Clients::known(&shard.state);
+        shard.dispatch = Dispatch::new(&shard.state, runtime::random());
+        Ok(shard)
+    }
+
+    fn start_member(parts: Parts, commands: Receiver<Command>, node: &Node) -> Result<Shard, StartError> {
+        let hard_state = match node.prepare()? {
+            Some(hard_state) => hard_state,
+            None => begin_cluster(&parts, node)?,
+        };
+        let (hard_state, found) = match open(&parts, As::Member(&hard_state)) {
+            Err(error) if error.is_damage() => {
+                let hard_state = node.heal(hard_state, &error)?;
+                let found = open(&parts, As::Member(&hard_state))?;
+                (hard_state, found)
+            }
+            found => (hard_state, found?),
+        };
+        Shard::with(parts, commands, found, Some((node, hard_state)))
+    }
+
+    fn with(parts: Parts, commands: Receiver<Command>, found: Found, member: Option<(&Node, HardState)>) -> Result<Shard, StartError> {
+        let Found { store, state, journal, locations, bytes, last } = found;
+        let stored = store.reader().beside(JournalPayloads(journal.reader()));
+        let payloads = Payloads::new(locations, journal.reader(), stored).with_prefetch(parts.back.clone());
+        let checkpointer = Checkpointer::start(Arc::clone(&store), JournalPayloads(journal.reader()), journal.background())?;
+        // A cluster counts on short generations, since it sends what its log does not hold.
+        let bytes_max = if member.is_some() { GENERATION_BYTES } else { generation_bytes_max(&store.room()?) };
+        let checkpoints = Checkpoints::new(checkpointer, bytes, bytes_max);
+        let (log, in_cluster) = match member {
+            None => (Log::new(journal), None),
+            Some((node, hard_state)) => {
+                let log = Log::proposing(journal.batch_bytes_max());
+                let back = parts.back.clone();
+                let opened = Opened { store: Arc::clone(&store), journal, last };
+                let link: Link = node.start(hard_state, opened, move || drop(back.send(Command::Committed)))?;
+                (log, Some(InCluster::new(link)))
+            }
+        };
+        Shard::on(parts, commands, Data { store, state, payloads, checkpoints, log }, in_cluster)
+    }
+
+    /// A shard that has not begun to serve.
+    pub(super) fn on(parts: Parts, commands: Receiver<Command>, data: Data, in_cluster: Option<InCluster>) -> Result<Shard, StartError> {
+        let Data { store, state, payloads, checkpoints, log } = data;
+        state.check_invariants();
+        parts.tokens.load(state.tokens());
+        let (latencies, room) = (Latencies::new(&parts.metrics), store.room()?);
+        let coming = checkpoints.coming();
+        Ok(Shard {
+            clock: Clock::after(&state),
+            // There is one shard.
+            ids: MessageIds::of_shard(0),
+            dispatch: Dispatch::new(&State::default(), 0),
+            store,
+            commands,
+            state,
+            pending: Pending::default(),
+            log,
+            pipeline: Pipeline::new(),
+            payloads,
+            checkpoints,
+            sessions: Sessions::new(in_cluster.is_some()),
+            clients: Clients::default(),
+            replies: Vec::new(),
+            auditing: Auditing::default(),
+            frames: DeliverFrames::default(),
+            fetches: Fetches::default(),
+            large_replies: LargeReplies::default(),
+            firsts: Vec::new(),
+            scratch: Vec::new(),
+            latencies,
+            activities: Activities::default(),
+            traces: Traces::new(parts.tracer.clone()),
+            space: FreeSpace::new(room, coming),
+            held: VecDeque::new(),
+            new_queues: NewQueues::default(),
+            searches: VecDeque::new(),
+            more_due: false,
+            syncs: Syncs::new(),
+            stopping: false,
+            in_cluster: in_cluster.map(Box::new),
+            replaced: false,
+            parts,
+        })
+    }
+}
+
+/// A broker makes its store before its journal. A store that is gone must not be replaced by an empty one.
+fn refuse_lone_journal(data_dir: &Path) -> Result<(), StoreError> {
+    let path = data_dir.join("store").join(store::FILE);
+    if journal::has_segments(&data_dir.join("journal")) && store::has_nothing(&path) { Err(StoreError::Gone { path }) } else { Ok(()) }
+}
+
+/// The state as of the last checkpoint.
+pub(super) fn load(store: &Store) -> Result<State, StoreError> {
+    let mut state = State::default();
+    store.load(|key, value| if cluster::is_own(key) { Ok(()) } else { state.load(key, value) })?;
+    state.loaded();
+    Ok(state)
+}
+
+/// Opens store and journal. What a cluster's journal holds above the checkpoint is left to Raft.
+fn open(parts: &Parts, opening: As<'_>) -> Result<Found, StartError> {
+    let config = &parts.config;
+    if let Some(system) = remote_file_system(&config.data_dir) {
+        tracing::warn!(
+            data_dir = %config.data_dir.display(),
+            system,
+            "THE DATA DIRECTORY IS ON ANOTHER MACHINE: the store must not be used over a network, and may be damaged. Use a local disk"
+        );
+    }
+    refuse_lone_journal(&config.data_dir)?;
+    let store_options = StoreOptions { sync_delay: config.sync_delay, ..StoreOptions::default() };
+    let store = Arc::new(Store::open(&config.data_dir.join("store"), store_options)?);
+    let member = match opening {
+        As::Alone if Mark::of(&store)?.is_some() => return Err(MemberError::Member.into()),
+        As::Founder if Mark::of(&store)?.is_some_and(|mark| !mark.is_first()) => return Err(MemberError::NoVotes.into()),
+        As::Alone | As::Founder => None,
+        As::Member(hard_state) => Some(hard_state),
+    };
+    let mut state = load(&store)?;
+    let files = DiskFiles::open(&config.data_dir.join("journal"))
+        .map(|files| files.slowed(config.sync_delay))
+        .map_err(|source| Fault::Io { action: format!("opening {}", config.data_dir.join("journal").display()), source })?;
+    let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
+    options.durability = match config.durability {
+        Durability::Fsync => journal::Durability::Fsync,
+        Durability::Interval(_) => journal::Durability::Interval,
+        Durability::None => journal::Durability::None,
+    };
+    options.has_begun = store.has_journal()?;
+    options.slow_commits = Arc::clone(&parts.metrics.journal_slow_commits);
+    options.keep_from = member.and_then(HardState::kept_from);
+    options.kept = store.kept_segments()?;
+    let after = store.applied()?;
+    let mut locations = Locations::default();
+    let mut bytes = 0;
+    let mut last = None;
+    let journal = Journal::open(files, options, after, &mut |record| {
+        if member.is_some() {
+            last = Some(cluster::id_of(&record)?);
+            return Ok(());
+        }
+        bytes += record.payload.len();
+        let entry = Entry::decode(record.kind, record.payload)?;
+        let locate = |range: &_| Location::within(record.position, record.payload, range);
+        apply_entry(&mut state, &mut locations, entry.now, entry.body, locate);
+        Ok(())
+    })?;
+    if !store.has_journal()? {
+        store.note_journal()?;
+    }
+    last_run::report(journal.found());
+    Ok(Found { store, state, journal, locations, bytes, last })
+}
+
+/// Makes of a broker that ran alone, or of an empty directory, the first node of a cluster: what it has goes into the store together with
+/// the cluster's first members, and the log begins behind it. Every step may be repeated after a crash.
+fn begin_cluster(parts: &Parts, node: &Node) -> Result<HardState, StartError> {
+    let Found { store, mut state, mut journal, mut locations, .. } = open(parts, As::Founder)?;
+    let last = journal.last();
+    // The entry before the first of the cluster's log has an index of its own.
+    let applied = if last.index == 0 { Applied { index: 1, ..last } } else { last };
+    let mut changes = state.take_changes();
+    changes.rows.push(node.first_mark(applied).row());
+    let removed = messages_of(changes.removed);
+    let checkpoint = Checkpoint {
+        rows: changes.rows,
+        messages: locations.freeze(),
+        removed,
+        dropped_queues: changes.dropped.into_iter().map(|queue| queue.0).collect(),
+        applied,
+        open_segment: None,
+    };
+    // The other nodes get whole stores.
+    store.copy_kept(&JournalPayloads(journal.reader()))?;
+    store.checkpoint(checkpoint, &JournalPayloads(journal.reader()))?;
+    journal.restart_after(applied)?;
+    journal.close()?;
+    Ok(node.begin(applied)?)
+}

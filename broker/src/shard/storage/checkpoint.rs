@@ -1,0 +1,395 @@
+//! When checkpoints happen, and what waits for them. A generation ends at 64 MiB of journal, later if it has few messages, or after some
+//! seconds without that.
+//!
+//! One checkpoint runs at a time. When the next generation fills before it ends, publishes wait; acks do not, and connections that publish
+//! little wait much later than those that have filled it.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use qwerq_core::{QueueId, Space};
+
+use crate::cluster::runtime;
+use crate::config::Durability;
+use crate::files::{DiskFiles, Files};
+use crate::journal::{self, Journal, Synced};
+use crate::limits::{GENERATION_BYTES, GENERATION_BYTES_MAX, GENERATION_MESSAGES, LITTLE_BYTES_MAX};
+use crate::session::Place;
+use crate::store::{self, Checkpoint, Checkpointed, Checkpointer, RemovedRun, Room};
+
+use super::payloads::store_space;
+use crate::shard::command::Command;
+use crate::shard::{Fault, Shard};
+
+/// How long a generation goes on that does not fill.
+const GENERATION_AGE: Duration = Duration::from_secs(10);
+
+/// The part of a disk that a generation of few messages may take.
+const PART_OF_DISK: u64 = 32;
+
+pub(in crate::shard) struct Checkpoints {
+    checkpointer: Checkpointer,
+    /// The same, shorter in a simulation.
+    age: Duration,
+    /// Journal bytes since the last freeze.
+    bytes: usize,
+    /// Messages published in them.
+    messages: u64,
+    /// Journal bytes that few messages may fill.
+    bytes_max: usize,
+    /// Journal bytes that the checkpoint which runs takes over.
+    writing: usize,
+    since: Instant,
+    running: bool,
+}
+
+/// Journal bytes that a generation of few messages may have beside so much room.
+pub(in crate::shard) fn generation_bytes_max(room: &Room) -> usize {
+    let of_disk = usize::try_from(room.disk_bytes / PART_OF_DISK).unwrap_or(usize::MAX);
+    of_disk.clamp(GENERATION_BYTES, GENERATION_BYTES_MAX)
+}
+
+impl Checkpoints {
+    /// `bytes` of the journal are not in the store yet; few messages may fill up to `bytes_max`.
+    pub(in crate::shard) fn new(checkpointer: Checkpointer, bytes: usize, bytes_max: usize) -> Checkpoints {
+        let now = runtime::now();
+        Checkpoints { checkpointer, age: GENERATION_AGE, bytes, messages: 0, bytes_max, writing: 0, since: now, running: false }
+    }
+
+    /// Has generations end earlier.
+    #[cfg(test)]
+    pub(in crate::shard) fn hurry(&mut self, age: Duration) {
+        self.age = age;
+    }
+
+    pub(in crate::shard) fn published(&mut self, messages: u64) {
+        self.messages += messages;
+    }
+
+    pub(in crate::shard) fn grew(&mut self, bytes: usize) {
+        if self.bytes == 0 {
+            self.since = runtime::now();
+        }
+        self.bytes += bytes;
+    }
+
+    /// How long until the next checkpoint should begin, if nothing more is written.
+    pub(in crate::shard) fn until_due(&self) -> Option<Duration> {
+        (self.bytes > 0 && !self.running).then(|| self.age.saturating_sub(runtime::since(self.since)))
+    }
+
+    /// Bytes for which the store must still find room.
+    pub(in crate::shard) fn coming(&self) -> u64 {
+        (self.bytes + self.writing) as u64
+    }
+
+    /// Journal bytes that fill the generation.
+    fn full_at(&self) -> usize {
+        if self.messages < GENERATION_MESSAGES { self.bytes_max } else { GENERATION_BYTES }
+    }
+
+    /// Whether the next checkpoint should begin.
+    pub(in crate::shard) fn is_due(&self) -> bool {
+        !self.running && self.bytes > 0 && (self.bytes >= self.full_at() || runtime::since(self.since) >= self.age)
+    }
+
+    /// The next generation is full while the last one is still being written. Little is taken all the same for a while.
+    fn is_behind(&self, for_little: bool) -> bool {
+        self.running && self.bytes >= self.full_at() + if for_little { LITTLE_BYTES_MAX } else { 0 }
+    }
+}
+
+/// Syncs of the journal beside the turns.
+pub(in crate::shard) struct Syncs {
+    last: Instant,
+    runs: bool,
+}
+
+impl Syncs {
+    pub(in crate::shard) fn new() -> Syncs {
+        Syncs { last: runtime::now(), runs: false }
+    }
+
+    /// How long until the next one, in the durability mode that has them by the clock.
+    pub(in crate::shard) fn until_due(&self, durability: Durability) -> Option<Duration> {
+        match durability {
+            Durability::Interval(interval) if !self.runs => Some(interval.saturating_sub(runtime::since(self.last))),
+            _ => None,
+        }
+    }
+}
+
+impl Shard {
+    /// Whether a command must wait for the checkpoint: publishes do, and so does what their connection sent after one.
+    pub(in crate::shard) fn must_hold(&mut self, command: &Command) -> bool {
+        let Some(session) = command.session().filter(|_| command.is_in_order()) else { return false };
+        let is_little = |place: &Option<Place>| place.as_ref().is_some_and(Place::is_little);
+        let behind =
+            !self.space.is_low && matches!(command, Command::Publish(publish) if self.checkpoints.is_behind(is_little(&publish.place)));
+        // Whoever waits for a new queue goes on waiting there, in order, and is held when that is over.
+        let behind = behind && !self.new_queues.has(session);
+        let Some(session) = self.sessions.get_mut(session) else { return false };
+        session.holding |= behind;
+        session.holding
+    }
+
+    /// Spares, interval syncs, checkpoints, tokens that end.
+    pub(in crate::shard) fn maintain(&mut self) -> Result<(), Fault> {
+        if !self.space.is_low
+            && let Some(job) = self.log.journal().and_then(Journal::wants_spare)
+        {
+            let back = self.parts.back.clone();
+            self.helper("spare segment", move || drop(back.send(Command::Spare(job.run()))))?;
+        }
+        if self.syncs.until_due(self.parts.config.durability) == Some(Duration::ZERO) {
+            self.syncs.last = runtime::now();
+            self.sync_then(None)?;
+        }
+        // It holds all that is written: the next turn waits for batches under way.
+        if self.checkpoints.is_due() && self.pipeline.is_empty() {
+            self.begin_checkpoint()?;
+        }
+        if self.parts.tokens.until_next_end() == Some(Duration::ZERO) {
+            self.follow_tokens();
+        }
+        if self.space.until_look().is_zero() {
+            self.space.looked = runtime::now();
+            let room = self.store.room()?;
+            let low = room.is_low(self.checkpoints.coming()) || self.checkpoints.checkpointer.waits_for_room();
+            // In a cluster others must have room, too.
+            let low = self.in_cluster.as_ref().map_or(low, |in_cluster| in_cluster.link.needs_room(low));
+            if low && let Some(journal) = self.log.journal() {
+                journal.give_back_spares();
+            }
+            self.space.note(room, low);
+            if low {
+                // The checkpoint that they wait for does not end soon: they are refused, and may come again.
+                self.let_go_on()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn begin_checkpoint(&mut self) -> Result<(), Fault> {
+        let mut changes = self.state.take_changes();
+        let applied = match &self.in_cluster {
+            Some(in_cluster) => {
+                changes.rows.push(in_cluster.link.row());
+                self.payloads.applied(in_cluster.link.applied())?
+            }
+            None => self.log.journal().expect("a broker that runs alone has its journal").last(),
+        };
+        let checkpoint = Checkpoint {
+            rows: changes.rows,
+            messages: self.payloads.locations.freeze(),
+            removed: messages_of(changes.removed),
+            dropped_queues: changes.dropped.into_iter().map(|queue| queue.0).collect(),
+            applied,
+            // A cluster's nodes send each other whole stores.
+            open_segment: self.log.journal().map(|journal| journal.segment()),
+        };
+        self.checkpoints.writing = std::mem::take(&mut self.checkpoints.bytes);
+        self.checkpoints.messages = 0;
+        self.checkpoints.running = true;
+        // The store must never be ahead of what is synced in the journal.
+        self.sync_then(Some(Box::new(checkpoint)))
+    }
+
+    /// Syncs the journal on a thread of its own, unless it is synced; then the checkpoint goes on.
+    fn sync_then(&mut self, checkpoint: Option<Box<Checkpoint>>) -> Result<(), Fault> {
+        // What a cluster has committed is synced.
+        let Some(job) = self.log.journal().and_then(|journal| journal.sync_job()) else {
+            if let Some(checkpoint) = checkpoint {
+                self.submit(*checkpoint);
+            }
+            return Ok(());
+        };
+        self.syncs.runs = true;
+        let back = self.parts.back.clone();
+        self.helper("journal sync", move || drop(back.send(Command::Synced(job.run(), checkpoint))))
+    }
+
+    pub(in crate::shard) fn synced(&mut self, synced: Synced, checkpoint: Option<Box<Checkpoint>>) {
+        self.syncs.runs = false;
+        if let Some(journal) = self.log.journal() {
+            journal.note_synced(synced);
+        }
+        if let Some(checkpoint) = checkpoint {
+            self.submit(*checkpoint);
+        }
+    }
+
+    fn submit(&mut self, checkpoint: Checkpoint) {
+        let back = self.parts.back.clone();
+        let done = Box::new(move |outcome| drop(back.send(Command::Checkpointed(outcome))));
+        if self.checkpoints.checkpointer.submit(checkpoint, done).is_err() {
+            unreachable!("one checkpoint runs at a time");
+        }
+    }
+
+    pub(in crate::shard) fn checkpointed(&mut self, done: Checkpointed) -> Result<(), Fault> {
+        self.parts.metrics.checkpoint_us.observe_duration(done.duration);
+        tracing::debug!(messages = done.messages, bytes = done.bytes, commits = done.commits, ?done.duration, "checkpoint");
+        self.checkpoints.running = false;
+        self.checkpoints.writing = 0;
+        self.payloads.locations.thaw();
+        match (self.log.journal(), &self.in_cluster) {
+            (Some(journal), _) => journal.recycle_through(done.applied.index, &done.kept),
+            (None, Some(in_cluster)) => in_cluster.link.checkpointed(),
+            (None, None) => unreachable!("a broker that runs alone has its journal"),
+        }
+        self.let_go_on()
+    }
+
+    /// Goes on with what waited for a checkpoint.
+    fn let_go_on(&mut self) -> Result<(), Fault> {
+        // All of them are let go before the first is handled: one that still counted would hold up the others again.
+        let held = std::mem::take(&mut self.held);
+        for session in held.iter().filter_map(Command::session) {
+            if let Some(session) = self.sessions.get_mut(session) {
+                session.holding = false;
+            }
+        }
+        for command in held {
+            self.handle(command)?;
+        }
+        Ok(())
+    }
+
+    fn helper(&self, name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Fault> {
+        let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(work);
+        spawned.map(drop).map_err(|source| Fault::Io { action: format!("starting the thread `{name}`"), source })
+    }
+}
+
+/// Removed messages, as the store names them.
+pub(crate) fn messages_of(removed: Vec<(QueueId, Space, Range<u64>)>) -> Vec<RemovedRun> {
+    removed.into_iter().map(|(queue, space, numbers)| RemovedRun { queue: queue.0, space: store_space(space), numbers }).collect()
+}
+
+/// The journal as the store reads payloads from it.
+pub(in crate::shard) struct JournalPayloads(pub(in crate::shard) journal::Reader<<DiskFiles as Files>::File>);
+
+impl store::Payloads for JournalPayloads {
+    fn read(&self, location: store::Location, out: &mut Vec<u8>) -> std::io::Result<()> {
+        out.resize(location.len as usize, 0);
+        let position = journal::Position { segment: location.segment, offset: location.offset };
+        self.0.read_into(position, out).map_err(std::io::Error::other)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+    use qwerq_proto::{Opcode, wire};
+
+    use super::*;
+    use crate::shard::tests::{CLIENT, Stepped};
+
+    fn message() -> wire::PublishItem {
+        wire::PublishItem { payload: "x".into(), ..wire::PublishItem::default() }
+    }
+
+    #[tokio::test]
+    async fn a_full_disk_refuses_publishes_that_waited_and_what_was_sent_after_them_goes_on() {
+        let data = tempfile::tempdir().expect("a folder");
+        let mut stepped = Stepped::start(data.path());
+        stepped.publish(1, "orders", message());
+        stepped.send(Command::Consume(CLIENT, Box::new(wire::Consume { queue: "orders".to_owned(), ..wire::Consume::default() })));
+        stepped.turn();
+        let delivered = stepped.frames().await.into_iter().find(|frame| frame.opcode == Opcode::Message as u8).expect("a delivery");
+        let delivered = wire::Deliver::decode(delivered.payload).expect("a MESSAGE");
+
+        // The next generation is full before the last one is written.
+        stepped.shard.checkpoints.running = true;
+        stepped.shard.checkpoints.bytes = stepped.shard.checkpoints.full_at();
+        stepped.shard.space.looked = runtime::now();
+        stepped.publish(2, "orders", message());
+        let settle = wire::Settle { lease_ids: vec![delivered.messages[0].lease_id.clone()], confirm: true, ..wire::Settle::default() };
+        stepped.send(Command::Settle(CLIENT, Opcode::Ack, settle));
+        stepped.turn();
+        assert!(stepped.shard.held.len() == 2 && stepped.is_silent(), "both wait for the checkpoint");
+
+        // More is on its way to the store than any disk has room for.
+        stepped.shard.checkpoints.writing = usize::MAX / 2;
+        stepped.shard.space.looked =
+            runtime::now().checked_sub(crate::shard::storage::free_space::INTERVAL).expect("the machine has run for a second");
+        stepped.turn();
+        assert!(!stepped.shard.replies.is_empty(), "the next turn comes at once");
+        stepped.turn();
+        let answers = stepped.frames().await;
+        let [refused, settled] = &answers[..] else { panic!("two answers, not {answers:?}") };
+        assert_eq!(settled.opcode, Opcode::Settled as u8);
+        let refused = wire::PublishAck::decode(refused.payload.clone()).expect("a PUBLISH_ACK");
+        assert_eq!(refused.results[0].error.as_ref().map(|error| error.name.as_str()), Some("storage-full"));
+        let queue = stepped.shard.state.queue_named("orders").expect("it was made");
+        assert_eq!(queue.messages().count(), 0, "the message is acked");
+    }
+
+    impl Stepped {
+        /// Takes turns until a checkpoint has taken over everything.
+        pub(in crate::shard) fn checkpoint(&mut self) {
+            self.shard.checkpoints.hurry(Duration::ZERO);
+            while self.shard.checkpoints.bytes > 0 || self.shard.checkpoints.running {
+                self.turn();
+                std::thread::yield_now();
+            }
+            self.shard.checkpoints.hurry(GENERATION_AGE);
+        }
+    }
+
+    #[tokio::test]
+    async fn large_messages_stay_in_the_journal_until_they_are_removed() {
+        const COUNT: u8 = 60;
+        let data = tempfile::tempdir().expect("a folder");
+        let payload = |number: u8| vec![number; 512 << 10];
+        let find = |shard: &mut Shard| {
+            let id = shard.state.queue_named("orders").expect("it was made").id;
+            for number in 0..COUNT {
+                let read = |stored: &[u8]| wire::Delivered::decode(stored).expect("a message").payload;
+                let found = shard.payloads.with(id, number.into(), read).expect("no fault").expect("no damage");
+                assert!(found == payload(number), "message {number}");
+            }
+        };
+        let mut stepped = Stepped::start(data.path());
+        for number in 0..COUNT {
+            let item = wire::PublishItem { payload: payload(number).into(), ..wire::PublishItem::default() };
+            stepped.publish(number.into(), "orders", item);
+            stepped.turn();
+        }
+        stepped.checkpoint();
+        assert_eq!(stepped.shard.store.kept_segments().expect("a store").len(), 2);
+        find(&mut stepped.shard);
+        drop(stepped);
+
+        let mut stepped = Stepped::start(data.path());
+        find(&mut stepped.shard);
+        stepped.send(Command::QueuePurge(CLIENT, "orders".to_owned()));
+        stepped.turn();
+        stepped.checkpoint();
+        assert!(stepped.shard.store.kept_segments().expect("a store").is_empty());
+    }
+
+    #[tokio::test]
+    async fn publishes_of_a_connection_keep_their_order_whether_they_wait_for_a_queue_or_for_a_checkpoint() {
+        let data = tempfile::tempdir().expect("a folder");
+        let mut stepped = Stepped::start(data.path());
+        stepped.publish(0, "orders", message());
+        stepped.turn();
+        stepped.frames().await;
+        // The batch with the new queues fills the generation, so that their publishes wait once more.
+        stepped.shard.checkpoints.running = true;
+        stepped.shard.checkpoints.bytes = stepped.shard.checkpoints.full_at() - 1;
+        let queues = ["orders", "new", "orders", "newer", "new", "orders", "newest", "orders"];
+        (1..).zip(queues).for_each(|(number, queue)| stepped.publish(number, queue, message()));
+        stepped.turn();
+        assert!(!stepped.shard.held.is_empty(), "some wait for the checkpoint");
+        stepped.send(Command::Checkpointed(Ok(Checkpointed::default())));
+        while stepped.turn() {}
+        let answers = stepped.frames().await;
+        assert!(answers.iter().map(|answer| answer.request_id).eq((1..=8).map(Some)), "{answers:?}");
+        let seqs = answers.into_iter().zip(queues).filter(|(_, queue)| *queue == "orders");
+        let seqs = seqs.map(|(answer, _)| wire::PublishAck::decode(answer.payload).expect("a PUBLISH_ACK").results[0].seq);
+        assert_eq!(seqs.collect::<Vec<_>>(), [1, 2, 3, 4].map(Some));
+    }
+}

@@ -1,0 +1,282 @@
+//! Where payloads are: in the tail cache, in the journal, or in the store. Memory holds positions until the next checkpoint, then nothing.
+//! What comes from the disk is held to its checksum. A damaged message is nobody's fault but the disk's, so it is noted, and whoever asked
+//! goes on without it; `dead_letters/damage.rs` says what becomes of it.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::mpsc::Sender;
+
+use qwerq_core::{QueueId, Seq, Space};
+use rustc_hash::FxHashMap;
+
+use crate::files::{DiskFiles, Files};
+use crate::journal::{Appended, Applied, JournalError, Position, Reader};
+use crate::store::{Location, MessageKey, MessageRun, StoreError, StoreReader};
+
+use super::prefetch::Prefetch;
+use super::tail::Tail;
+use crate::shard::command::Command;
+use crate::shard::dead_letters::damage::{Damage, Damages};
+use crate::shard::fault::Fault;
+
+/// How much is read from the store at once, when somebody works through a backlog.
+const AHEAD_BYTES: usize = 256 << 10;
+
+/// Finds the stored form of messages.
+pub(in crate::shard) struct Payloads {
+    pub(in crate::shard) locations: Locations,
+    tail: Tail,
+    journal: Reader<<DiskFiles as Files>::File>,
+    store: StoreReader,
+    ahead: Ahead,
+    /// A simulation has no threads that run by themselves, and does without.
+    prefetch: Option<Prefetch>,
+    /// Messages that turned out to be damaged, until something becomes of them.
+    pub(in crate::shard) damages: Damages,
+}
+
+/// Where messages are that are not in the store yet.
+#[derive(Default)]
+pub(crate) struct Locations {
+    /// Messages of the running generation.
+    fresh: FxHashMap<(QueueId, Space), Positions>,
+    /// Messages of the generation that a checkpoint is writing.
+    frozen: FxHashMap<(QueueId, Space), Positions>,
+}
+
+/// The name of a numbering in the store.
+pub(super) fn store_space(space: Space) -> u8 {
+    match space {
+        Space::Live => MessageKey::LIVE,
+        Space::Delayed => MessageKey::DELAYED,
+    }
+}
+
+/// Positions of consecutive messages of a queue; a length of 0 marks one that is gone.
+#[derive(Clone, Default)]
+struct Positions {
+    first: Seq,
+    locations: VecDeque<Location>,
+}
+
+impl Positions {
+    fn index(&self, seq: Seq) -> Option<usize> {
+        usize::try_from(seq.checked_sub(self.first)?).ok().filter(|index| *index < self.locations.len())
+    }
+
+    fn get(&self, seq: Seq) -> Option<Location> {
+        self.locations.get(self.index(seq)?).copied().filter(|location| location.len > 0)
+    }
+
+    fn remove(&mut self, range: Range<Seq>) {
+        let end = range.end.min(self.first + self.locations.len() as u64);
+        for seq in range.start.max(self.first)..end {
+            if let Some(index) = self.index(seq) {
+                self.locations[index].len = 0;
+            }
+        }
+        while self.locations.front().is_some_and(|location| location.len == 0) {
+            self.locations.pop_front();
+            self.first += 1;
+        }
+    }
+}
+
+/// Messages read from the store together with the one that was asked for.
+#[derive(Default)]
+struct Ahead {
+    of: Option<(QueueId, Space)>,
+    messages: VecDeque<(u64, Vec<u8>)>,
+}
+
+impl Ahead {
+    fn spans(&self, at: (QueueId, Space), number: u64) -> bool {
+        let ends = self.messages.front().zip(self.messages.back());
+        self.of == Some(at) && ends.is_some_and(|((first, _), (last, _))| (*first..=*last).contains(&number))
+    }
+}
+
+impl Locations {
+    fn get(&self, at: (QueueId, Space), number: u64) -> Option<Location> {
+        let find = |generation: &FxHashMap<(QueueId, Space), Positions>| generation.get(&at).and_then(|positions| positions.get(number));
+        find(&self.fresh).or_else(|| find(&self.frozen))
+    }
+
+    /// All messages that are not in the store yet, by queue, numbering and number.
+    pub(crate) fn all(&self) -> impl Iterator<Item = ((QueueId, Space), u64, Location)> {
+        let numbered = |(at, positions): (&(QueueId, Space), &Positions)| {
+            let (at, first, locations) = (*at, positions.first, positions.locations.clone());
+            (first..).zip(locations).map(move |(number, location)| (at, number, location))
+        };
+        self.fresh.iter().flat_map(numbered).filter(|(_, _, location)| location.len > 0)
+    }
+
+    /// Whether a message is not in the store yet.
+    pub(crate) fn has(&self, at: (QueueId, Space), number: u64) -> bool {
+        self.get(at, number).is_some()
+    }
+
+    /// Takes note of where new messages of a queue are; `first` follows the last one's number.
+    pub(in crate::shard) fn add(&mut self, at: (QueueId, Space), first: u64, locations: impl Iterator<Item = Location>) {
+        let positions = self.fresh.entry(at).or_default();
+        if positions.locations.is_empty() {
+            positions.first = first;
+        }
+        debug_assert_eq!(positions.first + positions.locations.len() as u64, first, "sequences are given without gaps");
+        positions.locations.extend(locations);
+    }
+
+    /// Forgets messages; those in the store leave with the next checkpoint.
+    pub(in crate::shard) fn remove(&mut self, at: (QueueId, Space), range: Range<u64>) {
+        if let Some(positions) = self.fresh.get_mut(&at) {
+            positions.remove(range);
+        }
+    }
+
+    /// Forgets a queue's messages that are not to be kept.
+    pub(in crate::shard) fn retain(&mut self, at: (QueueId, Space), keep: impl Fn(u64) -> bool) {
+        if let Some(positions) = self.fresh.get_mut(&at) {
+            let gone: Vec<_> = (positions.first..).take(positions.locations.len()).filter(|seq| !keep(*seq)).collect();
+            gone.into_iter().for_each(|seq| positions.remove(seq..seq + 1));
+        }
+    }
+
+    /// Forgets a queue.
+    pub(in crate::shard) fn drop_queue(&mut self, queue: QueueId) {
+        for space in [Space::Live, Space::Delayed] {
+            self.fresh.remove(&(queue, space));
+            self.frozen.remove(&(queue, space));
+        }
+    }
+
+    /// Ends the generation: what a checkpoint must write.
+    pub(crate) fn freeze(&mut self) -> Vec<MessageRun> {
+        debug_assert!(self.frozen.is_empty(), "one checkpoint at a time");
+        self.fresh.retain(|_, positions| !positions.locations.is_empty());
+        self.frozen = std::mem::take(&mut self.fresh);
+        self.frozen.values_mut().for_each(|positions| positions.locations.shrink_to_fit());
+        let run = |((queue, space), positions): (&(QueueId, Space), &Positions)| MessageRun {
+            first: MessageKey { queue: queue.0, space: store_space(*space), number: positions.first },
+            locations: positions.locations.iter().copied().collect(),
+        };
+        self.frozen.iter().map(run).collect()
+    }
+
+    /// The checkpoint is durable: the frozen generation is in the store.
+    pub(super) fn thaw(&mut self) {
+        self.frozen.clear();
+    }
+}
+
+impl Payloads {
+    pub(in crate::shard) fn new(locations: Locations, journal: Reader<<DiskFiles as Files>::File>, store: StoreReader) -> Payloads {
+        Payloads { locations, tail: Tail::default(), journal, store, ahead: Ahead::default(), prefetch: None, damages: Damages::default() }
+    }
+
+    /// The same with a thread that waits for the disk, and tells `back` when it is done.
+    pub(in crate::shard) fn with_prefetch(self, back: Sender<Command>) -> Payloads {
+        Payloads { prefetch: Some(Prefetch::new(self.store.clone(), back)), ..self }
+    }
+
+    /// Whether a message can be read without waiting for the disk. If not, a [`Command::Prefetched`] comes for its queue.
+    pub(in crate::shard) fn is_ready(&mut self, queue: QueueId, seq: Seq) -> bool {
+        let at = (queue, Space::Live);
+        // The system still has what was written since the last checkpoint.
+        self.locations.has(at, seq)
+            || self.ahead.spans(at, seq)
+            || self.prefetch.as_mut().is_none_or(|prefetch| prefetch.is_ready(queue, seq))
+    }
+
+    /// Takes note of a [`Command::Prefetched`].
+    pub(in crate::shard) fn prefetched(&mut self, queue: QueueId, seqs: Range<Seq>) {
+        if let Some(prefetch) = &mut self.prefetch {
+            prefetch.done(queue, seqs);
+        }
+    }
+
+    /// Takes note of a written batch; gives back a buffer for the next one, when there is one.
+    pub(in crate::shard) fn keep(&mut self, appended: Appended) -> Option<Vec<u8>> {
+        self.tail.push(appended)
+    }
+
+    /// What a checkpoint keeps of the journal's record at `index`.
+    pub(in crate::shard) fn applied(&self, index: u64) -> Result<Applied, Fault> {
+        Ok(self.journal.applied(index)?)
+    }
+
+    /// Bytes of the last batches in memory.
+    pub(in crate::shard) fn tail_bytes(&self) -> u64 {
+        self.tail.bytes() as u64
+    }
+
+    /// Calls `each` with a message's stored form. `None`: it is damaged.
+    pub(in crate::shard) fn with<T>(&mut self, queue: QueueId, seq: Seq, each: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, Fault> {
+        self.with_in((queue, Space::Live), seq, each)
+    }
+
+    /// As [`Payloads::with`], by the number of either numbering.
+    pub(in crate::shard) fn with_in<T>(
+        &mut self,
+        at: (QueueId, Space),
+        number: u64,
+        each: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, Fault> {
+        let Some(location) = self.locations.get(at, number) else {
+            return self.with_stored(at, number, each);
+        };
+        if let Some(bytes) = self.tail.get(location) {
+            return Ok(Some(each(bytes)));
+        }
+        let position = Position { segment: location.segment, offset: location.offset };
+        let read = || self.journal.read(position, location.len as usize);
+        // What is read wrong once may only have been damaged on its way here.
+        let damage = match read().and_then(|bytes| if location.is_of(&bytes) { Ok(bytes) } else { read() }) {
+            Ok(bytes) if location.is_of(&bytes) => return Ok(Some(each(&bytes))),
+            Ok(bytes) => Damage { what: "it fails its checksum in the journal".to_owned(), rest: bytes },
+            Err(error @ JournalError::Misplaced { .. }) => Damage { what: error.to_string(), rest: Vec::new() },
+            // A disk that does not answer may do so again after a start.
+            Err(error) => return Err(error.into()),
+        };
+        self.damages.note(at, number, damage);
+        Ok(None)
+    }
+
+    fn with_stored<T>(&mut self, at: (QueueId, Space), seq: u64, each: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, Fault> {
+        let (queue, space) = at;
+        let first = MessageKey { queue: queue.0, space: store_space(space), number: seq };
+        let ahead = &mut self.ahead;
+        if ahead.of == Some(at) {
+            while ahead.messages.front().is_some_and(|(number, _)| *number < seq) {
+                ahead.messages.pop_front();
+            }
+        } else {
+            ahead.messages.clear();
+        }
+        if ahead.messages.front().is_none_or(|(number, _)| *number != seq) {
+            ahead.of = Some(at);
+            ahead.messages.clear();
+            let messages = &mut ahead.messages;
+            match self.store.read_many(first, AHEAD_BYTES, &mut |number, bytes| messages.push_back((number, bytes.to_vec()))) {
+                Ok(next) => {
+                    if let (Some(next), Space::Live, Some(prefetch)) = (next, space, &mut self.prefetch) {
+                        prefetch.stay_ahead(queue, next);
+                    }
+                }
+                Err(error @ (StoreError::CorruptMessage(_) | StoreError::CorruptBlock(_))) => {
+                    let rest = self.store.remains(first)?;
+                    self.damages.note(at, seq, Damage { what: error.to_string(), rest });
+                    return Ok(None);
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        match ahead.messages.front() {
+            Some((number, bytes)) if *number == seq => Ok(Some(each(bytes))),
+            _ => {
+                let what = "it is neither in the journal nor in the store".to_owned();
+                self.damages.note(at, seq, Damage { what, rest: Vec::new() });
+                Ok(None)
+            }
+        }
+    }
+}
