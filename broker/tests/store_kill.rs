@@ -29,6 +29,8 @@ const ADDED: u64 = 400;
 fn main() {
     match std::env::var_os(WRITER_DIR) {
         Some(dir) => write_for_ever(Path::new(&dir)),
+        // `cargo xtask test` asks each test binary for its tests.
+        None if std::env::args().any(|argument| argument == "--list") => println!("kill_and_look: test"),
         None => kill_and_look(),
     }
 }
@@ -52,6 +54,8 @@ fn kill_and_look() {
     }
     println!("store_kill: {reached} checkpoints survived; {between} times one was durable but not reported yet");
     assert!(reached > u64::from(KILLS), "the writer had time to write");
+    // The line that the test harness would print.
+    println!("test result: ok. 1 passed; 0 failed");
 }
 
 /// Lets a writer report a few checkpoints, kills it some moment later; returns the last one reported.

@@ -1,7 +1,6 @@
 //! A crate whose build.rs calls the compiler, as docs/codegen.md shows it: cargo builds it, leaves it alone, and says where a schema is wrong.
 
-#[path = "../../tests/support/cargo.rs"]
-mod cargo;
+use crate::support::cargo;
 
 use std::{fs, path::Path, process::Output, time::SystemTime};
 

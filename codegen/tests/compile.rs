@@ -1,16 +1,14 @@
 //! The golden trees compile as modules of somebody's crate that denies every lint, against the real runtime.
 
-#[path = "../../tests/support/cargo.rs"]
-mod cargo;
-mod support;
+use crate::support::cargo;
 
 use std::{fmt::Write as _, fs, path::Path, process::Output};
 
+use crate::support::cases;
 use qwerq_codegen::{
     contract::{Language, Request},
     generate,
 };
-use support::cases;
 
 /// Everything that rustc can warn about and that is not about unfinished features.
 const STRICT: &str = "#![deny(warnings)]
@@ -83,8 +81,8 @@ fn golden_trees_compile_where_every_lint_is_denied() {
         writeln!(lib, "#[path = {:?}]\nmod {name};", case.join("out/mod.rs")).expect("a string takes text");
     }
     let words = tempfile::tempdir().expect("a temporary directory");
-    support::words::write(words.path());
-    support::emit(words.path()).write(&dir.path().join("src/words")).expect("writable");
+    crate::support::words::write(words.path());
+    crate::support::emit(words.path()).write(&dir.path().join("src/words")).expect("writable");
     lib.push_str("pub mod words;\n");
     // What `gen` writes before there is a contract.
     let untyped = Request { language: Language::Rust, contracts: Vec::new(), types: None };

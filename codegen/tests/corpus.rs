@@ -4,11 +4,8 @@
 //! The files are those of `cargo xtask corpus`: a sample in which every folder has its turn, and every file that has ever failed
 //! (tests/data/corpus-failed.txt); with QWERQ_CORPUS=full all of them. Each plugin runs once on as many files as may stand in one program.
 
-#[path = "../../tests/support/cargo.rs"]
-mod cargo;
-#[path = "../../tests/support/corpus.rs"]
-mod corpus;
-mod support;
+use crate::support::cargo;
+use crate::support::corpus;
 
 use std::{
     collections::BTreeSet,
@@ -19,16 +16,16 @@ use std::{
     sync::OnceLock,
 };
 
-use corpus::say;
+use crate::support::report::say;
+use crate::support::{
+    batch::{Batch, Compiler, Root},
+    es, gen_go, python,
+};
 use qwerq_codegen::{
     contract::{Language, Request, Runtime, TypeScriptOptions, TypeSource},
     diagnostic::Severity,
     generate,
     output::Output,
-};
-use support::{
-    batch::{Batch, Compiler, Root},
-    es, gen_go, python,
 };
 
 /// Decides which files are taken.
@@ -401,7 +398,7 @@ impl Emitted {
 
 #[test]
 fn mypy_and_pyright_accept_python_in_strict_mode() {
-    let (Some(interpreter), Some(pyright)) = (python::python(), python::pyright()) else { return };
+    let (Some(interpreter), Some(pyright)) = (crate::support::report::python_with_protoc(), python::pyright()) else { return };
     let Some(sample) = sample() else { return };
     let project = tempfile::tempdir().expect("a temporary directory");
     let (mut files, emitted) = (0, Emitted::python(sample));
@@ -416,7 +413,7 @@ fn mypy_and_pyright_accept_python_in_strict_mode() {
 /// protoc makes the modules from the texts, with the includes of each package.
 #[test]
 fn python_has_the_names_and_descriptors_of_protoc() {
-    let Some(interpreter) = python::python() else { return };
+    let Some(interpreter) = crate::support::report::python_with_protoc() else { return };
     let (Some(sample), Some(packages)) = (sample(), corpus::packages()) else { return };
     let emitted = Emitted::python(sample);
     let (mut compared, mut differing) = (0, Vec::new());

@@ -1,24 +1,22 @@
 //! The Go output against Go's own tools: protoc-gen-go decides what the text is, gofmt how it is laid out, `go vet` whether it compiles.
 
-mod support;
-
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
+use crate::support::gen_go::{self, compare, language, runtime};
 use qwerq_codegen::{
     compile::compile,
     contract::{ContractSource, GoOptions, Language, Request, Runtime},
     generate,
     output::OutputFile,
 };
-use support::gen_go::{self, compare, language, runtime};
 
 /// The folders whose output is compared: what the golden trees are made from, and what only Go can get wrong.
 fn folders() -> Vec<PathBuf> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/go/in");
-    support::cases().into_iter().map(|case| case.join("in")).chain([own]).collect()
+    crate::support::cases().into_iter().map(|case| case.join("in")).chain([own]).collect()
 }
 
 #[test]
@@ -29,7 +27,7 @@ fn messages_have_the_text_of_protoc_gen_go() {
     let (mut compared, mut differences) = (0, Vec::new());
     // In the nasty one types have been renamed, which protoc-gen-go does not do.
     for folder in folders().iter().filter(|folder| !folder.ends_with("nasty/in")) {
-        let request = support::request_in(language(), folder);
+        let request = crate::support::request_in(language(), folder);
         let output = generate(&request).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
         let (count, found) = compare(request.types.as_ref().expect("a folder's types"), &output);
         compared += count;
@@ -54,7 +52,7 @@ fn gofmt_leaves_the_output_as_it_is_and_go_vet_finds_nothing() {
         return;
     }
     for folder in folders() {
-        let dir = tree(&support::request_in(language(), &folder));
+        let dir = tree(&crate::support::request_in(language(), &folder));
         assert_eq!(gen_go::run(dir.path(), "gofmt", &["-d", "."]).as_deref(), Ok(""), "{}", folder.display());
         gen_go::run(dir.path(), "go", &["vet", "./..."]).expect("it compiles");
     }
@@ -66,8 +64,8 @@ fn words_of_all_languages_wide_messages_and_circles_compile() {
         return;
     }
     let words = tempfile::tempdir().expect("a temporary directory");
-    support::words::write(words.path());
-    let module = tree(&support::request_in(language(), words.path()));
+    crate::support::words::write(words.path());
+    let module = tree(&crate::support::request_in(language(), words.path()));
     assert_eq!(gen_go::run(module.path(), "gofmt", &["-d", "."]).as_deref(), Ok(""));
     gen_go::run(module.path(), "go", &["vet", "./..."]).expect("it compiles");
 }
@@ -86,7 +84,7 @@ fn a_project_says_where_a_file_goes_and_which_are_somebody_elses() {
     let with = |files: &[(&str, &str)]| {
         let files = files.iter().map(|(file, package)| ((*file).to_owned(), (*package).to_owned())).collect();
         let language = Language::Go(GoOptions { files, ..GoOptions::of("example.com/shop/queues") });
-        generate(&support::request_in(language, dir.path()))
+        generate(&crate::support::request_in(language, dir.path()))
     };
     let output =
         with(&[("stat*.proto", "google.golang.org/genproto/googleapis/rpc/status"), ("money.proto", "example.com/shop/queues/money;cash")]);
@@ -112,7 +110,8 @@ fn a_project_says_where_a_file_goes_and_which_are_somebody_elses() {
 #[test]
 fn the_golden_tree_is_current() {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/go");
-    let mut output = generate(&support::request_in(language(), &own.join("in"))).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+    let mut output =
+        generate(&crate::support::request_in(language(), &own.join("in"))).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
     let runtime: Vec<_> = output.files.extract_if(.., |file| file.path.starts_with("qwerq")).collect();
     assert!(runtime.iter().all(|file| file.text.starts_with("// Code generated ") && file.text.contains("DO NOT EDIT.\n\n")));
     if std::env::var_os("QWERQ_BLESS").is_some() {
@@ -135,7 +134,7 @@ fn sources(package: &Path, folder: &str) -> Vec<String> {
 /// The files of the runtime in an output, sorted.
 fn copied(options: GoOptions) -> Vec<OutputFile> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/go/in");
-    let mut output = generate(&support::request_in(Language::Go(options), &folder)).expect("generates");
+    let mut output = generate(&crate::support::request_in(Language::Go(options), &folder)).expect("generates");
     output.files.extract_if(.., |file| file.path.starts_with("qwerq")).collect()
 }
 
@@ -225,10 +224,10 @@ fn names_that_cannot_be_parted_are_an_error_that_names_both() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let text = "syntax = \"proto3\";\npackage p;\nmessage A {\n  enum Kind {\n    B = 0;\n  }\n}\nmessage A_B {}\n";
     fs::write(dir.path().join("clash.proto"), text).expect("written");
-    let refused = generate(&support::request_in(language(), dir.path())).expect_err("it would not compile").to_string();
+    let refused = generate(&crate::support::request_in(language(), dir.path())).expect_err("it would not compile").to_string();
     assert!(refused.contains("clash.proto:8:1: value p.A.Kind.B and message p.A_B are both A_B in Go"), "{refused}");
     let module = Language::Go(GoOptions::of("no path"));
-    let refused = generate(&support::request_in(module, dir.path())).expect_err("no import path").to_string();
+    let refused = generate(&crate::support::request_in(module, dir.path())).expect_err("no import path").to_string();
     assert!(refused.contains("\"no path\" is not the import path of a Go package"), "{refused}");
 }
 
@@ -237,6 +236,6 @@ fn a_message_set_is_an_error_since_the_program_would_panic_at_its_start() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let text = "syntax = \"proto2\";\npackage p;\nmessage Set {\n  option message_set_wire_format = true;\n  extensions 4 to max;\n}\n";
     fs::write(dir.path().join("set.proto"), text).expect("written");
-    let refused = generate(&support::request_in(language(), dir.path())).expect_err("Go does not know them").to_string();
+    let refused = generate(&crate::support::request_in(language(), dir.path())).expect_err("Go does not know them").to_string();
     assert!(refused.contains("set.proto:3:1: p.Set is a message set"), "{refused}");
 }

@@ -1,11 +1,9 @@
 //! Whole emitted trees: `tests/golden/*/in` is a folder of .proto files, `out` is what must come of it, `warnings.txt` what must be said.
 //! `cargo xtask bless` rewrites them. rustfmt must leave every file as it is; `compile.rs` compiles the trees.
 
-mod support;
-
 use std::{fs, process::Command};
 
-use support::{cases, emit};
+use crate::support::{cases, emit};
 
 #[test]
 fn golden_trees_are_current() {
@@ -48,7 +46,7 @@ fn rustfmt_leaves_the_output_as_it_is() {
 #[test]
 fn output_does_not_depend_on_the_order_of_contracts() {
     for case in cases() {
-        let forward = support::request(&case.join("in"));
+        let forward = crate::support::request(&case.join("in"));
         let mut backward = forward.clone();
         backward.contracts.reverse();
         let [forward, backward] = [forward, backward].map(|request| qwerq_codegen::generate(&request).expect("generates"));

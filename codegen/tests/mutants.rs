@@ -3,9 +3,6 @@
 
 #[path = "../../broker/contracts/tests/registration/mutate.rs"]
 mod mutate;
-#[path = "../../broker/tests/journal/rng.rs"]
-#[expect(dead_code, reason = "the simulations of the journal draw more kinds of numbers")]
-mod rng;
 
 use std::{
     any::Any,
@@ -14,12 +11,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use crate::rng::Rng;
 use qwerq_codegen::{
     compile::compile,
     contract::{ContractSource, GoOptions, Language, Request, Runtime, TypeScriptOptions, TypeSource, UNKNOWN_FINGERPRINT},
     generate,
 };
-use rng::Rng;
 
 /// Decides what is mutated how, unless `QWERQ_FUZZ_SEED` does.
 const SEED: u64 = 20_261_207;

@@ -1,23 +1,21 @@
 //! The Python output: whole trees (`tests/golden/*/python`), modules that have what protoc's have, types that mypy and pyright accept, and
 //! programs that import them with every protobuf that is supported.
 
-mod support;
-
 use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
 };
 
+use crate::support::{cases, python};
 use qwerq_codegen::{
     contract::{Language, Request, Runtime},
     generate,
     output::Output,
 };
-use support::{cases, python};
 
 fn request(folder: &Path) -> Request {
-    support::request_in(Language::Python(Runtime::Copy), folder)
+    crate::support::request_in(Language::Python(Runtime::Copy), folder)
 }
 
 fn emit(folder: &Path) -> Output {
@@ -76,7 +74,7 @@ fn protos(folder: &Path, below: &str) -> Vec<String> {
 
 #[test]
 fn modules_have_the_names_and_descriptors_of_protocs() {
-    let Some(python) = python::python() else { return };
+    let Some(python) = crate::support::report::python_with_protoc() else { return };
     let mut compared = 0;
     for folder in folders() {
         let protos = protos(&folder, "");
@@ -102,10 +100,10 @@ fn modules_have_the_names_and_descriptors_of_protocs() {
 /// Writes the output of each folder as a package of its own, and the runtime once for all.
 fn packages(project: &Path) {
     let words = tempfile::tempdir().expect("a temporary directory");
-    support::words::write(words.path());
+    crate::support::words::write(words.path());
     let named = folders().into_iter().enumerate().map(|(at, folder)| (format!("package{at}"), folder));
     for (name, folder) in named.chain([("words".to_owned(), words.path().to_owned())]) {
-        let request = support::request_in(Language::Python(Runtime::Package), &folder);
+        let request = crate::support::request_in(Language::Python(Runtime::Package), &folder);
         let output = generate(&request).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
         output.write(&project.join(name)).expect("writable");
     }
@@ -116,7 +114,7 @@ fn packages(project: &Path) {
 
 #[test]
 fn mypy_and_pyright_accept_the_types_in_strict_mode() {
-    let (Some(python), Some(pyright)) = (python::python(), python::pyright()) else { return };
+    let (Some(python), Some(pyright)) = (crate::support::report::python_with_protoc(), python::pyright()) else { return };
     let project = tempfile::tempdir().expect("a temporary directory");
     packages(project.path());
     python::check_types(&python, &pyright, project.path()).unwrap_or_else(|said| panic!("{said}"));
@@ -194,9 +192,9 @@ fn outputs_with_different_versions_of_a_contract_work_in_one_program() {
 /// Queues, types, fields and packages that are called by keywords, in the clients too.
 #[test]
 fn words_of_all_languages_can_be_imported() {
-    let Some(python) = python::python() else { return };
+    let Some(python) = crate::support::report::python_with_protoc() else { return };
     let (words, folder) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
-    support::words::write(words.path());
+    crate::support::words::write(words.path());
     let output = emit(words.path());
     python::write(&output, folder.path());
     let imports: String = python::modules(&output).iter().map(|module| format!("import queues.{module}\n")).collect();
@@ -214,8 +212,8 @@ fn words_of_all_languages_can_be_imported() {
 #[test]
 fn the_runtime_can_be_a_package() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/shop/in");
-    let output =
-        generate(&support::request_in(Language::Python(Runtime::Package), &folder)).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+    let output = generate(&crate::support::request_in(Language::Python(Runtime::Package), &folder))
+        .unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
     assert!(output.files.iter().all(|file| !file.path.starts_with("qwerq")));
     for name in ["__init__.py", "sync.py"] {
         let file = output.files.iter().find(|file| file.path == Path::new(name)).expect(name);

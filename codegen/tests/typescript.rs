@@ -4,10 +4,14 @@
 //! The plugin is an npm package, pinned in sdk-templates/typescript/runtime and installed there by `npm ci`. Without it the comparison is
 //! skipped by name; in CI that is a failure.
 
-mod support;
-
 use std::{collections::BTreeMap, path::Path};
 
+use crate::support::{
+    cases,
+    es::{self, emit},
+    plugin::RawFiles,
+    short_descriptor,
+};
 use prost::Message;
 use prost_types::field_descriptor_proto::Type;
 use qwerq_codegen::{
@@ -15,19 +19,13 @@ use qwerq_codegen::{
     generate,
     output::Output,
 };
-use support::{
-    cases,
-    es::{self, emit},
-    plugin::RawFiles,
-    short_descriptor,
-};
 
 /// What Node runs as it is, once the types are taken out.
 const ERASABLE: TypeScriptOptions =
     TypeScriptOptions { import_suffix: ImportSuffix::Js, erasable_syntax: true, files: BTreeMap::new(), runtime: Runtime::Copy };
 
 fn request(case: &Path) -> Request {
-    Request { language: Language::TypeScript(TypeScriptOptions::default()), ..support::request(&case.join("in")) }
+    Request { language: Language::TypeScript(TypeScriptOptions::default()), ..crate::support::request(&case.join("in")) }
 }
 
 #[test]
@@ -230,13 +228,13 @@ fn emitted_trees_compile_at_the_strictest_settings() {
             ..Default::default()
         });
         for case in cases() {
-            let request = Request { language: language.clone(), ..support::request(&case.join("in")) };
+            let request = Request { language: language.clone(), ..crate::support::request(&case.join("in")) };
             let output = generate(&request).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
             output.write(&project.join(case.file_name().expect("a case has a name"))).expect("writable");
         }
         let words = tempfile::tempdir().expect("a temporary directory");
-        support::words::write(words.path());
-        let output = generate(&support::request_in(language, words.path())).unwrap_or_else(|found| panic!("{found}"));
+        crate::support::words::write(words.path());
+        let output = generate(&crate::support::request_in(language, words.path())).unwrap_or_else(|found| panic!("{found}"));
         output.write(&project.join("words")).expect("writable");
         es::compile(&modules, &project, settings).unwrap_or_else(|said| panic!("{suffix:?}:\n{said}"));
     }

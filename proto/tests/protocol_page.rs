@@ -9,7 +9,7 @@ use prost_reflect::{Cardinality, EnumDescriptor, FieldDescriptor, Kind, MessageD
 use qwerq_proto::queue_option::QUEUE_OPTIONS;
 use qwerq_proto::{ErrorCode, Opcode};
 
-mod support;
+use crate::support;
 
 const OPCODES: &str = "<!-- Made from proto/src/opcode.rs by `cargo xtask bless`. -->\n";
 const MESSAGES: &str = "<!-- Made from proto/proto/qwerq/v1/wire.proto by `cargo xtask bless`. -->\n";

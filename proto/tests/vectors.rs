@@ -8,7 +8,7 @@ use prost_reflect::DynamicMessage;
 use qwerq_proto::opcode::Opcode;
 use qwerq_proto::{FrameDecoder, encode_payload_frame, wire};
 
-mod support;
+use crate::support;
 
 const LIMIT: u32 = 16 << 20;
 const VECTORS: &str = include_str!("vectors.md");

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::support::broker::BINARY;
+use crate::support::broker::binary;
 use crate::support::child::Finish;
 use crate::support::cli::{stderr, stdout};
 use serde_json::Value;
@@ -10,7 +10,7 @@ use serde_json::Value;
 /// Runs a bench and gives the value of each figure.
 fn figures(args: &[&str]) -> impl Fn(&str) -> f64 + use<> {
     // It says nothing until it has measured everything, however long that takes.
-    let output = Command::new(BINARY).args(["bench", "--json"]).args(args).output().expect("the binary starts");
+    let output = Command::new(binary()).args(["bench", "--json"]).args(args).output().expect("the binary starts");
     assert!(output.status.success(), "{}", stderr(&output));
     let figures: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     move |name| {
@@ -31,7 +31,7 @@ fn a_bench_of_stalls_has_the_waits_during_each_of_them() {
 
 #[test]
 fn a_backlog_after_an_outage_is_drained_whole() {
-    let output = Command::new(BINARY).args(["bench", "--scenario", "outage", "--durability", "none", "--json"]).finish();
+    let output = Command::new(binary()).args(["bench", "--scenario", "outage", "--durability", "none", "--json"]).finish();
     assert!(output.status.success(), "{}", stderr(&output));
     assert!(stdout(&output).contains(r#""name":"outage.drain.per_s""#), "{}", stdout(&output));
 }
@@ -69,7 +69,7 @@ fn a_bench_of_tls_publishes_by_it_while_others_shake_hands() {
 
 #[test]
 fn what_needs_a_process_of_its_own_is_not_measured_on_a_slow_disk() {
-    let output = Command::new(BINARY).args(["bench", "--scenario", "memory", "--disk-delay", "4ms"]).finish();
+    let output = Command::new(binary()).args(["bench", "--scenario", "memory", "--disk-delay", "4ms"]).finish();
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
     assert!(stderr(&output).contains("--disk-delay does not measure memory"), "{}", stderr(&output));
 }

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 
-use crate::support::broker::{BINARY, Broker};
+use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, data, done, fails, json_lines, payload, stderr, stdout, with_stdin};
 use crate::support::patience::{Patient, next, until};
@@ -157,7 +157,7 @@ fn wrong_usage_is_exit_code_2_before_a_broker_is_asked() {
         (&["schema", "register", "-q", "a"], "--proto"),
         (&["send"], "send"),
     ] {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(binary());
         command.args(args).env_remove("QWERQ_AUTH_TOKEN");
         let output = if args[0] == "send" { command.finish() } else { command.args(nowhere).finish() };
         assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(2), ""), "{args:?}: {}", stderr(&output));
@@ -178,7 +178,7 @@ fn without_a_broker_the_exit_code_is_3_and_what_was_tried_is_said() {
         &["dlq", "list", "-q", "a"],
         &["schema", "list"],
     ] {
-        let output = Command::new(BINARY).args(command).args(["-b", &free]).env_remove("QWERQ_AUTH_TOKEN").finish();
+        let output = Command::new(binary()).args(command).args(["-b", &free]).env_remove("QWERQ_AUTH_TOKEN").finish();
         assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(3), ""), "{command:?}");
         contains_all(&stderr(&output), &[&format!("cannot reach a broker at {free}"), "tried: ", "refused", "next: ", "qwer-q serve"]);
     }
@@ -197,7 +197,7 @@ fn a_token_closes_the_broker_and_health_stays_open() {
 #[test]
 fn shells_get_completions_and_man_gets_pages() {
     let run = |args: &[&str]| {
-        let output = Command::new(BINARY).args(args).finish();
+        let output = Command::new(binary()).args(args).finish();
         assert_eq!((output.status.code(), stderr(&output).as_str()), (Some(0), ""), "{args:?}");
         stdout(&output)
     };
@@ -224,7 +224,7 @@ fn a_typing_mistake_is_answered_with_what_was_meant() {
         (&["publish", "-q", "a", "--boddy", "x"], "'--body'"),
         (&["man", "queue", "crate"], "`qwer-q queue --help`"),
     ] {
-        let output = Command::new(BINARY).args(args).finish();
+        let output = Command::new(binary()).args(args).finish();
         assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(2), ""), "{args:?}");
         contains_all(&stderr(&output), &[meant]);
     }
@@ -250,7 +250,7 @@ fn a_closed_pipe_is_not_an_error() {
 fn a_second_broker_on_the_same_directory_is_refused_and_an_injected_port_only_warned_about() {
     let broker = Broker::start(&[]);
     let directory = broker.data().display().to_string();
-    let second = Command::new(BINARY)
+    let second = Command::new(binary())
         .args(["serve", "--metrics-port", "0", "--data-dir", &directory, "--config"])
         .arg(settings_file(&broker, "port = 0\n"))
         .env("QWERQ_PORT", "tcp://10.0.0.1:9876")
@@ -272,7 +272,7 @@ fn a_directory_that_cannot_be_used_is_named_with_what_to_do() {
         ("/sys/qwerq".to_owned(), vec![format!("uid {uid} cannot write to /sys"), format!("chown -R {uid}")]),
         (file.join("data").display().to_string(), vec!["Not a directory".to_owned()]),
     ] {
-        let output = Command::new(BINARY)
+        let output = Command::new(binary())
             .args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir", &data_dir])
             .env_remove("QWERQ_AUTH_TOKEN")
             .finish();
@@ -294,14 +294,14 @@ fn a_data_directory_of_somebody_else_is_named_as_a_whole() {
     rights(directory.path(), 0o755);
     // Root has every right, so it takes somebody else; whoever is not root takes the rights away.
     let (mut serve, remedy) = if rustix::process::geteuid().is_root() {
-        let binary = directory.path().join("qwer-q");
-        fs::copy(BINARY, &binary).expect("copied");
-        let mut serve = Command::new(binary);
+        let copy = directory.path().join("qwer-q");
+        fs::copy(binary(), &copy).expect("copied");
+        let mut serve = Command::new(copy);
         serve.uid(NOBODY).current_dir(directory.path());
         (serve, format!("owner of the whole data directory (chown -R {NOBODY} {})", data.display()))
     } else {
         rights(&data.join("store"), 0o555);
-        (Command::new(BINARY), format!("(chmod -R u+rwX {})", data.display()))
+        (Command::new(binary()), format!("(chmod -R u+rwX {})", data.display()))
     };
     let refused = serve.args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir"]).arg(&data).finish();
     assert_eq!(refused.status.code(), Some(1));
@@ -333,7 +333,7 @@ fn flags_win_over_variables_and_variables_over_the_file() {
         (&["serve"], ("QWERQ_BIND", "example.org"), ["QWERQ_BIND", "example.org"]),
         (&["serve", "--durability", "sync"], ("QWERQ_BIND", ""), ["--durability", "fsync"]),
     ] {
-        let output = Command::new(BINARY).args(arguments).env(variable.0, variable.1).finish();
+        let output = Command::new(binary()).args(arguments).env(variable.0, variable.1).finish();
         assert_eq!(output.status.code(), Some(2), "{arguments:?}: {}", stderr(&output));
         contains_all(&stderr(&output), &parts);
     }

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
-use crate::support::broker::{BINARY, Broker};
+use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, data, done, fails, json_lines, stderr};
 use serde_json::json;
@@ -111,7 +111,7 @@ fn an_address_that_is_none_is_answered_with_one() {
         [(port.clone(), format!("write localhost:{port}")), (format!("http://{}", broker.address), format!("write {}", broker.address))]
     {
         contains_all(&fails(&broker, 2, &["queue", "list", "-b", &given]), &[&given, &write]);
-        let by_variable = Command::new(BINARY).args(["queue", "list"]).env("QWERQ_BROKER", &given).finish();
+        let by_variable = Command::new(binary()).args(["queue", "list"]).env("QWERQ_BROKER", &given).finish();
         assert_eq!(by_variable.status.code(), Some(2));
         contains_all(&stderr(&by_variable), &[&write, "(from QWERQ_BROKER)"]);
     }
@@ -124,7 +124,7 @@ fn health_asks_the_broker_that_has_the_same_variables_and_then_that_of_the_other
     let broker = Broker::start(&["--bind", "127.0.0.3"]);
     let port = broker.http.port().to_string();
     let health = |variables: &[(&str, &str)]| {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(binary());
         command.arg("health").env_remove("QWERQ_BROKER").env("QWERQ_METRICS_PORT", &port).envs(variables.iter().copied());
         command.finish().status.code()
     };

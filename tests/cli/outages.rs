@@ -7,7 +7,7 @@ use std::sync::mpsc::{self, Receiver};
 
 use rustix::process::Signal;
 
-use crate::support::broker::{BINARY, Broker};
+use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, json_lines, stderr};
 use crate::support::patience::{Patient, next, until};
@@ -23,7 +23,7 @@ struct Publisher {
 
 impl Publisher {
     fn start(broker: SocketAddr, args: &[&str]) -> Publisher {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(binary());
         command.args(["publish", "-q", "q", "--json"]).args(args).env("QWERQ_BROKER", broker.to_string()).env_remove("QWERQ_AUTH_TOKEN");
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
         let stdin = child.stdin.take().expect("stdin is piped");

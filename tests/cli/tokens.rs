@@ -1,6 +1,6 @@
 //! `qwer-q token`: an admin lets services in, each to what it needs, on a broker that was open before.
 
-use crate::support::broker::{BINARY, Broker};
+use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, done, fails, stderr, stdout};
 use crate::support::raw::Raw;
@@ -80,7 +80,7 @@ fn the_first_token_closes_the_broker_and_others_give_each_service_what_it_needs(
 
 #[test]
 fn tokens_of_the_settings_file_are_changed_there_only() {
-    let hashed = std::process::Command::new(BINARY).args(["token", "hash", "billing", "--json"]).finish();
+    let hashed = std::process::Command::new(binary()).args(["token", "hash", "billing", "--json"]).finish();
     let made: Value = serde_json::from_str(&stdout(&hashed)).expect("one object");
     let (secret, hash) = (made["secret"].as_str().expect("a secret"), made["hash"].as_str().expect("a hash"));
     let folder = tempfile::tempdir().expect("a folder");
@@ -95,7 +95,7 @@ fn tokens_of_the_settings_file_are_changed_there_only() {
     refused(&broker, "s3cret", &["token", "create", "billing", "--admin"], &["token-exists"]);
 
     std::fs::write(&settings, "[[token]]\nname = 'billing'\nhash = 'secret'\npublish = ['orders']\n").expect("written");
-    let output = std::process::Command::new(BINARY).args(["serve", "--port", "0", "--config", file]).finish();
+    let output = std::process::Command::new(binary()).args(["serve", "--port", "0", "--config", file]).finish();
     assert_eq!(output.status.code(), Some(2));
     contains_all(&stderr(&output), &["`billing`", "qwer-q token hash"]);
 }

@@ -173,7 +173,7 @@ fn without_a_go_mod_gen_asks_for_the_import_path() {
     let out = out.to_str().expect("a path in UTF-8");
     let gen_go = |more: &[&str]| {
         let args = [&["gen", "--lang", "go", "--from", from, "--out", out], more].concat();
-        Command::new(crate::support::broker::BINARY).args(args).finish()
+        Command::new(crate::support::broker::binary()).args(args).finish()
     };
     let refused = gen_go(&[]);
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();

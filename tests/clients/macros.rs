@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::broker::{BINARY, Broker};
+use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{done, json_lines, stderr};
 use crate::support::patience::awaited;
@@ -33,7 +33,7 @@ fn register(broker: &Broker) {
 #[test]
 fn the_fixture_is_what_gen_makes_of_its_files() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(CONTRACTS);
-    let checked = Command::new(BINARY).args(["gen", "--check"]).current_dir(folder).finish();
+    let checked = Command::new(binary()).args(["gen", "--check"]).current_dir(folder).finish();
     assert!(checked.status.success(), "{}", stderr(&checked));
 }
 

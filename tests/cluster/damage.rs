@@ -117,7 +117,7 @@ fn a_node_whose_votes_are_damaged_does_not_start() {
     nodes.kill(follower);
     let hard_state = nodes.data(follower).join("cluster.json");
     flip(&hard_state, 20, 0x55);
-    let output = std::process::Command::new(crate::support::broker::BINARY)
+    let output = std::process::Command::new(crate::support::broker::binary())
         .args(["serve", "--port", "0", "--metrics-port", "0", "--cluster-bind", "127.0.0.1:0", "--cluster-node-id"])
         .arg(follower.to_string())
         .arg("--data-dir")
@@ -144,7 +144,7 @@ fn the_only_node_of_a_cluster_keeps_its_damaged_files_and_the_doctor_repairs_the
     nodes.refuses_to_start(1, "no other node has a copy");
     assert!(nodes.log(1).contains("`qwer-q doctor --data-dir"), "{}", nodes.log(1));
     let repair = || {
-        std::process::Command::new(crate::support::broker::BINARY).args(["doctor", "--repair", "--data-dir"]).arg(nodes.data(1)).finish()
+        std::process::Command::new(crate::support::broker::binary()).args(["doctor", "--repair", "--data-dir"]).arg(nodes.data(1)).finish()
     };
     let repaired = repair();
     assert!(repaired.status.success(), "{repaired:?}");

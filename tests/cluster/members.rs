@@ -14,7 +14,7 @@ fn a_broker_that_ran_alone_grows_to_three_nodes_with_all_that_it_has() {
     let data = nodes.data(1);
     {
         let flags = ["--data-dir", data.to_str().expect("text"), "--port", "0", "--metrics-port", "0"];
-        let mut alone = std::process::Command::new(crate::support::broker::BINARY);
+        let mut alone = std::process::Command::new(crate::support::broker::binary());
         let mut alone = alone.arg("serve").args(flags).stdout(std::process::Stdio::piped()).spawn().expect("the binary starts");
         let mut line = String::new();
         let stdout = Patient::new("the broker is ready", alone.stdout.take().expect("piped"));
@@ -204,7 +204,7 @@ fn directories_are_not_mixed_up() {
     nodes.kill(1);
     let data = nodes.data(1);
     let refusal = |flags: &[&str]| {
-        let output = std::process::Command::new(crate::support::broker::BINARY)
+        let output = std::process::Command::new(crate::support::broker::binary())
             .args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir", data.to_str().expect("text")])
             .args(flags)
             .finish();

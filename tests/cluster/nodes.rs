@@ -10,7 +10,7 @@ use qwerq_proto::{Opcode, wire};
 use rustix::process::Signal;
 
 use crate::session::Session;
-use crate::support::broker::BINARY;
+use crate::support::broker::binary;
 use crate::support::child::Finish;
 use crate::support::disk::SmallDisk;
 use crate::support::link::Link;
@@ -166,7 +166,7 @@ impl Nodes {
 
     fn command(&self, id: u64, flags: &[&str]) -> Command {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(self.directory.path().join(format!("node-{id}.log")));
-        let mut command = self.disks.get(&id).map_or_else(|| Command::new(BINARY), |disk| disk.command(BINARY));
+        let mut command = self.disks.get(&id).map_or_else(|| Command::new(binary()), |disk| disk.command(binary()));
         command.args(["serve", "--port", "0", "--metrics-port", "0", "--cluster-bind", "127.0.0.1:0"]);
         let advertised = self.advertised.get(&id).map_or_else(|| "127.0.0.1:1".to_owned(), SocketAddr::to_string);
         command.args(["--cluster-advertise", &advertised]);
@@ -342,7 +342,7 @@ impl Nodes {
 
     /// The same before it is run.
     pub(crate) fn client_command(&self, id: u64, args: &[&str]) -> Command {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(binary());
         command.args(args).env("QWERQ_BROKER", self.client(id).to_string());
         if let Some(protection) = &self.protection {
             protection.tell(command.env("QWERQ_BROKER", format!("qwerqs://{}", self.client(id))));

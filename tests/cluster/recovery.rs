@@ -6,7 +6,7 @@ use qwerq_proto::wire;
 
 use crate::nodes::Nodes;
 use crate::session::Session;
-use crate::support::broker::BINARY;
+use crate::support::broker::binary;
 use crate::support::child::Finish;
 
 /// Publishes five messages to the queue `q` of the node that leads.
@@ -20,7 +20,7 @@ fn publish(nodes: &Nodes) {
 
 /// `qwer-q cluster recover` on a node's directory, given the cluster's name or nothing.
 pub(crate) fn recover(nodes: &Nodes, id: u64, cluster: Option<&str>) -> Output {
-    let mut command = std::process::Command::new(BINARY);
+    let mut command = std::process::Command::new(binary());
     command.args(["cluster", "recover", "--data-dir"]).arg(nodes.data(id));
     command.args(cluster.into_iter().flat_map(|name| ["--cluster", name])).finish()
 }

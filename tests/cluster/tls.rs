@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::checker::Load;
 use crate::nodes::Nodes;
-use crate::support::broker::BINARY;
+use crate::support::broker::binary;
 use crate::support::certificates::Certificates;
 use crate::support::child::Finish;
 use crate::support::http::ask;
@@ -134,7 +134,7 @@ fn commands_reach_a_cluster_whose_ports_all_speak_tls() {
     nodes.start_with(1, &["--cluster-bootstrap"]);
     nodes.start(2);
     let run = |args: &[&str]| {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(binary());
         command.args(args).env("QWERQ_BROKER", format!("qwerqs://{}", nodes.client(1))).env("QWERQ_TLS_CA", certificates.path("ca.pem"));
         let output = command.finish();
         (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())

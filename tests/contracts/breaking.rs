@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use crate::support::broker::{BINARY, Broker};
+use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, done, stderr, stdout};
 use crate::support::repository::{Repository, git};
@@ -21,7 +21,7 @@ fn of_orders() -> Repository {
 }
 
 fn run(folder: &Path, args: &[&str]) -> Output {
-    let mut command = Command::new(BINARY);
+    let mut command = Command::new(binary());
     // A broker that is asked all the same is not there.
     command.args(["schema", "breaking"]).args(args).current_dir(folder).env("QWERQ_BROKER", "127.0.0.1:1").env_remove("GITHUB_WORKSPACE");
     command.finish()

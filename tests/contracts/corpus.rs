@@ -7,8 +7,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::support::broker::Broker;
-use crate::support::corpus::{self, say};
+use crate::support::corpus;
 use crate::support::raw::Raw;
+use crate::support::report::say;
 use bytes::Bytes;
 use prost_reflect::prost::Message as _;
 use qwerq_codegen::compile::compile;

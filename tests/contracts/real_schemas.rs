@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::support::broker::Broker;
-use crate::support::corpus::{self, Package, hash, say};
+use crate::support::corpus::{self, Package, hash};
 use crate::support::payloads::{Invalid, Payloads, payloads};
 use crate::support::raw::Raw;
+use crate::support::report::say;
 use bytes::Bytes;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 use qwerq_codegen::compile::{Compiled, compile};

@@ -10,10 +10,10 @@ use qwerq_proto::{Opcode, wire};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::support::broker::Broker;
-use crate::support::corpus::say;
 use crate::support::memory::{SmallMemory, own_bytes};
 use crate::support::patience::{connect, next, until};
 use crate::support::raw::Raw;
+use crate::support::report::say;
 
 /// Memory that the broker may take beyond what it had: the least budget, and what it needs for the batch that it writes, the last batches,
 /// and an answer while it is made. All that the clients of a test ask for is several times as much.

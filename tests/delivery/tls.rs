@@ -8,7 +8,7 @@ use std::process::Stdio;
 use qwerq_proto::{Opcode, encode_frame, wire};
 use rustix::process::Signal;
 
-use crate::support::broker::{BINARY, Broker};
+use crate::support::broker::{Broker, binary};
 use crate::support::certificates::Certificates;
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, stderr, stdout};
@@ -159,7 +159,7 @@ fn files_that_do_not_fit_are_refused_at_the_start() {
         (vec!["--tls-key", &key], vec!["--tls-key needs --tls-cert"]),
     ] {
         let data = tempfile::tempdir().expect("a temporary directory");
-        let mut command = std::process::Command::new(BINARY);
+        let mut command = std::process::Command::new(binary());
         command.args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir"]).arg(data.path()).args(&args);
         let refused = command.finish();
         assert!(!refused.status.success(), "{args:?}");
@@ -224,7 +224,7 @@ fn a_certificate_that_is_not_valid_yet_is_shown_and_named_at_the_start() {
     let certificate = params.self_signed(&key).expect("a certificate");
     let path = folder.path().join("later.pem");
     fs::write(&path, certificate.pem() + &key.serialize_pem()).expect("a written file");
-    let mut command = std::process::Command::new(BINARY);
+    let mut command = std::process::Command::new(binary());
     command
         .args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir"])
         .arg(folder.path().join("data"))

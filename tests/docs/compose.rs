@@ -8,7 +8,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::support::broker::{BINARY, Broker};
+use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::http::ask;
 use crate::support::tool;
@@ -74,7 +74,7 @@ fn the_broker_of_the_compose_file_is_the_one_of_the_image() {
 
 /// What `serve` says of itself, on one line.
 fn help() -> String {
-    let help = Command::new(BINARY).args(["serve", "--help"]).finish().stdout;
+    let help = Command::new(binary()).args(["serve", "--help"]).finish().stdout;
     String::from_utf8(help).expect("help is text").split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -125,7 +125,7 @@ fn other_services_reach_rest_by_the_service_s_name_and_wait_until_the_broker_is_
     // As an engine runs it: with the image's variables, too.
     let port = running.http.port().to_string();
     let [kind, _, command] = check[..] else { panic!("{check:?}") };
-    let mut health = Command::new(BINARY);
+    let mut health = Command::new(binary());
     health.arg(command).envs(variables).env("QWERQ_BIND", "0.0.0.0").env("QWERQ_METRICS_PORT", port).env_remove("QWERQ_BROKER");
     assert_eq!((kind, health.finish().status.code()), ("CMD", Some(0)));
     for (host, status) in [("qwer-q:9877", 200), ("elsewhere.example:9877", 403)] {

@@ -4,12 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use crate::support::broker::{BINARY, Broker};
+use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::examples::{WAYS, broker_with_contract, folder, register, with_contract, with_service, with_shop};
 use crate::support::patience::until;
 use crate::support::program::Program;
-use crate::support::{cargo, python, tool};
+use crate::support::{cargo, python, report, tool};
 
 fn check(broker: &Broker, folder: &Path) -> Output {
     broker.run(&["gen", "--lang", "rust", "--check", "--out", folder.to_str().expect("a path in UTF-8")])
@@ -19,15 +19,17 @@ fn text(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).expect("text")
 }
 
-/// Builds an example's services in the dev profile and gives the folder that they are in.
+/// The folder that has an example's services.
 fn services(package: &str) -> PathBuf {
     build(package);
-    // Of <target>/<profile>/qwer-q.
-    let target = Path::new(BINARY).ancestors().nth(2).expect("a binary is in a profile's folder");
-    target.join("debug")
+    report::in_target("debug")
 }
 
 fn build(package: &str) {
+    // `cargo xtask test` builds the examples with the tests. `cargo test` does not build them.
+    if std::env::var_os("QWERQ_EXAMPLES_BUILT").is_some() {
+        return;
+    }
     let build = cargo::command()
         .args(["build", "--quiet", "--locked", "--package", package])
         .current_dir(env!("CARGO_MANIFEST_DIR"))

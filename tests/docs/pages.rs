@@ -9,7 +9,7 @@ use std::path::Path;
 use crate::support::broker::Broker;
 use crate::support::examples::WAYS;
 use crate::support::page::{Page, without_ids_and_times};
-use crate::support::tool;
+use crate::support::{report, tool};
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -52,7 +52,7 @@ fn the_code_of_the_rust_page_is_compiled_and_tested() {
 fn the_first_five_minutes_go_as_the_quickstart_shows() {
     let modules = root().join("sdk-templates/typescript/runtime/node_modules");
     let installed =
-        || modules.is_dir() || tool::skipped(&format!("{} is not there: run `npm ci` in the folder above it", modules.display()));
+        || modules.is_dir() || report::skipped(&format!("{} is not there: run `npm ci` in the folder above it", modules.display()));
     if !tool::are_installed(&["node", "npx", "go", "jq"]) || !installed() {
         return;
     }
@@ -65,7 +65,7 @@ fn the_first_five_minutes_go_as_the_quickstart_shows() {
 #[test]
 fn the_first_five_minutes_in_python_go_as_their_page_shows() {
     let python = root().join("target/python");
-    let is_there = python.is_dir() || tool::skipped(&format!("{} is not there: `cargo xtask test docs` makes it", python.display()));
+    let is_there = python.is_dir() || report::skipped(&format!("{} is not there: `cargo xtask test docs` makes it", python.display()));
     if !is_there {
         return;
     }

@@ -13,8 +13,9 @@ use serde_json::Value;
 
 use crate::load::{Contents, History};
 use crate::rng::Rng;
-use crate::run::{Run, binary, runner};
+use crate::run::{Run, runner};
 use crate::support::broker::Broker;
+use crate::support::broker::binary;
 use crate::support::child::Finish;
 use crate::support::cli::{stderr, stdout};
 use crate::support::patience::until;

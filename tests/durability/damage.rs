@@ -8,7 +8,7 @@ use std::process::Command;
 use qwerq_proto::wire;
 use serde_json::Value;
 
-use crate::support::broker::{BINARY, Broker};
+use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, done, json_lines, stderr, stdout};
 use crate::support::patience::until;
@@ -69,7 +69,7 @@ fn with_a_store(queues: &[&str]) -> Broker {
 
 /// What `qwer-q doctor` says of a directory, by its exit code.
 pub(crate) fn doctor(data: &Path, args: &[&str], code: i32) -> Value {
-    let output = Command::new(BINARY).args(["doctor", "--json", "--data-dir"]).arg(data).args(args).finish();
+    let output = Command::new(binary()).args(["doctor", "--json", "--data-dir"]).arg(data).args(args).finish();
     assert_eq!(output.status.code(), Some(code), "{} {}", stdout(&output), stderr(&output));
     serde_json::from_str(&stdout(&output)).expect("it prints JSON")
 }
@@ -80,7 +80,7 @@ pub(crate) fn findings(report: &Value) -> &[Value] {
 
 /// A start that is refused; what the broker says.
 fn refusal(data: &Path) -> String {
-    let mut command = Command::new(BINARY);
+    let mut command = Command::new(binary());
     command.args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir"]).arg(data);
     let output = command.finish();
     assert_eq!(output.status.code(), Some(1), "{output:?}");
@@ -262,11 +262,11 @@ fn a_store_that_was_cut_short_is_refused_by_name_and_made_anew_of_the_journal() 
 #[test]
 fn the_doctor_leaves_a_directory_alone_that_a_broker_uses() {
     let broker = Broker::start(&[]);
-    let output = Command::new(BINARY).args(["doctor", "--repair", "--data-dir"]).arg(broker.data()).finish();
+    let output = Command::new(binary()).args(["doctor", "--repair", "--data-dir"]).arg(broker.data()).finish();
     assert_eq!(output.status.code(), Some(1));
     contains_all(&stderr(&output), &["is in use by process"]);
     let missing = broker.data().join("nothing");
-    let output = Command::new(BINARY).args(["doctor", "--data-dir"]).arg(&missing).finish();
+    let output = Command::new(binary()).args(["doctor", "--data-dir"]).arg(&missing).finish();
     assert_eq!(output.status.code(), Some(1));
     contains_all(&stderr(&output), &["no broker has kept its data in"]);
     assert!(!missing.exists(), "it makes nothing");
@@ -296,7 +296,7 @@ fn any_flipped_bit_is_found_and_put_right() {
         };
         let mask = 1 << (seed >> 60 & 7);
         spoil(path, at, mask);
-        let output = Command::new(BINARY).args(["doctor", "--json", "--data-dir"]).arg(data).finish();
+        let output = Command::new(binary()).args(["doctor", "--json", "--data-dir"]).arg(data).finish();
         let report: Value = serde_json::from_str(&stdout(&output)).unwrap_or_else(|_| panic!("{output:?}"));
         let place = format!("bit {mask} of byte {at} of {}: {report}", path.display());
         assert_eq!(report["messages"], messages, "{place}");

@@ -1,17 +1,15 @@
 //! A run of many rounds that a seed decides: short in every test run, and as long as `cargo xtask crashes` says. When it fails it names its seed
 //! and keeps its folder.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use tempfile::TempDir;
 
 use crate::rng::Rng;
-use crate::support::broker::{BINARY, instead};
+use crate::support::broker::{binary, instead};
 
 /// Decides what happens.
 const SEED: &str = "QWERQ_CRASH_SEED";
-/// Another binary than this build's.
-const OTHER: &str = "QWERQ_CRASH_BINARY";
 
 /// A run.
 pub(crate) struct Run {
@@ -48,12 +46,7 @@ impl Drop for Run {
     }
 }
 
-/// The binary under test.
-pub(crate) fn binary() -> PathBuf {
-    std::env::var_os(OTHER).map_or_else(|| BINARY.into(), PathBuf::from)
-}
-
-/// What runs a broker of that binary with further flags.
+/// What runs a broker with further flags.
 pub(crate) fn runner(flags: &str) -> Vec<String> {
-    instead(&binary().display().to_string(), flags)
+    instead(binary(), flags)
 }

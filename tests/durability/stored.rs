@@ -155,8 +155,10 @@ fn use_everything(broker: &Broker) {
 
 #[test]
 fn an_older_version_opens_what_this_one_has_stored_with_its_features() {
-    // `cargo xtask older BINARY` names it.
-    let Ok(older) = std::env::var(OLDER) else { return };
+    let Ok(older) = std::env::var(OLDER) else {
+        // CI has no older binary either, so this is no failure there.
+        return crate::support::report::say("Skipped: it needs an older binary; `cargo xtask older BINARY` runs it");
+    };
     for kill in [false, true] {
         let home = tempfile::tempdir().expect("a temporary directory");
         let data = home.path().join("data");

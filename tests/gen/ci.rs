@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use crate::support::broker::{BINARY, Broker};
+use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, done, stdout};
 use crate::support::project::RUST_FROM_PROTO;
@@ -26,7 +26,7 @@ fn jobs(language: &str) -> [Vec<String>; 2] {
 
 /// A shell with the binary on its path, in a folder.
 fn shell(folder: &Path, broker: &Broker, script: &str) -> Output {
-    let binaries = Path::new(BINARY).parent().expect("the binary is in a folder").display();
+    let binaries = Path::new(binary()).parent().expect("the binary is in a folder").display();
     let path = std::env::var("PATH").unwrap_or_default();
     let mut command = Command::new("sh");
     command.args(["-e", "-c", script]).current_dir(folder).env("PATH", format!("{binaries}:{path}"));

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::support::broker::{BINARY, Broker};
+use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{done, stderr, stdout};
 use crate::support::conversation;
@@ -25,7 +25,7 @@ fn check(broker: &Broker, example: &str, expected: &str) {
     if bless() {
         gen_in_example(&[]);
     }
-    let checked = Command::new(BINARY).args(["gen", "--check"]).current_dir(folder(example)).env("QWERQ_BROKER", NOBODY).finish();
+    let checked = Command::new(binary()).args(["gen", "--check"]).current_dir(folder(example)).env("QWERQ_BROKER", NOBODY).finish();
     assert!(checked.status.success(), "{example}: {}; {NEXT}", stderr(&checked));
     assert_eq!(stdout(&checked), expected, "{example}");
     gen_in_example(&["verify"]);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
 
-use crate::support::broker::{BINARY, Broker};
+use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::contains_all;
 use crate::support::project::{NOBODY, Project, Watch, broker_with_orders, order};
@@ -198,7 +198,7 @@ fn watch_reruns_what_changed_and_follows_the_configuration() {
 fn nothing_is_installed_and_nobody_is_told() {
     let project = project();
     // No PATH: no protoc, Node or Go could be found. A broker that is asked would fail the run.
-    let mut command = Command::new(BINARY);
+    let mut command = Command::new(binary());
     command.arg("gen").current_dir(project.folder.path()).env_clear().env("QWERQ_BROKER", NOBODY);
     let done = command.finish();
     assert!(done.status.success(), "{done:?}");

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::Broker;
-use crate::support::corpus::say;
 use crate::support::raw::Raw;
+use crate::support::report::skipped;
 
 fn docs(file: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(file);
@@ -97,9 +97,7 @@ fn promtool(arguments: &[&str], input: &str) -> Option<(bool, String)> {
     let mut child = match started {
         Ok(child) => child,
         Err(error) => {
-            let in_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty() && value != "false");
-            assert!(!in_ci, "promtool does not start ({error}): install the package prometheus");
-            say("Skipped: promtool is not installed");
+            skipped(&format!("promtool does not start ({error}): install the package prometheus"));
             return None;
         }
     };

@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Output, Stdio};
+use std::sync::LazyLock;
 
 use rustix::process::Signal;
 
@@ -14,8 +15,11 @@ use super::patience::Patient;
 use super::protection::{ADMIN, Protection};
 use super::signal;
 
-/// The binary under test.
-pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_qwer-q");
+/// The binary under test: that of this build, or the one that `QWERQ_TEST_BINARY` names. Tests of load and memory get a release build so.
+pub(crate) fn binary() -> &'static str {
+    static OTHER: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("QWERQ_TEST_BINARY").ok());
+    OTHER.as_deref().unwrap_or(env!("CARGO_BIN_EXE_qwer-q"))
+}
 
 /// A command that runs another binary in place of this build's, with further flags.
 pub(crate) fn instead(binary: &str, flags: &str) -> Vec<String> {
@@ -157,7 +161,7 @@ impl Broker {
 
     /// A client command of the binary, addressed to this broker.
     pub(crate) fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(binary());
         self.tell(command.args(args));
         command
     }
@@ -224,7 +228,7 @@ impl Drop for Broker {
 }
 
 fn launch(runner: &[String], data: &Path, args: &[String], environment: &[(String, String)]) -> (Child, ChildStdout) {
-    let words: Vec<&str> = runner.iter().map(String::as_str).chain([BINARY, "serve"]).collect();
+    let words: Vec<&str> = runner.iter().map(String::as_str).chain([binary(), "serve"]).collect();
     let mut child = Command::new(words[0])
         .args(&words[1..])
         .args(["--port", "0", "--metrics-port", "0", "--data-dir"])

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::broker::Broker;
-use super::corpus::say;
+use super::report::skipped;
 
 /// Where the tests and their packages are.
 pub(crate) fn folder() -> PathBuf {
@@ -31,10 +31,7 @@ pub(crate) fn is_ready() -> bool {
     } else {
         return true;
     };
-    let in_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty() && value != "false");
-    assert!(!in_ci, "{missing}");
-    say(&format!("Skipped: {missing}"));
-    false
+    skipped(&missing)
 }
 
 /// Runs a file of tests against the broker, with `token` if it has one, and further environment variables.

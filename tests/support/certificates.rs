@@ -8,7 +8,7 @@ use qwerq_tls::{Trust, server_name};
 use rustls::{ClientConnection, StreamOwned};
 use tempfile::TempDir;
 
-use super::broker::BINARY;
+use super::broker::binary;
 use super::child::Finish;
 
 /// A folder with an authority, and a certificate for `broker.test` and this machine.
@@ -23,7 +23,7 @@ impl Certificates {
 
     /// Signs another certificate, which takes the place of the one before.
     pub(crate) fn renew(&self) {
-        let output = Command::new(BINARY).args(["cert", "--host", "broker.test", "--out"]).arg(self.0.path()).finish();
+        let output = Command::new(binary()).args(["cert", "--host", "broker.test", "--out"]).arg(self.0.path()).finish();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 

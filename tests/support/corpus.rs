@@ -3,8 +3,9 @@
 //! It does not compile them. What each package is, and its pinned digest, is in xtask/src/corpus.rs.
 
 use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
+
+use super::report::{in_target, installed};
 
 /// One downloaded package.
 pub(crate) struct Package {
@@ -49,13 +50,8 @@ pub(crate) fn is_full() -> bool {
 /// In CI, when they are not there.
 pub(crate) fn packages() -> Option<Vec<Package>> {
     let corpus = folder();
-    let absent = PACKAGES.iter().find(|(name, ..)| !corpus.join(name).is_dir());
-    if let Some((name, ..)) = absent {
-        let missing = format!("{} is not there; run `cargo xtask corpus`", corpus.join(name).display());
-        let in_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty() && value != "false");
-        assert!(!in_ci, "{missing}");
-        say(&format!("Skipped: {missing}"));
-        return None;
+    for (name, ..) in PACKAGES {
+        installed(corpus.join(name))?;
     }
     let package = |(name, folders, needs_google): &(&'static str, &[&str], bool)| {
         let roots: Vec<PathBuf> = folders.iter().map(|folder| corpus.join(name).join(folder)).collect();
@@ -67,7 +63,7 @@ pub(crate) fn packages() -> Option<Vec<Package>> {
 
 /// Where the packages are.
 pub(crate) fn folder() -> PathBuf {
-    Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("corpus")
+    in_target("corpus")
 }
 
 impl Package {
@@ -125,12 +121,4 @@ fn shuffled(path: &Path, seed: u64) -> u64 {
 pub(crate) fn hash(text: &str, seed: u64) -> u64 {
     let fnv = text.bytes().fold(0xcbf2_9ce4_8422_2325 ^ seed, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
     (fnv ^ fnv >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 1
-}
-
-/// A line of figures. It goes past the test harness, which shows what a passing test prints to nobody.
-pub(crate) fn say(line: &str) {
-    let mut stdout = std::io::stdout().lock();
-    // Nothing depends on the figures being read.
-    let _ = writeln!(stdout, "\n{line}");
-    let _ = stdout.flush();
 }

@@ -10,7 +10,7 @@ use rustix::ioctl::{Setter, ioctl, opcode};
 
 use super::broker::Broker;
 use super::child::Finish;
-use super::corpus::say;
+use super::report::{say, skipped};
 use super::tool;
 
 /// The tools for it.
@@ -89,7 +89,7 @@ impl SmallDisk {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let mount = Mount::new(&["-t", "tmpfs", "-o", &format!("size={SIZE}"), "qwer-q-test"], directory.path());
         if mount.is_none() {
-            tool::skipped("this user cannot mount a disk of its own");
+            skipped("this user cannot mount a disk of its own");
         }
         Some(SmallDisk { mount: mount?, _directory: directory })
     }

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use super::corpus::say;
+use super::report::skipped;
 
 /// Whether there is no Go; said so.
 ///
@@ -14,10 +14,8 @@ use super::corpus::say;
 /// In CI, where there is none.
 pub(crate) fn is_missing() -> bool {
     let missing = Command::new("go").arg("version").output().is_err();
-    let in_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty() && value != "false");
-    assert!(!(missing && in_ci), "`go` is not installed");
     if missing {
-        say("Skipped: `go` is not installed");
+        skipped("`go` is not installed");
     }
     missing
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::broker::Broker;
 use super::patience::until;
-use super::tool;
+use super::report::skipped;
 
 /// Memory of a broker that is not a file's, in bytes.
 pub(crate) fn own_bytes(broker: &Broker) -> u64 {
@@ -37,7 +37,7 @@ impl SmallMemory {
             fs::write(group.0.join(limit), bytes.to_string()).ok().map(|()| group)
         });
         if made.is_none() {
-            tool::skipped("this user cannot make a control group for memory");
+            skipped("this user cannot make a control group for memory");
         }
         made
     }

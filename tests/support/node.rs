@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::corpus::say;
+use super::report::skipped;
 
 /// What npm has installed; `None`, and said so, where it has not.
 ///
@@ -18,10 +18,7 @@ pub(crate) fn node_modules() -> Option<PathBuf> {
     if modules.join("typescript").is_dir() {
         return Some(modules);
     }
-    let missing = format!("tsc is not installed: run `npm ci` in {}", runtime.display());
-    let in_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty() && value != "false");
-    assert!(!in_ci, "{missing}");
-    say(&format!("Skipped: {missing}"));
+    skipped(&format!("tsc is not installed: run `npm ci` in {}", runtime.display()));
     None
 }
 

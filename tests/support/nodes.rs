@@ -6,7 +6,7 @@ use std::process::{Child, Command, Output, Stdio};
 
 use serde_json::Value;
 
-use super::broker::BINARY;
+use super::broker::binary;
 use super::child::Finish;
 use super::http::{Answer, ask};
 use super::patience::{Patient, until};
@@ -93,7 +93,7 @@ impl Nodes {
 
 impl Node {
     pub(crate) fn start(&mut self) {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(binary());
         command.args(["serve", "--port", &self.client.port().to_string(), "--metrics-port", &self.http.port().to_string()]);
         command.args(["--cluster-node-id", &self.id.to_string(), "--cluster-bind", &self.raft.to_string()]);
         command.arg("--data-dir").arg(&self.data).args(&self.flags).env_remove("QWERQ_AUTH_TOKEN");
@@ -131,7 +131,7 @@ impl Drop for Node {
 }
 
 fn command(seeds: &str, args: &[&str]) -> Command {
-    let mut command = Command::new(BINARY);
+    let mut command = Command::new(binary());
     command.args(args).env("QWERQ_BROKER", seeds).env_remove("QWERQ_AUTH_TOKEN").stdin(Stdio::null());
     command
 }

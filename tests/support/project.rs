@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Lines};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 
-use super::broker::{BINARY, Broker};
+use super::broker::{Broker, binary};
 use super::child::Finish;
 use super::cli::{done, stderr, stdout};
 use super::patience::Patient;
@@ -58,7 +58,7 @@ impl Project {
 
     /// `qwer-q gen` in the repository, with a broker's address.
     pub(crate) fn command(&self, broker: &str, args: &[&str]) -> Output {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(binary());
         command.arg("gen").args(args).current_dir(self.folder.path()).env("QWERQ_BROKER", broker).env_remove("QWERQ_AUTH_TOKEN");
         command.finish()
     }
@@ -135,7 +135,7 @@ pub(crate) struct Watch {
 
 impl Watch {
     pub(crate) fn start(project: &Project, broker: &str) -> Watch {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(binary());
         command.args(["gen", "--watch"]).current_dir(project.folder.path()).env("QWERQ_BROKER", broker).env_remove("QWERQ_AUTH_TOKEN");
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the binary starts");
         let stdout = Patient::new("`gen --watch` says more", child.stdout.take().expect("stdout is piped"));

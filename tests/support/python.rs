@@ -5,17 +5,14 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::tool::skipped;
+use super::report::{in_target, installed};
 
 /// The interpreter; `None`, and said so, where it is not installed.
 ///
 /// # Panics
 /// In CI, where it is not.
 pub(crate) fn interpreter() -> Option<PathBuf> {
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target/tmp is in target");
-    let python = target.join("python/bin/python");
-    let is_there = python.with_file_name("mypy").exists() || skipped(&format!("{} is not there", python.display()));
-    is_there.then_some(python)
+    installed(in_target("python/bin/mypy")).map(|mypy| mypy.with_file_name("python"))
 }
 
 /// Has mypy look at a folder in strict mode.

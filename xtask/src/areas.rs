@@ -6,22 +6,25 @@
 use anyhow::Result;
 
 use crate::step::Step;
-use crate::{asyncapi, browser, corpus, go, openapi, python, python_client, suite, typescript};
+use crate::test::Form;
+use crate::{asyncapi, browser, corpus, go, openapi, pyright, python, python_client, typescript};
 
-/// What tests need beside cargo: its name, and how it is installed.
-pub(crate) type Need = (&'static str, fn() -> Result<()>);
+/// What tests need beside cargo.
+pub(crate) struct Need {
+    pub(crate) name: &'static str,
+    /// The first form that has such tests.
+    pub(crate) form: Form,
+    pub(crate) install: fn() -> Result<()>,
+}
 
-const PYTHON: Need = ("python", python::run);
-const PYRIGHT: Need = ("pyright", crate::pyright::install);
-const CORPUS: Need = ("corpus", corpus::run);
-const TYPESCRIPT: Need = ("typescript packages", typescript::install);
-const BROWSER: Need = ("browser packages", browser::install);
-const ASYNCAPI: Need = ("asyncapi packages", asyncapi::install);
-const SUITE: Need = ("suite", suite::build);
-const OPENAPI: Need = ("openapi packages", openapi::install);
-
-/// All of that.
-pub(crate) const NEEDS: &[Need] = &[PYTHON, PYRIGHT, CORPUS, TYPESCRIPT, BROWSER, ASYNCAPI, SUITE, OPENAPI];
+const PYTHON: Need = Need { name: "Python packages", form: Form::Short, install: python::install_for_clients };
+const TYPESCRIPT: Need = Need { name: "TypeScript packages", form: Form::Short, install: typescript::install };
+const BROWSER: Need = Need { name: "browser packages", form: Form::Short, install: browser::install };
+const COMPARISONS: Need = Need { name: "Python packages for comparisons", form: Form::Full, install: python::install_for_comparisons };
+const PYRIGHT: Need = Need { name: "pyright", form: Form::Full, install: pyright::install };
+const CORPUS: Need = Need { name: "corpus", form: Form::Full, install: corpus::run };
+const ASYNCAPI: Need = Need { name: "AsyncAPI packages", form: Form::Full, install: asyncapi::install };
+const OPENAPI: Need = Need { name: "OpenAPI packages", form: Form::Full, install: openapi::install };
 
 /// One area.
 pub(crate) struct Area {
@@ -54,12 +57,17 @@ pub(crate) const AREAS: &[Area] = &[
         broker_tests: &["journal", "store_kill"],
         ..NOTHING
     },
-    Area { name: "contracts", crates: &["qwerq-contracts"], broker_modules: &["proto_text"], needs: &[PYTHON, CORPUS], ..NOTHING },
-    Area { name: "gen", crates: &["qwerq-codegen", "qwerq-sdk-templates"], needs: &[PYTHON, PYRIGHT, CORPUS, TYPESCRIPT], ..NOTHING },
+    Area { name: "contracts", crates: &["qwerq-contracts"], broker_modules: &["proto_text"], needs: &[COMPARISONS, CORPUS], ..NOTHING },
+    Area {
+        name: "gen",
+        crates: &["qwerq-codegen", "qwerq-sdk-templates"],
+        needs: &[PYTHON, COMPARISONS, PYRIGHT, CORPUS, TYPESCRIPT],
+        ..NOTHING
+    },
     Area {
         name: "clients",
         crates: &["qwerq", "qwerq-macros", "qwerq-suite"],
-        needs: &[PYTHON, TYPESCRIPT, SUITE],
+        needs: &[PYTHON, TYPESCRIPT],
         others: &[typescript::tests, go::tests, go::otel_tests, python_client::tests, python_client::example],
         ..NOTHING
     },
@@ -67,10 +75,10 @@ pub(crate) const AREAS: &[Area] = &[
     Area {
         name: "http",
         broker_modules: &["config", "http", "metrics", "token", "traces"],
-        needs: &[PYTHON, TYPESCRIPT, BROWSER, ASYNCAPI, OPENAPI],
+        needs: &[COMPARISONS, TYPESCRIPT, BROWSER, ASYNCAPI, OPENAPI],
         ..NOTHING
     },
-    Area { name: "cluster", broker_modules: &["cluster"], needs: &[TYPESCRIPT], ..NOTHING },
+    Area { name: "cluster", broker_modules: &["cluster"], needs: &[PYTHON, TYPESCRIPT], ..NOTHING },
     Area {
         name: "docs",
         crates: &["example-orders", "example-pricing", "example-replay", "example-shop-consumer", "example-shop-publisher", "xtask"],
@@ -81,34 +89,15 @@ pub(crate) const AREAS: &[Area] = &[
 ];
 
 impl Area {
-    /// The arguments of each `cargo test` in the dev profile.
-    pub(crate) fn crate_tests(&self) -> Vec<Vec<String>> {
-        let words = |start: &[&str], flag: &str, names: &[&str]| {
-            let named = names.iter().flat_map(|name| [flag, name]).filter(|word| !word.is_empty());
-            start.iter().copied().chain(named).map(str::to_owned).collect::<Vec<String>>()
-        };
-        let mut calls = Vec::new();
-        if !self.crates.is_empty() {
-            calls.push(words(&["test", "--no-fail-fast"], "--package", self.crates));
+    /// Whether it has the test `path` of a test binary of a package.
+    pub(crate) fn has(&self, package: &str, binary: &str, path: &str) -> bool {
+        match (package, binary) {
+            ("qwer-q", "qwer_q") => self.name == "cli",
+            ("qwer-q", _) => self.name == binary,
+            ("qwerq-broker", "qwerq_broker") => path.split("::").next().is_some_and(|module| self.broker_modules.contains(&module)),
+            ("qwerq-broker", _) => self.broker_tests.contains(&binary),
+            _ => self.crates.contains(&package),
         }
-        if !self.broker_tests.is_empty() {
-            calls.push(words(&["test", "--no-fail-fast", "--package", "qwerq-broker"], "--test", self.broker_tests));
-        }
-        if !self.broker_modules.is_empty() {
-            let modules: Vec<String> = self.broker_modules.iter().map(|module| format!("{module}::")).collect();
-            let modules: Vec<&str> = modules.iter().map(String::as_str).collect();
-            calls.push(words(&["test", "--package", "qwerq-broker", "--lib", "--"], "", &modules));
-        }
-        calls
-    }
-
-    /// The arguments of the `cargo test` of the real binary. What the binary tests by itself belongs to the command line.
-    pub(crate) fn binary_tests(&self) -> Vec<&'static str> {
-        let mut call = vec!["test", "--no-fail-fast", "--package", "qwer-q", "--release", "--test", self.name];
-        if self.name == "cli" {
-            call.push("--lib");
-        }
-        call
     }
 }
 

@@ -5,17 +5,18 @@
 
 use anyhow::Result;
 
-use crate::step::{Step, run_all};
+use crate::step::run_all;
+use crate::test::cargo_test;
 use crate::{python, typescript};
 
 /// What is made of what comes before it: sources that are made of the protocol are compiled into the compiler, whose binary makes the rest.
 const STEPS: [(&str, &[&str]); 6] = [
-    ("the protocol", &["test", "-p", "qwerq-proto"]),
-    ("the protocol for clients", &["test", "-p", "qwerq-codegen", "--lib", "--test", "typescript", "--", "runtimes_wire"]),
-    ("what the compiler makes", &["test", "-p", "qwerq-codegen", "--lib", "--tests", "--", "current", "snapshot"]),
-    ("the reference of the command line", &["test", "-p", "qwer-q", "--lib"]),
-    ("examples", &["test", "-p", "qwer-q", "--test", "gen", "committed::"]),
-    ("what the compiler of Rust says", &["test", "-p", "qwerq", "--test", "ui"]),
+    ("the protocol", &["--test", "protocol"]),
+    ("the protocol for clients", &["--lib", "--test", "codegen", "--", "runtimes_wire"]),
+    ("what the compiler makes", &["--lib", "--test", "codegen", "--", "current", "snapshot"]),
+    ("the reference of the command line", &["--lib", "--", "commands::tests::"]),
+    ("examples", &["--test", "gen", "committed::"]),
+    ("what the compiler of Rust says", &["--test", "client", "ui::"]),
 ];
 
 /// Rewrites every committed expectation.
@@ -24,9 +25,9 @@ const STEPS: [(&str, &[&str]); 6] = [
 /// When a test fails for another reason than a stale file.
 pub(crate) fn run() -> Result<()> {
     typescript::install()?;
-    python::run()?;
+    python::install_for_comparisons()?;
     let blessed = |(name, arguments)| {
-        let step = Step::cargo(name, arguments);
+        let step = cargo_test(name, arguments);
         step.env("QWERQ_BLESS", "1").env("INSTA_UPDATE", "always").env("TRYBUILD", "overwrite")
     };
     run_all(STEPS.map(blessed).into())

@@ -10,7 +10,7 @@ use crate::{go, pyright, python, python_client};
 /// # Errors
 /// Names the checks that failed.
 pub(crate) fn run() -> Result<()> {
-    if let Err(error) = python::run().and_then(|()| pyright::install()) {
+    if let Err(error) = python::install_for_checks().and_then(|()| pyright::install()) {
         // The step that needs it says so again, and fails in CI; the others run.
         eprintln!("xtask: {error:#}");
     }

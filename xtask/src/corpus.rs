@@ -11,7 +11,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, bail, ensure};
 use sha2::{Digest, Sha256};
 
-use crate::step::{Step, in_ci, is_installed, run_all, target_dir};
+use crate::step::{in_ci, is_installed, run_all, target_dir};
+use crate::test::cargo_test;
 
 /// Where a package comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -87,11 +88,12 @@ pub(crate) fn run_task(args: &Args) -> Result<()> {
     if !args.full {
         return Ok(());
     }
-    let text = ["test", "--package", "qwerq-codegen", "--release", "--test", "corpus", "--", "--nocapture", "--test-threads", "1"];
-    let broker = ["test", "--package", "qwer-q", "--release", "--test", "contracts", "--", "--nocapture", "corpus::"];
+    // Thousands of files need an optimised compiler.
+    let text = ["--release", "--test", "codegen", "--", "--nocapture", "--test-threads", "1", "corpus::"];
+    let broker = ["--release", "--test", "contracts", "--", "--nocapture", "corpus::"];
     run_all(vec![
-        Step::cargo("text and compilers on all of the corpus", &text).env("QWERQ_CORPUS", "full"),
-        Step::cargo("a broker with all of the corpus", &broker).env("QWERQ_CORPUS", "full"),
+        cargo_test("text and compilers on all of the corpus", &text).env("QWERQ_CORPUS", "full"),
+        cargo_test("a broker with all of the corpus", &broker).env("QWERQ_CORPUS", "full"),
     ])
 }
 

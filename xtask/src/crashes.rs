@@ -4,9 +4,10 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
-use crate::step::{Outcome, Step};
+use crate::step::Outcome;
+use crate::test::under_load;
 
 /// Arguments of `crashes`.
 #[derive(clap::Args)]
@@ -38,21 +39,11 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         ("power cuts", args.power_cuts, "QWERQ_CRASH_POWER_CUTS", "power::nothing_acknowledged_is_lost_when_the_power_goes"),
         ("damages", args.damages, "QWERQ_CRASH_DAMAGES", "any_damage::whatever_the_disk_damages_is_found_and_said_and_repaired"),
     ];
-    let binary = args.binary.as_ref().map(|binary| binary.canonicalize().with_context(|| format!("there is no {}", binary.display())));
-    let binary = binary.transpose()?;
     let mut failed = Vec::new();
     for (name, rounds, variable, test) in tests.into_iter().filter(|(_, rounds, _, _)| *rounds > 0) {
-        let mut arguments = vec!["test", "--package", "qwer-q", "--test", "durability"];
-        // The dev profile is built sooner, and nothing but the broker has to be fast.
-        if binary.is_none() {
-            arguments.push("--release");
-        }
-        arguments.extend(["--", "--nocapture", "--exact", test]);
         let seed = args.seed.unwrap_or_else(|| u64::from(std::process::id()));
-        let mut step = Step::cargo(name, &arguments).env(variable, &rounds.to_string()).env("QWERQ_CRASH_SEED", &seed.to_string());
-        if let Some(binary) = &binary {
-            step = step.env("QWERQ_CRASH_BINARY", &binary.display().to_string());
-        }
+        let step = under_load(name, "durability", test, args.binary.as_deref())?;
+        let step = step.env(variable, rounds.to_string()).env("QWERQ_CRASH_SEED", seed.to_string());
         if step.run()? == Outcome::Failed {
             failed.push(name);
         }

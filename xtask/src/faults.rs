@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::step::{Outcome, Step, root, target_dir};
-use crate::tally::Tally;
 
 /// A planted fault.
 struct Fault {
@@ -92,8 +91,7 @@ fn apply(fault: &Fault, copy: &Path, how: &[&str]) -> Result<()> {
     let patch = fault.patch.to_string_lossy();
     let arguments: Vec<_> = ["apply"].into_iter().chain(how.iter().copied()).chain([patch.as_ref()]).collect();
     // The copy lies inside the repository; git is to take it for a folder of its own.
-    let outcome =
-        Step::new("plant", "git", &arguments).directory(copy).env("GIT_CEILING_DIRECTORIES", &target_dir().to_string_lossy()).run()?;
+    let outcome = Step::new("plant", "git", &arguments).directory(copy).env("GIT_CEILING_DIRECTORIES", target_dir()).run()?;
     ensure!(outcome == Outcome::Passed, "{} does not apply: renew it for the sources of today", fault.patch.display());
     Ok(())
 }
@@ -106,13 +104,11 @@ fn is_noticed(fault: &Fault, copy: &Path) -> Result<bool> {
         let arguments: Vec<_> = arguments.chain(more.iter().copied()).collect();
         // One folder for all faults, so that dependencies are built once; not the workspace's own, where cargo would take
         // what it built from a copy for what it builds from the sources.
-        let step = Step::cargo(name, &arguments).directory(copy).env("CARGO_TARGET_DIR", &build.to_string_lossy());
+        let step = Step::cargo(name, &arguments).directory(copy).env("CARGO_TARGET_DIR", &build);
         fault.with.iter().fold(step, |step, (name, value)| step.env(name, value))
     };
     ensure!(test("build", &["--no-run"]).run()? == Outcome::Passed, "{} does not compile", fault.name);
-    let mut tally = Tally::default();
-    let outcome = test("test that must fail", &[]).run_tests(&mut tally)?;
-    Ok(outcome == Outcome::Failed)
+    Ok(test("test that must fail", &[]).run()? == Outcome::Failed)
 }
 
 /// Copies what cargo needs, over whatever an earlier run left.

@@ -4,7 +4,9 @@
 
 use anyhow::Result;
 
-use crate::step::{Step, run_all};
+use crate::simulate::seed_of_commit;
+use crate::step::run_all;
+use crate::test::cargo_test;
 
 /// Arguments of `fuzz`.
 #[derive(clap::Args)]
@@ -12,9 +14,9 @@ pub(crate) struct Args {
     /// How many mutants.
     #[arg(long, default_value_t = 1_000_000)]
     mutants: u64,
-    /// Decides what is mutated how.
-    #[arg(long, default_value_t = 1)]
-    seed: u64,
+    /// Decides what is mutated how [default: a number from the commit].
+    #[arg(long)]
+    seed: Option<u64>,
 }
 
 /// Runs the mutants.
@@ -22,7 +24,8 @@ pub(crate) struct Args {
 /// # Errors
 /// When one of them makes registration panic; the test prints it.
 pub(crate) fn run(args: &Args) -> Result<()> {
-    let test = ["test", "--package", "qwerq-contracts", "--test", "registration", "--", "--nocapture"];
-    let step = Step::cargo("mutated descriptor sets", &test);
-    run_all(vec![step.env("QWERQ_FUZZ_MUTANTS", &args.mutants.to_string()).env("QWERQ_FUZZ_SEED", &args.seed.to_string())])
+    let step = cargo_test("mutated descriptor sets", &["--test", "contract_rules", "--", "--nocapture", "registration::"]);
+    let seed = args.seed.unwrap_or_else(seed_of_commit);
+    println!("==> seed {seed}");
+    run_all(vec![step.env("QWERQ_FUZZ_MUTANTS", args.mutants.to_string()).env("QWERQ_FUZZ_SEED", seed.to_string())])
 }

@@ -27,7 +27,6 @@ mod release;
 mod simulate;
 mod soak;
 mod step;
-mod suite;
 mod takeover;
 mod tally;
 mod test;
@@ -50,7 +49,7 @@ struct Cli {
 enum Task {
     /// Formatting, lints and dependencies, warnings refused.
     Check,
-    /// Every test, or those of one area: the crates with debug assertions, then the real binary in release.
+    /// The tests of all rules of the product, or those of one area; with --full also the slow ones.
     Test(test::Args),
     /// Rewrites the committed files that tests compare with (golden output, snapshots).
     Bless,
@@ -64,7 +63,7 @@ enum Task {
     Fuzz(fuzz::Args),
     /// Small .proto texts, valid and not: the compiler's verdicts against protoc's.
     Verdicts,
-    /// The seeded simulation of the core, or of a cluster: all of CI's seeds, or one with its steps.
+    /// The seeded simulation of the core, or of a cluster: many seeds, or one with its steps.
     Simulate(simulate::Args),
     /// A cluster of real processes under load while they are killed, paused and cut off, for as long as wanted.
     Soak(soak::Args),

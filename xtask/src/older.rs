@@ -5,7 +5,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::step::{Outcome, Step};
+use crate::step::Outcome;
+use crate::test::cargo_test;
 
 /// Arguments of `older`.
 #[derive(clap::Args)]
@@ -21,8 +22,8 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> Result<()> {
     let binary = args.binary.canonicalize().with_context(|| format!("there is no {}", args.binary.display()))?;
     let test = "stored::an_older_version_opens_what_this_one_has_stored_with_its_features";
-    let step = Step::cargo("older", &["test", "--package", "qwer-q", "--test", "durability", "--", "--exact", test]);
-    let outcome = step.env("QWERQ_OLDER_BINARY", &binary.display().to_string()).run()?;
+    let step = cargo_test("older", &["--test", "durability", "--", "--exact", test]);
+    let outcome = step.env("QWERQ_OLDER_BINARY", &binary).run()?;
     ensure!(outcome == Outcome::Passed, "{} does not open what this version has stored: see above", binary.display());
     Ok(())
 }

@@ -25,11 +25,15 @@ pub(crate) fn checks() -> [Step; 4] {
 
 /// Its tests.
 pub(crate) fn tests() -> Step {
-    step("python client", "pytest", &["--quiet"])
+    pytest("python client", &[])
 }
 
 /// The tests of the example, which need no broker.
 pub(crate) fn example() -> Step {
-    let pytest = ["-m", "pytest", "--quiet", "--config-file", "/dev/null", "--rootdir", ".", "-p", "no:cacheprovider"];
-    step("python example", "python", &pytest).directory(&root().join(EXAMPLE))
+    pytest("python example", &["--config-file", "/dev/null", "--rootdir", ".", "-p", "no:cacheprovider"]).directory(&root().join(EXAMPLE))
+}
+
+fn pytest(name: &'static str, further: &[&str]) -> Step {
+    let arguments = [&["-m", "pytest", "--quiet", "-p", "closing_line"], further].concat();
+    step(name, "python", &arguments).env("PYTHONPATH", root().join(RUNTIME).join("tests"))
 }

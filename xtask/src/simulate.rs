@@ -1,11 +1,14 @@
-//! `cargo xtask simulate`: a seeded simulation by itself, of the core or of a whole cluster, with other seeds than CI's, or one seed with its
-//! steps printed.
+//! `cargo xtask simulate`: a seeded simulation by itself, of the core or of a whole cluster, with many seeds, or one seed with its steps printed.
 //!
-//! What a seed does, and what is held against what, is in docs/testing.md.
+//! The short form of the tests has fixed seeds. Longer runs begin at a seed that comes from the commit, so each commit tries new ones. What a
+//! seed does is in docs/testing.md.
+
+use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use crate::step::{Outcome, Step};
+use crate::step::{Outcome, Step, root};
+use crate::test::cargo_test;
 
 /// Arguments of `simulate`.
 #[derive(clap::Args)]
@@ -16,10 +19,19 @@ pub(crate) struct Args {
     /// Replays this seed and prints its steps.
     #[arg(long, conflicts_with = "seeds")]
     seed: Option<u64>,
-    /// Tries so many seeds, from 0 [default: 10,000 of the core's, 500 of the cluster's].
+    /// Tries so many seeds [default: 10,000 of the core's, 500 of the cluster's].
     #[arg(long)]
     seeds: Option<u64>,
+    /// The first of these seeds [default: a number from the commit].
+    #[arg(long, conflicts_with = "seed")]
+    first_seed: Option<u64>,
 }
+
+/// The simulations that the full form of the tests runs again, and with how many new seeds.
+pub(crate) const NEW_SEEDS: [(&str, u64); 2] = [
+    ("simulation::the_core_keeps_its_promises_through_any_crash", 3_000),
+    ("qwerq_broker::cluster::simulation::tests::a_cluster_keeps_its_promises_through_anything", 20),
+];
 
 /// So many of the cluster's that everything happens that may.
 const CLUSTER_SEEDS: u64 = 500;
@@ -33,19 +45,28 @@ const OPTIMISED: &[&str] = &["--config", "profile.dev.package.qwerq-broker.opt-l
 /// When a seed breaks a rule; the output says which.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let (arguments, seeds) = match args.cluster {
-        false => (&["--package", "qwerq-core", "--test", "simulation", "--", "--nocapture"][..], args.seeds),
-        true => (
-            &["--package", "qwerq-broker", "--lib", "cluster::simulation::tests::a_cluster", "--", "--nocapture"][..],
-            Some(args.seeds.unwrap_or(CLUSTER_SEEDS)),
-        ),
+        false => (&["--test", "simulation", "--", "--nocapture"][..], args.seeds),
+        true => (&["--lib", "cluster::simulation::tests::a_cluster", "--", "--nocapture"][..], Some(args.seeds.unwrap_or(CLUSTER_SEEDS))),
     };
     let is_long = args.cluster && args.seed.is_none() && seeds >= Some(CLUSTER_SEEDS);
-    let mut step = Step::cargo("simulation", &[&["test"][..], if is_long { OPTIMISED } else { &[] }, arguments].concat());
-    for (name, value) in [("QWERQ_SIM_SEED", args.seed), ("QWERQ_SIM_SEEDS", seeds)] {
+    let mut step = cargo_test("simulation", &[if is_long { OPTIMISED } else { &[] }, arguments].concat());
+    let first = args.first_seed.unwrap_or_else(seed_of_commit);
+    for (name, value) in [("QWERQ_SIM_SEED", args.seed), ("QWERQ_SIM_SEEDS", seeds), ("QWERQ_SIM_FIRST_SEED", Some(first))] {
         if let Some(value) = value {
-            step = step.env(name, &value.to_string());
+            step = step.env(name, value.to_string());
         }
     }
     ensure!(step.run()? == Outcome::Passed, "a rule is broken: the seed is named above");
     Ok(())
+}
+
+/// Has the step of a simulation try so many seeds from that of the commit on.
+pub(crate) fn with_new_seeds(step: Step, seeds: u64) -> Step {
+    step.env("QWERQ_SIM_FIRST_SEED", seed_of_commit().to_string()).env("QWERQ_SIM_SEEDS", seeds.to_string())
+}
+
+/// The first 32 bits of the commit's hash; 0 outside of a repository.
+pub(crate) fn seed_of_commit() -> u64 {
+    let hash = Command::new("git").args(["rev-parse", "HEAD"]).current_dir(root()).output().map(|git| git.stdout).unwrap_or_default();
+    String::from_utf8_lossy(&hash).get(..8).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0)
 }

@@ -3,7 +3,8 @@
 
 use anyhow::{Result, ensure};
 
-use crate::step::{Outcome, Step};
+use crate::step::Outcome;
+use crate::test::under_load;
 
 /// Arguments of `soak`.
 #[derive(clap::Args)]
@@ -24,23 +25,11 @@ pub(crate) struct Args {
 /// # Errors
 /// When the cluster broke its word; the output says how, with the nodes' logs.
 pub(crate) fn run(args: &Args) -> Result<()> {
-    let arguments = [
-        "test",
-        "--release",
-        "--package",
-        "qwer-q",
-        "--test",
-        "cluster",
-        "--",
-        "--nocapture",
-        "--exact",
-        "soak::nothing_is_lost_whatever_happens",
-    ];
-    let mut step = Step::cargo("soak", &arguments)
-        .env("QWERQ_SOAK_SECONDS", &(args.minutes * 60).to_string())
-        .env("QWERQ_SOAK_NODES", &args.nodes.to_string());
+    let mut step = under_load("soak", "cluster", "soak::nothing_is_lost_whatever_happens", None)?
+        .env("QWERQ_SOAK_SECONDS", (args.minutes * 60).to_string())
+        .env("QWERQ_SOAK_NODES", args.nodes.to_string());
     if let Some(seed) = args.seed {
-        step = step.env("QWERQ_SOAK_SEED", &seed.to_string());
+        step = step.env("QWERQ_SOAK_SEED", seed.to_string());
     }
     ensure!(step.run()? == Outcome::Passed, "the cluster broke its word: see above");
     Ok(())

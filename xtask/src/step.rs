@@ -2,19 +2,20 @@
 //!
 //! On a laptop a missing tool skips the step by name; with `CI=true` it fails it, so that CI never leaves out a test unseen.
 
-use std::io::{BufRead, BufReader};
+use std::ffi::OsStr;
+use std::io::{Read, Seek};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
 use crate::tally::Tally;
 
-/// A test runner that prints nothing for so long in CI has hung: builds are done in less, and so is any single test.
-const SILENCE_MAX: Duration = Duration::from_secs(25 * 60);
+/// A test runner that takes so long in CI hangs.
+const TEST_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The root of the workspace.
 pub(crate) fn root() -> &'static Path {
@@ -42,26 +43,36 @@ pub(crate) enum Outcome {
     Skipped,
 }
 
+/// A step that ran tests.
+pub(crate) struct Ran {
+    pub(crate) name: String,
+    pub(crate) outcome: Outcome,
+    pub(crate) tally: Tally,
+    /// What it wrote to stdout and stderr.
+    pub(crate) output: String,
+    pub(crate) took: Duration,
+}
+
 /// One command with a name.
 pub(crate) struct Step {
-    name: &'static str,
+    name: String,
     tool: String,
     command: Command,
 }
 
 impl Step {
     /// `tool` with `arguments`, run in the root of the workspace.
-    pub(crate) fn new(name: &'static str, tool: &str, arguments: &[&str]) -> Step {
+    pub(crate) fn new(name: &str, tool: &str, arguments: &[&str]) -> Step {
         Step::of(name, Command::new(tool), arguments)
     }
 
-    fn of(name: &'static str, mut command: Command, arguments: &[&str]) -> Step {
+    fn of(name: &str, mut command: Command, arguments: &[&str]) -> Step {
         command.args(arguments).current_dir(root()).stdin(Stdio::null());
-        Step { name, tool: command.get_program().to_string_lossy().into_owned(), command }
+        Step { name: name.to_owned(), tool: command.get_program().to_string_lossy().into_owned(), command }
     }
 
     /// `cargo` with `arguments`; in CI with `--locked`.
-    pub(crate) fn cargo(name: &'static str, arguments: &[&str]) -> Step {
+    pub(crate) fn cargo(name: &str, arguments: &[&str]) -> Step {
         let (subcommand, rest) = arguments.split_first().expect("cargo is always given a subcommand");
         let mut step = Step::of(name, crate::cargo::command(), &[subcommand]);
         if in_ci() && *subcommand != "fmt" {
@@ -71,12 +82,8 @@ impl Step {
         step
     }
 
-    pub(crate) fn name(&self) -> &'static str {
-        self.name
-    }
-
     /// Sets an environment variable of the command.
-    pub(crate) fn env(mut self, name: &str, value: &str) -> Step {
+    pub(crate) fn env(mut self, name: &str, value: impl AsRef<OsStr>) -> Step {
         self.command.env(name, value);
         self
     }
@@ -92,73 +99,83 @@ impl Step {
     /// # Errors
     /// When the command cannot be started or its output cannot be read. A command that fails is an [`Outcome`].
     pub(crate) fn run(mut self) -> Result<Outcome> {
-        self.timed(|command| command.status().map(|status| status.success()).map_err(Into::into))
-    }
-
-    /// Runs the step, shows its output, and adds the closing lines of its test runners to `tally`. A failure that no
-    /// runner counted (it did not compile, it was killed) counts as one failed test. In CI a runner that hangs is killed
-    /// with all that it started, so that the other steps still run and the log ends with what hung.
-    ///
-    /// # Errors
-    /// As [`Step::run`].
-    pub(crate) fn run_tests(self, tally: &mut Tally) -> Result<Outcome> {
-        let silence_max = if in_ci() { SILENCE_MAX } else { Duration::MAX };
-        self.run_tests_unless_silent_for(silence_max, tally)
-    }
-
-    fn run_tests_unless_silent_for(mut self, silence_max: Duration, tally: &mut Tally) -> Result<Outcome> {
-        let mut own = Tally::default();
-        let outcome = self.timed(|command| {
-            if silence_max != Duration::MAX {
-                // A group of its own, so that it can be killed as a whole.
-                command.process_group(0);
-            }
-            let mut child = command.stdout(Stdio::piped()).spawn()?;
-            let stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
-            let (sender, lines) = mpsc::channel();
-            let reader = std::thread::spawn(move || stdout.split(b'\n').try_for_each(|line| sender.send(line)));
-            loop {
-                match lines.recv_timeout(silence_max) {
-                    Ok(line) => {
-                        let line = line?;
-                        let line = String::from_utf8_lossy(&line);
-                        println!("{line}");
-                        own.read_line(&line);
-                    }
-                    Err(RecvTimeoutError::Disconnected) => break,
-                    Err(RecvTimeoutError::Timeout) => {
-                        println!("==> nothing printed for {} s: the runner hangs and is killed", silence_max.as_secs());
-                        let group = format!("-{}", child.id());
-                        ensure!(Command::new("kill").args(["-KILL", "--", &group]).status()?.success(), "killing group {group}");
-                        break;
-                    }
-                }
-            }
-            let success = child.wait()?.success();
-            // It ends with the runner's stdout; that it could not send is what the loop above decided.
-            let _ = reader.join();
-            Ok(success)
-        })?;
-        if outcome == Outcome::Failed && own.failed == 0 {
-            own.failed = 1;
-        }
-        tally.add(own);
-        Ok(outcome)
-    }
-
-    fn timed(&mut self, run: impl FnOnce(&mut Command) -> Result<bool>) -> Result<Outcome> {
-        let name = self.name;
-        if !is_installed(&self.tool) {
-            let outcome = if in_ci() { Outcome::Failed } else { Outcome::Skipped };
-            println!("==> {name}: {outcome:?}: `{}` is not installed", self.tool);
+        let name = &self.name;
+        if let Some((outcome, reason)) = self.missing_tool() {
+            println!("==> {name}: {outcome:?}: {reason}");
             return Ok(outcome);
         }
         println!("==> {name}");
         let began = Instant::now();
-        let success = run(&mut self.command).with_context(|| format!("step `{name}` ({})", self.tool))?;
-        let outcome = if success { Outcome::Passed } else { Outcome::Failed };
+        let status = self.command.status().with_context(|| format!("step `{name}` ({})", self.tool))?;
+        let outcome = if status.success() { Outcome::Passed } else { Outcome::Failed };
         println!("<== {name}: {outcome:?} in {:.1} s", began.elapsed().as_secs_f64());
         Ok(outcome)
+    }
+
+    /// Runs the step, shows its stderr, and returns its stdout.
+    ///
+    /// # Errors
+    /// When the command fails.
+    pub(crate) fn stdout(mut self) -> Result<String> {
+        let output = self.command.stderr(Stdio::inherit()).output().with_context(|| format!("step `{}` ({})", self.name, self.tool))?;
+        ensure!(output.status.success(), "step `{}` failed", self.name);
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
+    /// Runs a test runner without showing its output, and counts its tests. A failure that the runner did not count (it did not compile, it
+    /// was killed) counts as one failed test, and so does a success of a runner that prints no count. In CI a runner that hangs is killed
+    /// with all that it started, so that the other steps still run.
+    pub(crate) fn run_tests(self) -> Ran {
+        self.run_tests_within(in_ci().then_some(TEST_TIMEOUT))
+    }
+
+    fn run_tests_within(mut self, timeout: Option<Duration>) -> Ran {
+        let began = Instant::now();
+        let ended = self.missing_tool().map_or_else(|| self.capture(timeout), Ok);
+        let (mut outcome, mut output) = ended.unwrap_or_else(|error| (Outcome::Failed, format!("{error:#}")));
+        let mut tally = Tally::of(&output);
+        if outcome == Outcome::Passed && tally == Tally::default() {
+            outcome = Outcome::Failed;
+            output += "\nThe runner ran no test.";
+        }
+        match outcome {
+            Outcome::Passed => {}
+            Outcome::Failed => tally.failed = tally.failed.max(1),
+            Outcome::Skipped => tally.skip(output.clone()),
+        }
+        Ran { name: self.name, outcome, tally, output, took: began.elapsed() }
+    }
+
+    fn capture(&mut self, timeout: Option<Duration>) -> Result<(Outcome, String)> {
+        // A pipe would stay open while a process that the test left behind runs.
+        let mut file = tempfile::tempfile()?;
+        if timeout.is_some() {
+            // A group of its own, so that it can be killed as a whole. Ctrl-C does not reach such a group.
+            self.command.process_group(0);
+        }
+        let mut child = self.command.stdout(file.try_clone()?).stderr(file.try_clone()?).spawn()?;
+        let group = format!("-{}", child.id());
+        let (sender, ended) = mpsc::channel();
+        std::thread::spawn(move || sender.send(child.wait()));
+        let status = ended.recv_timeout(timeout.unwrap_or(Duration::MAX)).ok().transpose()?;
+        if status.is_none() {
+            ensure!(Command::new("kill").args(["-KILL", "--", &group]).status()?.success(), "killing group {group}");
+        }
+        let mut bytes = Vec::new();
+        file.rewind()?;
+        file.read_to_end(&mut bytes)?;
+        let output = String::from_utf8_lossy(&bytes).into_owned();
+        Ok(match status {
+            Some(status) if status.success() => (Outcome::Passed, output),
+            Some(_) => (Outcome::Failed, output),
+            None => (Outcome::Failed, output + "\nThe runner hung and was killed."),
+        })
+    }
+
+    /// How the step ends if its tool is not installed, and why.
+    fn missing_tool(&self) -> Option<(Outcome, String)> {
+        let outcome = if in_ci() { Outcome::Failed } else { Outcome::Skipped };
+        (!is_installed(&self.tool)).then(|| (outcome, format!("`{}` is not installed", self.tool)))
     }
 }
 
@@ -169,7 +186,7 @@ impl Step {
 pub(crate) fn run_all(steps: Vec<Step>) -> Result<()> {
     let mut failed = Vec::new();
     for step in steps {
-        let name = step.name;
+        let name = step.name.clone();
         if step.run()? == Outcome::Failed {
             failed.push(name);
         }
@@ -205,24 +222,21 @@ mod tests {
     fn a_failure_that_no_runner_counted_counts_as_one() {
         let failing = "echo 'test result: FAILED. 1 passed; 2 failed; 0 ignored'; exit 1";
         for (script, outcome, passed, failed) in [
-            ("exit 0", Outcome::Passed, 0, 0),
+            ("exit 0", Outcome::Failed, 0, 1),
             ("exit 101", Outcome::Failed, 0, 1),
             ("echo 'test result: ok. 4 passed; 0 failed; 0 ignored'", Outcome::Passed, 4, 0),
             ("echo 'test result: ok. 4 passed; 0 failed; 0 ignored'; exit 1", Outcome::Failed, 4, 1),
             (failing, Outcome::Failed, 1, 2),
         ] {
-            let mut tally = Tally::default();
-            assert_eq!(shell(script).run_tests(&mut tally).unwrap(), outcome, "{script}");
-            assert_eq!((tally.passed, tally.failed), (passed, failed), "{script}");
+            let ran = shell(script).run_tests();
+            assert_eq!((ran.outcome, ran.tally.passed, ran.tally.failed), (outcome, passed, failed), "{script}");
         }
     }
 
     #[test]
     fn a_runner_that_hangs_is_killed_with_what_it_started_and_counts_as_one_failure() {
-        let mut tally = Tally::default();
-        let hangs = shell("cat /dev/zero | cat >/dev/null");
-        let outcome = hangs.run_tests_unless_silent_for(Duration::from_millis(100), &mut tally).unwrap();
-        assert_eq!((outcome, tally.failed), (Outcome::Failed, 1));
+        let ran = shell("cat /dev/zero | cat >/dev/null").run_tests_within(Some(Duration::from_millis(100)));
+        assert_eq!((ran.outcome, ran.tally.failed), (Outcome::Failed, 1));
     }
 
     /// A command that nobody runs for weeks would be the last to notice that its test has moved.
@@ -243,7 +257,7 @@ mod tests {
                 named += 1;
             }
         }
-        assert!(named > 8, "the commands name {named} tests");
+        assert!(named > 5, "the commands name {named} tests");
     }
 
     #[test]

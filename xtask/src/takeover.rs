@@ -2,7 +2,8 @@
 
 use anyhow::{Result, ensure};
 
-use crate::step::{Outcome, Step};
+use crate::step::Outcome;
+use crate::test::under_load;
 
 /// Arguments of `takeover`.
 #[derive(clap::Args)]
@@ -17,19 +18,8 @@ pub(crate) struct Args {
 /// # Errors
 /// When more than one client of a hundred waits for longer than docs/clustering.md promises.
 pub(crate) fn run(args: &Args) -> Result<()> {
-    let arguments = [
-        "test",
-        "--release",
-        "--package",
-        "qwer-q",
-        "--test",
-        "cluster",
-        "--",
-        "--nocapture",
-        "--exact",
-        "takeover::clients_go_on_whatever_becomes_of_their_leader",
-    ];
-    let step = Step::cargo("takeover", &arguments).env("QWERQ_TAKEOVER_TRIES", &args.tries.to_string());
+    let step = under_load("takeover", "cluster", "takeover::clients_go_on_whatever_becomes_of_their_leader", None)?
+        .env("QWERQ_TAKEOVER_TRIES", args.tries.to_string());
     ensure!(step.run()? == Outcome::Passed, "clients wait for too long: see above");
     Ok(())
 }

@@ -5,14 +5,15 @@
 use anyhow::Result;
 
 use crate::python;
-use crate::step::{Step, run_all};
+use crate::step::run_all;
+use crate::test::cargo_test;
 
 /// Compares all verdicts.
 ///
 /// # Errors
 /// When one differs that has no reason, or when protoc cannot be installed.
 pub(crate) fn run() -> Result<()> {
-    python::run()?;
-    let test = ["test", "--package", "qwerq-codegen", "--test", "verdicts", "--", "--nocapture"];
-    run_all(vec![Step::cargo("verdicts of protoc", &test).env("QWERQ_VERDICTS", "all")])
+    python::install_for_comparisons()?;
+    let step = cargo_test("verdicts of protoc", &["--test", "codegen", "--", "--nocapture", "verdicts::"]);
+    run_all(vec![step.env("QWERQ_VERDICTS", "all")])
 }

@@ -1,8 +1,6 @@
-//! Descriptors as text: what the text compiles to is the contract that was printed. `tests/schema_text.rs` of the workspace asks protoc.
+//! Descriptors as text: what the text compiles to is the contract that was printed. `tests/contracts/text.rs` of the workspace asks protoc.
 
-#[path = "validation/compile.rs"]
-#[expect(dead_code, reason = "the tests of the validator read a file on disk too")]
-mod compile;
+use crate::compile;
 
 use prost::Message as _;
 use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};

@@ -30,7 +30,7 @@ pub(crate) fn node_modules() -> Option<PathBuf> {
     if modules.join("@bufbuild/protoc-gen-es").is_dir() {
         return Some(modules.canonicalize().expect("it is there"));
     }
-    plugin::missing(&format!("protoc-gen-es and tsc are not installed: run `npm ci` in {}", runtime.display()));
+    super::report::skipped(&format!("protoc-gen-es and tsc are not installed: run `npm ci` in {}", runtime.display()));
     None
 }
 

@@ -40,7 +40,7 @@ pub(crate) fn runtime() -> PathBuf {
 pub(crate) fn is_missing() -> bool {
     let missing = Command::new("go").arg("version").output().is_err();
     if missing {
-        plugin::missing("`go` is not installed");
+        super::report::skipped("`go` is not installed");
     }
     missing
 }

@@ -1,13 +1,17 @@
 //! What the tests of whole outputs share: the golden cases, and a run from a folder to files in memory.
 
-#![allow(dead_code, reason = "each test binary uses its own part")]
-
 pub(crate) mod batch;
+#[path = "../../../tests/support/cargo.rs"]
+pub(crate) mod cargo;
+#[path = "../../../tests/support/corpus.rs"]
+pub(crate) mod corpus;
 pub(crate) mod es;
 pub(crate) mod gen_go;
 pub(crate) mod own_names;
 pub(crate) mod plugin;
 pub(crate) mod python;
+#[path = "../../../tests/support/report.rs"]
+pub(crate) mod report;
 pub(crate) mod short_descriptor;
 pub(crate) mod words;
 

@@ -63,10 +63,3 @@ pub(crate) fn run(mut plugin: Command, request: &PluginRequest) -> Vec<PluginFil
     assert_eq!(response.error, "", "{plugin:?}");
     response.file
 }
-
-/// A skip on a laptop, a failure in CI.
-pub(crate) fn missing(what: &str) {
-    let in_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty() && value != "false");
-    assert!(!in_ci, "{what}");
-    eprintln!("skipped: {what}");
-}

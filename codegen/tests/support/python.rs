@@ -1,5 +1,5 @@
 //! protoc's Python code decides what names and descriptors modules have, mypy and pyright whether their types are right. They are installed by
-//! `cargo xtask test gen`; without them tests are skipped by name, in CI they fail.
+//! `cargo xtask test gen --full`; without them tests are skipped by name, in CI they fail.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +11,7 @@ use std::{
 
 use qwerq_codegen::output::Output;
 
-use super::plugin;
+use super::report;
 
 /// The folder that outputs are written to, which is the name of the package.
 const PACKAGE: &str = "queues";
@@ -19,28 +19,14 @@ const PACKAGE: &str = "queues";
 /// What a module has: its names, and its descriptor's digest.
 pub(crate) type Modules = BTreeMap<String, (Vec<String>, String)>;
 
-fn target() -> PathBuf {
-    Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target/tmp is in target").to_owned()
-}
-
-/// The Python that has protoc, mypy and the newest protobuf.
-pub(crate) fn python() -> Option<PathBuf> {
-    let python = target().join("python/bin/python");
-    if python.with_file_name("mypy").exists() {
-        return Some(python);
-    }
-    plugin::missing(&format!("{} has no protoc or mypy: run `cargo xtask test gen`", python.display()));
-    None
-}
-
 /// Pythons with the oldest and the newest protobuf that is supported.
 pub(crate) fn with_each_protobuf() -> Option<Vec<PathBuf>> {
-    let folder = target().join("python-protobuf");
+    let folder = report::in_target("python-protobuf");
     let versions: Vec<PathBuf> = fs::read_dir(&folder).into_iter().flatten().map(|entry| entry.expect("an entry").path()).collect();
     if versions.len() >= 2 {
         return Some(versions.into_iter().map(|version| version.join("bin/python")).collect());
     }
-    plugin::missing(&format!("{} has not two versions of protobuf: run `cargo xtask test gen`", folder.display()));
+    report::skipped(&format!("{} has not two versions of protobuf: run `cargo xtask test gen --full`", folder.display()));
     None
 }
 
@@ -51,7 +37,7 @@ pub(crate) fn pyright() -> Option<PathBuf> {
     if pyright.exists() {
         return Some(pyright);
     }
-    plugin::missing(&format!("pyright is not installed: run `npm ci` in {}", tools.display()));
+    report::skipped(&format!("pyright is not installed: run `npm ci` in {}", tools.display()));
     None
 }
 

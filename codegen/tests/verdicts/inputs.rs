@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::rules::{
+use super::rules::{
     enums::ENUMS,
     extensions::EXTENSIONS,
     fields::FIELDS,

@@ -1,29 +1,16 @@
 //! protoc, as the package `grpcio-tools` brings it.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde::Deserialize;
 
-use crate::inputs::Input;
+use super::inputs::Input;
 
 #[derive(Deserialize)]
 struct Answer {
     accepted: bool,
-}
-
-/// The Python that has protoc; `None`, and a line that says so, when it is not installed and this is no CI run.
-pub(crate) fn python() -> Option<PathBuf> {
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target/tmp is in target");
-    let python = target.join("python/bin/python");
-    if python.exists() {
-        return Some(python);
-    }
-    let in_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty() && value != "false");
-    assert!(!in_ci, "{} is not there", python.display());
-    println!("Skipped: {} is not there; `cargo xtask verdicts` installs it", python.display());
-    None
 }
 
 /// Whether protoc accepts each input.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{get, post, register_order, send};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::corpus::say;
+use crate::support::report::{in_target, skipped};
 
 pub(super) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -20,17 +20,13 @@ pub(super) fn tool(path: PathBuf, missing: &str) -> Option<PathBuf> {
     if path.exists() {
         return Some(path);
     }
-    let missing = format!("{} is not there: {missing}", path.display());
-    let in_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty() && value != "false");
-    assert!(!in_ci, "{missing}");
-    say(&format!("Skipped: {missing}"));
+    skipped(&format!("{} is not there: {missing}", path.display()));
     None
 }
 
 /// Where the tools from PyPI are.
 pub(super) fn python() -> PathBuf {
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), |folder| root().join(folder));
-    target.join("python/bin")
+    in_target("python/bin")
 }
 
 /// A broker with contracts, streams, messages, groups and a dead letter.
@@ -86,7 +82,7 @@ fn asyncapis_own_parser_has_nothing_against_the_document() {
 
 #[test]
 fn schemathesis_finds_no_server_error_and_no_answer_that_is_not_documented() {
-    let Some(schemathesis) = tool(python().join("schemathesis"), "run `cargo xtask test`") else { return };
+    let Some(schemathesis) = tool(python().join("schemathesis"), "run `cargo xtask test --full`") else { return };
     let token = "s3cret";
     let broker = furnished(&[]);
     let folder = tempfile::tempdir().expect("a temporary directory");

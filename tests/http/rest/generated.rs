@@ -64,7 +64,7 @@ fn openapi_typescript_makes_a_client_that_compiles_and_publishes() {
 #[test]
 fn openapi_python_client_makes_a_client_that_type_checks_and_publishes() {
     let python = super::documents::python();
-    let Some(generator) = tool(python.join("openapi-python-client"), "run `cargo xtask test http`") else { return };
+    let Some(generator) = tool(python.join("openapi-python-client"), "run `cargo xtask test http --full`") else { return };
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
     let project = project(&broker, &["publish.py", "mypy.ini"]);

@@ -64,6 +64,7 @@ pub(crate) fn run(args: &Args, tally: &mut Tally) -> Result<Outcome> {
     if let Some(missing) = missing(args) {
         ensure!(!in_ci(), "the image cannot be tried: {missing}");
         println!("==> image: Skipped: {missing}");
+        tally.skip(missing);
         return Ok(Outcome::Skipped);
     }
     println!("==> image");

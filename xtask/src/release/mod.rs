@@ -89,6 +89,18 @@ fn build(profile: &str) -> Result<PathBuf> {
     if cfg!(target_os = "linux") {
         return image::binary(profile);
     }
+    build_with_shared_libraries(profile)
+}
+
+/// The binary that `cargo install` makes, for tests of load and memory.
+///
+/// # Errors
+/// When it cannot be built.
+pub(crate) fn build_for_tests() -> Result<PathBuf> {
+    build_with_shared_libraries("release")
+}
+
+fn build_with_shared_libraries(profile: &str) -> Result<PathBuf> {
     let outcome = Step::cargo("binary", &["build", "--profile", profile, "--package", "qwer-q", "--bin", "qwer-q"]).run()?;
     ensure!(outcome == Outcome::Passed, "the binary cannot be built");
     Ok(target_dir().join(profile).join("qwer-q"))

@@ -18,6 +18,7 @@ pub(super) fn run(binary: &Path, tally: &mut Tally) -> Result<()> {
     if let Some(tool) = ["npm", "python3", "tar"].into_iter().find(|tool| !is_installed(tool)) {
         ensure!(!in_ci(), "the packages cannot be tried: `{tool}` is not installed");
         println!("==> packages: Skipped: `{tool}` is not installed");
+        tally.skip(format!("`{tool}` is not installed"));
         return Ok(());
     }
     let packed = pack(binary, &folder())?;

@@ -27,7 +27,7 @@ pub(super) fn files() -> Vec<String> {
 
 /// Packs a platform's binary.
 pub(super) fn pack(platform: &Platform, binary: &Path, folder: &Path) -> Result<PathBuf> {
-    python::run()?;
+    python::install_for_wheels()?;
     let staged = empty_folder(folder.join("wheel"))?;
     let module = staged.join("qwerq_cli");
     fs::create_dir(&module)?;

@@ -12,7 +12,7 @@ use prost_types::{
     FileDescriptorSet, OneofDescriptorProto,
 };
 
-use crate::originals::{Original, is_well_known};
+use super::originals::{Original, is_well_known};
 use crate::rng::Rng;
 
 /// Two versions of one contract.

@@ -7,7 +7,7 @@ use std::path::Path;
 use qwerq_contracts::compatibility::{Change, Version, compare};
 use qwerq_core::options::{Direction, Level};
 
-use crate::mutate::{Pair, encoded};
+use super::mutate::{Pair, encoded};
 
 /// A level of ours and the category of buf's that stands against it.
 pub(crate) struct Against {

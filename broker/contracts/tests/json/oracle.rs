@@ -6,6 +6,8 @@ use std::process::{Command, Stdio};
 use prost_reflect::DescriptorPool;
 use serde::{Deserialize, Serialize};
 
+use crate::report::{in_target, installed};
+
 #[derive(Debug, Serialize)]
 #[serde(tag = "op", rename_all = "lowercase")]
 pub(crate) enum Request<'a> {
@@ -21,18 +23,9 @@ pub(crate) struct Answer {
     pub(crate) error: Option<String>,
 }
 
-/// The Python that `cargo xtask test` installs the oracle for; `None`, and a line that says so, when it is not there and this is no CI run.
+/// The Python that has protobuf. Without it the test is skipped.
 pub(crate) fn python() -> Option<PathBuf> {
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target/tmp is in target");
-    let python = target.join("python/bin/python");
-    if python.exists() {
-        return Some(python);
-    }
-    let missing = format!("{} is not there; run `cargo xtask test`", python.display());
-    let in_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty() && value != "false");
-    assert!(!in_ci, "{missing}");
-    println!("Skipped: {missing}");
-    None
+    installed(in_target("python/bin/python"))
 }
 
 pub(crate) fn ask(python: &Path, pool: &DescriptorPool, requests: &[Request]) -> Vec<Answer> {

@@ -8,10 +8,8 @@ use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FieldDesc
 use qwerq_contracts::registry::Registry;
 use qwerq_contracts::{Contract, Fingerprint, SchemaError, Unknown, descriptor_set, lowered};
 
-use crate::{
-    compile::{compile_file, compile_sources},
-    payloads::payloads,
-};
+use super::payloads::payloads;
+use crate::compile::{compile_file, compile_sources};
 
 const SHOP: &str = r#"syntax = "proto3"; package shop;
 message Order { string id = 1; repeated Line lines = 2; } message Line { string sku = 1; int32 units = 2; }
@@ -357,7 +355,7 @@ proptest! {
     ) {
         let (set, message_type) = &SETS[set];
         let mut set = set.clone();
-        crate::oracle::mutate(&mut set, &mutations);
+        super::oracle::mutate(&mut set, &mutations);
         if let Ok(contract) = Contract::compile(&set, message_type, None) {
             let _ = contract.pool();
             let _ = contract.validate(&payload, Unknown::Refuse);

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use prost_reflect::{DynamicMessage, ReflectMessage as _, Value};
 use qwerq_contracts::{Unknown, Violation, ViolationKind};
 
-use crate::{
+use super::{
     payloads::payloads,
     schemas::{Subject, subjects},
 };

@@ -1,7 +1,8 @@
 //! Seeded simulation of the core: the two machines, driven as the shell drives them, against a naive model of what the broker promises.
 //!
 //! A seed decides everything. `cargo xtask simulate --seed N` (`QWERQ_SIM_SEED`) replays one with its steps printed, `--seeds N`
-//! (`QWERQ_SIM_SEEDS`) sets how many are tried. The rules are in `model/`; `world/` holds the shell's part: batches, the journal,
+//! (`QWERQ_SIM_SEEDS`) sets how many are tried, from `QWERQ_SIM_FIRST_SEED` on.
+//! The rules are in `model/`; `world/` holds the shell's part: batches, the journal,
 //! checkpoints and crashes. docs/testing.md says what is tried.
 
 #[expect(clippy::unwrap_used, reason = "a panic is how the model says that a rule is broken")]
@@ -38,7 +39,8 @@ fn the_core_keeps_its_promises_through_any_crash() {
         return;
     }
     let seeds = variable("QWERQ_SIM_SEEDS").unwrap_or(SEEDS);
-    let (next, failed, total) = (AtomicU64::new(0), Mutex::new(None::<u64>), Mutex::new(world::Covered::default()));
+    let first = variable("QWERQ_SIM_FIRST_SEED").unwrap_or(0);
+    let (next, failed, total) = (AtomicU64::new(first), Mutex::new(None::<u64>), Mutex::new(world::Covered::default()));
     // The first failure is replayed with its trace below; until then the panics of the threads would only be noise.
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| ()));
@@ -47,7 +49,7 @@ fn the_core_keeps_its_promises_through_any_crash() {
             scope.spawn(|| {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= seeds || failed.lock().unwrap().is_some_and(|lower| lower < seed) {
+                    if seed >= first + seeds || failed.lock().unwrap().is_some_and(|lower| lower < seed) {
                         return;
                     }
                     match run(seed, false) {
@@ -67,7 +69,7 @@ fn the_core_keeps_its_promises_through_any_crash() {
         panic!("seed {seed} breaks a rule: {outcome:?}\nreplay it: cargo xtask simulate --seed {seed}");
     }
     let total = total.into_inner().unwrap();
-    println!("{seeds} seeds hold: {total:?}");
+    println!("{seeds} seeds from {first} on hold: {total:?}");
     // The rarest things happen ten times in a whole run.
     if seeds >= SEEDS {
         total.check_everything_happened();

@@ -29,13 +29,14 @@ fn a_cluster_keeps_its_promises_through_anything() {
         return;
     }
     let seeds = variable("QWERQ_SIM_SEEDS").unwrap_or(SEEDS);
-    let (next, failed, total) = (AtomicU64::new(0), Mutex::new(None::<(u64, String)>), Mutex::new(Covered::default()));
+    let first = variable("QWERQ_SIM_FIRST_SEED").unwrap_or(0);
+    let (next, failed, total) = (AtomicU64::new(first), Mutex::new(None::<(u64, String)>), Mutex::new(Covered::default()));
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from).min(4) {
             scope.spawn(|| {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= seeds || failed.lock().unwrap().as_ref().is_some_and(|(lower, _)| *lower < seed) {
+                    if seed >= first + seeds || failed.lock().unwrap().as_ref().is_some_and(|(lower, _)| *lower < seed) {
                         return;
                     }
                     match catch_unwind(AssertUnwindSafe(|| run(seed, false, true))) {
@@ -55,7 +56,7 @@ fn a_cluster_keeps_its_promises_through_anything() {
         panic!("seed {seed} breaks a rule: {why}\nreplay it with its steps: cargo xtask simulate --cluster --seed {seed}");
     }
     let total = total.into_inner().unwrap();
-    println!("{seeds} seeds hold: {total:?}");
+    println!("{seeds} seeds from {first} on hold: {total:?}");
     if seeds >= SEEDS_FOR_ALL {
         total.check_everything_happened();
     }

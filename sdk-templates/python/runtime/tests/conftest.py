@@ -26,9 +26,3 @@ def run() -> Iterator[Callable[[Coroutine[Any, Any, Any]], Any]]:
 
     yield running
     assert not unhandled
-
-
-def pytest_terminal_summary(terminalreporter: Any) -> None:
-    """A closing line as `cargo test` has it, which `cargo xtask test` counts."""
-    counted = {name: len(terminalreporter.stats.get(name, ())) for name in ("passed", "failed", "error")}
-    terminalreporter.write_line(f"test result: {counted['passed']} passed; {counted['failed'] + counted['error']} failed")

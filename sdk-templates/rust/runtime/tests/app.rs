@@ -2,17 +2,14 @@
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 
-mod shop;
-mod support;
-
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::shop::{Order, Quote, QuoteRequest, order};
+use crate::support::{Broker, Peer, broker, bytes_of, connect, connected, delivered, seqs};
 use qwerq::proto::{ErrorCode, Opcode, wire};
 use qwerq::{App, AppError, Client, Failure, Raw, Reconnect, State, Status};
-use shop::{Order, Quote, QuoteRequest, order};
-use support::{Broker, Peer, broker, bytes_of, connect, connected, delivered, seqs};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 

@@ -2,13 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 
-mod support;
-
 use std::time::Duration;
 
+use crate::support::{Peer, bytes_of, connected, message, settle_down};
 use qwerq::proto::{ErrorCode, Opcode, wire};
 use qwerq::{CallContract, Client, Contract, Responder, ServeOptions};
-use support::{Peer, bytes_of, connected, message, settle_down};
 
 struct Quote;
 

@@ -1,12 +1,10 @@
 //! What a client does when brokers are nodes of a cluster: it finds the leader, follows it, and what it publishes is stored once.
 
-mod support;
-
 use std::time::Duration;
 
+use crate::support::{Broker, Peer, broker, connect, hello_ack, message, payloads, settle_down};
 use qwerq::proto::{ErrorCode, Opcode, wire};
 use qwerq::{Client, ConsumeOptions, Dial, Error, Message, Reconnect};
-use support::{Broker, Peer, broker, connect, hello_ack, message, payloads, settle_down};
 use tokio::time::Instant;
 
 /// What a node of a cluster agrees to.
@@ -143,8 +141,8 @@ async fn a_publish_whose_leader_is_lost_is_sent_again_under_the_same_key() {
     let (_, mut peer) = lead(&mut broker).await;
     let (id, again) = peer.publish().await;
     assert_eq!(again, first);
-    let stored = |seq, duplicate| wire::PublishResult { duplicate, ..support::stored(seq) };
-    peer.send(Opcode::PublishAck, id, &support::publish_ack(vec![stored(4, true), stored(5, true)])).await;
+    let stored = |seq, duplicate| wire::PublishResult { duplicate, ..crate::support::stored(seq) };
+    peer.send(Opcode::PublishAck, id, &crate::support::publish_ack(vec![stored(4, true), stored(5, true)])).await;
     // The caller published it once; what its own key says is its own affair.
     let plain = plain.await.unwrap();
     assert_eq!((plain.seq, plain.duplicate), (Some(4), false));
@@ -171,7 +169,7 @@ async fn a_refusal_by_a_node_that_leads_no_more_is_no_answer() {
         let (id, first) = peer.publish().await;
         let error = not_leader(Some("b:1"));
         if by_item {
-            peer.send(Opcode::PublishAck, id, &support::publish_ack(vec![support::refused(error)])).await;
+            peer.send(Opcode::PublishAck, id, &crate::support::publish_ack(vec![crate::support::refused(error)])).await;
         } else {
             peer.error(id, error).await;
         }

@@ -1,12 +1,10 @@
 //! The life of a connection against a scripted broker: HELLO, heartbeats, loss and return, GOAWAY, graceful close.
 
-mod support;
-
 use std::time::Duration;
 
+use crate::support::{Peer, broker, broker_with, connect, connected, delivered, hello_ack, message, payloads, seqs, settle_down};
 use qwerq::proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, wire};
 use qwerq::{Client, ConnectionState, ConsumeOptions, Dial, Error, Reconnect};
-use support::{Peer, broker, broker_with, connect, connected, delivered, hello_ack, message, payloads, seqs, settle_down};
 use tokio::time::Instant;
 
 #[tokio::test]

@@ -2,13 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 
-mod support;
-
 use std::time::Duration;
 
+use crate::support::{Peer, broker, bytes_of, connect, connected, delivered, seqs, settle_down};
 use qwerq::proto::{ErrorCode, Opcode, wire};
 use qwerq::{Client, ConsumeOptions, Contract, Delivery, Error, FetchOptions, ReceiveError, Settlement, StartAt, Subscription};
-use support::{Peer, broker, bytes_of, connect, connected, delivered, seqs, settle_down};
 
 async fn consume(client: &Client, peer: &mut Peer) -> (Subscription, u32) {
     let (subscription, consume) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());

@@ -1,12 +1,10 @@
 //! Dead letters against a scripted broker: what is asked, and that bulk work goes on until all is done.
 
-mod support;
-
 use std::time::{Duration, UNIX_EPOCH};
 
+use crate::support::{Peer, bytes_of, connected, delivered};
 use qwerq::proto::{ErrorCode, Opcode, wire};
 use qwerq::{ConsumeOptions, Contract, DeadLetterFilter, MessageId, RedriveTo};
-use support::{Peer, bytes_of, connected, delivered};
 
 fn leaseless(seq: u64) -> wire::Delivered {
     wire::Delivered { lease_id: qwerq::Bytes::new(), lease_ms: 0, ..delivered(seq) }

@@ -2,13 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 
-mod support;
-
 use std::sync::{Arc, Mutex};
 
+use crate::support::{broker, connect, message, refused};
 use qwerq::proto::{ErrorCode, Opcode, wire};
 use qwerq::{App, Client, Ctx, Failure, HandlerFuture, Hooks, Message, Next, PublishEnd, Publishing, Raw};
-use support::{broker, connect, message, refused};
 
 /// Writes down what it is called for.
 #[derive(Clone)]
@@ -94,7 +92,7 @@ async fn hooks_are_told_of_publishes_that_fail() {
     });
     let (id, _) = peer.publish().await;
     let full = wire::Error { code: ErrorCode::QueueFull as u32, name: "queue-full".to_owned(), ..wire::Error::default() };
-    peer.send(Opcode::PublishAck, id, &support::publish_ack(vec![refused(full)])).await;
+    peer.send(Opcode::PublishAck, id, &crate::support::publish_ack(vec![refused(full)])).await;
     publishing.await.unwrap().unwrap_err();
     let huge = || Message::new(vec![0; 17 << 20]);
     publisher.publish(huge()).await.unwrap_err();
@@ -117,7 +115,7 @@ async fn hooks_run_around_handlers_and_decide_what_follows() {
     for (seq, opcode) in [(1, Opcode::Ack), (2, Opcode::Ack), (3, Opcode::Reject), (4, Opcode::Nack)] {
         peer.deliver(subscription, [seq]).await;
         let (_, settled) = peer.expect::<wire::Settle>(opcode).await;
-        assert_eq!(support::seqs(&settled), [seq]);
+        assert_eq!(crate::support::seqs(&settled), [seq]);
         assert_eq!(a.take(), [format!("a handles {seq}"), "a has handled".to_owned()]);
     }
     app.abort();

@@ -1,12 +1,10 @@
 //! The hooks for OpenTelemetry against a scripted broker: which spans there are, and whose children they are.
 
-#![cfg(feature = "otel")]
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
-
-mod support;
 
 use std::sync::{Arc, Mutex};
 
+use crate::support::{broker, connect, delivered, message};
 use opentelemetry::Context;
 use opentelemetry::context::FutureExt;
 use opentelemetry::global;
@@ -16,7 +14,6 @@ use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
 use qwerq::otel::OpenTelemetry;
 use qwerq::proto::{Opcode, wire};
 use qwerq::{App, Client, Ctx, Failure, Raw};
-use support::{broker, connect, delivered, message};
 
 #[derive(Debug, Clone, Default)]
 struct Spans(Arc<Mutex<Vec<SpanData>>>);

@@ -1,12 +1,10 @@
 //! Publishing against a scripted broker: what goes into which frame, what waits for what, what each caller gets back.
 
-mod support;
-
 use std::time::{Duration, UNIX_EPOCH};
 
+use crate::support::{broker, connect, connected, hello_ack, message, payloads, publish_ack, refused, settle_down, stored};
 use qwerq::proto::{ErrorCode, Opcode, wire};
 use qwerq::{Client, ConnectionState, Contract, Durability, Error, Message, MessageId, PublishOptions};
-use support::{broker, connect, connected, hello_ack, message, payloads, publish_ack, refused, settle_down, stored};
 
 #[tokio::test]
 async fn publishes_that_wait_together_share_a_frame() {
@@ -320,7 +318,7 @@ async fn a_typed_queue_publishes_under_its_contract() {
     let (published, ()) = tokio::join!(orders.publish_with(&order, options), async {
         let (id, publish) = peer.publish().await;
         assert_eq!((publish.queue.as_str(), &publish.contract[..]), ("orders.created", &[7; 32][..]));
-        assert_eq!(publish.items[0].payload, support::bytes_of(&order));
+        assert_eq!(publish.items[0].payload, crate::support::bytes_of(&order));
         assert_eq!(publish.items[0].ordering_key, "k");
         peer.publish_ack(id, 0, 1).await;
     });

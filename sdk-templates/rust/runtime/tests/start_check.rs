@@ -1,10 +1,8 @@
 //! The check of contracts at start, against a scripted broker: what is a difference, what is said of it, and what follows.
 
-mod support;
-
+use crate::support::{Peer, connected};
 use qwerq::proto::{Opcode, wire};
 use qwerq::{BrokerContract, Client, ContractInfo, ContractPolicy, Contracts, ContractsError};
-use support::{Peer, connected};
 
 const PAID: ContractInfo = ContractInfo::new("orders.paid", "shop.v1.Payment", [0x22; 32], 4);
 const LOCKED: &[ContractInfo] = &[ContractInfo::new("orders", "shop.v1.Order", [0x11; 32], 1), PAID];

@@ -26,7 +26,7 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 
 /// How long a step waits for what does not come.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn the_client_passes_the_cases_of_all_languages() {
@@ -129,7 +129,7 @@ impl Player {
                 self.started.borrow_mut().insert(name, spawn_local(async move { player.step(&step).await }));
                 continue;
             }
-            let outcome = tokio::time::timeout(PATIENCE, self.step(&step)).await.unwrap_or_else(|_| Err("nothing happened".to_owned()));
+            let outcome = tokio::time::timeout(WAIT_TIMEOUT, self.step(&step)).await.unwrap_or_else(|_| Err("nothing happened".to_owned()));
             let failed = |what: String| Err(format!("{}: {what}", Value::Object(step.clone())));
             match (outcome, step.get("fails"), step.get("gives")) {
                 (Ok(_), Some(_), _) => return failed("it succeeded".to_owned()),
@@ -175,7 +175,7 @@ impl Player {
             }
             "call" => {
                 let message = Message::new(text(&what["payload"]));
-                let timeout = what.get("timeout_ms").map_or(PATIENCE, milliseconds);
+                let timeout = what.get("timeout_ms").map_or(WAIT_TIMEOUT, milliseconds);
                 let replied = self.client().call(&text(&what["queue"]), message, timeout).await.map_err(name_of)?;
                 return Ok(String::from_utf8_lossy(&replied.payload).into());
             }

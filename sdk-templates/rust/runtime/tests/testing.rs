@@ -3,16 +3,14 @@
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as expected")]
 
-mod shop;
-
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use crate::shop::{Order, Quote, QuoteRequest, order};
 use qwerq::testing::{self, Fate, Parcel};
 use qwerq::{CallInfo, Client, Ctx, ErrorCode, Failure, FromCtx, Headers, IntoFailure, Message, MessageId, Raw, Settlement, State, Status};
-use shop::{Order, Quote, QuoteRequest, order};
 
 fn nack(reason: &str) -> Settlement {
     Settlement::Nack { delay: None, reason: reason.to_owned() }

@@ -1,7 +1,7 @@
 //! A broker that does what the test says, frame by frame, over in-memory streams: no ports, and with paused time fully deterministic.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
-#![expect(dead_code, reason = "each test binary uses its own part of this")]
+#![allow(dead_code, reason = "each test binary uses its own part of this")]
 
 use std::io::Write;
 #[cfg(unix)]
@@ -19,16 +19,16 @@ use tokio::sync::mpsc;
 const STREAM_BYTES: usize = 1024 * 1024;
 
 /// How long a test waits for something that does not come.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits for what the client does. Where time is paused, it passes as soon as nothing happens: then a day is enough.
 async fn awaited<T>(what: &str, wanted: impl Future<Output = T>) -> T {
     const MINUTES: u32 = 24 * 60;
     let (mut wanted, began) = (std::pin::pin!(wanted), Instant::now());
     for _ in 0..MINUTES {
-        match tokio::time::timeout(PATIENCE, &mut wanted).await {
+        match tokio::time::timeout(WAIT_TIMEOUT, &mut wanted).await {
             Ok(value) => return value,
-            Err(_) if began.elapsed() < PATIENCE => {}
+            Err(_) if began.elapsed() < WAIT_TIMEOUT => {}
             Err(_) => break,
         }
     }
@@ -43,7 +43,7 @@ impl Watch {
         let (over, is_over) = threads::channel();
         let test = std::thread::current().name().unwrap_or("a test").to_owned();
         std::thread::spawn(move || {
-            if is_over.recv_timeout(2 * PATIENCE) == Err(threads::RecvTimeoutError::Timeout) {
+            if is_over.recv_timeout(2 * WAIT_TIMEOUT) == Err(threads::RecvTimeoutError::Timeout) {
                 // Past the harness, which would keep it for the end of the test.
                 let _ = writeln!(std::io::stderr(), "{test} waits in vain for something that the client should do");
                 std::process::exit(101);

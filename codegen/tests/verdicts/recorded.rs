@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::{fs, path::PathBuf};
 
-use crate::inputs::Input;
+use super::inputs::Input;
 
 /// By the name of an input: whether protoc accepts it.
 pub(crate) struct Verdicts(BTreeMap<String, bool>);
@@ -23,7 +23,7 @@ impl Verdicts {
         let text = fs::read_to_string(file()).expect("the verdicts are committed");
         let lines: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once(' ')).collect();
         let mut verdicts = BTreeMap::new();
-        for (rule, names) in by_rule(crate::inputs::all().into_iter().map(|input| input.name)) {
+        for (rule, names) in by_rule(super::inputs::all().into_iter().map(|input| input.name)) {
             let signs = lines.get(rule.as_str()).copied().unwrap_or_default();
             assert_eq!(signs.len(), names.len(), "verdicts.txt is not made of these inputs at {rule}; run `cargo xtask bless`");
             verdicts.extend(names.into_iter().zip(signs.chars().map(|sign| sign == '+')));

@@ -2,7 +2,6 @@
 //! know where they are broken.
 
 mod cases;
-mod compile;
 mod contracts;
 mod oracle;
 #[path = "../../../../tests/support/payloads.rs"]

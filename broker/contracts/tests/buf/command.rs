@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use prost_types::FileDescriptorProto;
 use serde::Deserialize;
 
-use crate::mutate::{Pair, encoded};
+use super::mutate::{Pair, encoded};
 
 #[derive(Deserialize)]
 struct Finding {

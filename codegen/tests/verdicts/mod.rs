@@ -1,14 +1,14 @@
 //! Which texts the compiler accepts and which it refuses: the same ones as protoc.
 //!
 //! `rules` is a table of short texts that keep or break one rule of the language; `inputs` puts each wherever it can stand. `verdicts.txt` has
-//! what protoc makes of them, so that the test needs no protoc; where there is one (`cargo xtask test` installs it), it is asked again.
+//! what protoc makes of them, so that the test needs no protoc; where there is one (`cargo xtask test --full` installs it), it is asked again.
 //! `differences` says where the two do not agree, and why. CI takes a part of the inputs, `cargo xtask verdicts` all of them.
 
 mod differences;
 mod inputs;
 mod protoc;
+mod recorded;
 mod rules;
-mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::catch_unwind;
@@ -17,7 +17,7 @@ use differences::DIFFERENCES;
 use inputs::{Input, ROOT};
 use qwerq_codegen::compile::compile_texts;
 use qwerq_codegen::diagnostic::Diagnostic;
-use verdicts::Verdicts;
+use recorded::Verdicts;
 
 /// Set: every input is tried.
 const ALL: &str = "QWERQ_VERDICTS";
@@ -75,7 +75,7 @@ fn the_compiler_says_what_protoc_says_and_where() {
 
 #[test]
 fn the_verdicts_of_protoc_are_current() {
-    let Some(python) = protoc::python() else { return };
+    let Some(python) = crate::support::report::python_with_protoc() else { return };
     if std::env::var_os("QWERQ_BLESS").is_some() {
         let inputs = inputs::all();
         return Verdicts::new(&inputs, &protoc::ask(&python, &inputs)).commit();

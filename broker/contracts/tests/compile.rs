@@ -1,4 +1,4 @@
-//! Compiles .proto text for the tests of the validator.
+//! Compiles .proto text for the tests.
 
 use std::path::Path;
 

@@ -1,18 +1,16 @@
 //! The JSON mapping against Python's protobuf: thousands of seeded messages and the edges of each type, in both directions.
 //!
 //! Both must come to the same verdict, and to the same bytes or the same JSON. Where they differ on purpose, `cases` says which way,
-//! and docs/json.md why. Python comes from `cargo xtask test`; without it that part is a named skip, in CI a failure.
+//! and docs/json.md why. `cargo xtask test --full` installs Python's protobuf.
 
 mod cases;
 mod messages;
 mod oracle;
-#[path = "../../../tests/journal/rng.rs"]
-#[expect(dead_code, reason = "the simulations of the journal draw more kinds of numbers")]
-mod rng;
 mod sorted;
 
 use std::path::Path;
 
+use crate::rng::Rng;
 use bytes::Bytes;
 use cases::{CASES, Python};
 use messages::Messages;
@@ -22,7 +20,6 @@ use protox::Compiler;
 use protox::file::{ChainFileResolver, GoogleFileResolver, IncludeFileResolver};
 use qwerq_contracts::Contract;
 use qwerq_contracts::json::{Json, JsonError, decode, encode};
-use rng::Rng;
 use sorted::sorted;
 
 /// Decides which messages are made.

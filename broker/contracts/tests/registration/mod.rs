@@ -4,9 +4,6 @@
 //! `cargo xtask fuzz` runs many more; `broker/contracts/fuzz` has the same target for cargo-fuzz, which watches what code is reached.
 
 mod mutate;
-#[path = "../../../tests/journal/rng.rs"]
-#[expect(dead_code, reason = "the simulations of the journal draw more kinds of numbers")]
-mod rng;
 mod target;
 
 use std::any::Any;
@@ -15,9 +12,9 @@ use std::io::Write as _;
 use std::panic;
 use std::path::{Path, PathBuf};
 
+use crate::rng::Rng;
 use protox::Compiler;
 use protox::file::{ChainFileResolver, GoogleFileResolver, IncludeFileResolver};
-use rng::Rng;
 use target::registration;
 
 /// Decides what is mutated how, unless `QWERQ_FUZZ_SEED` does.

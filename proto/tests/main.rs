@@ -1,0 +1,9 @@
+//! Frames, and the files and pages that are made of the protocol. Each file says what it tests.
+
+mod frames;
+mod generated;
+mod protocol_page;
+mod queue_options;
+mod vectors;
+
+mod support;

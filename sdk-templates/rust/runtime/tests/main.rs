@@ -1,0 +1,25 @@
+//! The client against a scripted broker, and its macros. Each file says what it tests.
+//!
+//! Signals go to a whole process, so `signals.rs` and `close_on_signals.rs` are test binaries of their own.
+
+mod app;
+mod call;
+mod cluster;
+mod connection;
+mod consume;
+mod dead_letters;
+mod hooks;
+mod macros;
+#[cfg(feature = "otel")]
+mod otel;
+mod page;
+mod publish;
+mod rebuild;
+mod start_check;
+mod suite;
+mod testing;
+mod tree;
+mod ui;
+
+mod shop;
+mod support;

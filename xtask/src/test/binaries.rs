@@ -1,0 +1,125 @@
+//! The test binaries of the workspace, and the tests in them. One build with one set of features makes all of them.
+//!
+//! It does not choose tests. Each test runs in a process of its own, as cargo would start it.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+
+use super::sources;
+use crate::step::Step;
+
+/// The variable with the folders of shared libraries. The tests of macros link Rust's standard library dynamically.
+const LIBRARY_PATH: &str = if cfg!(target_os = "macos") { "DYLD_FALLBACK_LIBRARY_PATH" } else { "LD_LIBRARY_PATH" };
+
+/// A test binary.
+pub(super) struct Binary {
+    pub(super) package: String,
+    /// The name of its target: `delivery`, or `qwerq_broker` for the unit tests of that crate.
+    pub(super) name: String,
+    executable: PathBuf,
+    /// The folder of its package.
+    folder: PathBuf,
+    libraries: OsString,
+}
+
+/// A test.
+pub(super) struct Test {
+    pub(super) binary: Arc<Binary>,
+    /// Its modules and its function.
+    pub(super) path: String,
+}
+
+impl Test {
+    /// Such as `delivery::fetch::a_fetch_that_is_cancelled_takes_nothing`.
+    pub(super) fn name(&self) -> String {
+        format!("{}::{}", self.binary.name, self.path)
+    }
+
+    /// The step that runs it. `variant` follows its name.
+    pub(super) fn step(&self, variant: &str) -> Step {
+        self.binary.step(&(self.name() + variant), &["--exact", &self.path])
+    }
+}
+
+impl Binary {
+    fn step(&self, name: &str, arguments: &[&str]) -> Step {
+        let step = Step::new(name, &self.executable.to_string_lossy(), arguments).directory(&self.folder);
+        step.env("CARGO_MANIFEST_DIR", &self.folder).env("CARGO_PKG_NAME", &self.package).env(LIBRARY_PATH, &self.libraries)
+    }
+}
+
+/// What cargo says about a target that it has built.
+#[derive(Deserialize)]
+struct Artifact {
+    package_id: String,
+    manifest_path: PathBuf,
+    target: Target,
+    profile: Profile,
+    executable: PathBuf,
+}
+
+#[derive(Deserialize)]
+struct Target {
+    name: String,
+    src_path: PathBuf,
+}
+
+#[derive(Deserialize)]
+struct Profile {
+    test: bool,
+}
+
+/// Builds the targets that these arguments of cargo choose, and lists their tests. Those of `tests/` come first, because they take longest.
+///
+/// # Errors
+/// When the build fails, a test binary has no tests, or a file has tests that no binary runs.
+pub(super) fn build(targets: &[&str]) -> Result<Vec<Test>> {
+    let arguments = [&["build", "--workspace", "--message-format", "json-render-diagnostics"], targets].concat();
+    let messages = Step::cargo("build", &arguments).stdout()?;
+    let artifacts = messages.lines().filter_map(|line| serde_json::from_str::<Artifact>(line).ok());
+    let mut artifacts: Vec<Artifact> = artifacts.filter(|artifact| artifact.profile.test).collect();
+    artifacts.sort_by_key(|artifact| (artifact.manifest_path.components().count(), artifact.target.src_path.clone()));
+    let libraries = libraries()?;
+    let (mut tests, mut roots) = (Vec::new(), Vec::new());
+    for Artifact { package_id, manifest_path, target, executable, .. } in artifacts {
+        let folder = manifest_path.parent().context("a manifest is in a folder")?.to_owned();
+        let package = package_name(&package_id).to_owned();
+        let binary = Arc::new(Binary { package, name: target.name, executable, folder, libraries: libraries.clone() });
+        let listed = binary.step(&binary.name, &["--list", "--format", "terse"]).stdout()?;
+        let paths: Vec<String> = listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect();
+        ensure!(!paths.is_empty(), "{} has no tests: add one, or set `test = false` for its target", target.src_path.display());
+        tests.extend(paths.iter().map(|path| Test { binary: Arc::clone(&binary), path: path.clone() }));
+        roots.push((target.src_path, paths));
+    }
+    sources::check(&roots)?;
+    Ok(tests)
+}
+
+/// The name in `path+file:///broker#qwerq-broker@0.1.0`. Cargo leaves it out if the folder has that name: `path+file:///xtask#0.1.0`.
+fn package_name(id: &str) -> &str {
+    let (folder, rest) = id.rsplit_once('#').unwrap_or((id, ""));
+    rest.split_once('@').map_or_else(|| folder.rsplit('/').next().unwrap_or(folder), |(name, _)| name)
+}
+
+fn libraries() -> Result<OsString> {
+    let printed = Command::new("rustc").args(["--print", "target-libdir"]).output().context("starting rustc")?.stdout;
+    let standard = Path::new(std::str::from_utf8(&printed)?.trim()).to_owned();
+    let others = std::env::var_os(LIBRARY_PATH).map(|folders| std::env::split_paths(&folders).collect::<Vec<_>>());
+    Ok(std::env::join_paths([standard].into_iter().chain(others.unwrap_or_default()))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_package_has_its_name_in_both_forms_of_its_id() {
+        assert_eq!(package_name("path+file:///a/broker#qwerq-broker@0.1.0"), "qwerq-broker");
+        assert_eq!(package_name("path+file:///a/qwer-q#0.1.0"), "qwer-q");
+    }
+}

@@ -1,0 +1,98 @@
+//! What a run prints: a line for each step, the output of those that fail, and in the end the slowest, the skipped and the failed ones.
+
+use std::cmp::Reverse;
+use std::fmt::Write as _;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+
+use crate::step::{Outcome, Ran};
+use crate::tally::Tally;
+
+/// How many of the slowest steps the end names.
+const SLOWEST: usize = 15;
+
+/// What ran so far.
+pub(super) struct Report {
+    began: Instant,
+    tally: Tally,
+    times: Vec<(Duration, String)>,
+    /// The name of each step that skipped a test, with the reason.
+    skips: Vec<String>,
+    failed: Vec<String>,
+}
+
+impl Report {
+    pub(super) fn new() -> Report {
+        Report { began: Instant::now(), tally: Tally::default(), times: Vec::new(), skips: Vec::new(), failed: Vec::new() }
+    }
+
+    /// Notes how long something takes that the tests need.
+    pub(super) fn time<T>(&mut self, name: &str, run: impl FnOnce() -> T) -> T {
+        let began = Instant::now();
+        let result = run();
+        self.times.push((began.elapsed(), name.to_owned()));
+        result
+    }
+
+    /// Prints how a step ended, and counts it.
+    pub(super) fn add(&mut self, ran: Ran) {
+        let Ran { name, outcome, tally, output, took } = ran;
+        let word = match outcome {
+            Outcome::Failed => "FAILED",
+            _ if tally.passed == 0 && tally.skipped > 0 => "skipped",
+            _ => "ok",
+        };
+        println!("{word:>7} {:6.1} s  {name}", took.as_secs_f64());
+        if outcome == Outcome::Failed {
+            println!("{output}");
+            self.failed.push(name.clone());
+        }
+        self.skips.extend(tally.reasons.iter().map(|reason| format!("{name}: {reason}")));
+        self.tally.add(tally);
+        self.times.push((took, name));
+    }
+
+    /// Prints the summary.
+    ///
+    /// # Errors
+    /// When a step failed, or no test was chosen.
+    pub(super) fn finish(mut self) -> Result<()> {
+        print!("{}", self.summary());
+        ensure!(self.failed.is_empty(), "the steps that are named above failed");
+        ensure!(self.tally.passed + self.tally.skipped > 0, "no test of this form has such a name; --full has all tests");
+        Ok(())
+    }
+
+    fn summary(&mut self) -> String {
+        self.times.sort_by_key(|(took, _)| Reverse(*took));
+        let slowest = self.times.iter().take(SLOWEST).map(|(took, name)| format!("{:6.1} s  {name}", took.as_secs_f64()));
+        let slowest: Vec<String> = slowest.collect();
+        let title = format!("The slowest steps of {} s", self.began.elapsed().as_secs());
+        let mut text = String::new();
+        for (title, lines) in [(title.as_str(), &slowest), ("Skipped", &self.skips), ("Failed", &self.failed)] {
+            if !lines.is_empty() {
+                writeln!(text, "\n{title}:\n  {}", lines.join("\n  ")).expect("a string takes text");
+            }
+        }
+        format!("{text}\n{} passed, {} failed, {} skipped\n", self.tally.passed, self.tally.failed, self.tally.skipped)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_end_names_the_slowest_steps_and_what_was_skipped_and_why() {
+        let passed = "test result: ok. 1 passed; 0 failed; 0 ignored";
+        let mut report = Report::new();
+        for (name, seconds, output) in [("quick", 1, passed.to_owned()), ("browser", 2, format!("Skipped: no Chromium\n{passed}"))] {
+            let (tally, took) = (Tally::of(&output), Duration::from_secs(seconds));
+            report.add(Ran { name: name.to_owned(), outcome: Outcome::Passed, tally, output, took });
+        }
+        let end = "2.0 s  browser\n     1.0 s  quick\n\nSkipped:\n  browser: no Chromium\n\n1 passed, 0 failed, 1 skipped\n";
+        let summary = report.summary();
+        assert!(summary.ends_with(end), "{summary}");
+    }
+}
