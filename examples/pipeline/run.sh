@@ -17,6 +17,7 @@ trap clean_up EXIT
 trap 'exit 1' INT TERM
 
 echo "== building"
+for example in orders-typescript orders-go; do qwer-q gen --locked --config "$example/qwerq.toml" >/dev/null; done
 cargo build --quiet --package example-orders --bin publisher
 (cd orders-typescript && { [ -d node_modules ] || npm ci --silent --no-audit --no-fund --ignore-scripts; } && npm run --silent build)
 (cd orders-go && go build -o "$work/deadletters" ./cmd/deadletters)

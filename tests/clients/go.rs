@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 use crate::disturbances;
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::examples::{WAYS, folder, with_contract};
+use crate::support::examples::{self, WAYS, with_contract};
 use crate::support::go;
 use crate::support::page::Page;
 use crate::support::program::Program;
@@ -126,7 +126,8 @@ fn the_example_bills_orders() {
         return;
     }
     let programs = tempfile::tempdir().expect("a temporary directory");
-    let built = Command::new("go").arg("build").arg("-o").arg(programs.path()).arg("./cmd/...").current_dir(folder("orders-go")).status();
+    examples::generate("orders-go", programs.path());
+    let built = Command::new("go").arg("build").arg("-o").arg(programs.path()).arg("./cmd/...").current_dir(programs.path()).status();
     assert!(built.expect("go starts").success());
     for start in WAYS {
         let broker = with_contract(start);
@@ -156,9 +157,7 @@ fn a_worker_survives_every_disturbance_and_loses_nothing() {
         return;
     }
     let module = tempfile::tempdir().expect("a temporary directory");
-    let copied =
-        Command::new("cp").arg("-r").args(["go.mod", "go.sum", "queues"]).arg(module.path()).current_dir(folder("orders-go")).status();
-    assert!(copied.expect("cp starts").success());
+    examples::generate("orders-go", module.path());
     fs::copy(root().join("tests/data/go/worker/main.go"), module.path().join("main.go")).expect("copied");
     let built = Command::new("go").args(["build", "-o", "worker", "."]).current_dir(module.path()).status();
     assert!(built.expect("go starts").success());

@@ -10,7 +10,7 @@ use std::process::Command;
 use crate::disturbances;
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::examples::{WAYS, broker_with_contract, folder, with_contract};
+use crate::support::examples::{self, WAYS, broker_with_contract, with_contract};
 use crate::support::node::{compile, node_modules, project, try_compile};
 use crate::support::page::Page;
 use crate::support::program::Program;
@@ -188,7 +188,7 @@ fn the_packed_runtime_works_in_an_empty_project() {
 fn the_services_of_the_example_do_what_they_say() {
     let Some(modules) = node_modules() else { return };
     let project = project(&modules);
-    copy_folder(&folder("orders-typescript").join("src"), &project.path().join("src"));
+    examples::generate("orders-typescript", project.path());
     compile(&modules, project.path());
     for start in WAYS {
         let broker = with_contract(start);
@@ -227,17 +227,4 @@ fn a_worker_survives_brokers_that_are_killed_connections_that_break_and_new_vers
         command.arg(project.path().join("build/worker.js"));
         command
     });
-}
-
-fn copy_folder(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("the copy's folder can be made");
-    for entry in fs::read_dir(from).expect("the folder is there") {
-        let from = entry.expect("the folder can be listed").path();
-        let to = to.join(from.file_name().expect("an entry has a name"));
-        if from.is_dir() {
-            copy_folder(&from, &to);
-        } else {
-            fs::copy(&from, &to).expect("the file can be copied");
-        }
-    }
 }

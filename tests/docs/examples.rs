@@ -6,7 +6,9 @@ use std::process::{Command, Output};
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::examples::{WAYS, broker_with_contract, folder, register, with_contract, with_service, with_shop};
+use crate::support::examples::{
+    WAYS, broker_with_contract, copy_sources, folder, generate, register, with_contract, with_service, with_shop,
+};
 use crate::support::patience::until;
 use crate::support::program::Program;
 use crate::support::{cargo, python, report, tool};
@@ -176,11 +178,13 @@ with TestClient(shop.app) as client:
     print(response.status_code, response.json()["id"])
 "#;
     let Some(python) = python::interpreter() else { return };
+    let project = tempfile::tempdir().expect("a temporary directory");
+    generate("orders-python", project.path());
     for start in WAYS {
         let broker = with_contract(start);
         let service = |rights: &[&str], args: &[&str]| {
             let mut service = broker.service(&python, rights);
-            service.args(args).current_dir(folder("orders-python")).env("PYTHONDONTWRITEBYTECODE", "1");
+            service.args(args).current_dir(project.path());
             Program::start(&mut service, &broker)
         };
         let mut billing = service(&["--consume", "orders"], &["billing.py"]);
@@ -192,6 +196,15 @@ with TestClient(shop.app) as client:
         assert_eq!(billing.rest(), ["stopped"]);
         assert_eq!(broker.metric("qwerq_queue_depth{queue=\"orders\"}"), 0.0);
     }
+}
+
+#[test]
+fn the_services_in_python_pass_their_own_tests() {
+    let Some(python) = python::interpreter() else { return };
+    let project = tempfile::tempdir().expect("a temporary directory");
+    generate("orders-python", project.path());
+    let tested = Command::new(python).args(["-m", "pytest", "--quiet"]).current_dir(project.path()).finish();
+    assert!(tested.status.success(), "{}", text(&tested.stdout));
 }
 
 #[test]
@@ -226,7 +239,7 @@ fn the_pipeline_ships_every_order_though_two_are_too_large() {
 #[test]
 fn an_edited_file_is_stale() {
     let copy = tempfile::tempdir().expect("a temporary directory");
-    copy_folder(&folder("orders").join("src/queues"), copy.path());
+    copy_sources(&folder("orders").join("src/queues"), copy.path());
     let file = copy.path().join("shop/v1/mod.rs");
     let edited = fs::read_to_string(&file).expect("it was copied").replace("i64", "i32");
     fs::write(&file, edited).expect("the copy is writable");
@@ -241,7 +254,7 @@ fn an_edited_file_is_stale() {
 fn code_of_an_older_contract_is_stale() {
     let broker = broker_with_contract();
     let changed = tempfile::tempdir().expect("a temporary directory");
-    copy_folder(&folder("orders").join("proto"), changed.path());
+    copy_sources(&folder("orders").join("proto"), changed.path());
     let file = changed.path().join("shop/v1/order.proto");
     let proto = fs::read_to_string(&file).expect("it was copied");
     let with_field = proto.replace("  int64 total_cents = 4;\n", "  int64 total_cents = 4;\n  string note = 5;\n");
@@ -252,17 +265,4 @@ fn code_of_an_older_contract_is_stale() {
     assert_eq!(checked.status.code(), Some(1));
     let said = text(&checked.stderr);
     assert!(said.contains("is stale\n") && said.contains("clients.rs") && said.contains("shop/v1/mod.rs"), "{said}");
-}
-
-fn copy_folder(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("the copy's folder can be made");
-    for entry in fs::read_dir(from).expect("the folder is there") {
-        let from = entry.expect("the folder can be listed").path();
-        let to = to.join(from.file_name().expect("an entry has a name"));
-        if from.is_dir() {
-            copy_folder(&from, &to);
-        } else {
-            fs::copy(&from, &to).expect("the file can be copied");
-        }
-    }
 }

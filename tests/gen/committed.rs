@@ -1,12 +1,13 @@
 //! The generated code that this repository keeps is what the compiler makes today. `cargo xtask bless` rewrites it.
 
+use std::path::Path;
 use std::process::Command;
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{done, stderr, stdout};
 use crate::support::conversation;
-use crate::support::examples::{broker_with_contract, folder, with_service, with_shop, with_stream};
+use crate::support::examples::{broker_with_contract, folder, generate, with_service, with_shop, with_stream};
 use crate::support::project::NOBODY;
 
 const NEXT: &str = "run `cargo xtask bless` and read the diff";
@@ -16,19 +17,33 @@ fn bless() -> bool {
     std::env::var_os("QWERQ_BLESS").is_some()
 }
 
+/// Runs `gen` with a broker in a folder.
+fn gen_in(broker: &Broker, project: &Path, arguments: &[&str]) {
+    let done = broker.command(&[&["gen"], arguments].concat()).current_dir(project).finish();
+    assert!(done.status.success(), "{}, gen {arguments:?}: {}; {NEXT}", project.display(), stderr(&done));
+}
+
 /// An example's code and lock: current without a broker, and its broker has the same contracts.
 fn check(broker: &Broker, example: &str, expected: &str) {
-    let gen_in_example = |arguments: &[&str]| {
-        let done = broker.command(&[&["gen"], arguments].concat()).current_dir(folder(example)).finish();
-        assert!(done.status.success(), "{example}, gen {arguments:?}: {}; {NEXT}", stderr(&done));
-    };
     if bless() {
-        gen_in_example(&[]);
+        gen_in(broker, &folder(example), &[]);
     }
     let checked = Command::new(binary()).args(["gen", "--check"]).current_dir(folder(example)).env("QWERQ_BROKER", NOBODY).finish();
     assert!(checked.status.success(), "{example}: {}; {NEXT}", stderr(&checked));
     assert_eq!(stdout(&checked), expected, "{example}");
-    gen_in_example(&["verify"]);
+    gen_in(broker, &folder(example), &["verify"]);
+}
+
+/// The same for an example that commits its lock and no code.
+fn check_lock(broker: &Broker, example: &str) {
+    if bless() {
+        gen_in(broker, &folder(example), &[]);
+    }
+    let project = tempfile::tempdir().expect("a temporary directory");
+    // It fails if the lock is stale.
+    generate(example, project.path());
+    gen_in(broker, project.path(), &["--check"]);
+    gen_in(broker, project.path(), &["verify"]);
 }
 
 #[test]
@@ -38,9 +53,8 @@ fn the_code_and_locks_of_the_examples_are_current() {
     check(&with_service(Broker::start), "pricing", WITH_CODE);
     check(&with_stream(Broker::start), "replay", WITH_CODE);
     check(&with_shop(Broker::start), "shop-services", "qwerq.lock is up to date\n");
-    check(&broker_with_contract(), "orders-typescript", WITH_CODE);
-    for example in ["orders-go", "orders-python"] {
-        check(&broker_with_contract(), example, "qwerq.lock is up to date\nqueues is up to date\n");
+    for example in ["orders-typescript", "orders-go", "orders-python"] {
+        check_lock(&broker_with_contract(), example);
     }
 }
 

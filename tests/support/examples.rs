@@ -1,14 +1,38 @@
 //! The examples, and brokers that have their contracts.
 
+use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use super::broker::Broker;
+use super::broker::{Broker, binary};
 use super::child::Finish;
 use super::cli::done;
 
 /// The folder of an example.
 pub(crate) fn folder(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("examples").join(name)
+}
+
+/// Copies an example in TypeScript, Go or Python into `project`, and generates its code there from its lock.
+pub(crate) fn generate(name: &str, project: &Path) {
+    copy_sources(&folder(name), project);
+    let generated = Command::new(binary()).args(["gen", "--locked"]).current_dir(project).finish();
+    assert!(generated.status.success(), "{name}: {generated:?}; if the lock is stale, run `cargo xtask bless`");
+}
+
+/// Copies a folder, without the folders that a run of an example adds. Another test may write those at the same time.
+pub(crate) fn copy_sources(from: &Path, to: &Path) {
+    const LEFT_OUT: [&str; 5] = ["queues", "build", "node_modules", ".venv", "__pycache__"];
+    fs::create_dir_all(to).expect("the copy's folder can be made");
+    for entry in fs::read_dir(from).expect("the folder is there") {
+        let name = entry.expect("the folder can be listed").file_name();
+        let (from, to) = (from.join(&name), to.join(&name));
+        if from.is_file() {
+            fs::copy(&from, &to).expect("the file can be copied");
+        } else if !LEFT_OUT.iter().any(|left_out| name == *left_out) {
+            copy_sources(&from, &to);
+        }
+    }
 }
 
 /// How a broker is started, given further flags.

@@ -68,7 +68,7 @@ pub(crate) const AREAS: &[Area] = &[
         name: "clients",
         crates: &["qwerq", "qwerq-macros", "qwerq-suite"],
         needs: &[PYTHON, TYPESCRIPT],
-        others: &[typescript::tests, go::tests, go::otel_tests, python_client::tests, python_client::example],
+        others: &[typescript::tests, go::tests, go::otel_tests, python_client::tests],
         ..NOTHING
     },
     Area { name: "cli", ..NOTHING },

@@ -6,9 +6,6 @@ use crate::step::{Step, root};
 /// Where it is.
 const RUNTIME: &str = "sdk-templates/python/runtime";
 
-/// Services as users write them, on generated code.
-const EXAMPLE: &str = "examples/orders-python";
-
 fn step(name: &'static str, program: &str, arguments: &[&str]) -> Step {
     Step::new(name, &tool(program).to_string_lossy(), arguments).directory(&root().join(RUNTIME))
 }
@@ -25,15 +22,6 @@ pub(crate) fn checks() -> [Step; 4] {
 
 /// Its tests.
 pub(crate) fn tests() -> Step {
-    pytest("python client", &[])
-}
-
-/// The tests of the example, which need no broker.
-pub(crate) fn example() -> Step {
-    pytest("python example", &["--config-file", "/dev/null", "--rootdir", ".", "-p", "no:cacheprovider"]).directory(&root().join(EXAMPLE))
-}
-
-fn pytest(name: &'static str, further: &[&str]) -> Step {
-    let arguments = [&["-m", "pytest", "--quiet", "-p", "closing_line"], further].concat();
-    step(name, "python", &arguments).env("PYTHONPATH", root().join(RUNTIME).join("tests"))
+    let arguments = ["-m", "pytest", "--quiet", "-p", "closing_line"];
+    step("python client", "python", &arguments).env("PYTHONPATH", root().join(RUNTIME).join("tests"))
 }
