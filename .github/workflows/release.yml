@@ -1,4 +1,4 @@
-# A tag such as v0.2.0 publishes a release. `cargo xtask release` does the work; started by hand, the workflow only packs.
+# A tag vVERSION publishes a release. `cargo xtask release` does the work; started by hand, the workflow only packs.
 name: release
 on:
   push:

@@ -111,8 +111,8 @@ fn pages() -> Vec<std::path::PathBuf> {
         for entry in std::fs::read_dir(folder).expect("the folder is there") {
             let path = entry.expect("the folder can be listed").path();
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            // Those are made by others, from the command line, or speak of how it once was to be.
-            let is_left_out = matches!(&*name, "node_modules" | "cli-reference.md" | "plans" | "adr");
+            // Those are made by others, from the command line, or record decisions of the past.
+            let is_left_out = matches!(&*name, "node_modules" | "cli-reference.md" | "adr");
             match path.is_dir() {
                 _ if is_left_out => {}
                 true => add(&path, pages),

@@ -82,7 +82,7 @@ fn links_between_documents_lead_somewhere() {
 
 #[test]
 fn every_page_is_in_an_index() {
-    for folder in ["docs", "docs/errors", "docs/adr", "docs/plans"] {
+    for folder in ["docs", "docs/errors", "docs/adr"] {
         let folder = root().join(folder);
         let index = fs::read_to_string(folder.join("README.md")).expect("each folder has an index");
         for entry in fs::read_dir(&folder).expect("the folder is there") {

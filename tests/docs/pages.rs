@@ -19,7 +19,14 @@ fn root() -> &'static Path {
 fn every_command_does_what_the_readme_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let compared = Page::read("README.md").run(&Broker::start(&[]), folder.path(), |_| {});
-    assert!(compared >= 4, "the README shows what its commands print, not only {compared} times");
+    assert!(compared >= 2, "the README shows what its commands print, not only {compared} times");
+}
+
+#[test]
+fn every_command_does_what_the_quickstart_in_rust_shows() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let compared = Page::read("docs/quickstart-rust.md").run(&Broker::start(&[]), folder.path(), |_| {});
+    assert!(compared >= 2, "the page shows what its commands print, not only {compared} times");
 }
 
 #[test]
@@ -27,9 +34,9 @@ fn the_readme_s_rust_program_is_that_of_the_example() {
     let source = fs::read_to_string(root().join("examples/orders/src/bin/first.rs")).expect("the example is there");
     // The example has its generated code elsewhere.
     let (_, program) = source.split_once("#[path = \"../queues/mod.rs\"]\n").expect("it says where");
-    let blocks = Page::read("README.md").code("rust");
-    let [block] = &blocks[..] else { panic!("the README has one program") };
-    assert_eq!(block.text, program, "README.md:{}", block.line);
+    let blocks = Page::read("docs/quickstart-rust.md").code("rust");
+    let [block] = &blocks[..] else { panic!("the quickstart has one program") };
+    assert_eq!(block.text, program, "docs/quickstart-rust.md:{}", block.line);
 }
 
 #[test]

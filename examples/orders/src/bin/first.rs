@@ -1,4 +1,4 @@
-//! The program of the README, on this package's generated code: `cargo run -p example-orders --bin first`.
+//! The program of docs/quickstart-rust.md, on this package's generated code: `cargo run -p example-orders --bin first`.
 
 #[path = "../queues/mod.rs"]
 mod queues;
