@@ -25,6 +25,17 @@ pub enum Durability {
     None,
 }
 
+/// How the shard commits a batch. Only tests choose; docs/adr/0034 has the reasons for the two ways.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Commits {
+    /// Inline while commits are fast, overlapped while they are slow.
+    Automatic,
+    /// Each turn waits for its own commit.
+    Inline,
+    /// The next turn begins while the batch is still being synced or replicated.
+    Overlapped,
+}
+
 /// Set-up of one broker.
 #[derive(Debug, Clone)]
 pub struct Config {
@@ -52,6 +63,8 @@ pub struct Config {
     pub durability: Durability,
     /// How much longer each sync of the data takes than the disk needs: a measurement of slow disks asks for it.
     pub sync_delay: Duration,
+    /// How the shard commits a batch.
+    pub commits: Commits,
     /// Whether a first publish or consume creates a queue.
     pub auto_create: bool,
     /// Host names that HTTP answers to besides addresses and localhost.
@@ -89,6 +102,7 @@ impl Config {
             auth_token: None,
             tokens: Vec::new(),
             sync_delay: Duration::ZERO,
+            commits: Commits::Automatic,
             tls: None,
             durability: Durability::Fsync,
             auto_create: true,

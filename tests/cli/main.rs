@@ -6,6 +6,8 @@ mod audit;
 mod bench;
 // What holds for every command, and `serve` as a command.
 mod commands;
+// The variable by which tests choose how the broker commits.
+mod commit_modes;
 // Text, addresses and variables in the forms in which people have them.
 mod forms;
 // The options of `publish` and `consume`.

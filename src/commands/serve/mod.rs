@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
+use qwerq_broker::config::Commits;
 use qwerq_broker::{ClusterConfig, Config, Durability, TlsConfig};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::SchemaMode;
@@ -182,6 +183,7 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
         auth_token: settings.auth_token,
         tokens: settings.tokens,
         sync_delay: Duration::ZERO,
+        commits: commits()?,
         tls,
         durability: match settings.durability {
             DurabilityMode::Fsync => Durability::Fsync,
@@ -199,6 +201,16 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
         queue_defaults: defaults.map_err(|error| Failure::usage(error.message))?,
         cluster,
     })
+}
+
+/// Tests force a way of committing, so that what they cover does not depend on the speed of the disk. It is no setting for users.
+fn commits() -> Result<Commits, Failure> {
+    match std::env::var("QWERQ_TEST_COMMITS").unwrap_or_default().as_str() {
+        "" => Ok(Commits::Automatic),
+        "inline" => Ok(Commits::Inline),
+        "overlapped" => Ok(Commits::Overlapped),
+        other => Err(Failure::usage(format!("QWERQ_TEST_COMMITS is `inline` or `overlapped`, not `{other}`"))),
+    }
 }
 
 fn tls(settings: &Settings) -> Result<Option<TlsConfig>, Failure> {

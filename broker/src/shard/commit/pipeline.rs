@@ -18,7 +18,7 @@ use qwerq_core::SessionId;
 use qwerq_proto::Opcode;
 
 use crate::cluster::runtime;
-use crate::config::Durability;
+use crate::config::{Commits, Durability};
 use crate::journal::{Appended, Arrived, JournalError};
 use crate::traces::Span;
 
@@ -62,7 +62,10 @@ pub(in crate::shard) struct Pipeline {
     syncers: Option<Syncers>,
     /// What a commit takes, as an average of the last ones.
     usual: Duration,
+    /// Whether commits count as slow, so that they overlap.
     is_slow: bool,
+    /// A test may force one way.
+    commits: Commits,
     /// The last turn ended its batch before it had taken all that may have arrived.
     pub(in crate::shard) has_left_some: bool,
 }
@@ -127,8 +130,9 @@ impl Syncers {
 }
 
 impl Pipeline {
-    pub(in crate::shard) fn new() -> Pipeline {
-        Pipeline { under_way: VecDeque::new(), arrived: 0, syncers: None, usual: Duration::ZERO, is_slow: false, has_left_some: false }
+    pub(in crate::shard) fn new(commits: Commits) -> Pipeline {
+        let is_slow = commits == Commits::Overlapped;
+        Pipeline { under_way: VecDeque::new(), arrived: 0, syncers: None, usual: Duration::ZERO, is_slow, commits, has_left_some: false }
     }
 
     pub(in crate::shard) fn is_empty(&self) -> bool {
@@ -138,7 +142,9 @@ impl Pipeline {
     /// Takes note of what a commit took.
     pub(in crate::shard) fn took(&mut self, took: Duration) {
         self.usual = (self.usual * 7 + took) / 8;
-        self.is_slow = self.usual > if self.is_slow { FAST } else { SLOW };
+        if self.commits == Commits::Automatic {
+            self.is_slow = self.usual > if self.is_slow { FAST } else { SLOW };
+        }
     }
 
     /// How far apart batches leave.

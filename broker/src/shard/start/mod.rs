@@ -233,7 +233,7 @@ impl Shard {
             state,
             pending: Pending::default(),
             log,
-            pipeline: Pipeline::new(),
+            pipeline: Pipeline::new(parts.config.commits),
             payloads,
             checkpoints,
             sessions: Sessions::new(in_cluster.is_some()),

@@ -81,7 +81,7 @@ fn requests(frames: &[qwerq_proto::Frame]) -> Vec<Option<u32>> {
 
 #[test]
 fn a_quick_disk_takes_a_window_in_two_parts() {
-    let mut pipeline = Pipeline::new();
+    let mut pipeline = Pipeline::new(Commits::Automatic);
     (0..100).for_each(|_| pipeline.took(FAST / 2));
     assert!(pipeline.is_time(FAST / 4, HALF_WINDOW, Duration::ZERO));
     assert!(!pipeline.is_time(FAST / 4, HALF_WINDOW - 1, Duration::ZERO));

@@ -1,0 +1,52 @@
+//! `QWERQ_TEST_COMMITS` forces the way in which the broker commits, whatever the speed of its disk.
+//!
+//! A broker starts a pool of threads with its first overlapped commit and keeps it. The names of its threads therefore show the way.
+
+use std::fs;
+use std::process::{Command, Stdio};
+
+use crate::support::broker::{Broker, binary};
+use crate::support::child::Finish;
+use crate::support::cli::stderr;
+use crate::support::patience::until;
+
+const VARIABLE: &str = "QWERQ_TEST_COMMITS";
+
+/// Whether a process has the pool. A single thread of that name syncs for a checkpoint.
+fn has_overlapped(pid: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    threads.filter(|thread| fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name == "journal sync\n")).count() > 1
+}
+
+/// Whether commits overlap during two seconds of publishing to a disk whose syncs take 20 ms. `bench` runs that broker in its own process.
+fn overlaps_on_a_slow_disk(mode: &str) -> bool {
+    let mut command = Command::new(binary());
+    command.args(["bench", "--scenario", "publish", "--disk-delay", "20ms", "--rate", "100", "--messages", "200", "--no-contract"]);
+    let mut bench = command.env(VARIABLE, mode).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
+    let mut has = false;
+    until("the bench ends", || {
+        has |= has_overlapped(bench.id());
+        bench.try_wait().expect("the process is ours").is_some()
+    });
+    let output = bench.finish();
+    assert!(output.status.success(), "{}", stderr(&output));
+    has
+}
+
+#[test]
+fn a_test_can_force_each_way_of_committing() {
+    assert!(overlaps_on_a_slow_disk(""), "without a value the broker decides");
+    assert!(!overlaps_on_a_slow_disk("inline"));
+
+    // The first commits of a broker are too few to make a usual disk count as slow.
+    let broker = Broker::start_with(&[], &[(VARIABLE, "overlapped")]);
+    // The first message creates the queue, and that commit never overlaps.
+    for _ in 0..2 {
+        let published = broker.run(&["publish", "-q", "orders", "--body", "x"]);
+        assert!(published.status.success(), "{}", stderr(&published));
+    }
+    until("the broker has overlapped a commit", || has_overlapped(broker.pid()));
+
+    let refused = Command::new(binary()).args(["serve", "--data-dir"]).arg(broker.data()).env(VARIABLE, "both").finish();
+    assert!(stderr(&refused).contains("`inline` or `overlapped`, not `both`") && !refused.status.success(), "{refused:?}");
+}
