@@ -46,6 +46,19 @@ fn imports_run_one_way() {
     assert!(upwards.is_empty(), "imports that do not run downwards:\n  {}\nthe order is: {}", upwards.join("\n  "), order());
 }
 
+/// Rust lets every module below `shard` reach the private fields of `Shard`, so the compiler cannot keep this rule.
+#[test]
+fn administration_sees_the_shard_only_through_its_view() {
+    let mut files = Vec::new();
+    rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/shard/admin"), &mut files);
+    files.retain(|path| {
+        let source = fs::read_to_string(path).expect("a source is text");
+        let lines = source.lines().take_while(|line| *line != "mod tests {").filter(|line| !line.trim_start().starts_with("//"));
+        lines.flat_map(|line| line.split(|c: char| !c.is_alphanumeric())).any(|word| word == "Shard")
+    });
+    assert!(matches!(&files[..], [only] if only.ends_with("view.rs")), "only view.rs may name `Shard`, but these do: {files:?}");
+}
+
 #[test]
 fn the_docs_have_the_order() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/architecture.md");

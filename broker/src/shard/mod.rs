@@ -15,6 +15,7 @@ mod connections;
 mod dead_letters;
 mod delivery;
 mod fault;
+mod lookup;
 mod monitoring;
 mod publish;
 mod replication;
@@ -48,9 +49,7 @@ pub(crate) use start::{Parts, Started};
 pub(crate) use storage::checkpoint::messages_of;
 pub(crate) use storage::payloads::Locations;
 
-use admin::audit::{self, Auditing};
-use admin::clients::Clients;
-use admin::explain::Explaining;
+use admin::{AdminState, audit};
 use clock::Clock;
 use commit::log::Log;
 use commit::pipeline::Pipeline;
@@ -90,9 +89,8 @@ pub struct Shard {
     payloads: Payloads,
     checkpoints: Checkpoints,
     sessions: Sessions,
-    clients: Clients,
     replies: Vec<Reply>,
-    auditing: Auditing,
+    admin: AdminState,
     frames: DeliverFrames,
     fetches: Fetches,
     large_replies: LargeReplies,
@@ -106,8 +104,6 @@ pub struct Shard {
     /// Publishes that wait for a checkpoint, and what their connections sent after them.
     held: VecDeque<Command>,
     new_queues: NewQueues,
-    /// EXPLAINs whose messages are being looked for.
-    searches: VecDeque<Explaining>,
     /// More is due than one turn moves.
     more_due: bool,
     syncs: Syncs,
@@ -179,7 +175,7 @@ impl Shard {
             self.pipeline.has_left_some = self.collect()?;
         }
         self.tick()?;
-        self.search_further()?;
+        self.admin().search_further()?;
         self.end_batch()?;
         self.serve_new_queues()?;
         let more = self.deliver()?;
@@ -188,7 +184,7 @@ impl Shard {
         self.sessions.flush();
         self.traces.delivered();
         self.maintain()?;
-        Ok(more || self.more_due || self.large_replies.has_next() || self.fetches.are_postponed() || !self.searches.is_empty())
+        Ok(more || self.more_due || self.large_replies.has_next() || self.fetches.are_postponed() || self.admin.is_searching())
     }
 
     /// Waits for a command, or until time itself asks for something.
@@ -213,9 +209,9 @@ impl Shard {
             .chain(self.checkpoints.until_due())
             .chain(room)
             .chain(quorum)
-            .chain(self.clients.noted.until_due())
+            .chain(self.admin.clients.noted.until_due())
             .chain(self.parts.tokens.until_next_end())
-            .chain(self.until_denials_due())
+            .chain(audit::until_denials_due(&self.parts, &self.clock))
             .min()
     }
 
@@ -257,8 +253,8 @@ impl Shard {
     }
 
     fn handle(&mut self, command: Command) -> Result<(), Fault> {
-        self.auditing.asking = command.session();
-        if let Some(session) = self.auditing.asking {
+        self.admin.asking = command.session();
+        if let Some(session) = self.admin.asking {
             if self.in_cluster.is_some() && !self.is_served(session, &command) {
                 return Ok(());
             }
@@ -269,10 +265,10 @@ impl Shard {
             return Ok(());
         }
         let Some(command) = self.wait_behind(command)? else { return Ok(()) };
-        let (deed, replies) = (audit::deed(&command), self.replies_made());
+        let (deed, replies) = (audit::deed(&command), self.admin().replies_made());
         self.carry_out(command)?;
         if let Some(deed) = deed {
-            self.note_refusal(deed, replies);
+            self.admin().note_refusal(deed, replies);
         }
         Ok(())
     }
@@ -280,7 +276,7 @@ impl Shard {
     fn carry_out(&mut self, command: Command) -> Result<(), Fault> {
         match command {
             Command::Opened { session, outbox, caller, client, client_version, schema_events, any_node: _ } => {
-                self.clients.opened(session, &client, &client_version);
+                self.admin.clients.opened(session, &client, &client_version);
                 self.sessions.open(session, outbox, caller, client, schema_events);
             }
             Command::Closed { session, graceful } => self.closed(session, graceful),
@@ -296,34 +292,34 @@ impl Shard {
             Command::Credit(session, credit) => self.credit(session, &credit),
             Command::Unsubscribe(asker, unsubscribe) => self.unsubscribe(asker, &unsubscribe),
             Command::Settle(asker, opcode, settle) => self.settle(asker, opcode, &settle),
-            Command::QueueCreate(asker, create) => self.queue_create(asker, create)?,
-            Command::QueueUpdate(asker, update) => self.queue_update(asker, &update)?,
-            Command::QueueDelete(asker, name) => self.queue_delete(asker, &name)?,
-            Command::QueueInfo(asker, name) => self.queue_info(asker, &name),
-            Command::QueuePurge(asker, name) => self.queue_purge(asker, &name)?,
-            Command::QueueList(asker, list) => self.queue_list(asker, &list),
-            Command::Audit(asker, audit) => self.audit(asker, &audit),
-            Command::Audited(caller, deed) => self.deed_done(&caller, *deed),
-            Command::GroupCreate(asker, request) => self.group_create(asker, &request)?,
-            Command::GroupDelete(asker, request) => self.group_delete(asker, &request)?,
-            Command::Register(command) => self.register(*command)?,
-            Command::SchemaGet(asker, get) => self.schema_get(asker, &get),
-            Command::SchemaList(asker, list) => self.schema_list(asker, &list),
-            Command::SchemaActivate(command) => self.schema_activate(*command)?,
-            Command::SchemaRetire(asker, select) => self.schema_retire(asker, &select)?,
-            Command::SchemaClients(asker, name) => self.schema_clients(asker, &name),
-            Command::SchemaDelete(asker, name) => self.schema_delete(asker, &name)?,
+            Command::QueueCreate(asker, create) => self.admin().queue_create(asker, create)?,
+            Command::QueueUpdate(asker, update) => self.admin().queue_update(asker, &update)?,
+            Command::QueueDelete(asker, name) => self.admin().queue_delete(asker, &name)?,
+            Command::QueueInfo(asker, name) => self.admin().queue_info(asker, &name),
+            Command::QueuePurge(asker, name) => self.admin().queue_purge(asker, &name)?,
+            Command::QueueList(asker, list) => self.admin().queue_list(asker, &list),
+            Command::Audit(asker, audit) => self.admin().audit(asker, &audit),
+            Command::Audited(caller, deed) => self.admin().deed_done(&caller, *deed),
+            Command::GroupCreate(asker, request) => self.admin().group_create(asker, &request)?,
+            Command::GroupDelete(asker, request) => self.admin().group_delete(asker, &request)?,
+            Command::Register(command) => self.admin().register(*command)?,
+            Command::SchemaGet(asker, get) => self.admin().schema_get(asker, &get),
+            Command::SchemaList(asker, list) => self.admin().schema_list(asker, &list),
+            Command::SchemaActivate(command) => self.admin().schema_activate(*command)?,
+            Command::SchemaRetire(asker, select) => self.admin().schema_retire(asker, &select)?,
+            Command::SchemaClients(asker, name) => self.admin().schema_clients(asker, &name),
+            Command::SchemaDelete(asker, name) => self.admin().schema_delete(asker, &name)?,
             Command::Peek(asker, peek) => self.peek(asker, &peek)?,
-            Command::Explain(asker, request) => self.explain(asker, request)?,
-            Command::Seek(asker, request) => self.seek(asker, &request)?,
-            Command::CommitOffset(asker, commit) => self.commit_offset(asker, &commit)?,
-            Command::DeadLetters(asker, dead_letters) => self.dead_letters(asker, &dead_letters)?,
-            Command::Redrive(asker, redrive) => self.redrive(asker, &redrive)?,
-            Command::DeadLettersPurge(asker, dead_letters) => self.dead_letters_purge(asker, &dead_letters)?,
-            Command::TokenCreate(asker, create) => self.token_create(asker, &create)?,
-            Command::TokenRotate(asker, rotate) => self.token_rotate(asker, &rotate)?,
-            Command::TokenRevoke(asker, revoke) => self.token_revoke(asker, &revoke)?,
-            Command::TokenList(asker) => self.token_list(asker),
+            Command::Explain(asker, request) => self.admin().explain(asker, request)?,
+            Command::Seek(asker, request) => self.admin().seek(asker, &request)?,
+            Command::CommitOffset(asker, commit) => self.admin().commit_offset(asker, &commit)?,
+            Command::DeadLetters(asker, dead_letters) => self.admin().dead_letters(asker, &dead_letters)?,
+            Command::Redrive(asker, redrive) => self.admin().redrive(asker, &redrive)?,
+            Command::DeadLettersPurge(asker, dead_letters) => self.admin().dead_letters_purge(asker, &dead_letters)?,
+            Command::TokenCreate(asker, create) => self.admin().token_create(asker, &create)?,
+            Command::TokenRotate(asker, rotate) => self.admin().token_rotate(asker, &rotate)?,
+            Command::TokenRevoke(asker, revoke) => self.admin().token_revoke(asker, &revoke)?,
+            Command::TokenList(asker) => self.admin().token_list(asker),
             Command::Consumers(queue, reply) => {
                 let _ = reply.send(self.consumers(queue.as_deref()));
             }
@@ -360,14 +356,14 @@ impl Shard {
 
     fn tick(&mut self) -> Result<(), Fault> {
         // From here on the broker acts by itself.
-        self.auditing.asking = None;
+        self.admin.asking = None;
         let now = self.clock.now();
         for proposal in self.dispatch.tick(&self.state, now) {
             self.propose(now, proposal);
         }
         self.expire_fetches(now);
-        self.note_clients(now);
-        self.write_denials();
+        self.admin().note_clients(now);
+        self.admin().write_denials();
         self.fall_due(now)
     }
 }

@@ -5,22 +5,24 @@
 
 use std::time::Duration;
 
-use bytes::BytesMut;
 use prost::Message;
 use qwerq_core::options::SchemaMode;
-use qwerq_core::{Audited, Body, Queue, QueueId, QueueOptions, SessionId};
+use qwerq_core::{Audited, Body, Queue, QueueId, QueueOptions};
 use qwerq_proto::queue_option::given;
-use qwerq_proto::{FrameDecoder, Opcode, wire};
+use qwerq_proto::{Opcode, wire};
 
 use crate::limits::LISTED_BYTES_MAX;
 use crate::metrics::{Denied, is_denial};
 use crate::queue_options::options_on_wire;
 use crate::session::{Asker, Caller};
+use crate::shard::Parts;
+use crate::shard::clock::Clock;
 
-use crate::shard::Shard;
 use crate::shard::command::Command;
 use crate::shard::connections::reply;
 use crate::shard::connections::reply::Reply;
+
+use super::Admin;
 
 /// Records that AUDIT gives when the request does not say how many, and at most.
 const LISTED: (u32, u32) = (100, 1_000);
@@ -36,15 +38,6 @@ const CLIENT_CHARS_MAX: usize = 64;
 
 /// What a change came to.
 const DONE: &str = "done";
-
-/// What the shard does at the moment.
-#[derive(Debug, Default)]
-pub(in crate::shard) struct Auditing {
-    /// Whose command it is.
-    pub(in crate::shard) asking: Option<SessionId>,
-    /// How many replies have gone out.
-    pub(in crate::shard) answered: usize,
-}
 
 /// What a command is to change: the action, and the queue.
 pub(in crate::shard) fn deed(command: &Command) -> Option<(&'static str, String)> {
@@ -70,7 +63,7 @@ pub(in crate::shard) fn deed(command: &Command) -> Option<(&'static str, String)
 }
 
 /// A value that has changed; what was not there before, or is not any more, is empty.
-pub(in crate::shard) fn value(name: &str, before: impl ToString, after: impl ToString) -> wire::AuditValue {
+pub(super) fn value(name: &str, before: impl ToString, after: impl ToString) -> wire::AuditValue {
     wire::AuditValue { name: name.to_owned(), before: before.to_string(), after: after.to_string() }
 }
 
@@ -82,11 +75,11 @@ fn changed(before: &QueueOptions, after: &QueueOptions, schema_mode: SchemaMode)
     pairs.map(|((option, before), (_, after))| value(option.name, before, after)).collect()
 }
 
-impl Shard {
+impl Admin<'_> {
     /// Puts a change into the batch, and a record of it if it is one that operators make.
     pub(in crate::shard) fn push_change(&mut self, body: Body) {
         let record = self.record_of(&body);
-        self.log.push(self.clock.now(), body);
+        self.push(body);
         if let Some(record) = record {
             self.push_record(record);
         }
@@ -94,7 +87,7 @@ impl Shard {
 
     /// Puts a record of a change into the batch, which has the change too.
     pub(super) fn push_record(&mut self, record: wire::AuditRecord) {
-        let record = match self.auditing.asking.and_then(|session| self.sessions.get(session)) {
+        let record = match self.own().asking.and_then(|session| self.sessions().get(session)) {
             Some(session) => {
                 wire::AuditRecord { client: session.client.chars().take(CLIENT_CHARS_MAX).collect(), ..by(&session.caller, record) }
             }
@@ -109,19 +102,19 @@ impl Shard {
     }
 
     fn push_done(&mut self, record: wire::AuditRecord) {
-        self.push_audited(Audited::Change, wire::AuditRecord { at_ms: self.clock.wall(), outcome: DONE.to_owned(), ..record });
+        self.push_audited(Audited::Change, wire::AuditRecord { at_ms: self.clock().wall(), outcome: DONE.to_owned(), ..record });
     }
 
     /// The same for one that has all that it is to say.
     fn push_audited(&mut self, what: Audited, record: wire::AuditRecord) {
         // Each entry of a batch has another number, also where an older version reads it.
-        let number = self.state.next_audited() + self.log.len() as u64;
-        self.log.push(self.clock.now(), Body::Audited { what, number, record: record.encode_to_vec() });
+        let number = self.state().next_audited() + self.entries_in_batch() as u64;
+        self.push(Body::Audited { what, number, record: record.encode_to_vec() });
     }
 
     /// What a record says of an entry; `None`: the entry is none of its business.
     fn record_of(&self, body: &Body) -> Option<wire::AuditRecord> {
-        let schema_mode = self.parts.config.schema_mode;
+        let schema_mode = self.parts().config.schema_mode;
         let record = |action: &str, queue: &str, subject: String, values| wire::AuditRecord {
             action: action.to_owned(),
             queue: queue.to_owned(),
@@ -130,14 +123,14 @@ impl Shard {
             ..wire::AuditRecord::default()
         };
         let about = |id: &QueueId, action: &str, tell: &dyn Fn(&Queue) -> (String, Vec<wire::AuditValue>)| {
-            let queue = self.state.queue(*id)?;
+            let queue = self.state().queue(*id)?;
             let (subject, values) = tell(queue);
             Some(record(action, &queue.name, subject, values))
         };
         let active = |queue: &Queue| queue.schemas().active().map_or_else(String::new, |active| active.version.to_string());
         match body {
             Body::QueueCreated { name, options, .. } => {
-                let values = changed(&self.parts.config.queue_defaults, options, schema_mode);
+                let values = changed(&self.parts().config.queue_defaults, options, schema_mode);
                 let values = values.into_iter().map(|value| wire::AuditValue { before: String::new(), ..value }).collect();
                 Some(record("queue.create", name, String::new(), values))
             }
@@ -174,7 +167,7 @@ impl Shard {
                 about(queue, "contract.delete", &|queue| (String::new(), vec![value("version", active(queue), "")]))
             }
             Body::Token { name, facts } => {
-                let action = match (facts, self.state.token(name)) {
+                let action = match (facts, self.state().token(name)) {
                     (None, _) => "token.revoke",
                     (Some(_), Some(_)) => "token.rotate",
                     (Some(_), None) => "token.create",
@@ -202,30 +195,25 @@ impl Shard {
 
     /// How many replies there have been so far, those that wait included.
     pub(in crate::shard) fn replies_made(&self) -> usize {
-        self.auditing.answered + self.replies.len()
+        self.own().answered + self.waiting_replies().len()
     }
 
     /// Notes that a command was refused, if the last reply says so and has come since there were `before`.
     pub(in crate::shard) fn note_refusal(&self, (action, queue): (&'static str, String), before: usize) {
-        let last = self.replies.last().filter(|_| self.replies_made() > before);
+        let last = self.waiting_replies().last().filter(|_| self.replies_made() > before);
         let Some(Reply::Frames { session, bytes }) = last else { return };
-        let (Some(error), Some(session)) = (refusal_in(bytes), self.sessions.get(*session)) else { return };
+        let (Some(error), Some(session)) = (reply::refusal_in(bytes), self.sessions().get(*session)) else { return };
         if is_denial(&error) {
             let denied = Denied { action: action.to_owned(), queue, ..denied_to(&session.caller) };
-            self.parts.metrics.denials.note(self.clock.wall(), denied, &error);
+            self.parts().metrics.denials.note(self.clock().wall(), denied, &error);
         }
-    }
-
-    /// When sums of refusals want a turn.
-    pub(in crate::shard) fn until_denials_due(&self) -> Option<Duration> {
-        self.parts.metrics.denials.until_due(self.clock.wall()).map(Duration::from_millis)
     }
 
     /// Puts the sums of refusals into the batch when they are due, or when this is the last turn.
     pub(in crate::shard) fn write_denials(&mut self) {
-        let is_due = self.until_denials_due().is_some_and(|left| left.is_zero() || self.stopping);
-        if is_due && self.log.has_room(RECORD_BYTES_MAX * 101) {
-            for sum in self.parts.metrics.denials.take() {
+        let is_due = until_denials_due(self.parts(), self.clock()).is_some_and(|left| left.is_zero() || self.is_stopping());
+        if is_due && self.has_room(RECORD_BYTES_MAX * 101) {
+            for sum in self.parts().metrics.denials.take() {
                 self.push_audited(Audited::Refusal, sum);
             }
         }
@@ -239,10 +227,10 @@ impl Shard {
                 && request.since_ms.is_none_or(|since| record.at_ms.max(record.until_ms) >= since)
         };
         // What is still being summed up is newer than all records.
-        let mut records = if request.before.is_none() { self.parts.metrics.denials.so_far() } else { Vec::new() };
+        let mut records = if request.before.is_none() { self.parts().metrics.denials.so_far() } else { Vec::new() };
         records.retain(is_wanted);
         let (mut last, mut bytes, mut is_more) = (0, 0, false);
-        for (looked_at, (number, _, record)) in self.state.audited_before(request.before.unwrap_or(u64::MAX)).enumerate() {
+        for (looked_at, (number, _, record)) in self.state().audited_before(request.before.unwrap_or(u64::MAX)).enumerate() {
             if looked_at >= LOOKED_AT_MAX || records.len() >= limit || bytes >= LISTED_BYTES_MAX {
                 is_more = true;
                 break;
@@ -256,8 +244,13 @@ impl Shard {
             }
         }
         let response = wire::AuditRecords { records, next: is_more.then_some(last) };
-        self.replies.push(reply::frame(asker, Opcode::AuditRecords, &response));
+        self.reply(reply::frame(asker, Opcode::AuditRecords, &response));
     }
+}
+
+/// How long until the sums of refusals are to be written.
+pub(in crate::shard) fn until_denials_due(parts: &Parts, clock: &Clock) -> Option<Duration> {
+    parts.metrics.denials.until_due(clock.wall()).map(Duration::from_millis)
 }
 
 /// A record with whoever asked.
@@ -269,13 +262,4 @@ fn by(caller: &Caller, record: wire::AuditRecord) -> wire::AuditRecord {
 pub(crate) fn denied_to(caller: &Caller) -> Denied {
     let from = caller.peer.rsplit_once(':').map_or(&*caller.peer, |(address, _)| address);
     Denied { who: caller.who.to_string(), from: from.to_owned(), by: caller.way.to_string(), ..Denied::default() }
-}
-
-/// The error that frames begin with, if they do.
-pub(in crate::shard) fn refusal_in(frames: &[u8]) -> Option<wire::Error> {
-    if frames.first() != Some(&(Opcode::Error as u8)) {
-        return None;
-    }
-    let frame = FrameDecoder::new(u32::MAX).decode(&mut BytesMut::from(frames)).ok()??;
-    wire::Error::decode(frame.payload).ok()
 }

@@ -7,8 +7,8 @@ use qwerq_contracts::compatibility::{Reader, Verdict, is_break};
 use qwerq_core::{Millis, Queue};
 use qwerq_proto::wire;
 
+use super::Admin;
 use super::clients::{Role, Seen, Who};
-use crate::shard::Shard;
 
 /// Clients that are named beside a finding: so many that it breaks, and so many that it does not.
 const NAMED_MAX: usize = 20;
@@ -22,7 +22,7 @@ const VERSIONS_MAX: usize = 20;
 /// The clients of a queue that read its messages or replies.
 pub(super) struct ReadingClients(Vec<(Seen, Reader)>);
 
-impl Shard {
+impl Admin<'_> {
     /// Whoever reads the queue, for a candidate that is the version `known` if it is registered already.
     pub(super) fn reading_clients(&self, queue: &Queue, known: Option<u32>, now: Millis) -> ReadingClients {
         let schemas = queue.schemas();

@@ -10,25 +10,27 @@ use qwerq_core::{Millis, Queue, QueueId, SessionId};
 use qwerq_proto::{COMMAND_LINE, Opcode, wire};
 use rustc_hash::FxHashMap;
 
+use super::Admin;
 use super::known_clients::{Noted, is_same_day};
 use super::schema_check::Checked;
 use crate::calls::CallUse;
 use crate::session::Asker;
+use crate::shard::Protected;
 use crate::shard::clock::Clock;
 use crate::shard::connections::reply;
-use crate::shard::{Protected, Shard};
+use crate::shard::lookup::queue_of;
 
 /// How long a client that is gone is remembered.
 pub(super) const REMEMBERED_MS: Millis = 30 * 24 * 60 * 60 * 1_000;
 
 /// Clients that are gone are remembered up to this many; the one that is gone for longest is forgotten first.
-pub(in crate::shard) const REMEMBERED_MAX: usize = 10_000;
+pub(super) const REMEMBERED_MAX: usize = 10_000;
 
 /// Fields that a consumer says it reads, and their bytes. One that says more is taken to read everything.
 pub(super) const READS_MAX: (usize, usize) = (100, 2_048);
 
 /// Bytes that are kept of what a client calls itself, and of its version.
-pub(in crate::shard) const NAME_BYTES_MAX: usize = 256;
+pub(super) const NAME_BYTES_MAX: usize = 256;
 
 /// Clients that a refusal names.
 const NAMED_MAX: usize = 20;
@@ -36,24 +38,24 @@ const NAMED_MAX: usize = 20;
 /// What somebody does with a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Use {
-    pub(in crate::shard) queue: QueueId,
+    pub(super) queue: QueueId,
     pub(super) role: Role,
     /// The fingerprint that it declares; `None`: none, or something that is not one.
-    pub(in crate::shard) contract: Option<[u8; 32]>,
+    pub(super) contract: Option<[u8; 32]>,
     /// The fields that a consumer reads; `None`: all.
-    pub(in crate::shard) reads: Option<Arc<[String]>>,
+    pub(super) reads: Option<Arc<[String]>>,
 }
 
 /// What a client calls itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Who {
-    pub(in crate::shard) name: Arc<str>,
+    pub(super) name: Arc<str>,
     /// Empty: it has said none.
-    pub(in crate::shard) version: Arc<str>,
+    pub(super) version: Arc<str>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(in crate::shard) enum Role {
+pub(super) enum Role {
     Publish,
     /// For this group.
     Consume(String),
@@ -62,7 +64,7 @@ pub(in crate::shard) enum Role {
 }
 
 impl Role {
-    pub(in crate::shard) fn word(&self) -> &'static str {
+    pub(super) fn word(&self) -> &'static str {
         match self {
             Role::Publish => "publish",
             Role::Consume(_) => "consume",
@@ -228,10 +230,10 @@ impl Clients {
 /// A client with one of its uses of a queue.
 #[derive(Debug)]
 pub(super) struct Seen {
-    pub(in crate::shard) client: Who,
-    pub(in crate::shard) what: Use,
+    pub(super) client: Who,
+    pub(super) what: Use,
     /// The version that it declares; 0: none, or an unknown one.
-    pub(in crate::shard) version: u32,
+    pub(super) version: u32,
     pub(super) connected: bool,
     pub(super) last_ms: Millis,
 }
@@ -297,24 +299,23 @@ fn fields(reads: &wire::Reads) -> Option<Arc<[String]>> {
     (reads.fields.len() <= count_max && bytes <= bytes_max).then(|| reads.fields.as_slice().into())
 }
 
-impl Shard {
+impl Admin<'_> {
     pub(in crate::shard) fn client_gone(&mut self, session: SessionId, now: Millis) {
-        let state = &self.state;
-        let calls = self.parts.calls.take_uses(session).into_iter();
-        let calls = calls.filter_map(|(queue, call)| state.queue_named(&queue).map(|queue| Use::of_call(queue.id, call)));
-        self.clients.closed(session, calls, now);
+        let calls = self.parts().calls.take_uses(session).into_iter();
+        let calls: Vec<_> = calls.filter_map(|(queue, call)| Some(Use::of_call(self.state().queue_named(&queue)?.id, call))).collect();
+        self.own_mut().clients.closed(session, calls.into_iter(), now);
     }
 
     pub(super) fn clients_of(&self, queue: &Queue, now: Millis) -> Vec<Seen> {
-        self.clients.of(queue, &self.parts.calls.uses_of(&queue.name), now)
+        self.own().clients.of(queue, &self.parts().calls.uses_of(&queue.name), now)
     }
 
     pub(in crate::shard) fn schema_clients(&mut self, asker: Asker, name: &str) {
-        let now = self.clock.now();
-        let clients = self.queue_of(name).map(|queue| self.clients_of(queue, now));
-        self.replies.push(match clients {
+        let now = self.clock().now();
+        let clients = queue_of(self.state(), name).map(|queue| self.clients_of(queue, now));
+        self.reply(match clients {
             Ok(clients) => {
-                let clients = clients.into_iter().map(|seen| seen.on_wire(&self.clock)).collect();
+                let clients = clients.into_iter().map(|seen| seen.on_wire(self.clock())).collect();
                 reply::frame(asker, Opcode::SchemaClientsResponse, &wire::SchemaClients { clients })
             }
             Err(error) => reply::error(asker, &error),

@@ -10,11 +10,13 @@ use qwerq_core::{DelayedKey, Queue, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
 
 use crate::session::Asker;
+use crate::shard::lookup::{group_of, queue_of};
 
+use super::Admin;
 use super::explanation::{DeadLetter, Teller};
+use crate::shard::Fault;
 use crate::shard::connections::reply;
 use crate::shard::dead_letters::{ERROR, GROUP, REASON, SOURCE_SEQ};
-use crate::shard::{Fault, Shard};
 
 /// Messages that one turn looks at, at most.
 const LOOKED_AT_MAX: usize = 1_000;
@@ -56,10 +58,10 @@ impl Explaining {
     }
 }
 
-impl Shard {
+impl Admin<'_> {
     pub(in crate::shard) fn explain(&mut self, asker: Asker, request: wire::Explain) -> Result<(), Fault> {
         if let Err(error) = self.check_explain(&request) {
-            self.replies.push(reply::error(asker, &error));
+            self.reply(reply::error(asker, &error));
             return Ok(());
         }
         let place = match (request.seq, request.id.is_empty()) {
@@ -72,9 +74,9 @@ impl Shard {
 
     fn check_explain(&self, request: &wire::Explain) -> Result<(), wire::Error> {
         if request.group.is_empty() {
-            self.queue_of(&request.queue)?;
+            queue_of(self.state(), &request.queue)?;
         } else {
-            self.group_of(&request.queue, &request.group)?;
+            group_of(self.state(), &request.queue, &request.group)?;
         }
         let subjects =
             usize::from(!request.id.is_empty()) + usize::from(request.seq.is_some()) + usize::from(!request.ordering_key.is_empty());
@@ -92,10 +94,10 @@ impl Shard {
 
     /// Goes on looking; answers once everything is found.
     pub(super) fn search(&mut self, mut search: Explaining) -> Result<(), Fault> {
-        let id = match self.queue_of(&search.request.queue) {
+        let id = match queue_of(self.state(), &search.request.queue) {
             Ok(queue) => queue.id,
             Err(error) => {
-                self.replies.push(reply::error(search.asker, &error));
+                self.reply(reply::error(search.asker, &error));
                 return Ok(());
             }
         };
@@ -110,24 +112,24 @@ impl Shard {
                 Place::DeadLetters(seq) => self.look_at_dead_letter(id, seq, &mut search)?,
                 Place::Done => {
                     let explained = wire::Explained { explanations: self.explanations(id, &search) };
-                    self.replies.push(reply::frame(search.asker, Opcode::Explained, &explained));
+                    self.reply(reply::frame(search.asker, Opcode::Explained, &explained));
                     return Ok(());
                 }
             };
         }
-        self.searches.push_back(search);
+        self.own_mut().searches.push_back(search);
         Ok(())
     }
 
     /// Goes on with one of the searches: one step a turn, however many there are.
     pub(in crate::shard) fn search_further(&mut self) -> Result<(), Fault> {
-        self.searches.pop_front().map_or(Ok(()), |search| self.search(search))
+        self.own_mut().searches.pop_front().map_or(Ok(()), |search| self.search(search))
     }
 
     fn look_at_delayed(&mut self, id: QueueId, after: Option<DelayedKey>, search: &mut Explaining) -> Result<Place, Fault> {
-        let queue = self.state.queue(id).expect("just looked up");
+        let queue = self.state().queue(id).expect("just looked up");
         let Some(key) = queue.delayed().after(after) else { return Ok(Place::Live(0)) };
-        if self.payloads.with_in((id, Space::Delayed), key.number, |stored| search.is_meant(stored))? != Some(true) {
+        if self.read_message((id, Space::Delayed), key.number, |stored| search.is_meant(stored))? != Some(true) {
             return Ok(Place::Delayed(Some(key)));
         }
         search.delayed = Some(key);
@@ -135,8 +137,8 @@ impl Shard {
     }
 
     fn look_at_message(&mut self, id: QueueId, from: Seq, search: &mut Explaining) -> Result<Place, Fault> {
-        let Some(seq) = self.state.queue(id).expect("just looked up").messages().next_at(from) else { return Ok(Place::DeadLetters(0)) };
-        if self.payloads.with(id, seq, |stored| search.is_meant(stored))? != Some(true) {
+        let Some(seq) = self.state().queue(id).expect("just looked up").messages().next_at(from) else { return Ok(Place::DeadLetters(0)) };
+        if self.read_message((id, Space::Live), seq, |stored| search.is_meant(stored))? != Some(true) {
             return Ok(Place::Live(seq + 1));
         }
         search.seq = Some(seq);
@@ -145,21 +147,21 @@ impl Shard {
 
     /// What is settled may be a dead letter; what is not cannot be one.
     fn after_message(&self, request: &wire::Explain, seq: Seq) -> Place {
-        let Ok(queue) = self.queue_of(&request.queue) else { return Place::Done };
+        let Ok(queue) = queue_of(self.state(), &request.queue) else { return Place::Done };
         let mut groups = queue.groups().values().filter(|group| request.group.is_empty() || request.group == group.name);
         let is_gone = queue.messages().get(seq).is_none() || groups.any(|group| group.is_settled(seq));
         if is_gone && seq < queue.next_seq() { Place::DeadLetters(0) } else { Place::Done }
     }
 
     fn look_at_dead_letter(&mut self, source: QueueId, from: Seq, search: &mut Explaining) -> Result<Place, Fault> {
-        let name = self.state.queue(source).expect("just looked up").dlq_name();
-        let Some(dlq) = self.state.queue_named(&name) else { return Ok(Place::Done) };
+        let name = self.state().queue(source).expect("just looked up").dlq_name();
+        let Some(dlq) = self.state().queue_named(&name) else { return Ok(Place::Done) };
         let Some(seq) = dlq.messages().next_at(from) else { return Ok(Place::Done) };
         let decode = |stored: &[u8]| {
             let may_be_meant = search.is_meant(stored) || search.seq.is_some();
             may_be_meant.then(|| wire::Delivered::decode(stored).expect("what is stored was encoded by us"))
         };
-        if let Some(delivered) = self.payloads.with(dlq.id, seq, decode)?.flatten() {
+        if let Some(delivered) = self.read_message((dlq.id, Space::Live), seq, decode)?.flatten() {
             let header = |name: &str| delivered.headers.iter().find(|header| header.name == name).map(|header| header.value.clone());
             let source_seq = header(SOURCE_SEQ).and_then(|text| text.parse().ok());
             if search.seq.is_none() || source_seq == search.seq {
@@ -171,10 +173,10 @@ impl Shard {
     }
 
     fn explanations(&self, id: QueueId, search: &Explaining) -> Vec<wire::Explanation> {
-        let queue = self.state.queue(id).expect("just looked up");
+        let queue = self.state().queue(id).expect("just looked up");
         let request = &search.request;
-        let client = |session| self.sessions.get(session).map_or("", |session| session.client.as_str());
-        let teller = Teller { queue, now: self.clock.now(), clock: &self.clock, client: &client };
+        let client = |session| self.sessions().get(session).map_or("", |session| session.client.as_str());
+        let teller = Teller { queue, now: self.clock().now(), clock: self.clock(), client: &client };
         if let Some(key) = search.delayed {
             return vec![teller.delayed(key)];
         }
@@ -189,7 +191,7 @@ impl Shard {
         if groups.is_empty() {
             return vec![self.explain_without_group(&teller, queue, search)];
         }
-        let (now, state, dispatch) = (teller.now, &self.state, &self.dispatch);
+        let (now, state, dispatch) = (teller.now, self.state(), self.dispatch());
         let explain = |group: &qwerq_core::Group| {
             let key = GroupKey { queue: id, group: group.id };
             let Some(seq) = search.seq else {

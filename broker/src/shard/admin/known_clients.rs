@@ -13,9 +13,9 @@ use qwerq_proto::{duration, name, wire};
 use rustc_hash::FxHashMap;
 use sha2::{Digest as _, Sha256};
 
+use super::Admin;
 use super::clients::{Clients, NAME_BYTES_MAX, READS_MAX, REMEMBERED_MAX, REMEMBERED_MS, Role, Use, Who};
 use crate::cluster::runtime;
-use crate::shard::Shard;
 
 const DAY_MS: Millis = 24 * 60 * 60 * 1_000;
 
@@ -179,55 +179,57 @@ impl Clients {
     }
 }
 
-impl Shard {
+impl Admin<'_> {
     /// Puts the clients that were seen today for the first time into the batch, now and then.
     pub(in crate::shard) fn note_clients(&mut self, now: Millis) {
-        let is_new_day = !is_same_day(self.clients.noted.looked, now);
+        let is_new_day = !is_same_day(self.own().clients.noted.looked, now);
         // A leader that stops may have nobody left to agree with; the next one sees who comes to it.
-        let is_last = self.stopping && self.in_cluster.is_none();
-        let is_due = is_new_day || is_last || self.clients.noted.until_due() == Some(Duration::ZERO);
-        if !is_due || !self.log.has_room(ROWS_AT_ONCE * ROW_BYTES_MAX) {
+        let is_last = self.is_stopping() && self.runs_alone();
+        let is_due = is_new_day || is_last || self.own().clients.noted.until_due() == Some(Duration::ZERO);
+        if !is_due || !self.has_room(ROWS_AT_ONCE * ROW_BYTES_MAX) {
             return;
         }
-        let mut noted = std::mem::take(&mut self.clients.noted);
+        let mut noted = std::mem::take(&mut self.own_mut().clients.noted);
         if !noted.has_more {
-            let calls = self.state.queues().filter(|queue| has_reply(queue)).flat_map(|queue| self.calls_of(queue));
-            calls.filter_map(|(session, what)| Some((what, self.clients.who(session)?))).for_each(|(what, who)| noted.saw(&what, who, now));
+            let calls = self.state().queues().filter(|queue| has_reply(queue)).flat_map(|queue| self.calls_of(queue));
+            calls
+                .filter_map(|(session, what)| Some((what, self.own().clients.who(session)?)))
+                .for_each(|(what, who)| noted.saw(&what, who, now));
         }
         if is_new_day {
             noted.days.retain(|_, day| *day == 0 || *day + REMEMBERED_MS / DAY_MS + 1 >= now / DAY_MS);
             // Whoever is connected since yesterday may do nothing that is heard of.
-            self.clients.all(now).for_each(|(what, who, last)| noted.saw(what, who, last));
+            self.own().clients.all(now).for_each(|(what, who, last)| noted.saw(what, who, last));
             noted.looked = now;
         }
         let mut written = 0;
         while (written < ROWS_AT_ONCE || is_last)
-            && self.log.has_room(ROW_BYTES_MAX)
+            && self.has_room(ROW_BYTES_MAX)
             && let Some(((what, who), last)) = noted.news.pop_first()
         {
             let facts = Facts::new(&what, &who, last);
             noted.days.insert((what, who), last / DAY_MS);
-            self.log.push(now, Body::ClientSeen { client: facts.key(), facts: facts.encode_to_vec() });
+            self.push(Body::ClientSeen { client: facts.key(), facts: facts.encode_to_vec() });
             written += 1;
         }
         if std::mem::take(&mut noted.forgot) {
             let facts = Facts { last: noted.forgotten.unwrap_or(now), ..Facts::default() };
-            self.log.push(now, Body::ClientSeen { client: FORGOTTEN, facts: facts.encode_to_vec() });
+            self.push(Body::ClientSeen { client: FORGOTTEN, facts: facts.encode_to_vec() });
         }
         noted.has_more = !noted.news.is_empty();
         noted.since = None;
-        self.clients.noted = noted;
+        self.own_mut().clients.noted = noted;
     }
 
     fn calls_of(&self, queue: &Queue) -> Vec<(SessionId, Use)> {
-        let calls = self.parts.calls.uses_of(&queue.name).into_iter();
+        let calls = self.parts().calls.uses_of(&queue.name).into_iter();
         calls.map(|(session, call)| (session, Use::of_call(queue.id, call))).collect()
     }
 
     /// Why the broker may not know all clients of the last 30 days; `None`: it does.
     pub(super) fn why_unknown(&self, now: Millis) -> Option<String> {
-        let enough = Millis::try_from(self.parts.config.clients_known_after.as_millis()).unwrap_or(Millis::MAX);
-        match (self.state.clients_watched_since(), self.clients.noted.forgotten) {
+        let enough = Millis::try_from(self.parts().config.clients_known_after.as_millis()).unwrap_or(Millis::MAX);
+        match (self.state().clients_watched_since(), self.own().clients.noted.forgotten) {
             (_, Some(at)) if at.saturating_add(REMEMBERED_MS) > now => {
                 Some(format!("there were more than {REMEMBERED_MAX} clients in the last 30 days, and the broker had to forget some"))
             }
@@ -258,6 +260,7 @@ fn has_reply(queue: &Queue) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shard::Shard;
     use crate::shard::tests::Stepped;
 
     #[test]
@@ -290,23 +293,23 @@ mod tests {
         // More than one turn writes.
         for number in 0..=ROWS_AT_ONCE {
             let who = Who { name: format!("client {number}").into(), version: "1.4".into() };
-            shard.clients.remember(what.clone(), who, now);
+            shard.admin.clients.remember(what.clone(), who, now);
         }
-        shard.clients.noted.looked = 0;
+        shard.admin.clients.noted.looked = 0;
         stepped.turn();
-        assert!(stepped.shard.clients.noted.has_more);
+        assert!(stepped.shard.admin.clients.noted.has_more);
         stepped.turn();
         drop(stepped);
 
         let mut shard = Stepped::start(data.path()).shard;
-        let known = shard.clients.all(now).filter(|(known, who, last)| (*known, &*who.version, *last) == (&what, "1.4", now)).count();
+        let known = shard.admin.clients.all(now).filter(|(known, who, last)| (*known, &*who.version, *last) == (&what, "1.4", now)).count();
         assert_eq!(known, ROWS_AT_ONCE + 1);
-        let because = |shard: &Shard, at| shard.why_unknown(at).unwrap_or_default();
-        assert!(because(&shard, now).contains("less than a minute, and relies on them after 30d"), "{}", because(&shard, now));
+        let because = |shard: &mut Shard, at| shard.admin().why_unknown(at).unwrap_or_default();
+        assert!(because(&mut shard, now).contains("less than a minute, and relies on them after 30d"), "{}", because(&mut shard, now));
         let later = shard.clock.now() + REMEMBERED_MS;
-        assert_eq!(because(&shard, later), "");
-        shard.clients.noted.forgot(later);
-        assert!(because(&shard, later).contains("had to forget some"));
-        assert_eq!(because(&shard, later + REMEMBERED_MS), "");
+        assert_eq!(because(&mut shard, later), "");
+        shard.admin.clients.noted.forgot(later);
+        assert!(because(&mut shard, later).contains("had to forget some"));
+        assert_eq!(because(&mut shard, later + REMEMBERED_MS), "");
     }
 }

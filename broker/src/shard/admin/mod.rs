@@ -1,14 +1,80 @@
-//! Administration: what operators ask for. They manage queues, contracts, tokens and dead letters, and read the audit trail.
+//! Administration: operators manage queues, groups, contracts, tokens and dead letters, ask why a message does not move, and read the audit
+//! trail.
+//!
+//! These files do not see the shard. They extend [`Admin`], a view that lets them read the state, commit and reply. `view.rs` lists all that
+//! it allows. Read on there, then in `tokens.rs`, the shortest example.
 
 pub(super) mod audit;
 mod client_impact;
 pub(super) mod clients;
-pub(super) mod explain;
+mod explain;
 mod explanation;
+mod groups;
 mod known_clients;
-mod queues;
+pub(super) mod queues;
 mod redrive;
 pub(super) mod schema_check;
 mod schema_versions;
 mod schemas;
 mod tokens;
+mod view;
+
+use std::collections::VecDeque;
+
+use qwerq_core::{Body, SessionId};
+use qwerq_proto::{Opcode, wire};
+
+use crate::session::Asker;
+
+use super::Fault;
+use super::connections::reply;
+use clients::Clients;
+use explain::Explaining;
+use view::Admin;
+
+/// The state that only administration reads. The rest of the shard reports to it.
+#[derive(Default)]
+pub(super) struct AdminState {
+    /// Which clients use which queues.
+    pub(super) clients: Clients,
+    /// The connection whose command the shard carries out, for the audit trail. `None`: the broker acts by itself.
+    pub(super) asking: Option<SessionId>,
+    /// How many replies the shard has sent.
+    pub(super) answered: usize,
+    /// EXPLAIN requests that still search for their message.
+    searches: VecDeque<Explaining>,
+}
+
+impl AdminState {
+    /// Whether an EXPLAIN request needs another turn.
+    pub(super) fn is_searching(&self) -> bool {
+        !self.searches.is_empty()
+    }
+}
+
+impl Admin<'_> {
+    /// Commits a change and its audit record together with what is already in the batch.
+    pub(super) fn commit_change(&mut self, body: Body) -> Result<(), Fault> {
+        self.push_change(body);
+        self.commit()
+    }
+
+    /// Commits a change in a batch of its own. Later commands must see a change of a queue, a group or a contract.
+    pub(super) fn commit_alone(&mut self, body: Body) -> Result<(), Fault> {
+        self.commit()?;
+        self.commit_change(body)
+    }
+
+    /// Commits a planned change and answers DONE, or passes the refusal on.
+    fn commit_and_answer(&mut self, asker: Asker, planned: Result<Body, wire::Error>) -> Result<(), Fault> {
+        let reply = match planned {
+            Ok(body) => {
+                self.commit_alone(body)?;
+                reply::frame(asker, Opcode::Done, &wire::Done {})
+            }
+            Err(error) => reply::error(asker, &error),
+        };
+        self.reply(reply);
+        Ok(())
+    }
+}

@@ -1,72 +1,32 @@
 //! Administration of queues, and what the shard tells about them.
 
 use prost::Message;
-use qwerq_core::options::{Mode, SchemaMode, UnknownWord};
+use qwerq_core::options::{Mode, UnknownWord};
 use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions};
 use qwerq_proto::wire;
 use qwerq_proto::{ErrorCode, Opcode, name};
 
 use crate::limits::{GROUPS_LISTED_MAX, LISTED_BYTES_MAX, LISTED_WHOLE_BYTES_MAX};
-use crate::policies::contract_required;
 use crate::queue_options::{merged, options_on_wire};
 use crate::session::Asker;
 use crate::token::{Right, Who};
 
+use super::Admin;
 use super::schemas;
 use crate::shard::command::Command;
 use crate::shard::connections::reply;
-use crate::shard::delivery::consume::check_name;
-use crate::shard::{Fault, Shard};
+use crate::shard::lookup::{check_name, queue_of};
+use crate::shard::{Fault, Parts};
 
 /// Tag and length of a queue in a list.
 const QUEUE_TAGS_BYTES: usize = 8;
 
-impl Shard {
-    /// A queue by name, or the error that its asker gets.
-    pub(in crate::shard) fn queue_of(&self, name: &str) -> Result<&Queue, wire::Error> {
-        self.state.queue_named(name).ok_or_else(|| {
-            ErrorCode::QueueNotFound
-                .with(format!("there is no queue `{name}`; create it with `qwer-q queue create {name}`, or see `qwer-q queue list`"))
-                .detail("queue", name)
-        })
-    }
-
-    /// Whether a first publish or consume may create this queue.
-    pub(in crate::shard) fn may_create(&self, queue: &str) -> Result<(), wire::Error> {
-        check_name("queue", queue)?;
-        if name::is_dlq(queue) {
-            return Err(ErrorCode::QueueNotFound
-                .with(format!("there is no queue `{queue}`; it appears with the first dead letter"))
-                .detail("queue", queue));
-        }
-        if !self.parts.config.auto_create {
-            return Err(ErrorCode::QueueNotFound
-                .with(format!(
-                    "there is no queue `{queue}`, and the broker does not create queues by itself (--auto-create false); create it first"
-                ))
-                .detail("queue", queue));
-        }
-        self.check_format(&self.parts.config.queue_defaults)?;
-        // Strict mode wants a contract first, and registering it makes the queue.
-        match self.parts.policies.mode(queue) {
-            SchemaMode::Strict => Err(contract_required(queue)),
-            SchemaMode::Permissive => Ok(()),
-        }
-    }
-
-    /// Whether every node of the cluster can read these options.
-    fn check_format(&self, options: &QueueOptions) -> Result<(), wire::Error> {
-        match &self.parts.cluster {
-            Some(cluster) if options.format() > Format::FIRST => cluster.status().check_format(options.format().0, "one of these options"),
-            _ => Ok(()),
-        }
-    }
-
+impl Admin<'_> {
     /// Creates a queue with the broker's defaults.
     pub(in crate::shard) fn create_queue(&mut self, name: &str) -> Result<QueueId, Fault> {
-        let body = self.state.create_queue(name, self.parts.config.queue_defaults.clone());
+        let body = self.state().create_queue(name, self.parts().config.queue_defaults.clone());
         self.commit_alone(body)?;
-        Ok(self.state.queue_named(name).expect("just created").id)
+        Ok(self.state().queue_named(name).expect("just created").id)
     }
 
     pub(in crate::shard) fn queue_create(&mut self, asker: Asker, create: Box<wire::QueueCreate>) -> Result<(), Fault> {
@@ -78,7 +38,7 @@ impl Shard {
             }
             Ok(None) => {}
             Err(error) => {
-                self.replies.push(reply::error(asker, &error));
+                self.reply(reply::error(asker, &error));
                 return Ok(());
             }
         }
@@ -93,11 +53,11 @@ impl Shard {
             return Err(ErrorCode::ReservedQueue.with(format!("`{}`: names that end in `.dlq` are for dead letters", create.name)));
         }
         let given = create.options.clone().unwrap_or_default();
-        match self.state.queue_named(&create.name) {
+        match self.state().queue_named(&create.name) {
             None => {
-                let options = merged(&self.parts.config.queue_defaults, &given, true)?;
-                self.check_format(&options)?;
-                Ok(Some(self.state.create_queue(&create.name, options)))
+                let options = merged(&self.parts().config.queue_defaults, &given, true)?;
+                check_format(self.parts(), &options)?;
+                Ok(Some(self.state().create_queue(&create.name, options)))
             }
             Some(queue) if merged(&queue.options, &given, false)? == queue.options => Ok(None),
             Some(_) => Err(ErrorCode::QueueExists
@@ -107,7 +67,7 @@ impl Shard {
     }
 
     pub(in crate::shard) fn queue_update(&mut self, asker: Asker, update: &wire::QueueUpdate) -> Result<(), Fault> {
-        let planned = self.queue_of(&update.name).and_then(|queue| {
+        let planned = queue_of(self.state(), &update.name).and_then(|queue| {
             let given = update.options.clone().unwrap_or_default();
             let options = merged(&queue.options, &given, false)?;
             if options.mode != queue.options.mode {
@@ -118,7 +78,7 @@ impl Shard {
                     "a dead letter queue retries forever and keeps its letters: on_failure, message_ttl and delay do not apply to it",
                 ));
             }
-            self.check_format(&options)?;
+            check_format(self.parts(), &options)?;
             Ok(Body::QueueUpdated { queue: queue.id, options })
         });
         match planned {
@@ -127,27 +87,27 @@ impl Shard {
                 self.follow_mode(&update.name);
                 self.queue_info(asker, &update.name);
             }
-            Err(error) => self.replies.push(reply::error(asker, &error)),
+            Err(error) => self.reply(reply::error(asker, &error)),
         }
         Ok(())
     }
 
     /// Lets connections know a queue's schema mode.
     fn follow_mode(&self, name: &str) {
-        if let Some(queue) = self.state.queue_named(name) {
-            self.parts.policies.set(name, queue.options.schema_mode);
+        if let Some(queue) = self.state().queue_named(name) {
+            self.parts().policies.set(name, queue.options.schema_mode);
         }
     }
 
     pub(in crate::shard) fn queue_delete(&mut self, asker: Asker, name: &str) -> Result<(), Fault> {
-        let found = self.queue_of(name).map(|queue| queue.id);
+        let found = queue_of(self.state(), name).map(|queue| queue.id);
         let deleted = found.as_ref().ok().copied();
         self.commit_and_answer(asker, found.map(|queue| Body::QueueDeleted { queue }))?;
         if let Some(queue) = deleted {
             self.note_removal(asker, name, "a queue was deleted");
-            self.activities.forget(queue);
-            self.parts.registry.remove(name);
-            self.parts.policies.set(name, None);
+            self.forget_activity(queue);
+            self.parts().registry.remove(name);
+            self.parts().policies.set(name, None);
             self.end_subscriptions();
         }
         Ok(())
@@ -156,7 +116,7 @@ impl Shard {
     pub(in crate::shard) fn queue_purge(&mut self, asker: Asker, name: &str) -> Result<(), Fault> {
         // What is pending goes into the queue first, so that a purge takes everything that was sent before it.
         self.commit()?;
-        let planned = self.queue_of(name).map(|queue| {
+        let planned = queue_of(self.state(), name).map(|queue| {
             let body = Body::Purged { queue: queue.id, to: queue.next_seq(), delayed_to: queue.next_delayed() };
             (body, queue.stored_messages())
         });
@@ -167,42 +127,29 @@ impl Shard {
                 }
                 self.commit_alone(body)?;
                 self.note_removal(asker, name, "a queue was purged");
-                self.replies.push(reply::frame(asker, Opcode::QueuePurged, &wire::Purged { messages, next_seq: None }));
+                self.reply(reply::frame(asker, Opcode::QueuePurged, &wire::Purged { messages, next_seq: None }));
             }
-            Err(error) => self.replies.push(reply::error(asker, &error)),
+            Err(error) => self.reply(reply::error(asker, &error)),
         }
         Ok(())
     }
 
     /// Has the log say who has removed what cannot be had back.
     fn note_removal(&self, asker: Asker, queue: &str, what: &str) {
-        let by = self.sessions.get(asker.session).map(|session| session.caller.to_string());
+        let by = self.sessions().get(asker.session).map(|session| session.caller.to_string());
         tracing::info!(queue, by, "{what}");
     }
 
-    /// Commits a planned change and answers DONE, or passes the refusal on.
-    pub(in crate::shard) fn commit_and_answer(&mut self, asker: Asker, planned: Result<Body, wire::Error>) -> Result<(), Fault> {
-        let reply = match planned {
-            Ok(body) => {
-                self.commit_alone(body)?;
-                reply::frame(asker, Opcode::Done, &wire::Done {})
-            }
-            Err(error) => reply::error(asker, &error),
-        };
-        self.replies.push(reply);
-        Ok(())
-    }
-
     pub(in crate::shard) fn queue_info(&mut self, asker: Asker, name: &str) {
-        self.replies.push(match self.queue_of(name) {
+        self.reply(match queue_of(self.state(), name) {
             Ok(queue) => reply::frame(asker, Opcode::QueueInfoResponse, &self.info(queue)),
             Err(error) => reply::error(asker, &error),
         });
     }
 
     pub(in crate::shard) fn queue_list(&mut self, asker: Asker, list: &wire::QueueList) {
-        let Some(who) = self.sessions.get(asker.session).map(|session| session.caller.who.clone()) else { return };
-        self.replies.push(match self.listed(list, &who) {
+        let Some(who) = self.sessions().get(asker.session).map(|session| session.caller.who.clone()) else { return };
+        self.reply(match self.listed(list, &who) {
             Ok(listed) => reply::frame(asker, Opcode::QueueListResponse, &listed),
             Err(error) => reply::error(asker, &error),
         });
@@ -218,7 +165,7 @@ impl Shard {
             limit => usize::try_from(limit).expect("32 bits fit"),
         };
         let mut found = self
-            .state
+            .state()
             .queues_after(&list.after)
             .filter(|queue| queue.name.contains(&list.search) && mode.is_none_or(|mode| queue.options.mode == mode))
             .filter(|queue| who.may(Right::Look, &queue.name));
@@ -242,7 +189,7 @@ impl Shard {
     }
 
     fn info(&self, queue: &Queue) -> wire::QueueInfo {
-        let figures = self.figures(queue, true);
+        let figures = self.figures(queue);
         let groups = figures.groups.into_iter().take(GROUPS_LISTED_MAX).map(|group| wire::GroupInfo {
             name: group.name,
             ack_floor: group.ack_floor,
@@ -254,7 +201,7 @@ impl Shard {
         });
         wire::QueueInfo {
             name: queue.name.to_string(),
-            options: Some(options_on_wire(&queue.options, self.parts.config.schema_mode)),
+            options: Some(options_on_wire(&queue.options, self.parts().config.schema_mode)),
             depth: figures.depth,
             bytes: figures.bytes,
             ready: figures.ready,
@@ -265,7 +212,15 @@ impl Shard {
             first_seq: queue.first_seq(),
             groups: groups.collect(),
             contract: queue.schemas().active().map(|record| schemas::version_on_wire(queue, record)),
-            created_at_ms: self.clock.wall_at(queue.created_at),
+            created_at_ms: self.clock().wall_at(queue.created_at),
         }
+    }
+}
+
+/// Whether every node of the cluster can read these options.
+pub(in crate::shard) fn check_format(parts: &Parts, options: &QueueOptions) -> Result<(), wire::Error> {
+    match &parts.cluster {
+        Some(cluster) if options.format() > Format::FIRST => cluster.status().check_format(options.format().0, "one of these options"),
+        _ => Ok(()),
     }
 }

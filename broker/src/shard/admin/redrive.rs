@@ -7,18 +7,20 @@ use prost::Message;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::stored::{Content, key_hash};
-use qwerq_core::{Body, GroupId, MessageId, NewMessage, Queue, QueueId, Seq};
+use qwerq_core::{Body, GroupId, MessageId, NewMessage, Queue, QueueId, Seq, Space};
 use qwerq_proto::wire;
 use qwerq_proto::{ErrorCode, Opcode, name};
 
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::session::{Asker, RESERVED_HEADER};
+use crate::shard::lookup::{group_of, queue_of};
 
+use super::Admin;
 use super::audit::value;
+use crate::shard::Fault;
 use crate::shard::commit::log::MovedMessage;
 use crate::shard::connections::reply;
 use crate::shard::dead_letters::{FAILED_AT, GROUP, REASON, SOURCE_SEQ, rfc3339};
-use crate::shard::{Fault, Shard};
 
 /// Dead letters that DEAD_LETTERS gives when the request does not say how many.
 const LISTED_DEFAULT: u32 = 100;
@@ -61,7 +63,7 @@ fn check_payload(redrive: &wire::Redrive, wanted: &wire::DeadLetters) -> Result<
     }
 }
 
-impl Shard {
+impl Admin<'_> {
     pub(in crate::shard) fn dead_letters(&mut self, asker: Asker, wanted: &wire::DeadLetters) -> Result<(), Fault> {
         let wanted = wire::DeadLetters { max: if wanted.max == 0 { LISTED_DEFAULT } else { wanted.max }, ..wanted.clone() };
         let reply = match self.choose(&wanted)? {
@@ -72,7 +74,7 @@ impl Shard {
             }
             Err(error) => reply::error(asker, &error),
         };
-        self.replies.push(reply);
+        self.reply(reply);
         Ok(())
     }
 
@@ -84,7 +86,7 @@ impl Shard {
                 if !dead_letters.is_empty() {
                     let sources = dead_letters.iter().filter_map(|(_, dead_letter)| source_of(dead_letter)).collect();
                     self.forget_keys(&wanted.queue, &sources);
-                    self.log.push(self.clock.now(), Body::Removed { queue, seqs: dead_letters.into_iter().map(|(seq, _)| seq).collect() });
+                    self.push(Body::Removed { queue, seqs: dead_letters.into_iter().map(|(seq, _)| seq).collect() });
                     self.push_record(wire::AuditRecord {
                         action: "dlq.purge".to_owned(),
                         queue: wanted.queue.clone(),
@@ -97,34 +99,34 @@ impl Shard {
             }
             Err(error) => reply::error(asker, &error),
         };
-        self.replies.push(reply);
+        self.reply(reply);
         Ok(())
     }
 
     /// Enters that the idempotency keys of messages are forgotten whose dead letters go, so that they can be published again.
     fn forget_keys(&mut self, source: &str, messages: &BTreeSet<(Seq, MessageId)>) {
-        let Some(queue) = self.state.queue_named(source) else { return };
+        let Some(queue) = self.state().queue_named(source) else { return };
         let (queue, remembered) = (queue.id, queue.remembered_among(messages));
         for seqs in remembered.chunks(MESSAGES_PER_ENTRY_MAX) {
-            self.log.push(self.clock.now(), Body::KeysForgotten { queue, seqs: seqs.to_vec() });
+            self.push(Body::KeysForgotten { queue, seqs: seqs.to_vec() });
         }
     }
 
     /// The same for all dead letters of a queue. Dead letters that are older than the keys can be are not looked at, nor more than a purge has
     /// time for.
     pub(super) fn forget_keys_of_dead_letters(&mut self, dlq: QueueId) -> Result<(), Fault> {
-        let dead_letters = self.state.queue(dlq).expect("just looked up");
-        let Some(source) = dead_letters.source_name().and_then(|source| self.state.queue_named(source)) else { return Ok(()) };
+        let dead_letters = self.state().queue(dlq).expect("just looked up");
+        let Some(source) = dead_letters.source_name().and_then(|source| self.state().queue_named(source)) else { return Ok(()) };
         if !source.remembers_keys() {
             return Ok(());
         }
-        let (name, since) = (source.name.to_string(), self.clock.now().saturating_sub(source.options.dedup_window_ms));
+        let (name, since) = (source.name.to_string(), self.clock().now().saturating_sub(source.options.dedup_window_ms));
         let (mut next, mut messages) = (dead_letters.messages().first_since(since), BTreeSet::new());
         for _ in 0..LETTERS_LOOKED_AT_MAX {
             let Some(seq) = next else { break };
-            next = self.state.queue(dlq).expect("just looked up").messages().next_at(seq + 1);
+            next = self.state().queue(dlq).expect("just looked up").messages().next_at(seq + 1);
             let source = |stored: &[u8]| source_of(&wire::Delivered::decode(stored).expect("what is stored was encoded by us"));
-            messages.extend(self.payloads.with(dlq, seq, source)?.flatten());
+            messages.extend(self.read_message((dlq, Space::Live), seq, source)?.flatten());
         }
         self.forget_keys(&name, &messages);
         Ok(())
@@ -142,7 +144,7 @@ impl Shard {
             Ok((to, chosen)) => reply::frame(asker, Opcode::Redriven, &self.redrive_all(redrive, to, chosen)?),
             Err(error) => reply::error(asker, &error),
         };
-        self.replies.push(reply);
+        self.reply(reply);
         Ok(())
     }
 
@@ -154,7 +156,7 @@ impl Shard {
                 .with(format!("`{to}` holds dead letters, and only the broker writes to it; redrive to another queue"))
                 .detail("queue", to));
         }
-        Ok(self.queue_of(to)?.id)
+        Ok(queue_of(self.state(), to)?.id)
     }
 
     fn redrive_all(&mut self, redrive: &wire::Redrive, to: QueueId, chosen: Chosen) -> Result<wire::Redriven, Fault> {
@@ -185,8 +187,7 @@ impl Shard {
             }
         }
         for (only, (seqs, messages)) in by_group {
-            let now = self.clock.now();
-            self.log.push_moved(now, Origin::Redriven { from: chosen.queue, seqs, to, only }, messages);
+            self.push_moved(Origin::Redriven { from: chosen.queue, seqs, to, only }, messages);
         }
         if outcome.redriven > 0 {
             self.push_record(wire::AuditRecord {
@@ -208,10 +209,10 @@ impl Shard {
         dead_letter: &wire::Delivered,
         anew: bool,
     ) -> Result<(Option<GroupId>, MovedMessage), wire::Error> {
-        let queue = self.state.queue(to).expect("just looked up");
+        let queue = self.state().queue(to).expect("just looked up");
         let group = header(dead_letter, GROUP).filter(|_| !anew);
         let only = group
-            .map(|group| self.group_of(&queue.name, group).map(|(_, id)| id))
+            .map(|group| group_of(self.state(), &queue.name, group).map(|(_, id)| id))
             .transpose()
             .map_err(|error| wire::Error { message: format!("{}; redrive for all groups or to another queue", error.message), ..error })?;
         let schema_version = self.check_dead_letter(queue, dead_letter)?;
@@ -219,9 +220,7 @@ impl Shard {
         let size = dead_letter.payload.len() + kept().map(|header| header.name.len() + header.value.len()).sum::<usize>();
         let message = NewMessage { size: size as u64, idempotency_key: "" };
         let id = <[u8; 16]>::try_from(dead_letter.id.as_ref()).map(MessageId).expect("a stored id has 16 bytes");
-        let now = self.clock.now();
-        queue.admit(&self.pending, now, &message).map_err(|rejection| self.refused(queue, now, &rejection))?;
-        self.pending.add(to, &message, id);
+        self.admit(to, &message, id)?;
         let mut stored = Vec::with_capacity(dead_letter.payload.len() + 64);
         let content = Content {
             id,
@@ -238,9 +237,9 @@ impl Shard {
 
     /// The version of the target's contract that a dead letter keeps: the active one, else the one that it was accepted under.
     fn check_dead_letter(&self, queue: &Queue, dead_letter: &wire::Delivered) -> Result<u32, wire::Error> {
-        let Some(contract) = self.parts.registry.get(&queue.name) else { return Ok(0) };
+        let Some(contract) = self.parts().registry.get(&queue.name) else { return Ok(0) };
         let Some(active) = contract.active() else { return Ok(0) };
-        let unknown = self.parts.policies.unknown(&queue.name);
+        let unknown = self.parts().policies.unknown(&queue.name);
         let Err(violation) = active.contract.validate(&dead_letter.payload, unknown) else { return Ok(active.version) };
         let accepted = contract.version(dead_letter.schema_version);
         match accepted.filter(|version| version.contract.validate(&dead_letter.payload, unknown).is_ok()) {
@@ -256,9 +255,9 @@ impl Shard {
             return Ok(Err(ErrorCode::InvalidArgument.with(format!("name the queue that the letters come from: `{source}`"))));
         }
         let dlq = format!("{}.dlq", wanted.queue);
-        let Some(queue) = self.state.queue_named(&dlq) else {
+        let Some(queue) = self.state().queue_named(&dlq) else {
             // A queue without dead letters has none to choose from.
-            return Ok(self.queue_of(&wanted.queue).map(|queue| Chosen {
+            return Ok(queue_of(self.state(), &wanted.queue).map(|queue| Chosen {
                 queue: queue.id,
                 dead_letters: Vec::new(),
                 next: None,
@@ -270,15 +269,16 @@ impl Shard {
         let max = if wanted.max == 0 { usize::MAX } else { wanted.max as usize };
         let (mut dead_letters, mut looked_at, mut bytes) = (Vec::new(), 0, 0);
         while let Some(seq) = next.filter(|_| looked_at < LISTED_MAX && bytes < LISTED_BYTES_MAX && dead_letters.len() < max) {
-            let messages = self.state.queue(id).expect("just found").messages();
+            let messages = self.state().queue(id).expect("just found").messages();
             let facts = messages.get(seq).expect("a stored message has facts");
             if !dead_letters.is_empty() && bytes + facts.size as usize > LISTED_BYTES_MAX {
                 break;
             }
             next = messages.next_at(seq + 1);
             looked_at += 1;
-            let dead_letter =
-                self.payloads.with(id, seq, |stored| wire::Delivered::decode(stored).expect("what is stored was encoded by us"))?;
+            let dead_letter = self.read_message((id, Space::Live), seq, |stored| {
+                wire::Delivered::decode(stored).expect("what is stored was encoded by us")
+            })?;
             let Some(dead_letter) = dead_letter else { continue };
             if matches(wanted, &dead_letter) {
                 bytes += facts.size as usize;

@@ -11,8 +11,8 @@ use qwerq_proto::{ErrorCode, wire};
 
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict, describe, is_break};
 
+use super::Admin;
 use super::clients::Who;
-use crate::shard::Shard;
 use crate::shard::command::{Check, Protected};
 
 /// Breaks that a refusal spells out at most; `schema check --json` lists the rest.
@@ -53,10 +53,10 @@ impl Checked {
     }
 }
 
-impl Shard {
+impl Admin<'_> {
     /// Checks a candidate, which is the version `known` if it is registered already, against what the queue's rule names.
     pub(super) fn check(&self, queue: &Queue, known: Option<u32>, protected: Protected, check: &Check) -> Progress {
-        let now = self.clock.now();
+        let now = self.clock().now();
         let versions = versions_that_count(queue, known);
         if versions.is_empty() {
             return Progress::Done(Checked::default());

@@ -4,15 +4,17 @@ use qwerq_core::{Body, QueueId};
 use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
 
 use crate::session::Asker;
+use crate::shard::lookup::queue_of;
 
+use super::Admin;
 use super::schema_check::{Progress, refusal};
 use super::schemas::{Outcome, no_such_version, version_on_wire};
+use crate::shard::Fault;
 use crate::shard::command::{ActivateCommand, Compare};
 use crate::shard::connections::reply;
 use crate::shard::connections::sessions::Session;
-use crate::shard::{Fault, Shard};
 
-impl Shard {
+impl Admin<'_> {
     pub(in crate::shard) fn schema_activate(&mut self, mut command: ActivateCommand) -> Result<(), Fault> {
         let asker = command.asker;
         match self.activate_version(&command)? {
@@ -25,7 +27,7 @@ impl Shard {
 
     fn activate_version(&mut self, command: &ActivateCommand) -> Result<Outcome, Fault> {
         let select = &command.select;
-        let queue = match self.queue_of(&select.queue) {
+        let queue = match queue_of(self.state(), &select.queue) {
             Ok(queue) => queue,
             Err(error) => return Ok(Outcome::refused(error)),
         };
@@ -39,7 +41,7 @@ impl Shard {
                 return Ok(Outcome::Compare(Box::new(Compare { candidate, bases, readers })));
             }
         };
-        let clients = self.clients_hit(queue, &checked, command.protected, self.clock.now());
+        let clients = self.clients_hit(queue, &checked, command.protected, self.clock().now());
         match refusal(queue, &checked, command.protected, clients) {
             Some(error) if !select.force => return Ok(Outcome::refused(error)),
             _ => {}
@@ -55,26 +57,26 @@ impl Shard {
     /// Makes a known version the active one, durably and for the connections.
     pub(super) fn make_active(&mut self, id: QueueId, version: u32) -> Result<(), Fault> {
         self.commit_alone(Body::SchemaActive { queue: id, version })?;
-        let queue = self.state.queue(id).expect("the caller has just found it");
-        self.parts.registry.activate(&queue.name, Some(version));
+        let queue = self.state().queue(id).expect("the caller has just found it");
+        self.parts().registry.activate(&queue.name, Some(version));
         self.tell_schema_changed(id);
         Ok(())
     }
 
     /// Tells whoever asked for it which version of a contract is active now.
     pub(super) fn tell_schema_changed(&mut self, id: QueueId) {
-        let queue = self.state.queue(id).expect("the caller has just changed it");
+        let queue = self.state().queue(id).expect("the caller has just changed it");
         let listens = |session: &Session| session.schema_events && session.caller.who.knows(&queue.name);
-        let listeners: Vec<_> = self.sessions.iter().filter(|(_, session)| listens(session)).map(|(id, _)| id).collect();
+        let listeners: Vec<_> = self.sessions().iter().filter(|(_, session)| listens(session)).map(|(id, _)| id).collect();
         let Some(active) = queue.schemas().active().filter(|_| !listeners.is_empty()) else { return };
         let changed = wire::SchemaChanged { version: Some(version_on_wire(queue, active)) };
         for session in listeners {
-            self.send(session, |out| encode_frame(out, Opcode::SchemaChanged, None, &changed));
+            self.notify(session, |out| encode_frame(out, Opcode::SchemaChanged, None, &changed));
         }
     }
 
     pub(in crate::shard) fn schema_retire(&mut self, asker: Asker, select: &wire::SchemaSelect) -> Result<(), Fault> {
-        let found = self.queue_of(&select.queue).and_then(|queue| {
+        let found = queue_of(self.state(), &select.queue).and_then(|queue| {
             let schemas = queue.schemas();
             if schemas.version(select.version).is_none() {
                 return Err(no_such_version(queue, select.version));
@@ -91,7 +93,7 @@ impl Shard {
         let answer = match found {
             Ok(id) => {
                 self.commit_alone(Body::SchemaRetired { queue: id, version: select.version })?;
-                self.parts.registry.retire(&select.queue, select.version);
+                self.parts().registry.retire(&select.queue, select.version);
                 Ok(self.selected(id, select.version))
             }
             Err(error) => Err(error),
@@ -101,23 +103,23 @@ impl Shard {
     }
 
     fn selected(&self, id: QueueId, version: u32) -> wire::SchemaResponse {
-        let queue = self.state.queue(id).expect("the caller has just found it");
+        let queue = self.state().queue(id).expect("the caller has just found it");
         let record = queue.schemas().version(version).expect("the caller has just found it");
         wire::SchemaResponse { version: Some(version_on_wire(queue, record)), existed: true, ..wire::SchemaResponse::default() }
     }
 
     pub(in crate::shard) fn schema_delete(&mut self, asker: Asker, name: &str) -> Result<(), Fault> {
-        let found = self.queue_of(name).and_then(|queue| match queue.schemas().versions() {
+        let found = queue_of(self.state(), name).and_then(|queue| match queue.schemas().versions() {
             [] => Err(no_such_version(queue, 0)),
             _ => Ok(queue.id),
         });
         match found {
             Ok(id) => {
                 self.commit_alone(Body::SchemaDeleted { queue: id })?;
-                self.parts.registry.remove(name);
-                self.replies.push(reply::frame(asker, Opcode::Done, &wire::Done {}));
+                self.parts().registry.remove(name);
+                self.reply(reply::frame(asker, Opcode::Done, &wire::Done {}));
             }
-            Err(error) => self.replies.push(reply::error(asker, &error)),
+            Err(error) => self.reply(reply::error(asker, &error)),
         }
         Ok(())
     }

@@ -11,11 +11,13 @@ use qwerq_contracts::{Contract, Fingerprint, SchemaError, StoredFiles, descripto
 use rustc_hash::FxHashMap;
 
 use crate::session::Asker;
+use crate::shard::lookup::{check_name, queue_of};
 
+use super::Admin;
 use super::schema_check::{Progress, refusal};
+use crate::shard::Fault;
 use crate::shard::command::{Compare, RegisterCommand};
 use crate::shard::connections::reply;
-use crate::shard::{Fault, Shard};
 
 /// What becomes of a request about a contract.
 pub(super) enum Outcome {
@@ -26,16 +28,16 @@ pub(super) enum Outcome {
 }
 
 impl Outcome {
-    pub(in crate::shard) fn refused(error: wire::Error) -> Outcome {
+    pub(super) fn refused(error: wire::Error) -> Outcome {
         Outcome::Answered(Box::new(Err(error)))
     }
 
-    pub(in crate::shard) fn done(response: wire::SchemaResponse) -> Outcome {
+    pub(super) fn done(response: wire::SchemaResponse) -> Outcome {
         Outcome::Answered(Box::new(Ok(response)))
     }
 }
 
-impl Shard {
+impl Admin<'_> {
     pub(in crate::shard) fn register(&mut self, mut command: RegisterCommand) -> Result<(), Fault> {
         let asker = command.asker;
         match self.register_version(&command)? {
@@ -47,7 +49,7 @@ impl Shard {
     }
 
     pub(super) fn answer_schema(&mut self, asker: Asker, answer: &Result<wire::SchemaResponse, wire::Error>) {
-        self.replies.push(match answer {
+        self.reply(match answer {
             Ok(response) => reply::frame(asker, Opcode::SchemaResponse, response),
             Err(error) => reply::error(asker, error),
         });
@@ -56,25 +58,25 @@ impl Shard {
     fn register_version(&mut self, command: &RegisterCommand) -> Result<Outcome, Fault> {
         let is_known = |queue: &Queue| queue.schemas().by_fingerprint(command.contract.fingerprint()).is_some();
         if let Some(breach) = command.contract.breach()
-            && !self.state.queue_named(&command.queue).is_some_and(is_known)
+            && !self.state().queue_named(&command.queue).is_some_and(is_known)
         {
             return Ok(Outcome::refused(ErrorCode::SchemaInvalid.with(breach.to_string())));
         }
-        let id = match self.state.queue_named(&command.queue) {
+        let id = match self.state().queue_named(&command.queue) {
             Some(queue) => queue.id,
-            None => match crate::shard::delivery::consume::check_name("queue", &command.queue) {
+            None => match check_name("queue", &command.queue) {
                 Err(error) => return Ok(Outcome::refused(error)),
                 Ok(()) if command.dry_run => return Ok(Outcome::done(self.first_version(command))),
                 Ok(()) => self.create_queue(&command.queue)?,
             },
         };
-        let queue = self.state.queue(id).expect("just found or created");
+        let queue = self.state().queue(id).expect("just found or created");
         let known = queue.schemas().by_fingerprint(command.contract.fingerprint()).map(|record| record.version);
         let checked = match self.check(queue, known, command.protected, &command.check) {
             Progress::Done(checked) => checked,
             Progress::Compare(bases, readers) => return Ok(Outcome::Compare(Box::new(Compare { candidate: None, bases, readers }))),
         };
-        let clients = self.clients_hit(queue, &checked, command.protected, self.clock.now());
+        let clients = self.clients_hit(queue, &checked, command.protected, self.clock().now());
         let refused = refusal(queue, &checked, command.protected, clients);
         let response = wire::SchemaResponse { existed: known.is_some(), ..checked.on_wire(queue) };
         if command.dry_run {
@@ -90,7 +92,7 @@ impl Shard {
             Some(version) => self.register_known(id, version, command)?,
             None => self.register_new(id, command)?,
         };
-        let queue = self.state.queue(id).expect("just found or created");
+        let queue = self.state().queue(id).expect("just found or created");
         let record = queue.schemas().version(version).expect("just registered");
         Ok(Outcome::done(wire::SchemaResponse { version: Some(version_on_wire(queue, record)), ..response }))
     }
@@ -105,13 +107,13 @@ impl Shard {
             fingerprint: Bytes::copy_from_slice(command.contract.fingerprint()),
             ..wire::SchemaVersion::default()
         };
-        let rule = self.parts.config.queue_defaults.compatibility.to_string();
+        let rule = self.parts().config.queue_defaults.compatibility.to_string();
         wire::SchemaResponse { version: Some(version), compatibility: rule, ..wire::SchemaResponse::default() }
     }
 
     /// Known content becomes active again, with the names, comments and texts that it has now.
     fn register_known(&mut self, id: QueueId, version: u32, command: &RegisterCommand) -> Result<u32, Fault> {
-        let queue = self.state.queue(id).expect("the caller has just found it");
+        let queue = self.state().queue(id).expect("the caller has just found it");
         let known = queue.schemas().version(version).expect("the caller has just found it");
         let record = SchemaRecord {
             version,
@@ -124,7 +126,7 @@ impl Shard {
         let is_active = queue.schemas().active().is_some_and(|active| active.version == version);
         if record != **known {
             self.push_files(command)?;
-            self.commit_alone_with(Body::SchemaRefreshed { queue: id, record })?;
+            self.commit_change(Body::SchemaRefreshed { queue: id, record })?;
         }
         if !is_active {
             self.make_active(id, version)?;
@@ -133,15 +135,15 @@ impl Shard {
     }
 
     fn register_new(&mut self, id: QueueId, command: &RegisterCommand) -> Result<u32, Fault> {
-        let queue = self.state.queue(id).expect("the caller has just found it");
+        let queue = self.state().queue(id).expect("the caller has just found it");
         let record = self.new_record(queue, command);
         let version = record.version;
         self.push_files(command)?;
-        self.commit_alone_with(Body::SchemaVersion { queue: id, record })?;
+        self.commit_change(Body::SchemaVersion { queue: id, record })?;
         // Validation needs the tables only; the files are in the state.
         let mut contract = Contract::clone(&command.contract);
         contract.take_files();
-        self.parts.registry.install(&command.queue, version, contract, true);
+        self.parts().registry.install(&command.queue, version, contract, true);
         self.tell_schema_changed(id);
         Ok(version)
     }
@@ -149,24 +151,19 @@ impl Shard {
     /// Puts the files that are not stored yet into a batch of their own.
     fn push_files(&mut self, command: &RegisterCommand) -> Result<(), Fault> {
         self.commit()?;
-        let now = self.clock.now();
         let files = command.contract.files().iter().map(|file| (file.hash, file.content.as_ref()));
         let texts = command.sources.iter().map(|source| (text_hash(&source.text), source.text.as_bytes()));
-        for (hash, bytes) in files.chain(texts).filter(|(hash, _)| self.state.schema_file(hash).is_none()) {
-            self.log.push(now, Body::SchemaFile { hash, bytes: bytes.to_vec() });
+        for (hash, bytes) in files.chain(texts) {
+            if self.state().schema_file(&hash).is_none() {
+                self.push(Body::SchemaFile { hash, bytes: bytes.to_vec() });
+            }
         }
         Ok(())
     }
 
-    /// Commits an entry together with those already in the batch.
-    pub(in crate::shard) fn commit_alone_with(&mut self, body: Body) -> Result<(), Fault> {
-        self.push_change(body);
-        self.commit()
-    }
-
     fn new_record(&self, queue: &Queue, command: &RegisterCommand) -> SchemaRecord {
         let contract = &command.contract;
-        let by = self.sessions.get(command.asker.session).map(|session| session.client.clone());
+        let by = self.sessions().get(command.asker.session).map(|session| session.client.clone());
         SchemaRecord {
             version: queue.schemas().next_version(),
             message_type: contract.message_type().to_owned(),
@@ -174,13 +171,13 @@ impl Shard {
             fingerprint: *contract.fingerprint(),
             files: contract.files().iter().map(|file| file.hash).collect(),
             sources: sources(command),
-            registered_at: self.clock.wall(),
+            registered_at: self.clock().wall(),
             registered_by: by.unwrap_or_default(),
         }
     }
 
     pub(in crate::shard) fn schema_get(&mut self, asker: Asker, get: &wire::SchemaGet) {
-        let response = self.queue_of(&get.queue).and_then(|queue| {
+        let response = queue_of(self.state(), &get.queue).and_then(|queue| {
             let schemas = queue.schemas();
             let record = match (<&[u8; 32]>::try_from(get.fingerprint.as_ref()), get.version) {
                 (Ok(fingerprint), _) => schemas.by_fingerprint(fingerprint),
@@ -200,8 +197,8 @@ impl Shard {
     }
 
     pub(in crate::shard) fn schema_list(&mut self, asker: Asker, list: &wire::SchemaList) {
-        let Some(session) = self.sessions.get(asker.session) else { return };
-        let queues = self.state.queues().filter(|queue| list.queue.is_empty() || *queue.name == *list.queue);
+        let Some(session) = self.sessions().get(asker.session) else { return };
+        let queues = self.state().queues().filter(|queue| list.queue.is_empty() || *queue.name == *list.queue);
         let queues = queues.filter(|queue| session.caller.who.knows(&queue.name));
         let versions = queues
             .flat_map(|queue| {
@@ -210,18 +207,18 @@ impl Shard {
                     .map(|record| version_on_wire(queue, record))
             })
             .collect();
-        self.replies.push(reply::frame(asker, Opcode::SchemaListResponse, &wire::SchemaListResponse { versions }));
+        self.reply(reply::frame(asker, Opcode::SchemaListResponse, &wire::SchemaListResponse { versions }));
     }
 
     fn source(&self, path: &str, text: &[u8; 32]) -> wire::SourceFile {
-        let text = self.state.schema_file(text).expect("the state holds the texts of its versions");
+        let text = self.state().schema_file(text).expect("the state holds the texts of its versions");
         wire::SourceFile { path: path.to_owned(), text: String::from_utf8_lossy(&text.bytes).into_owned() }
     }
 
     /// The raw files of a version; they are shared, not copied.
     pub(super) fn schema_files(&self, record: &SchemaRecord) -> Vec<Bytes> {
         let files = record.files.iter().map(|hash| {
-            let file = self.state.schema_file(hash).expect("the state holds the files of its versions");
+            let file = self.state().schema_file(hash).expect("the state holds the files of its versions");
             Bytes::from_owner(std::sync::Arc::clone(&file.bytes))
         });
         files.collect()
@@ -230,8 +227,8 @@ impl Shard {
     /// Compiles all stored contracts, at start: each once, however many queues have it, and files that contracts share are linked once.
     pub(in crate::shard) fn restore_contracts(&self) -> Result<(), Fault> {
         let mut stored: Vec<(&Queue, &SchemaRecord)> = Vec::new();
-        for queue in self.state.queues() {
-            self.parts.policies.set(&queue.name, queue.options.schema_mode);
+        for queue in self.state().queues() {
+            self.parts().policies.set(&queue.name, queue.options.schema_mode);
             stored.extend(queue.schemas().versions().iter().map(|record| (queue, &**record)));
         }
         stored.sort_by(|(_, a), (_, b)| a.files.cmp(&b.files));
@@ -254,9 +251,9 @@ impl Shard {
                 }
             };
             let active = queue.schemas().active().is_some_and(|active| active.version == record.version);
-            self.parts.registry.install(&queue.name, record.version, contract, active);
+            self.parts().registry.install(&queue.name, record.version, contract, active);
             if queue.schemas().is_retired(record.version) {
-                self.parts.registry.retire(&queue.name, record.version);
+                self.parts().registry.retire(&queue.name, record.version);
             }
         }
         Ok(())

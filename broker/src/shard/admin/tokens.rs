@@ -8,36 +8,38 @@ use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
 use crate::session::Asker;
 use crate::token::{Declared, Record};
 
+use crate::shard::Fault;
 use crate::shard::connections::reply;
 use crate::shard::connections::reply::Reply;
-use crate::shard::{Fault, Shard};
+
+use super::Admin;
 
 /// Tokens that a broker can have.
 const TOKENS_MAX: usize = 10_000;
 
-impl Shard {
+impl Admin<'_> {
     pub(in crate::shard) fn token_create(&mut self, asker: Asker, create: &wire::TokenCreate) -> Result<(), Fault> {
         let planned = self.plan_token(asker, create);
         self.change_token(asker, planned)
     }
 
     fn plan_token(&self, asker: Asker, create: &wire::TokenCreate) -> Result<Body, wire::Error> {
-        let by = self.sessions.get(asker.session).map_or_else(String::new, |session| session.caller.who.to_string());
+        let by = self.sessions().get(asker.session).map_or_else(String::new, |session| session.caller.who.to_string());
         let record = Record::create(create, by)?;
-        if self.token(&create.name).is_some() || self.parts.tokens.declared(&create.name).is_some() {
+        if self.token(&create.name).is_some() || self.parts().tokens.declared(&create.name).is_some() {
             let text = format!("there is a token `{}` already; `qwer-q token rotate` gives it another secret", create.name);
             return Err(ErrorCode::TokenExists.with(text).detail("token", &create.name));
         }
-        if self.state.tokens().count() >= TOKENS_MAX {
+        if self.state().tokens().count() >= TOKENS_MAX {
             return Err(ErrorCode::InvalidArgument.with(format!("there are {TOKENS_MAX} tokens already, which is the limit; revoke some")));
         }
-        if self.parts.tokens.are_none() && !record.is_admins() {
+        if self.parts().tokens.are_none() && !record.is_admins() {
             return Err(ErrorCode::InvalidArgument.with(
                 "the first token must be an admin token, because from then on the broker refuses everybody without one; or start the \
                  broker with --auth-token",
             ));
         }
-        if let Some(cluster) = &self.parts.cluster {
+        if let Some(cluster) = &self.parts().cluster {
             cluster.status().check_format(Format::TOKENS.0, "a token with rights")?;
         }
         Ok(body(&create.name, Some(&record)))
@@ -64,21 +66,21 @@ impl Shard {
     }
 
     pub(in crate::shard) fn token_list(&mut self, asker: Asker) {
-        let declared = self.parts.tokens.all_declared().iter().map(Declared::to_wire);
-        let stored = self.state.tokens().filter(|(name, _)| self.parts.tokens.declared(name).is_none());
+        let declared = self.parts().tokens.all_declared().iter().map(Declared::to_wire);
+        let stored = self.state().tokens().filter(|(name, _)| self.parts().tokens.declared(name).is_none());
         let mut tokens: Vec<_> = declared.chain(stored.map(|(name, facts)| Record::read(facts).to_wire(name, false))).collect();
         tokens.sort_by(|one, other| one.name.cmp(&other.name));
-        let list = wire::TokenListResponse { tokens, open: self.parts.tokens.are_none() };
-        self.replies.push(reply::frame(asker, Opcode::TokenListResponse, &list));
+        let list = wire::TokenListResponse { tokens, open: self.parts().tokens.are_none() };
+        self.reply(reply::frame(asker, Opcode::TokenListResponse, &list));
     }
 
     fn token(&self, name: &str) -> Option<Record> {
-        self.state.token(name).map(Record::read)
+        self.state().token(name).map(Record::read)
     }
 
     /// A token that requests may change.
     fn changeable(&self, name: &str) -> Result<Record, wire::Error> {
-        if self.parts.tokens.declared(name).is_some() {
+        if self.parts().tokens.declared(name).is_some() {
             let text = format!("the token `{name}` is in the settings file of the broker; change it there, and start the broker again");
             return Err(ErrorCode::InvalidArgument.with(text).detail("token", name));
         }
@@ -87,9 +89,9 @@ impl Shard {
     }
 
     fn has_other_admin(&self, name: &str, record: &Record) -> bool {
-        self.parts.tokens.has_auth_token()
-            || self.parts.tokens.all_declared().iter().any(|declared| declared.outlasts(record))
-            || self.state.tokens().any(|(other, facts)| **other != *name && Record::read(facts).outlasts(record))
+        self.parts().tokens.has_auth_token()
+            || self.parts().tokens.all_declared().iter().any(|declared| declared.outlasts(record))
+            || self.state().tokens().any(|(other, facts)| **other != *name && Record::read(facts).outlasts(record))
     }
 
     fn change_token(&mut self, asker: Asker, planned: Result<Body, wire::Error>) -> Result<(), Fault> {
@@ -104,14 +106,17 @@ impl Shard {
     /// Lets connections know the tokens that there are, and ends those whose token is not there any more, behind their answers.
     #[inline(never)]
     pub(in crate::shard) fn follow_tokens(&mut self) {
-        self.parts.tokens.load(self.state.tokens());
-        for (session, known) in self.sessions.iter() {
-            let Err(error) = known.caller.who.check() else { continue };
+        self.parts().tokens.load(self.state().tokens());
+        let ended = self.sessions().iter().filter_map(|(session, known)| {
+            let error = known.caller.who.check().err()?;
             tracing::info!(session = session.0, caller = %known.caller, "a token has expired or was revoked, so its connection is closed");
+            Some((session, error))
+        });
+        for (session, error) in ended.collect::<Vec<_>>() {
             let mut bytes = Vec::new();
             encode_frame(&mut bytes, Opcode::Error, None, &error);
-            self.replies.push(Reply::Frames { session, bytes });
-            self.replies.push(Reply::End(session));
+            self.reply(Reply::Frames { session, bytes });
+            self.reply(Reply::End(session));
         }
     }
 }

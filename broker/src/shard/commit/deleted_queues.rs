@@ -8,7 +8,7 @@ use qwerq_core::Queue;
 const MESSAGES_MIN: u64 = 10_000;
 
 /// Frees the memory of `queues`.
-pub(in crate::shard) fn free(queues: Vec<Queue>) {
+pub(super) fn free(queues: Vec<Queue>) {
     let had = |queue: &Queue| queue.next_seq() + queue.next_delayed();
     if queues.iter().any(|queue| had(queue) >= MESSAGES_MIN) {
         // If the thread does not start, the closure is dropped here, and the queues with it.

@@ -119,11 +119,4 @@ impl Shard {
             Origin::Due { .. } => {}
         }
     }
-
-    /// Commits one entry by itself: for changes of queues, groups and contracts, which later commands must see.
-    pub(super) fn commit_alone(&mut self, body: Body) -> Result<(), Fault> {
-        self.commit()?;
-        self.push_change(body);
-        self.commit()
-    }
 }

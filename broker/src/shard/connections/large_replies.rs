@@ -14,7 +14,7 @@ use crate::limits::{ALLOWANCE_BYTES, ANSWER_BYTES_MAX, LISTED_BYTES_MAX, LISTED_
 
 use super::reply::Reply;
 use crate::shard::command::Command;
-use crate::shard::delivery::consume::start_of;
+use crate::shard::lookup::start_of;
 use crate::shard::{Fault, Shard};
 
 /// Bytes of such answers after which a turn makes no more.
@@ -134,11 +134,11 @@ impl Shard {
         let before = self.replies.len();
         match &request.command {
             Command::Peek(asker, peek) => self.peek(*asker, peek)?,
-            Command::DeadLetters(asker, dead_letters) => self.dead_letters(*asker, dead_letters)?,
-            Command::QueueList(asker, list) => self.queue_list(*asker, list),
-            Command::Audit(asker, audit) => self.audit(*asker, audit),
-            Command::SchemaGet(asker, get) => self.schema_get(*asker, get),
-            Command::SchemaList(asker, list) => self.schema_list(*asker, list),
+            Command::DeadLetters(asker, dead_letters) => self.admin().dead_letters(*asker, dead_letters)?,
+            Command::QueueList(asker, list) => self.admin().queue_list(*asker, list),
+            Command::Audit(asker, audit) => self.admin().audit(*asker, audit),
+            Command::SchemaGet(asker, get) => self.admin().schema_get(*asker, get),
+            Command::SchemaList(asker, list) => self.admin().schema_list(*asker, list),
             _ => unreachable!("connections send nothing else as a request for a large reply"),
         }
         let bytes = self.replies[before..].iter().map(Reply::bytes).sum();

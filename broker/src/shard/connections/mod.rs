@@ -13,7 +13,6 @@ use qwerq_proto::wire;
 use crate::cluster::runtime;
 use crate::config::Durability;
 
-use super::admin::audit;
 use super::{Fault, Shard};
 use reply::{ItemReply, PublishReply, Reply};
 
@@ -21,7 +20,7 @@ impl Shard {
     /// Sends the replies that waited for the commit.
     pub(super) fn answer(&mut self) -> Result<(), Fault> {
         let mut replies = std::mem::take(&mut self.replies);
-        self.auditing.answered += replies.len();
+        self.admin.answered += replies.len();
         let now = runtime::now();
         for reply in replies.drain(..) {
             match reply {
@@ -50,7 +49,7 @@ impl Shard {
 
     /// Whatever way an ERROR came about, it goes out here.
     fn count_refusal(&self, frames: &[u8]) {
-        if let Some(error) = audit::refusal_in(frames) {
+        if let Some(error) = reply::refusal_in(frames) {
             self.parts.metrics.refused(&error);
         }
     }
@@ -106,7 +105,7 @@ impl Shard {
 
     pub(super) fn closed(&mut self, session: SessionId, graceful: bool) {
         let now = self.clock.now();
-        self.client_gone(session, now);
+        self.admin().client_gone(session, now);
         self.forget_fetches(session);
         for proposal in self.dispatch.disconnect(&self.state, now, session, graceful) {
             self.propose(now, proposal);

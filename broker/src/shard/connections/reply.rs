@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use prost::Message;
 use qwerq_core::stored::{field_bytes, field_varint, varint_len};
 use qwerq_core::{MessageId, Seq};
-use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire};
+use qwerq_proto::{ErrorCode, FrameDecoder, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire};
 
 use crate::limits::PUBLISH_ACK_LONG_BYTES;
 use crate::session::{Asker, Place};
@@ -93,6 +93,15 @@ pub(in crate::shard) fn frame(asker: Asker, opcode: Opcode, message: &impl Messa
 /// An ERROR for one asker.
 pub(in crate::shard) fn error(asker: Asker, error: &wire::Error) -> Reply {
     frame(asker, Opcode::Error, error)
+}
+
+/// The error that frames begin with, if they do.
+pub(in crate::shard) fn refusal_in(frames: &[u8]) -> Option<wire::Error> {
+    if frames.first() != Some(&(Opcode::Error as u8)) {
+        return None;
+    }
+    let frame = FrameDecoder::new(u32::MAX).decode(&mut BytesMut::from(frames)).ok()??;
+    wire::Error::decode(frame.payload).ok()
 }
 
 /// One result of a PUBLISH_ACK, appended as a field of it. Written by hand, since there is one for each message.

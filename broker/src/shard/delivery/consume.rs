@@ -3,23 +3,23 @@
 
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
 use qwerq_core::options::Mode;
-use qwerq_core::{Queue, QueueId, Seq, SubscriptionKey};
-use qwerq_proto::wire::start_at::At;
+use qwerq_core::{QueueId, SubscriptionKey};
 use qwerq_proto::wire::{self, Role};
-use qwerq_proto::{ErrorCode, Opcode, encode_frame, name};
+use qwerq_proto::{ErrorCode, Opcode, encode_frame};
 
 use crate::limits::{PREFETCH_BYTES_DEFAULT, PREFETCH_MAX, VISIBILITY_TIMEOUT_MS_MAX};
 use crate::session::{Asker, wire_number};
 
 use crate::shard::admin::clients::MadeFor;
-use crate::shard::clock::Clock;
 use crate::shard::connections::reply;
+use crate::shard::lookup::{check_name, start_of};
 use crate::shard::{Fault, Shard};
 
 /// The group that consumes a queue when none is named.
 const DEFAULT_GROUP: &str = "default";
 
 pub(super) const PREFETCH_DEFAULT: u32 = 32;
+
 impl Shard {
     pub(in crate::shard) fn consume(&mut self, asker: Asker, consume: &wire::Consume) -> Result<(), Fault> {
         if consume.role() == Role::Serve {
@@ -66,7 +66,7 @@ impl Shard {
             Subscribe { group, bounds: bounds(consume), concurrency: or_default(consume.concurrency, 1), visibility_timeout_ms };
         let group = queue.groups()[&group.group].name.clone();
         let made_for = MadeFor { contract: &consume.contract, reads: consume.reads.as_ref() };
-        self.clients.consumed(asker.session, queue.id, &group, made_for, self.clock.now());
+        self.admin.clients.consumed(asker.session, queue.id, &group, made_for, self.clock.now());
         let ack = wire::ConsumeAck { subscription: consume.subscription, group, group_existed, visibility_timeout_ms };
         Ok(self.dispatch.subscribe(key, &subscribe).map(|()| ack).map_err(|rejection| reply::refusal(&rejection)))
     }
@@ -77,12 +77,12 @@ impl Shard {
             return Ok(Ok(queue.id));
         }
         match self.may_create(name) {
-            Ok(()) => Ok(Ok(self.create_queue(name)?)),
+            Ok(()) => Ok(Ok(self.admin().create_queue(name)?)),
             Err(error) => Ok(Err(error)),
         }
     }
 
-    pub(in crate::shard) fn is_stream(&self, queue: QueueId) -> bool {
+    pub(super) fn is_stream(&self, queue: QueueId) -> bool {
         self.state.queue(queue).is_some_and(|queue| queue.options.mode == Mode::Stream)
     }
 
@@ -113,7 +113,7 @@ impl Shard {
         self.commit()?;
         let queue = self.state.queue(id).expect("just found or created");
         let body = self.state.create_group(id, &name, start_of(queue, &self.clock, start_at));
-        self.commit_alone(body)?;
+        self.admin().commit_alone(body)?;
         let group = self.state.queue(id).and_then(|queue| queue.group(&name)).expect("just created");
         Ok(Ok((GroupKey { queue: id, group: group.id }, false)))
     }
@@ -181,73 +181,6 @@ impl Shard {
         }
     }
 
-    pub(in crate::shard) fn group_create(&mut self, asker: Asker, request: &wire::GroupRequest) -> Result<(), Fault> {
-        // As above: the end is behind what was published before.
-        self.commit()?;
-        let outcome = self.queue_of(&request.queue).and_then(|queue| {
-            check_name("group", &request.group)?;
-            if queue.group(&request.group).is_some() {
-                return Err(ErrorCode::GroupExists
-                    .with(format!("queue `{}` has a group `{}` already; `group seek` moves it", queue.name, request.group)));
-            }
-            Ok(self.state.create_group(queue.id, &request.group, start_of(queue, &self.clock, request.start_at.as_ref())))
-        });
-        self.commit_and_answer(asker, outcome)
-    }
-
-    pub(in crate::shard) fn group_delete(&mut self, asker: Asker, request: &wire::GroupRequest) -> Result<(), Fault> {
-        let outcome = self.group_of(&request.queue, &request.group);
-        let outcome = outcome.map(|(queue, group)| qwerq_core::Body::GroupDeleted { queue: queue.id, group });
-        self.commit_and_answer(asker, outcome)?;
-        self.end_subscriptions();
-        Ok(())
-    }
-
-    /// SEEK: a group begins anew somewhere else.
-    pub(in crate::shard) fn seek(&mut self, asker: Asker, request: &wire::GroupRequest) -> Result<(), Fault> {
-        // What was published and settled before comes first.
-        self.commit()?;
-        let outcome = self.group_of(&request.queue, &request.group).and_then(|(queue, group)| {
-            let Some(at) = request.start_at.as_ref().filter(|start| start.at.is_some()) else {
-                return Err(ErrorCode::InvalidArgument.with("say where the group continues: beginning, end, an offset or a time"));
-            };
-            Ok(qwerq_core::Body::Sought { queue: queue.id, group, to: start_of(queue, &self.clock, Some(at)) })
-        });
-        self.commit_and_answer(asker, outcome)
-    }
-
-    /// COMMIT_OFFSET: a group of a stream is done with everything up to an offset.
-    pub(in crate::shard) fn commit_offset(&mut self, asker: Asker, commit: &wire::CommitOffset) -> Result<(), Fault> {
-        self.commit()?;
-        let outcome = self.group_of(&commit.queue, &commit.group).and_then(|(queue, group)| {
-            if queue.options.mode != Mode::Stream {
-                return Err(ErrorCode::WrongMode
-                    .with(format!("`{}` is a queue, and only streams have offsets to commit; acknowledge each message", queue.name)));
-            }
-            if commit.offset >= queue.next_seq() {
-                return Err(ErrorCode::InvalidArgument.with(format!(
-                    "offset {} is beyond the end of `{}`, which is {}",
-                    commit.offset,
-                    queue.name,
-                    queue.next_seq()
-                )));
-            }
-            Ok(qwerq_core::Body::SettledThrough { queue: queue.id, group, through: commit.offset })
-        });
-        self.commit_and_answer(asker, outcome)
-    }
-
-    /// A queue and one of its groups by name, or the error that the asker gets.
-    pub(in crate::shard) fn group_of(&self, queue: &str, group: &str) -> Result<(&Queue, qwerq_core::GroupId), wire::Error> {
-        let queue = self.queue_of(queue)?;
-        let found = queue.group(group).ok_or_else(|| {
-            ErrorCode::GroupNotFound
-                .with(format!("queue `{0}` has no group `{group}`; see `qwer-q group list -q {0}`", queue.name))
-                .detail("queue", &queue.name)
-        })?;
-        Ok((queue, found.id))
-    }
-
     /// Tells consumers, waiting fetches and readers whose group or queue is gone.
     pub(in crate::shard) fn end_subscriptions(&mut self) {
         for key in self.dispatch.take_ended() {
@@ -270,17 +203,7 @@ pub(super) fn bounds(consume: &wire::Consume) -> Bounds {
     Bounds { messages: or_default(consume.prefetch, PREFETCH_DEFAULT), bytes: or_default(consume.prefetch_bytes, PREFETCH_BYTES_DEFAULT) }
 }
 
-/// Where a new group begins.
-pub(in crate::shard) fn start_of(queue: &Queue, clock: &Clock, start: Option<&wire::StartAt>) -> Seq {
-    match start.and_then(|start| start.at) {
-        None | Some(At::Beginning(_)) => queue.first_seq(),
-        Some(At::End(_)) => queue.next_seq(),
-        Some(At::Offset(offset)) => offset.min(queue.next_seq()),
-        Some(At::TimeMs(time)) => queue.messages().first_since(clock.since(time)).unwrap_or(queue.next_seq()),
-    }
-}
-
-pub(in crate::shard) fn or_default<T: Default + PartialEq>(given: T, default: T) -> T {
+pub(super) fn or_default<T: Default + PartialEq>(given: T, default: T) -> T {
     if given == T::default() { default } else { given }
 }
 
@@ -306,12 +229,4 @@ pub(super) fn check_wishes(group: &str, visibility_timeout_ms: u64) -> Result<()
         )));
     }
     Ok(())
-}
-
-pub(in crate::shard) fn check_name(what: &str, given: &str) -> Result<(), wire::Error> {
-    if name::is_valid(given) {
-        return Ok(());
-    }
-    Err(ErrorCode::InvalidName
-        .with(format!("{given:?} is not a {what} name: a name has 1 to 251 of A-Z a-z 0-9 . _ -, and does not begin with `.`, `_` or `-`")))
 }

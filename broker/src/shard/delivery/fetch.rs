@@ -107,7 +107,7 @@ impl Fetches {
     }
 
     /// Adds a delivery to the answer of a fetch that waits.
-    pub(in crate::shard) fn put(&mut self, delivery: &Delivery, stored: &[u8]) {
+    pub(super) fn put(&mut self, delivery: &Delivery, stored: &[u8]) {
         let waiting = self.waiting.get_mut(&delivery.subscription).expect("an open pull is a fetch that waits");
         if waiting.fetched.is_empty() {
             self.filled.push(delivery.subscription);
@@ -145,7 +145,7 @@ impl Shard {
         };
         let found = self.state.queue(queue).expect("just found or created");
         let made_for = MadeFor { contract: &fetch.contract, reads: fetch.reads.as_ref() };
-        self.clients.consumed(asker.session, queue, &found.groups()[&group.group].name, made_for, self.clock.now());
+        self.admin.clients.consumed(asker.session, queue, &found.groups()[&group.group].name, made_for, self.clock.now());
         let options = &found.options;
         let bounds = Bounds { messages: fetch.max.max(1), bytes: u64::from(MAX_FRAME_BYTES) };
         let visibility_timeout_ms = or_default(fetch.visibility_timeout_ms, options.visibility_timeout_ms);

@@ -3,7 +3,7 @@
 //! The core's dispatch decides who gets which message. `consume.rs` has subscriptions and settlements, `fetch.rs` single requests for
 //! messages, `read.rs` subscriptions without a group, and `serve.rs` those of responders.
 
-pub(super) mod consume;
+mod consume;
 pub(super) mod fetch;
 mod read;
 mod serve;
@@ -18,8 +18,8 @@ use crate::limits::{ALLOWANCE_BYTES, DELIVER_BYTES, LISTED_BYTES_MAX, LISTED_MAX
 use crate::session::Asker;
 
 use super::connections::reply;
+use super::lookup::{queue_of, start_of};
 use super::{Fault, Shard};
-use consume::start_of;
 
 /// Messages that one turn delivers at most.
 const DELIVERIES_PER_TURN: usize = 4_096;
@@ -146,7 +146,7 @@ impl Shard {
     }
 
     pub(super) fn peek(&mut self, asker: Asker, peek: &wire::Peek) -> Result<(), Fault> {
-        let (id, seqs) = match self.queue_of(&peek.queue) {
+        let (id, seqs) = match queue_of(&self.state, &peek.queue) {
             Ok(queue) => {
                 let messages = queue.messages();
                 let from = peek.start_at.as_ref().map_or(peek.from_seq, |start| start_of(queue, &self.clock, Some(start)));

@@ -4,9 +4,10 @@ use qwerq_core::{QueueId, Seq, SubscriptionKey};
 use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{ErrorCode, wire};
 
-use super::consume::{bounds, start_of};
+use super::consume::bounds;
 use crate::shard::admin::clients::MadeFor;
 use crate::shard::connections::reply;
+use crate::shard::lookup::{queue_of, start_of};
 use crate::shard::{Fault, Shard};
 
 impl Shard {
@@ -23,7 +24,7 @@ impl Shard {
         }
         // What was published before is not told any more.
         self.commit()?;
-        let queue = match self.queue_of(&consume.queue) {
+        let queue = match queue_of(&self.state, &consume.queue) {
             Ok(queue) => queue,
             Err(error) => return Ok(Err(error)),
         };
@@ -43,7 +44,7 @@ impl Shard {
         let end = wire::StartAt { at: Some(At::End(true)) };
         let start = start_of(queue, &self.clock, Some(consume.start_at.as_ref().unwrap_or(&end))).max(queue.first_seq());
         let made_for = MadeFor { contract: &consume.contract, reads: consume.reads.as_ref() };
-        self.clients.consumed(key.session, id, "", made_for, self.clock.now());
+        self.admin.clients.consumed(key.session, id, "", made_for, self.clock.now());
         Ok(self.begin_reading(key, id, start, consume))
     }
 

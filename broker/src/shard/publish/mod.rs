@@ -36,7 +36,7 @@ impl Shard {
                 return Ok(());
             }
         };
-        self.clients.published(command.asker.session, queue, &command.publish.contract, self.clock.now());
+        self.admin.clients.published(command.asker.session, queue, &command.publish.contract, self.clock.now());
         if let Err(error) = self.check_again(queue, &mut command) {
             self.refuse_publish(&mut command, &error);
             return Ok(());

@@ -3,10 +3,15 @@
 //!
 //! Whatever else the same connection sends meanwhile keeps its place behind it.
 
+use qwerq_core::options::SchemaMode;
 use qwerq_core::{Body, SessionId};
+use qwerq_proto::{ErrorCode, name, wire};
 use rustc_hash::FxHashSet;
 
+use crate::policies::contract_required;
 use crate::shard::admin::audit::RECORD_BYTES_MAX;
+use crate::shard::admin::queues::check_format;
+use crate::shard::lookup::check_name;
 use crate::shard::{Command, Fault, Shard};
 
 /// Bytes that the entry of a new queue takes at most in the batch, its name and its options, with the record of who makes it.
@@ -35,6 +40,29 @@ impl NewQueues {
 }
 
 impl Shard {
+    /// Whether a first publish or consume may create this queue.
+    pub(in crate::shard) fn may_create(&self, queue: &str) -> Result<(), wire::Error> {
+        check_name("queue", queue)?;
+        if name::is_dlq(queue) {
+            return Err(ErrorCode::QueueNotFound
+                .with(format!("there is no queue `{queue}`; it appears with the first dead letter"))
+                .detail("queue", queue));
+        }
+        if !self.parts.config.auto_create {
+            return Err(ErrorCode::QueueNotFound
+                .with(format!(
+                    "there is no queue `{queue}`, and the broker does not create queues by itself (--auto-create false); create it first"
+                ))
+                .detail("queue", queue));
+        }
+        check_format(&self.parts, &self.parts.config.queue_defaults)?;
+        // Strict mode wants a contract first, and registering it makes the queue.
+        match self.parts.policies.mode(queue) {
+            SchemaMode::Strict => Err(contract_required(queue)),
+            SchemaMode::Permissive => Ok(()),
+        }
+    }
+
     /// Puts a queue into the batch, and the command that wants it on the list.
     pub(in crate::shard) fn wait_for_queue(&mut self, command: Command, name: &str, mut body: Body) -> Result<(), Fault> {
         let before = u32::try_from(self.new_queues.made.len()).expect("a batch is small");
@@ -44,7 +72,7 @@ impl Shard {
                 queue.0 += before;
             }
             self.make_room(ENTRY_BYTES)?;
-            self.push_change(body);
+            self.admin().push_change(body);
         }
         self.new_queues.sessions.extend(command.session());
         self.new_queues.waiting.push(command);
@@ -61,7 +89,7 @@ impl Shard {
                 let name = publish.publish.queue.clone();
                 Some((self.state.create_queue(&name, self.parts.config.queue_defaults.clone()), name))
             }
-            Command::QueueCreate(_, create) => self.plan_create(create).ok().flatten().map(|body| (body, create.name.clone())),
+            Command::QueueCreate(_, create) => self.admin().plan_create(create).ok().flatten().map(|body| (body, create.name.clone())),
             _ => None,
         };
         match wanted {

@@ -22,6 +22,7 @@ use crate::journal::{Appended, Position};
 use crate::limits::LEADER_HEARTBEAT;
 use crate::store::Location;
 
+use super::admin::AdminState;
 use super::admin::clients::Clients;
 use super::clock::Clock;
 use super::command::Command;
@@ -228,7 +229,7 @@ impl Shard {
             has_tokens |= apply_entry(&mut self.state, &mut self.payloads.locations, now, body, locate) == Applied::Token;
         }
         if has_tokens {
-            self.follow_tokens();
+            self.admin().follow_tokens();
         }
         let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
         match in_cluster.leadership.applied(turn.serial, in_cluster.link.leads()) {
@@ -242,10 +243,10 @@ impl Shard {
         self.clock = Clock::after(&self.state);
         self.parts.registry.clear();
         self.parts.policies.clear();
-        self.restore_contracts()?;
+        self.admin().restore_contracts()?;
         self.dispatch = Dispatch::new(&self.state, runtime::random());
         self.pending = Pending::default();
-        self.clients = Clients::known(&self.state);
+        self.admin.clients = Clients::known(&self.state);
         let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
         in_cluster.leadership.begin(term);
         in_cluster.link.set_serving(Some(term));
@@ -269,9 +270,8 @@ impl Shard {
         self.replies.clear();
         self.held.clear();
         self.new_queues = NewQueues::default();
-        self.searches.clear();
         self.firsts.clear();
-        self.clients = Clients::default();
+        self.admin = AdminState::default();
         self.fetches = Fetches::default();
         self.large_replies = LargeReplies::default();
         self.dispatch = Dispatch::new(&State::default(), 0);

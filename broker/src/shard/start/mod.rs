@@ -25,7 +25,7 @@ use crate::token::Tokens;
 use crate::traces::Tracer;
 use qwerq_contracts::registry::Registry;
 
-use super::admin::audit::Auditing;
+use super::admin::AdminState;
 use super::admin::clients::Clients;
 use super::clock::Clock;
 use super::command::Command;
@@ -170,11 +170,12 @@ impl Shard {
     fn start_alone(parts: Parts, commands: Receiver<Command>) -> Result<Shard, StartError> {
         let found = open(&parts, As::Alone)?;
         let mut shard = Shard::with(parts, commands, found, None)?;
-        shard.restore_contracts()?;
+        shard.admin().restore_contracts()?;
         let epoch = shard.state.epoch() + 1;
         shard.log.push(shard.clock.now(), Body::Epoch { epoch });
-        shard.commit_alone_with(Body::ClientsWatched)?;
-        shard.clients = Clients::known(&shard.state);
+        shard.log.push(shard.clock.now(), Body::ClientsWatched);
+        shard.commit()?;
+        shard.admin.clients = Clients::known(&shard.state);
         shard.dispatch = Dispatch::new(&shard.state, runtime::random());
         Ok(shard)
     }
@@ -237,9 +238,8 @@ impl Shard {
             payloads,
             checkpoints,
             sessions: Sessions::new(in_cluster.is_some()),
-            clients: Clients::default(),
             replies: Vec::new(),
-            auditing: Auditing::default(),
+            admin: AdminState::default(),
             frames: DeliverFrames::default(),
             fetches: Fetches::default(),
             large_replies: LargeReplies::default(),
@@ -251,7 +251,6 @@ impl Shard {
             space: FreeSpace::new(room, coming),
             held: VecDeque::new(),
             new_queues: NewQueues::default(),
-            searches: VecDeque::new(),
             more_due: false,
             syncs: Syncs::new(),
             stopping: false,

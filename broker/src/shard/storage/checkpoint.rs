@@ -150,7 +150,7 @@ impl Shard {
             self.begin_checkpoint()?;
         }
         if self.parts.tokens.until_next_end() == Some(Duration::ZERO) {
-            self.follow_tokens();
+            self.admin().follow_tokens();
         }
         if self.space.until_look().is_zero() {
             self.space.looked = runtime::now();

@@ -1,0 +1,149 @@
+//! [`Admin`]: all that administration may do with the shard. It may read the state, commit entries, and reply.
+//!
+//! This is the only file of `admin/` that sees the fields of the shard, and `broker/tests/layers.rs` checks that. It decides nothing.
+
+use qwerq_core::entry::Origin;
+use qwerq_core::{Body, Dispatch, MessageId, NewMessage, Queue, QueueId, SessionId, Space, State};
+use qwerq_proto::wire;
+
+use crate::metrics::QueueStats;
+use crate::shard::clock::Clock;
+use crate::shard::commit::log::MovedMessage;
+use crate::shard::connections::reply::Reply;
+use crate::shard::connections::sessions::Sessions;
+use crate::shard::{Command, Fault, Parts, Shard};
+
+use super::AdminState;
+
+/// The shard as administration sees it.
+pub(in crate::shard) struct Admin<'a> {
+    shard: &'a mut Shard,
+}
+
+impl Shard {
+    /// The view that carries out administrative commands.
+    pub(in crate::shard) fn admin(&mut self) -> Admin<'_> {
+        Admin { shard: self }
+    }
+}
+
+/// Administration's own state.
+impl Admin<'_> {
+    pub(super) fn own(&self) -> &AdminState {
+        &self.shard.admin
+    }
+
+    pub(super) fn own_mut(&mut self) -> &mut AdminState {
+        &mut self.shard.admin
+    }
+}
+
+/// Reading.
+impl Admin<'_> {
+    pub(super) fn state(&self) -> &State {
+        &self.shard.state
+    }
+
+    pub(super) fn dispatch(&self) -> &Dispatch {
+        &self.shard.dispatch
+    }
+
+    pub(super) fn clock(&self) -> &Clock {
+        &self.shard.clock
+    }
+
+    pub(super) fn sessions(&self) -> &Sessions {
+        &self.shard.sessions
+    }
+
+    /// The settings, and the tables that the shard shares with connections.
+    pub(super) fn parts(&self) -> &Parts {
+        &self.shard.parts
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.shard.stopping
+    }
+
+    /// Whether the broker is no node of a cluster.
+    pub(super) fn runs_alone(&self) -> bool {
+        self.shard.in_cluster.is_none()
+    }
+
+    /// The figures of a queue and of its groups.
+    pub(super) fn figures(&self, queue: &Queue) -> QueueStats {
+        self.shard.figures(queue, true)
+    }
+
+    /// Passes a stored message to `read`. `None`: the message is damaged.
+    pub(super) fn read_message<T>(&mut self, at: (QueueId, Space), number: u64, read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, Fault> {
+        self.shard.payloads.with_in(at, number, read)
+    }
+}
+
+/// Committing.
+impl Admin<'_> {
+    /// Whether another `bytes` fit into the batch.
+    pub(super) fn has_room(&self, bytes: usize) -> bool {
+        self.shard.log.has_room(bytes)
+    }
+
+    pub(super) fn entries_in_batch(&self) -> usize {
+        self.shard.log.len()
+    }
+
+    /// Adds an entry to the batch, without an audit record. [`Admin::push_change`] adds both.
+    pub(super) fn push(&mut self, body: Body) {
+        self.shard.log.push(self.shard.clock.now(), body);
+    }
+
+    /// Checks a message against the limits of a queue that exists, and counts it there until the commit.
+    pub(super) fn admit(&mut self, to: QueueId, message: &NewMessage<'_>, id: MessageId) -> Result<(), wire::Error> {
+        let (queue, now) = (self.state().queue(to).expect("the caller has just found it"), self.clock().now());
+        queue.admit(&self.shard.pending, now, message).map_err(|rejection| self.shard.refused(queue, now, &rejection))?;
+        self.shard.pending.add(to, message, id);
+        Ok(())
+    }
+
+    /// Adds an entry that moves admitted messages.
+    pub(super) fn push_moved(&mut self, origin: Origin, messages: Vec<MovedMessage>) {
+        self.shard.log.push_moved(self.shard.clock.now(), origin, messages);
+    }
+
+    /// Adds a new queue to the batch. The shard carries out `command` again after the commit.
+    pub(super) fn wait_for_queue(&mut self, command: Command, name: &str, body: Body) -> Result<(), Fault> {
+        self.shard.wait_for_queue(command, name, body)
+    }
+
+    /// Makes the batch durable, applies it, and sends the replies that waited for it.
+    pub(super) fn commit(&mut self) -> Result<(), Fault> {
+        self.shard.commit()
+    }
+
+    /// Drops the counters of a queue whose deletion is committed.
+    pub(super) fn forget_activity(&mut self, queue: QueueId) {
+        self.shard.activities.forget(queue);
+    }
+}
+
+/// Replying.
+impl Admin<'_> {
+    /// Queues a reply. It leaves in order, after the next commit.
+    pub(super) fn reply(&mut self, reply: Reply) {
+        self.shard.replies.push(reply);
+    }
+
+    pub(super) fn waiting_replies(&self) -> &[Reply] {
+        &self.shard.replies
+    }
+
+    /// Sends a connection an event about a change that is committed.
+    pub(super) fn notify(&mut self, session: SessionId, write: impl FnOnce(&mut Vec<u8>)) {
+        self.shard.send(session, write);
+    }
+
+    /// Tells consumers that their group or queue was deleted.
+    pub(super) fn end_subscriptions(&mut self) {
+        self.shard.end_subscriptions();
+    }
+}

@@ -1,0 +1,48 @@
+//! Finds what a request names: a queue, a group, or a position. If it does not exist, the error tells the client what to do.
+//!
+//! It only reads the state. Administration and delivery both use it.
+
+use qwerq_core::{GroupId, Queue, Seq, State};
+use qwerq_proto::wire::start_at::At;
+use qwerq_proto::{ErrorCode, name, wire};
+
+use super::clock::Clock;
+
+/// A queue by name, or the error that its asker gets.
+pub(super) fn queue_of<'a>(state: &'a State, name: &str) -> Result<&'a Queue, wire::Error> {
+    state.queue_named(name).ok_or_else(|| {
+        ErrorCode::QueueNotFound
+            .with(format!("there is no queue `{name}`; create it with `qwer-q queue create {name}`, or see `qwer-q queue list`"))
+            .detail("queue", name)
+    })
+}
+
+/// A queue and one of its groups by name, or the error that the asker gets.
+pub(super) fn group_of<'a>(state: &'a State, queue: &str, group: &str) -> Result<(&'a Queue, GroupId), wire::Error> {
+    let queue = queue_of(state, queue)?;
+    let found = queue.group(group).ok_or_else(|| {
+        ErrorCode::GroupNotFound
+            .with(format!("queue `{0}` has no group `{group}`; see `qwer-q group list -q {0}`", queue.name))
+            .detail("queue", &queue.name)
+    })?;
+    Ok((queue, found.id))
+}
+
+/// Where a new group begins.
+pub(super) fn start_of(queue: &Queue, clock: &Clock, start: Option<&wire::StartAt>) -> Seq {
+    match start.and_then(|start| start.at) {
+        None | Some(At::Beginning(_)) => queue.first_seq(),
+        Some(At::End(_)) => queue.next_seq(),
+        Some(At::Offset(offset)) => offset.min(queue.next_seq()),
+        Some(At::TimeMs(time)) => queue.messages().first_since(clock.since(time)).unwrap_or(queue.next_seq()),
+    }
+}
+
+/// Checks the name of a queue or a group; `what` says which.
+pub(super) fn check_name(what: &str, given: &str) -> Result<(), wire::Error> {
+    if name::is_valid(given) {
+        return Ok(());
+    }
+    Err(ErrorCode::InvalidName
+        .with(format!("{given:?} is not a {what} name: a name has 1 to 251 of A-Z a-z 0-9 . _ -, and does not begin with `.`, `_` or `-`")))
+}
