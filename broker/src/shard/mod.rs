@@ -23,6 +23,7 @@ mod start;
 mod storage;
 #[cfg(test)]
 mod tests;
+mod timers;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -32,7 +33,7 @@ use std::time::Duration;
 use qwerq_core::{Dispatch, MessageIds, Pending, State};
 
 use crate::cluster::runtime;
-use crate::limits::{BATCH_BYTES_SOFT_MAX, LEADER_HEARTBEAT};
+use crate::limits::BATCH_BYTES_SOFT_MAX;
 use crate::store::Store;
 
 pub(crate) use admin::audit::denied_to;
@@ -66,6 +67,7 @@ use replication::InCluster;
 use storage::checkpoint::{Checkpoints, Syncs};
 use storage::free_space::FreeSpace;
 use storage::payloads::Payloads;
+use timers::{Stage, Timeout};
 
 /// Commands taken in one turn at most, so that replies and deliveries are not put off for long.
 const COMMANDS_PER_TURN: usize = 4_096;
@@ -133,15 +135,11 @@ impl Shard {
 
     /// The same; `watch` sees the shard between its turns.
     fn run_watched(mut self, mut watch: impl FnMut(&Shard)) -> Result<Ended, Fault> {
-        let mut busy = false;
         while !self.stopping {
-            busy = match self.turn(busy) {
-                Err(Fault::Deposed) => {
-                    self.depose();
-                    false
-                }
+            match self.turn(true) {
+                Err(Fault::Deposed) => self.depose(),
                 turned => turned?,
-            };
+            }
             watch(&self);
         }
         // What came before the stop has been committed; whatever waits for a checkpoint is refused by silence and was never acknowledged.
@@ -158,61 +156,41 @@ impl Shard {
         Ok(Ended::Stopped)
     }
 
-    /// One turn; says whether there is more to do at once.
-    fn turn(&mut self, busy: bool) -> Result<bool, Fault> {
+    /// One turn. With `may_wait` it waits for a command until the next timer is due.
+    fn turn(&mut self, may_wait: bool) -> Result<(), Fault> {
         if self.follows() {
-            return self.follow(busy);
+            return self.follow(may_wait);
         }
         let has_arrived = self.begin_turn()?;
-        self.resume_large_replies()?;
-        self.replies.extend(self.fetches.take_postponed());
-        // What is answered by now does not wait for the next command.
-        let first = self.wait(busy || has_arrived || !self.replies.is_empty());
+        self.run_timers(Stage::Start)?;
+        // Replies that are ready do not wait for the next command.
+        let first = self.receive(may_wait && !has_arrived && self.replies.is_empty());
         self.take_synced()?;
         if let Some(first) = first {
             self.follow_wall_clock();
             self.handle(first)?;
             self.pipeline.has_left_some = self.collect()?;
         }
-        self.tick()?;
-        self.admin().search_further()?;
+        // From here on the broker acts by itself.
+        self.admin.asking = None;
+        self.run_timers(Stage::Batch(self.clock.now()))?;
         self.end_batch()?;
         self.serve_new_queues()?;
-        let more = self.deliver()?;
+        self.deliver()?;
         self.latencies.pour_into(&self.parts.metrics);
         self.hold_lease()?;
         self.sessions.flush();
         self.traces.delivered();
-        self.maintain()?;
-        Ok(more || self.more_due || self.large_replies.has_next() || self.fetches.are_postponed() || self.admin.is_searching())
+        self.prepare_spare_segment()?;
+        self.run_timers(Stage::End)
     }
 
-    /// Waits for a command, or until time itself asks for something.
-    fn wait(&mut self, busy: bool) -> Option<Command> {
-        if busy {
-            return self.commands.try_recv().ok();
+    /// Takes the next command. With `may_wait` it waits for one until the next timer is due.
+    fn receive(&self, may_wait: bool) -> Option<Command> {
+        match may_wait.then(|| self.next_timeout()) {
+            Some(Timeout::Idle(timeout)) => runtime::receive(&self.commands, timeout),
+            Some(Timeout::Busy) | None => self.commands.try_recv().ok(),
         }
-        let deadlines = [self.dispatch.next_deadline(), self.fetches.next_deadline(), self.state.next_due()];
-        let until_deadline = deadlines.into_iter().flatten().min().map(|at| self.clock.until(at));
-        let timeout = until_deadline.into_iter().chain(self.until_upkeep()).chain(self.large_replies.until_next_try()).min();
-        runtime::receive(&self.commands, timeout)
-    }
-
-    /// When checkpoints, interval syncs or tokens that end want a turn, if nothing else happens.
-    fn until_upkeep(&self) -> Option<Duration> {
-        let sync = self.syncs.until_due(self.parts.config.durability);
-        // Publishes wait for a checkpoint, which may itself wait for room on the disk. The other nodes of a cluster wait for that room, too.
-        let room = (!self.held.is_empty() || self.space.is_low && self.in_cluster.is_some()).then(|| self.space.until_look());
-        // Whether a quorum still follows is looked at while proposals are under way.
-        let quorum = self.pipeline.oldest_proposal().map(|_| LEADER_HEARTBEAT);
-        sync.into_iter()
-            .chain(self.checkpoints.until_due())
-            .chain(room)
-            .chain(quorum)
-            .chain(self.admin.clients.noted.until_due())
-            .chain(self.parts.tokens.until_next_end())
-            .chain(audit::until_denials_due(&self.parts, &self.clock))
-            .min()
     }
 
     /// Takes what else has arrived. Says whether it may have left some for the next turn.
@@ -352,18 +330,5 @@ impl Shard {
             Command::Stop => self.stopping = true,
         }
         Ok(())
-    }
-
-    fn tick(&mut self) -> Result<(), Fault> {
-        // From here on the broker acts by itself.
-        self.admin.asking = None;
-        let now = self.clock.now();
-        for proposal in self.dispatch.tick(&self.state, now) {
-            self.propose(now, proposal);
-        }
-        self.expire_fetches(now);
-        self.admin().note_clients(now);
-        self.admin().write_denials();
-        self.fall_due(now)
     }
 }

@@ -110,7 +110,8 @@ impl Stepped {
 
     /// Takes a turn, which waits for nothing; whether there is more to do at once.
     pub(super) fn turn(&mut self) -> bool {
-        self.shard.turn(true).expect("no fault")
+        self.shard.turn(false).expect("no fault");
+        self.shard.next_timeout() == Timeout::Busy
     }
 
     /// The frames that the client has got since the last call. There must be some.

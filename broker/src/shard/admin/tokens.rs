@@ -103,6 +103,13 @@ impl Admin<'_> {
         Ok(())
     }
 
+    /// Ends the connections whose token has expired.
+    pub(in crate::shard) fn expire_tokens(&mut self) {
+        if self.parts().tokens.until_next_end().is_some_and(|left| left.is_zero()) {
+            self.follow_tokens();
+        }
+    }
+
     /// Lets connections know the tokens that there are, and ends those whose token is not there any more, behind their answers.
     #[inline(never)]
     pub(in crate::shard) fn follow_tokens(&mut self) {

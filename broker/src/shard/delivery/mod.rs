@@ -44,11 +44,13 @@ pub(super) struct DeliverFrames {
     spare: Vec<Vec<u8>>,
     /// Queues with a new subscription. They wait for no prefetch: a client that does not wait expects its first messages with CONSUME_ACK.
     pub(super) subscribed: FxHashSet<QueueId>,
+    /// The last turn stopped at a limit, or found a damaged message. The next one follows at once.
+    pub(super) has_more: bool,
 }
 
 impl Shard {
-    /// Delivers what can go; says whether there may be more.
-    pub(super) fn deliver(&mut self) -> Result<bool, Fault> {
+    /// Delivers what can go, as much as one turn takes.
+    pub(super) fn deliver(&mut self) -> Result<(), Fault> {
         let now = self.clock.now();
         let subscribed = std::mem::take(&mut self.frames.subscribed);
         let (mut delivered, mut delivered_bytes) = (0, 0);
@@ -81,7 +83,8 @@ impl Shard {
         self.frames.order.clear();
         let has_found_damage = !self.payloads.damages.is_empty();
         let are_many = delivered == DELIVERIES_PER_TURN || read == READINGS_PER_TURN;
-        Ok(are_many || delivered_bytes.max(read_bytes) >= BYTES_PER_TURN || has_found_damage)
+        self.frames.has_more = are_many || delivered_bytes.max(read_bytes) >= BYTES_PER_TURN || has_found_damage;
+        Ok(())
     }
 
     /// Returns the message's bytes; none for a fetch, whose answer is made whole.

@@ -17,7 +17,7 @@ use qwerq_core::{Applied, Body, Dispatch, Entry, Pending, SessionId, State};
 
 use crate::cluster::runtime;
 use crate::cluster::turn::Turn;
-use crate::cluster::{Applicable, Consequence, Interruption, LOOK_AGAIN, Leadership, Link};
+use crate::cluster::{Applicable, Consequence, Interruption, Leadership, Link};
 use crate::journal::{Appended, Position};
 use crate::limits::LEADER_HEARTBEAT;
 use crate::store::Location;
@@ -31,6 +31,7 @@ use super::connections::large_replies::LargeReplies;
 use super::delivery::fetch::Fetches;
 use super::fault::Fault;
 use super::publish::new_queues::NewQueues;
+use super::timers::Stage;
 use super::{Shard, apply_entry};
 use observers::{Observers, turn_away};
 use waiting::not_leader;
@@ -47,11 +48,13 @@ pub(super) struct InCluster {
     /// Whether it serves.
     leadership: Leadership,
     observers: Observers,
+    /// The last turn as a follower took as many committed entries as a turn may.
+    has_entries_left: bool,
 }
 
 impl InCluster {
     pub(super) fn new(link: Link) -> InCluster {
-        InCluster { link, leadership: Leadership::new(runtime::random()), observers: Observers::default() }
+        InCluster { link, leadership: Leadership::new(runtime::random()), observers: Observers::default(), has_entries_left: false }
     }
 }
 
@@ -112,16 +115,10 @@ impl Shard {
 
     /// A turn while another node leads.
     #[inline(never)]
-    pub(super) fn follow(&mut self, busy: bool) -> Result<bool, Fault> {
-        // It may come from a leadership, in which it looked for what is committed without being woken.
-        let first = match busy || !self.link().may_leave() {
-            true => self.commands.try_recv().ok(),
-            false => {
-                let look = self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.link.leads().is_some()).then_some(LOOK_AGAIN);
-                runtime::receive(&self.commands, self.until_upkeep().into_iter().chain(look).min())
-            }
-        };
-        if let Some(first) = first {
+    pub(super) fn follow(&mut self, may_wait: bool) -> Result<(), Fault> {
+        // A leader takes committed entries without being woken. After a leadership the shard must therefore ask whether it may rest.
+        let may_wait = may_wait && !self.has_entries_left() && self.link().may_leave();
+        if let Some(first) = self.receive(may_wait) {
             self.handle(first)?;
         }
         for _ in 1..AT_ONCE {
@@ -139,8 +136,18 @@ impl Shard {
         // Of what was asked before; nobody hears it.
         self.replies.clear();
         self.seek_leadership();
-        self.maintain()?;
-        Ok(taken == AT_ONCE)
+        self.in_cluster.as_mut().expect("only a shard of a cluster comes here").has_entries_left = taken == AT_ONCE;
+        self.run_timers(Stage::End)
+    }
+
+    /// Whether a follower's last turn has left committed entries.
+    pub(super) fn has_entries_left(&self) -> bool {
+        self.follows() && self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.has_entries_left)
+    }
+
+    /// Whether Raft has made this node the leader, and the shard does not serve yet.
+    pub(super) fn is_elected_but_follows(&self) -> bool {
+        self.follows() && self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.link.leads().is_some())
     }
 
     fn link(&mut self) -> &mut Link {
@@ -165,7 +172,7 @@ impl Shard {
     pub(super) fn is_served(&mut self, session: SessionId, command: &Command) -> bool {
         let follows = self.follows();
         let cluster = self.parts.cluster.as_ref();
-        let InCluster { link, leadership, observers } = self.in_cluster.as_deref_mut().expect("only a shard of a cluster comes here");
+        let InCluster { link, leadership, observers, .. } = self.in_cluster.as_deref_mut().expect("only a shard of a cluster comes here");
         if let Command::Opened { outbox, any_node, .. } = command {
             if *any_node {
                 observers.add(session, outbox);
@@ -278,6 +285,7 @@ impl Shard {
         self.pending = Pending::default();
         self.log.discard();
         self.more_due = false;
+        self.frames.has_more = false;
         self.pipeline.abandon();
     }
 

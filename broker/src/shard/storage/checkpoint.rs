@@ -133,25 +133,41 @@ impl Shard {
         session.holding
     }
 
-    /// Spares, interval syncs, checkpoints, tokens that end.
-    pub(in crate::shard) fn maintain(&mut self) -> Result<(), Fault> {
+    /// Has another thread write the journal's next segment, if it has no spare one.
+    pub(in crate::shard) fn prepare_spare_segment(&mut self) -> Result<(), Fault> {
         if !self.space.is_low
             && let Some(job) = self.log.journal().and_then(Journal::wants_spare)
         {
             let back = self.parts.back.clone();
             self.helper("spare segment", move || drop(back.send(Command::Spare(job.run()))))?;
         }
+        Ok(())
+    }
+
+    /// Syncs the journal in the durability mode `interval`.
+    pub(in crate::shard) fn sync_if_due(&mut self) -> Result<(), Fault> {
         if self.syncs.until_due(self.parts.config.durability) == Some(Duration::ZERO) {
             self.syncs.last = runtime::now();
             self.sync_then(None)?;
         }
-        // It holds all that is written: the next turn waits for batches under way.
+        Ok(())
+    }
+
+    pub(in crate::shard) fn checkpoint_if_due(&mut self) -> Result<(), Fault> {
+        // A checkpoint must include all that is written. If batches are under way, the next turn waits for them.
         if self.checkpoints.is_due() && self.pipeline.is_empty() {
             self.begin_checkpoint()?;
         }
-        if self.parts.tokens.until_next_end() == Some(Duration::ZERO) {
-            self.admin().follow_tokens();
-        }
+        Ok(())
+    }
+
+    /// How long until the free space is checked, if somebody waits for space. Held publishes wait for a checkpoint, which may wait for
+    /// space. The other nodes of a cluster wait for it, too.
+    pub(in crate::shard) fn until_space_check(&self) -> Option<Duration> {
+        (!self.held.is_empty() || self.space.is_low && self.in_cluster.is_some()).then(|| self.space.until_look())
+    }
+
+    pub(in crate::shard) fn check_space_if_due(&mut self) -> Result<(), Fault> {
         if self.space.until_look().is_zero() {
             self.space.looked = runtime::now();
             let room = self.store.room()?;

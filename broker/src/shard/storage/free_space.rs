@@ -23,7 +23,7 @@ impl FreeSpace {
     }
 
     /// How long until the next look.
-    pub(in crate::shard) fn until_look(&self) -> Duration {
+    pub(super) fn until_look(&self) -> Duration {
         INTERVAL.saturating_sub(runtime::since(self.looked))
     }
 
