@@ -6,8 +6,8 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
 use qwerq_core::entry::{ItemHead, ItemWriter, Publish, Settle};
 use qwerq_core::{
-    Admission, Body, Dispatch, Entry, GroupId, MessageId, NewMessage, Pending, Proposal, QueueId, QueueOptions, SessionId, State,
-    SubscriptionKey,
+    Admission, Body, Dispatch, Entry, GroupId, MessageId, NewMessage, Pending, Properties, Proposal, QueueId, QueueOptions, SessionId,
+    State, SubscriptionKey,
 };
 
 const QUEUE: QueueId = QueueId(0);
@@ -59,7 +59,7 @@ fn publish(state: &mut State, dispatch: &mut Dispatch, buffer: &mut Vec<u8>, kin
             pending.add(QUEUE, &message, id);
             let key = if kind.keys == 0 { 0 } else { 1 + number % kind.keys };
             let dedup = kind.is_idempotent.then_some((idempotency_key, id));
-            let head = ItemHead { size: 256, key, dedup, ..ItemHead::default() };
+            let head = ItemHead { size: 256, properties: Properties { key, expires_at: 0 }, due: 0, dedup };
             writer.item(buffer, head, |out| out.extend_from_slice(&PAYLOAD));
         }
         let applied = state.apply(Entry { now: NOW, body: Body::Publish(Publish { queue: QUEUE, items: writer.finish() }) });

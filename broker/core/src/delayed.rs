@@ -5,6 +5,7 @@ use std::ops::Bound;
 
 use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::Millis;
+use crate::properties::Properties;
 
 /// Where a delayed message stands: by the time at which it falls due, then by the order of acceptance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -20,11 +21,12 @@ pub struct DelayedKey {
 pub struct DelayedMessage {
     /// Payload and headers, in bytes.
     pub size: u32,
-    /// Hash of the ordering key; 0: none.
-    pub key: u64,
-    /// When it expires; 0: never.
-    pub expires_at: Millis,
+    /// What travels with the message.
+    pub properties: Properties,
 }
+
+/// Each delayed message takes this much memory, so a new property is a cost to decide on.
+const _: () = assert!(size_of::<DelayedMessage>() == 24);
 
 /// The delayed messages of one queue.
 #[derive(Debug, Clone, Default)]
@@ -87,16 +89,16 @@ impl Delayed {
     }
 
     pub(crate) fn encode(&self, key: DelayedKey, out: &mut Vec<u8>) {
-        let message = self.messages[&key];
-        put_varint(out, u64::from(message.size));
-        out.extend_from_slice(&message.key.to_le_bytes());
-        put_varint(out, message.expires_at);
+        let DelayedMessage { size, properties: Properties { key, expires_at } } = self.messages[&key];
+        put_varint(out, u64::from(size));
+        out.extend_from_slice(&key.to_le_bytes());
+        put_varint(out, expires_at);
     }
 
     pub(crate) fn decode(&mut self, key: DelayedKey, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
         let size = from.u32("message size")?;
-        let message = DelayedMessage { size, key: u64::from_le_bytes(from.array()?), expires_at: from.varint()? };
-        self.insert(key, message);
+        let properties = Properties { key: u64::from_le_bytes(from.array()?), expires_at: from.varint()? };
+        self.insert(key, DelayedMessage { size, properties });
         Ok(())
     }
 }

@@ -608,6 +608,7 @@ impl Publish {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Properties;
     use crate::delayed::DelayedKey;
     use crate::ids::MessageId;
 
@@ -685,9 +686,11 @@ mod tests {
                 None => ItemWriter::begin_publish(&mut bytes, 99, QueueId(7), 2),
                 Some(origin) => ItemWriter::begin_moved(&mut bytes, 99, origin),
             };
-            writer.item(&mut bytes, ItemHead { size: 3, ..ItemHead::default() }, |out| out.extend_from_slice(b"abc"));
+            writer.item(&mut bytes, ItemHead { size: 3, properties: Properties { key: 0, expires_at: 0 }, due: 0, dedup: None }, |out| {
+                out.extend_from_slice(b"abc")
+            });
             let dedup = Some(("once".to_owned(), MessageId([1; 16])));
-            writer.item(&mut bytes, ItemHead { size: 0, key: 42, due: 1_000, expires_at: 2_000, dedup }, |_| ());
+            writer.item(&mut bytes, ItemHead { size: 0, properties: Properties { key: 42, expires_at: 2_000 }, due: 1_000, dedup }, |_| ());
             assert_eq!(writer.positioned(), 1);
             let items = writer.finish();
             let stored = items[0].stored.clone();

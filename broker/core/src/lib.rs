@@ -21,6 +21,7 @@ mod interval;
 mod messages;
 pub mod options;
 mod presence;
+mod properties;
 mod queue;
 mod rejection;
 mod retries;
@@ -44,6 +45,7 @@ pub use ids::{GroupId, MessageId, MessageIds, Millis, NoMessageId, QueueId, Seq,
 pub use interval::IntervalSet;
 pub use messages::{Facts, Messages};
 pub use options::QueueOptions;
+pub use properties::Properties;
 pub use queue::Queue;
 pub use rejection::{Obstacle, Rejection};
 pub use retries::RETRY_NUMBERS_MAX;

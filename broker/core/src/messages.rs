@@ -9,6 +9,7 @@ use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::column::Column;
 use crate::ids::{Millis, Seq};
 use crate::presence::Presence;
+use crate::properties::Properties;
 
 /// Sequences in one chunk, which is one row of the store.
 pub(crate) const CHUNK: u64 = 1_024;
@@ -52,19 +53,17 @@ struct Chunk {
 pub struct Facts {
     /// Payload and headers, in bytes.
     pub size: u32,
-    /// Hash of the ordering key; 0: none.
-    pub key: u64,
+    /// What travels with the message.
+    pub properties: Properties,
     /// Admission time; for what was delayed, when it fell due.
     pub at: Millis,
-    /// When it expires; 0: never.
-    pub expires_at: Millis,
 }
 
 impl Facts {
     /// Whether its time to live has passed.
     #[must_use]
     pub fn is_expired(&self, now: Millis) -> bool {
-        self.expires_at != 0 && self.expires_at <= now
+        self.properties.expires_at != 0 && self.properties.expires_at <= now
     }
 }
 
@@ -173,9 +172,11 @@ impl Messages {
         let chunk = self.chunk(number)?;
         chunk.present.has(at).then(|| Facts {
             size: chunk.sizes.get(at),
-            key: chunk.keys.get(at).copied().unwrap_or(0),
+            properties: Properties {
+                key: chunk.keys.get(at).copied().unwrap_or(0),
+                expires_at: chunk.expiries.get(at).copied().unwrap_or(0),
+            },
             at: chunk.time(at),
-            expires_at: chunk.expiries.get(at).copied().unwrap_or(0),
         })
     }
 
@@ -245,14 +246,15 @@ impl Messages {
         debug_assert_eq!(chunk.length, at, "sequences are given without gaps");
         let time = chunk.note_time(facts.at);
         chunk.push(Some(facts.size), time);
-        if facts.key != 0 || !chunk.keys.is_empty() {
+        let Properties { key, expires_at } = facts.properties;
+        if key != 0 || !chunk.keys.is_empty() {
             chunk.keys.resize(at, 0);
-            chunk.keys.push(facts.key);
+            chunk.keys.push(key);
         }
-        if facts.expires_at != 0 || !chunk.expiries.is_empty() {
+        if expires_at != 0 || !chunk.expiries.is_empty() {
             chunk.expiries.resize(at, 0);
-            chunk.expiries.push(facts.expires_at);
-            chunk.note_expiry(facts.expires_at);
+            chunk.expiries.push(expires_at);
+            chunk.note_expiry(expires_at);
         }
         self.count += 1;
         self.bytes += u64::from(facts.size);
@@ -392,7 +394,7 @@ mod tests {
             let size = u32::try_from(seq % 7).unwrap();
             let key = if seq % 5 == 0 { seq + 1 } else { 0 };
             let expires_at = if seq % 3 == 0 { 9_000 + seq } else { 0 };
-            messages.push(seq, Facts { size, key, at: 1_000 + seq / 10, expires_at });
+            messages.push(seq, Facts { size, properties: Properties { key, expires_at }, at: 1_000 + seq / 10 });
         }
         messages
     }
@@ -430,7 +432,7 @@ mod tests {
     fn a_stored_chunk_is_pinned() {
         let mut messages = Messages::default();
         for (seq, size, at) in [(1, 5, 1_000), (2, 300, 1_003), (3, 0, 1_003)] {
-            messages.push(seq, Facts { size, key: 0, at, expires_at: 0 });
+            messages.push(seq, Facts { size, properties: Properties { key: 0, expires_at: 0 }, at });
         }
         messages.remove(2);
         let mut bytes = Vec::new();
@@ -443,13 +445,14 @@ mod tests {
     fn a_message_that_comes_long_after_its_neighbours_keeps_its_time() {
         const DAY: Millis = 24 * 60 * 60 * 1_000;
         let mut messages = Messages::default();
-        (0..200).for_each(|day| messages.push(day, Facts { size: 1, key: day % 2, at: day * DAY, expires_at: 0 }));
+        (0..200)
+            .for_each(|day| messages.push(day, Facts { size: 1, properties: Properties { key: day % 2, expires_at: 0 }, at: day * DAY }));
         let mut bytes = Vec::new();
         messages.encode_chunk(0, &mut bytes);
         let mut copy = Messages::default();
         copy.decode_chunk(0, &mut Decoder::new(&bytes)).unwrap();
         for messages in [&mut messages, &mut copy] {
-            messages.push(200, Facts { size: 1, key: 0, at: 200 * DAY, expires_at: 0 });
+            messages.push(200, Facts { size: 1, properties: Properties { key: 0, expires_at: 0 }, at: 200 * DAY });
             assert!((0..=200).all(|day| messages.get(day).unwrap().at == day * DAY && messages.first_since(day * DAY) == Some(day)));
         }
     }

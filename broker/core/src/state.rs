@@ -273,7 +273,7 @@ impl State {
         let mut expiry = None;
         for item in &publish.items {
             let seq = if item.due == 0 {
-                expiry = earlier(expiry, item.expires_at);
+                expiry = earlier(expiry, item.properties.expires_at);
                 Some(queue.push(now, item))
             } else {
                 self.dirty.delayed.insert((id, queue.delay(item)));
@@ -587,7 +587,7 @@ impl Queue {
     /// Stores a message under the next sequence.
     fn push(&mut self, now: Millis, item: &Item) -> Seq {
         let seq = self.next_seq;
-        self.messages.push(seq, Facts { size: item.size, key: item.key, at: now, expires_at: item.expires_at });
+        self.messages.push(seq, Facts { size: item.size, properties: item.properties, at: now });
         self.next_seq += 1;
         seq
     }
@@ -595,7 +595,7 @@ impl Queue {
     /// Stores a message until it falls due.
     fn delay(&mut self, item: &Item) -> DelayedKey {
         let key = DelayedKey { due: item.due, number: self.next_delayed };
-        self.delayed.insert(key, DelayedMessage { size: item.size, key: item.key, expires_at: item.expires_at });
+        self.delayed.insert(key, DelayedMessage { size: item.size, properties: item.properties });
         self.next_delayed += 1;
         key
     }

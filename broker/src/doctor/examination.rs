@@ -12,7 +12,7 @@ use prost::Message as _;
 use qwerq_contracts::Contract;
 use qwerq_core::entry::{Moved, Origin, Publish};
 use qwerq_core::stored::key_hash;
-use qwerq_core::{Body, Entry, Facts, Millis, QueueId, RowChange, Space, State, facts_key, facts_row};
+use qwerq_core::{Body, Entry, Facts, Millis, Properties, QueueId, RowChange, Space, State, facts_key, facts_row};
 use qwerq_proto::wire;
 
 use super::report::{Finding, Report};
@@ -476,7 +476,7 @@ fn facts_of(stored: &[u8]) -> Facts {
     let message = wire::Delivered::decode(stored).unwrap_or_default();
     let headers = message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
     let size = u32::try_from(message.payload.len() + headers).unwrap_or(u32::MAX - 1);
-    Facts { size, key: key_hash(&message.ordering_key), at: message.published_at_ms, expires_at: 0 }
+    Facts { size, properties: Properties { key: key_hash(&message.ordering_key), expires_at: 0 }, at: message.published_at_ms }
 }
 
 /// The part of an entry that is right whatever came before it.

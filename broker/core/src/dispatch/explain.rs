@@ -146,7 +146,7 @@ impl Dispatch {
             let attempts = group.attempts().get(&seq).map_or(0, |attempt| attempt.ended);
             return Obstacle::BackingOff { attempts, remaining_ms: until.saturating_sub(now) };
         }
-        if let Some(holder) = run.key_holder(facts.key).filter(|holder| *holder != seq) {
+        if let Some(holder) = run.key_holder(facts.properties.key).filter(|holder| *holder != seq) {
             return Obstacle::KeyBlocked { by: holder, because: Box::new(self.explain_message(state, now, key, holder)) };
         }
         let waits_alone = run.suspects.contains(&seq) || (run.ready.contains(&seq) && is_suspect(queue, group, seq));
@@ -171,7 +171,7 @@ impl Dispatch {
         let (Some((queue, group)), Some(run)) = (find(state, key), self.groups.get(&key)) else { return nothing };
         let fresh = || {
             let mut fresh = run.fresh(queue, group).take(LOOKED_AT_MAX);
-            fresh.find(|seq| queue.messages().get(*seq).is_some_and(|facts| facts.key == hash))
+            fresh.find(|seq| queue.messages().get(*seq).is_some_and(|facts| facts.properties.key == hash))
         };
         let Some(seq) = run.key_holder(hash).or_else(fresh) else { return nothing };
         Head { seq: Some(seq), obstacle: self.explain_message(state, now, key, seq) }

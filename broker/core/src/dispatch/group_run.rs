@@ -185,7 +185,7 @@ impl GroupRun {
             if facts.is_expired(now) {
                 continue;
             }
-            if self.lock_key(facts.key, seq) {
+            if self.lock_key(facts.properties.key, seq) {
                 return Some(Picked { seq, bytes: facts.size, attempt: 1, at: facts.at });
             }
         }
@@ -204,7 +204,7 @@ impl GroupRun {
 
     /// Whether a message waits for another one of its ordering key.
     pub(crate) fn waits_for_key(&self, queue: &Queue, seq: Seq) -> bool {
-        let key = queue.messages().get(seq).map_or(0, |facts| facts.key);
+        let key = queue.messages().get(seq).map_or(0, |facts| facts.properties.key);
         self.key_holder(key).is_some_and(|holder| holder != seq)
     }
 

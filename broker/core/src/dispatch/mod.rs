@@ -218,7 +218,7 @@ impl Dispatch {
         run.skipped = group.skipped();
         for (seq, attempt) in group.attempts() {
             if let Some(facts) = queue.messages().get(*seq) {
-                run.lock_key(facts.key, *seq);
+                run.lock_key(facts.properties.key, *seq);
             }
             run.backing_off.insert(*seq, attempt.not_before);
             self.retries.insert((attempt.not_before, key, *seq));

@@ -6,6 +6,7 @@ use super::moved::Origin;
 use super::put_head;
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::ids::{MessageId, Millis, QueueId};
+use crate::properties::Properties;
 
 const ITEM_HAS_KEY: u8 = 1;
 const ITEM_HAS_DEDUP: u8 = 2;
@@ -18,29 +19,25 @@ const ITEM_FLAGS: u8 = ITEM_HAS_KEY | ITEM_HAS_DEDUP | ITEM_HAS_DUE | ITEM_HAS_E
 pub struct Item {
     /// Payload and headers, in bytes: what limits count.
     pub size: u32,
-    /// Hash of the ordering key; 0: none.
-    pub key: u64,
+    /// What travels with the message.
+    pub properties: Properties,
     /// When it falls due; 0: at once, and it gets its sequence with this entry.
     pub due: Millis,
-    /// When it expires; 0: never.
-    pub expires_at: Millis,
     /// Where the stored form lies in the record's payload.
     pub stored: Range<u32>,
     /// The idempotency key, with the id that a duplicate is answered with.
     pub dedup: Option<Box<(String, MessageId)>>,
 }
 
-/// What an item says of its message beside the stored form.
-#[derive(Debug, Clone, Default)]
+/// What an item says of its message beside the stored form. It has no default, so that each writer names every field.
+#[derive(Debug, Clone)]
 pub struct ItemHead {
     /// Payload and headers, in bytes.
     pub size: u32,
-    /// Hash of the ordering key; 0: none.
-    pub key: u64,
+    /// What travels with the message.
+    pub properties: Properties,
     /// When it falls due; 0: at once.
     pub due: Millis,
-    /// When it expires; 0: never.
-    pub expires_at: Millis,
     /// The idempotency key, with the id that a duplicate is answered with.
     pub dedup: Option<(String, MessageId)>,
 }
@@ -76,7 +73,8 @@ impl ItemWriter {
     /// # Panics
     /// When the entry grows to 4 GiB; frames are far smaller.
     pub fn item(&mut self, out: &mut Vec<u8>, head: ItemHead, store: impl FnOnce(&mut Vec<u8>)) {
-        let ItemHead { size, key, due, expires_at, dedup } = head;
+        let ItemHead { size, properties, due, dedup } = head;
+        let Properties { key, expires_at } = properties;
         let flag = |given: bool, flag: u8| if given { flag } else { 0 };
         out.push(
             flag(key != 0, ITEM_HAS_KEY)
@@ -107,7 +105,7 @@ impl ItemWriter {
         out[length_at..from].copy_from_slice(&length.to_le_bytes());
         let offset = u32::try_from(from - self.start).expect("an entry is far below 4 GiB");
         self.positioned += u32::from(due == 0);
-        self.items.push(Item { size, key, due, expires_at, stored: offset..offset + length, dedup: dedup.map(Box::new) });
+        self.items.push(Item { size, properties, due, stored: offset..offset + length, dedup: dedup.map(Box::new) });
     }
 
     /// How many items so far get a position at once.
@@ -146,7 +144,7 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
         let length = u32::from_le_bytes(from.array()?);
         let start = u32::try_from(from.at()).map_err(|_| DecodeError::Truncated)?;
         from.take(length as usize)?;
-        items.push(Item { size, key, due, expires_at, stored: start..start + length, dedup });
+        items.push(Item { size, properties: Properties { key, expires_at }, due, stored: start..start + length, dedup });
     }
     Ok(items)
 }

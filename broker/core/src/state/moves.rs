@@ -29,7 +29,7 @@ impl State {
         let mut expiry = None;
         for at in &taken {
             let seq = queue.push(now, &items[*at]);
-            expiry = earlier(expiry, items[*at].expires_at);
+            expiry = earlier(expiry, items[*at].properties.expires_at);
             if let Some((key, id)) = items[*at].dedup.as_deref()
                 && queue.dedup.fell_due(key, *id, seq)
             {

@@ -6,8 +6,8 @@ use qwerq_core::dispatch::{Bounds, DeadLetter, GroupKey, Head, Obstacle, Subscri
 use qwerq_core::entry::{Applied, AttemptEnded, ItemHead, ItemWriter, MOVED_KIND, Origin, PUBLISH_KIND, Settle};
 use qwerq_core::stored::key_hash;
 use qwerq_core::{
-    Admission, Body, Delivery, Dispatch, Entry, GroupId, LeaseId, MessageId, Millis, NewMessage, Pending, Proposal, QueueId, QueueOptions,
-    Rejection, RowChange, Seq, SessionId, State, SubscriptionKey,
+    Admission, Body, Delivery, Dispatch, Entry, GroupId, LeaseId, MessageId, Millis, NewMessage, Pending, Properties, Proposal, QueueId,
+    QueueOptions, Rejection, RowChange, Seq, SessionId, State, SubscriptionKey,
 };
 
 const QUEUE: QueueId = QueueId(0);
@@ -214,7 +214,7 @@ impl Scenario {
                     let dedup = (!idempotency_key.is_empty()).then(|| (idempotency_key.to_owned(), id));
                     let due = if delay.is_empty() { 0 } else { self.now + millis(delay) };
                     let expires_at = if ttl.is_empty() { 0 } else { due.max(self.now) + millis(ttl) };
-                    let head = ItemHead { size: SIZE, key: key_hash(ordering_key), due, expires_at, dedup };
+                    let head = ItemHead { size: SIZE, properties: Properties { key: key_hash(ordering_key), expires_at }, due, dedup };
                     writer.item(&mut payload, head, |out| out.extend_from_slice(name.as_bytes()));
                     names.push((name.to_owned(), due != 0));
                 }
@@ -239,7 +239,7 @@ impl Scenario {
 
     fn publish_invalid(&mut self, name: &str) {
         self.dead_letters.push(NamedDeadLetter { name: name.to_owned(), seq: 0, group: None, text: format!("{name} invalid") });
-        self.move_messages(&Origin::Invalid { queue: QUEUE, count: 1 }, &[(name.to_owned(), ItemHead::default())]);
+        self.move_messages(&Origin::Invalid { queue: QUEUE, count: 1 }, &[(name.to_owned(), head(PLAIN))]);
     }
 
     /// Commits a move; the names go with the messages.
@@ -247,7 +247,7 @@ impl Scenario {
         let mut payload = Vec::new();
         let mut writer = ItemWriter::begin_moved(&mut payload, self.now, origin);
         for (name, head) in items {
-            writer.item(&mut payload, ItemHead { size: SIZE, ..head.clone() }, |out| out.extend_from_slice(name.as_bytes()));
+            writer.item(&mut payload, head.clone(), |out| out.extend_from_slice(name.as_bytes()));
         }
         let Applied::Moved { to, first, moved, .. } = self.commit_payload(MOVED_KIND, payload) else { return };
         for (seq, at) in (first..).zip(moved) {
@@ -266,9 +266,9 @@ impl Scenario {
         let (name, source) = (self.names[&(queue, seq)].clone(), self.state.queue(queue).expect("it holds the message"));
         let whose = group.map_or("nobody", |group| source.groups()[&group].name.as_str());
         let text = format!("{name} {} of {whose} after {attempts}", reason.word());
-        let key = source.messages().get(seq).map_or(0, |facts| facts.key);
+        let properties = source.messages().get(seq).map_or(PLAIN, |facts| facts.properties.of_dead_letter());
         self.dead_letters.push(NamedDeadLetter { name: name.clone(), seq: 0, group, text });
-        self.move_messages(&Origin::Failed { queue, group, seqs: vec![seq] }, &[(name, ItemHead { key, ..ItemHead::default() })]);
+        self.move_messages(&Origin::Failed { queue, group, seqs: vec![seq] }, &[(name, head(properties))]);
     }
 
     fn show_dead_letters(&mut self) {
@@ -295,7 +295,7 @@ impl Scenario {
             ["to", queue] => (self.queue(queue).expect("a queue of the scenario").id, None),
             other => panic!("no redrive is called {other:?}"),
         };
-        self.move_messages(&Origin::Redriven { from, seqs, to, only }, &[(name.to_owned(), ItemHead::default())]);
+        self.move_messages(&Origin::Redriven { from, seqs, to, only }, &[(name.to_owned(), head(PLAIN))]);
     }
 
     // Consumers come, and go.
@@ -458,7 +458,7 @@ impl Scenario {
                 let name = self.delayed_names[&key.number].clone();
                 let dedup =
                     self.state.queue(queue).expect("looked up").key_of_delayed(id_of(&name)).map(|key| (key.to_owned(), id_of(&name)));
-                let head = ItemHead { key: delayed.key, expires_at: delayed.expires_at, dedup, ..ItemHead::default() };
+                let head = ItemHead { dedup, ..head(delayed.properties) };
                 (key, (name, head))
             })
             .unzip();
@@ -537,4 +537,12 @@ fn most(text: &str) -> Bounds {
 fn millis(text: &str) -> Millis {
     let (number, unit) = text.strip_suffix("ms").map_or_else(|| (text.trim_end_matches('s'), 1_000), |number| (number, 1));
     number.parse::<Millis>().expect("a number with ms or s") * unit
+}
+
+/// The properties of a message without an ordering key or a time to live.
+const PLAIN: Properties = Properties { key: 0, expires_at: 0 };
+
+/// The head of a message that moves.
+fn head(properties: Properties) -> ItemHead {
+    ItemHead { size: SIZE, properties, due: 0, dedup: None }
 }

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
-use qwerq_core::stored::{Content, key_hash};
-use qwerq_core::{Body, GroupId, MessageId, NewMessage, Queue, QueueId, Seq, Space};
+use qwerq_core::stored::Content;
+use qwerq_core::{Body, GroupId, MessageId, NewMessage, Properties, Queue, QueueId, Seq, Space};
 use qwerq_proto::wire;
 use qwerq_proto::{ErrorCode, Opcode, name};
 
@@ -31,7 +31,7 @@ const LETTERS_LOOKED_AT_MAX: usize = 10_000;
 /// Dead letters that were chosen, and where to go on.
 struct Chosen {
     queue: QueueId,
-    dead_letters: Vec<(Seq, wire::Delivered)>,
+    dead_letters: Vec<(Seq, Properties, wire::Delivered)>,
     /// None when the request has as many as it wants.
     next: Option<Seq>,
     /// The same for whoever reads page by page.
@@ -69,7 +69,8 @@ impl Admin<'_> {
         let reply = match self.choose(&wanted)? {
             Ok(chosen) => {
                 let next_seq = chosen.next_page;
-                let messages = chosen.dead_letters.into_iter().map(|(seq, dead_letter)| wire::Delivered { seq, ..dead_letter }).collect();
+                let messages =
+                    chosen.dead_letters.into_iter().map(|(seq, _, dead_letter)| wire::Delivered { seq, ..dead_letter }).collect();
                 reply::frame(asker, Opcode::Fetched, &wire::Fetched { messages, next_seq })
             }
             Err(error) => reply::error(asker, &error),
@@ -84,9 +85,9 @@ impl Admin<'_> {
             Ok(Chosen { queue, dead_letters, next, .. }) => {
                 let messages = dead_letters.len() as u64;
                 if !dead_letters.is_empty() {
-                    let sources = dead_letters.iter().filter_map(|(_, dead_letter)| source_of(dead_letter)).collect();
+                    let sources = dead_letters.iter().filter_map(|(_, _, dead_letter)| source_of(dead_letter)).collect();
                     self.forget_keys(&wanted.queue, &sources);
-                    self.push(Body::Removed { queue, seqs: dead_letters.into_iter().map(|(seq, _)| seq).collect() });
+                    self.push(Body::Removed { queue, seqs: dead_letters.into_iter().map(|(seq, ..)| seq).collect() });
                     self.push_record(wire::AuditRecord {
                         action: "dlq.purge".to_owned(),
                         queue: wanted.queue.clone(),
@@ -163,7 +164,7 @@ impl Admin<'_> {
         let mut outcome = wire::Redriven { next_seq: chosen.next, ..wire::Redriven::default() };
         let mut by_group: BTreeMap<Option<GroupId>, (Vec<Seq>, Vec<MovedMessage>)> = BTreeMap::new();
         let anew = redrive.all_groups || !redrive.to.is_empty();
-        for (seq, mut dead_letter) in chosen.dead_letters {
+        for (seq, properties, mut dead_letter) in chosen.dead_letters {
             if let Some(payload) = &redrive.payload {
                 dead_letter.payload = payload.clone();
                 // Whatever the dead letter was accepted under, these bytes were not.
@@ -171,7 +172,7 @@ impl Admin<'_> {
             }
             let admitted = match header(&dead_letter, REASON) == Some(Reason::Damaged.word()) && redrive.payload.is_none() {
                 true => Err(ErrorCode::InvalidArgument.with("the disk has damaged this message: redrive it with the payload that it had")),
-                false => self.admit_dead_letter(to, &dead_letter, anew),
+                false => self.admit_dead_letter(to, &dead_letter, properties, anew),
             };
             match admitted {
                 Ok((only, message)) => {
@@ -207,6 +208,7 @@ impl Admin<'_> {
         &mut self,
         to: QueueId,
         dead_letter: &wire::Delivered,
+        properties: Properties,
         anew: bool,
     ) -> Result<(Option<GroupId>, MovedMessage), wire::Error> {
         let queue = self.state().queue(to).expect("just looked up");
@@ -232,7 +234,7 @@ impl Admin<'_> {
         };
         content.encode(&mut stored);
         let size = u32::try_from(size).expect("a message fits a frame");
-        Ok((only, MovedMessage { head: ItemHead { size, key: key_hash(&dead_letter.ordering_key), ..ItemHead::default() }, stored }))
+        Ok((only, MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }))
     }
 
     /// The version of the target's contract that a dead letter keeps: the active one, else the one that it was accepted under.
@@ -282,7 +284,7 @@ impl Admin<'_> {
             let Some(dead_letter) = dead_letter else { continue };
             if matches(wanted, &dead_letter) {
                 bytes += facts.size as usize;
-                dead_letters.push((seq, dead_letter));
+                dead_letters.push((seq, facts.properties, dead_letter));
             }
         }
         let next_page = next;

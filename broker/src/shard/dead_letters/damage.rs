@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::{ItemHead, Origin};
 use qwerq_core::stored::{Content, Fields};
-use qwerq_core::{Body, MessageId, Millis, QueueId, Seq, Space, State};
+use qwerq_core::{Body, MessageId, Millis, Properties, QueueId, Seq, Space, State};
 
 use crate::limits::DEAD_LETTER_OVERHEAD_BYTES;
 
@@ -119,5 +119,7 @@ fn substitute(queue: &str, seq: Option<u64>, damage: &Damage, now: Millis) -> Mo
     let cause = Cause { reason: Reason::Damaged.word(), error: &damage.what, queue, seq, group: None, attempts: 0, first_at: now, now };
     let size = cause.append(&mut stored);
     let size = u32::try_from(size).expect("headers are short");
-    MovedMessage { head: ItemHead { size, ..ItemHead::default() }, stored }
+    // The stored form has no ordering key either.
+    let properties = Properties { key: 0, expires_at: 0 };
+    MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }
 }

@@ -129,7 +129,7 @@ impl Shard {
         };
         let added = cause.append(&mut stored);
         let size = facts.size.saturating_add(u32::try_from(added).unwrap_or(u32::MAX));
-        Ok(Some(MovedMessage { head: ItemHead { size, key: facts.key, ..ItemHead::default() }, stored }))
+        Ok(Some(MovedMessage { head: ItemHead { size, properties: facts.properties.of_dead_letter(), due: 0, dedup: None }, stored }))
     }
 }
 

@@ -44,7 +44,7 @@ impl Shard {
             let Some(stored) = self.payloads.with_in((queue, Space::Delayed), key.number, <[u8]>::to_vec)? else { continue };
             let dedup = self.key_of(queue, &stored);
             bytes += stored.len() + dedup.as_ref().map_or(0, |(key, _)| key.len());
-            let head = ItemHead { size: message.size, key: message.key, expires_at: message.expires_at, dedup, ..ItemHead::default() };
+            let head = ItemHead { size: message.size, properties: message.properties, due: 0, dedup };
             moved.push(MovedMessage { head, stored });
             keys.push(*key);
         }

@@ -8,7 +8,7 @@ use qwerq_core::dispatch::{GroupKey, Reason};
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::options::{OnInvalid, SchemaMode};
 use qwerq_core::stored::{Content, key_hash};
-use qwerq_core::{Admission, MessageId, Millis, NewMessage, Obstacle, Queue, QueueId, QueueOptions, Rejection};
+use qwerq_core::{Admission, MessageId, Millis, NewMessage, Obstacle, Properties, Queue, QueueId, QueueOptions, Rejection};
 use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, name};
 
@@ -94,9 +94,8 @@ impl Shard {
                         let (due, expires_at) = times(options, item, now, item.deliver_at_ms.map(|wall| self.clock.when(wall)));
                         let head = ItemHead {
                             size: u32::try_from(size).expect("admission checked the size"),
-                            key: key_hash(&item.ordering_key),
+                            properties: properties(item, expires_at),
                             due,
-                            expires_at,
                             dedup: (!item.idempotency_key.is_empty()).then(|| (item.idempotency_key.clone(), id)),
                         };
                         let content = content(item, id, self.clock.wall_at(now), command.schema_version);
@@ -292,7 +291,7 @@ fn invalid_message(command: &PublishCommand, position: usize, id: MessageId, err
     };
     let size = message_size(item) + cause.append(&mut stored) as u64;
     let size = u32::try_from(size).expect("a frame is smaller");
-    MovedMessage { head: ItemHead { size, key: key_hash(&item.ordering_key), ..ItemHead::default() }, stored }
+    MovedMessage { head: ItemHead { size, properties: properties(item, 0).of_dead_letter(), due: 0, dedup: None }, stored }
 }
 
 /// An atomic publish is stored in one batch or not at all.
@@ -322,6 +321,11 @@ fn content(
         ordering_key: &item.ordering_key,
         payload: &item.payload,
     }
+}
+
+/// The properties that an item begins with.
+fn properties(item: &PublishItem, expires_at: Millis) -> Properties {
+    Properties { key: key_hash(&item.ordering_key), expires_at }
 }
 
 /// When an item falls due (0: at once) and when it expires (0: never). A ttl counts from being due. All times are logical ones.

@@ -58,7 +58,7 @@ impl Queue {
         for (seq, stored) in &self.stored {
             let facts = messages.get(*seq).unwrap();
             let expected = (stored.size, stored.key, stored.at, stored.expires_at);
-            assert_eq!((facts.size, facts.key, facts.at, facts.expires_at), expected, "{name} {seq}");
+            assert_eq!((facts.size, facts.properties.key, facts.at, facts.properties.expires_at), expected, "{name} {seq}");
             // Looked up by time: the first one of its time.
             if seq % 61 == 0 {
                 let first = self.stored.iter().find(|(_, other)| other.at >= stored.at).map(|(seq, _)| *seq);
@@ -66,7 +66,7 @@ impl Queue {
             }
         }
         let delayed = self.delayed.iter().map(|(key, delayed)| (*key, delayed.size, delayed.key, delayed.expires_at));
-        let given = queue.delayed().iter().map(|(key, delayed)| (key, delayed.size, delayed.key, delayed.expires_at));
+        let given = queue.delayed().iter().map(|(key, delayed)| (key, delayed.size, delayed.properties.key, delayed.properties.expires_at));
         assert_eq!(given.collect::<Vec<_>>(), delayed.collect::<Vec<_>>(), "delayed messages of {name}");
         assert_eq!(queue.groups().keys().collect::<Vec<_>>(), self.groups.keys().collect::<Vec<_>>(), "groups of {name}");
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::entry::{Applied, AttemptEnded, Body, Cause, Item, Publish, Settle};
 use qwerq_core::options::Mode;
-use qwerq_core::{DelayedKey, GroupId, MessageId, Millis, QueueId, QueueOptions, Seq, Space};
+use qwerq_core::{DelayedKey, GroupId, MessageId, Millis, Properties, QueueId, QueueOptions, Seq, Space};
 
 use super::group::{Attempt, Group};
 use super::{Delayed, Model, Queue, Remembered, Stored};
@@ -117,7 +117,7 @@ impl Model {
             first,
             count: u32::try_from(live().count()).unwrap(),
             first_delayed,
-            expiry: earliest(live().map(|item| item.expires_at)),
+            expiry: earliest(live().map(|item| item.properties.expires_at)),
         }
     }
 
@@ -224,7 +224,7 @@ impl Queue {
     pub(super) fn push(&mut self, at: Millis, item: &Item, message: u64, copy: u64) -> Seq {
         let seq = self.next_seq;
         self.next_seq += 1;
-        let Item { size, key, expires_at, .. } = *item;
+        let Item { size, properties: Properties { key, expires_at }, .. } = *item;
         self.stored.insert(seq, Stored { size, key, at, expires_at, message, copy, dead_letter_of: None });
         seq
     }
@@ -232,7 +232,7 @@ impl Queue {
     fn delay(&mut self, item: &Item, message: u64) {
         let at = DelayedKey { due: item.due, number: self.next_delayed };
         self.next_delayed += 1;
-        self.delayed.insert(at, Delayed { size: item.size, key: item.key, expires_at: item.expires_at, message });
+        self.delayed.insert(at, Delayed { size: item.size, key: item.properties.key, expires_at: item.properties.expires_at, message });
     }
 
     /// What a group that begins at `floor` counts as settled: what lies before it, and what is gone.

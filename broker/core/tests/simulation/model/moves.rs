@@ -51,7 +51,7 @@ impl Model {
                 group.settle(seq);
             }
         }
-        let expiry = earliest(taken.iter().map(|at| items[*at].expires_at));
+        let expiry = earliest(taken.iter().map(|at| items[*at].properties.expires_at));
         Applied::Moved { origin: origin.clone(), to, first, moved: taken, expiry }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use qwerq_core::dispatch::{DeadLetter, Reason};
 use qwerq_core::entry::{ItemHead, ItemWriter, MOVED_KIND, Moved, Origin};
-use qwerq_core::{Body, GroupId, Millis, QueueId, Seq};
+use qwerq_core::{Body, GroupId, Millis, Properties, QueueId, Seq};
 
 use super::batch::Waiting;
 use super::{World, count};
@@ -41,7 +41,7 @@ impl World {
                 let message = self.model.queues[&queue].delayed[key].message;
                 let known = self.state.queue(queue).expect("the model has it").key_of_delayed(id_of(message));
                 let dedup = known.map(|key| (key.to_owned(), id_of(message)));
-                let head = ItemHead { size: delayed.size, key: delayed.key, expires_at: delayed.expires_at, dedup, ..ItemHead::default() };
+                let head = ItemHead { size: delayed.size, properties: delayed.properties, due: 0, dedup };
                 (head, stored_form(message))
             });
             let (items, keys) = (items.collect(), due.iter().map(|(key, _)| *key).collect());
@@ -74,7 +74,10 @@ impl World {
     /// A stored message in the form in which it arrives elsewhere: no ttl, no delay, no idempotency key.
     fn arriving(&self, queue: QueueId, seq: Seq) -> (ItemHead, Vec<u8>) {
         let stored = &self.model.queues[&queue].stored[&seq];
-        (ItemHead { size: stored.size, key: stored.key, ..ItemHead::default() }, stored_form(stored.message))
+        (
+            ItemHead { size: stored.size, properties: Properties { key: stored.key, expires_at: 0 }, due: 0, dedup: None },
+            stored_form(stored.message),
+        )
     }
 
     /// Dead letters of one group go back to it, to all groups, or to another queue.
