@@ -1,8 +1,8 @@
-//! The two clocks of a shard. The core counts in logical time: it never goes back, counts the time that the machine sleeps, and no step of
-//! the wall clock changes it, so that a wrong clock ends no lease and lets nothing expire. Users give and see times of the wall clock.
+//! The two clocks of a shard. The core counts in logical time. Logical time never goes back, includes the time that the machine sleeps, and
+//! ignores steps of the wall clock. So a wrong wall clock ends no lease and lets no message expire. Users give and see wall-clock times.
 //!
-//! A clock knows how far the wall clock was ahead at each time, so that both can be told from each other. The state keeps that for the next
-//! run of the broker, and the next leader.
+//! The clock records each change of the offset between the two, so that it can convert in both directions. The state stores the offsets for
+//! the next run of the broker, and for the next leader.
 
 use std::time::Duration;
 
@@ -11,11 +11,10 @@ use qwerq_core::{Body, Millis, State};
 use super::Shard;
 use crate::cluster::runtime;
 
-/// By how much the wall clock must have moved against the logical one to be followed. Two looks at clocks take less, and a clock that is
-/// corrected gently takes the other one along.
+/// A smaller change of the offset is no step. Reading two clocks takes less, and a gradual correction moves both clocks.
 const STEP_MS: u64 = 100;
 
-/// Waiting is measured by a clock that stands still while the machine sleeps, so nobody waits longer without a look at this one.
+/// A wait does not count the time that the machine sleeps, so the shard reads the logical clock at least this often.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Gives `now`.
@@ -29,7 +28,7 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    /// Goes on behind the last recorded time, as far from the wall clock as it was.
+    /// Continues after the last recorded time, with the last recorded offset.
     pub(super) fn after(state: &State) -> Clock {
         Clock::starting(state.clock(), state.wall_clock(), wall_clock())
     }
@@ -37,8 +36,8 @@ impl Clock {
     fn starting(recorded: Millis, known: &[(Millis, i64)], wall: Millis) -> Clock {
         let ahead: Vec<_> = [(0, 0)].iter().chain(known).copied().collect();
         let last = ahead.last().expect("there is the first").1;
-        // A clock that was set back may have been put right since, or another node's may be right: logical time must not jump by what it lacked.
-        // No time of this run is one of an earlier run's: message ids rest on that.
+        // A clock that was set back may be correct again, or this may be another node. Logical time must not jump by that difference. Every
+        // time of this run is later than all times of earlier runs, because message ids depend on that.
         let base = wall.saturating_add_signed(-last.max(0)).max(recorded + 1);
         Clock { started: runtime::steady(), base, ahead }
     }
@@ -70,7 +69,7 @@ impl Clock {
         shown.find(|(at, end)| at < end).map_or(Millis::MAX, |(at, _)| at)
     }
 
-    /// How long to wait for a logical time at most before the next look.
+    /// How long to wait for a logical time before reading the clock again.
     pub(super) fn until(&self, at: Millis) -> Duration {
         Duration::from_millis(at.saturating_sub(self.now())).min(LOOK_AGAIN)
     }

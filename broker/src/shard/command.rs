@@ -73,10 +73,10 @@ pub struct ActivateCommand {
     pub check: Check,
 }
 
-/// Whom a break must hit to refuse a version.
+/// Which clients a breaking change must affect for the broker to refuse a version.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Protected {
-    /// Whoever keeps the queue's rule.
+    /// Any client that relies on the queue's compatibility rule.
     #[default]
     Everybody,
     /// A client that the broker knows.
@@ -100,9 +100,9 @@ impl Protected {
 /// The compatibility check of a command, as far as it has come.
 #[derive(Debug, Default)]
 pub struct Check {
-    /// What a comparison said.
+    /// The result of the comparison, if there was one.
     pub verdict: Option<Verdict>,
-    /// Where the shard says what it wants compared before it answers. Dropped without a word: it has answered.
+    /// The shard sends here what the connection must compare first. If it drops the sender instead, it has answered the request.
     pub wanted: Option<oneshot::Sender<Box<Compare>>>,
 }
 
@@ -133,15 +133,15 @@ pub enum Command {
         client_version: String,
         /// It wants to hear of contracts that change.
         schema_events: bool,
-        /// It speaks of the cluster only, to whichever node this is.
+        /// It only sends requests about the cluster, which any node answers.
         any_node: bool,
     },
     /// A connection is gone.
     Closed {
         /// The connection.
         session: SessionId,
-        /// The broker ended it, so nothing counts as an attempt. A client that leaves in order has unsubscribed before; one that was
-        /// killed looks no different from here.
+        /// The broker closed it, so its leases do not count as attempts. A client that leaves in order has unsubscribed before. The shard
+        /// cannot tell it from a client that was killed.
         graceful: bool,
     },
     /// A sign of life.
@@ -150,7 +150,7 @@ pub enum Command {
     Unheard(SessionId),
     /// The broker reads from it again.
     Listening(SessionId),
-    /// A connection wants to know when the shard has come to this; then the sender is dropped.
+    /// The shard drops the sender when it reaches this command. So a connection learns that its earlier commands are handled.
     Mark(oneshot::Sender<()>),
     /// A request whose answer may be large. It waits until there is room for the answer; when the answer is made, the sender is dropped.
     LargeReply(Box<Command>, oneshot::Sender<()>),
@@ -189,7 +189,7 @@ pub enum Command {
     QueueList(Asker, wire::QueueList),
     /// AUDIT.
     Audit(Asker, wire::Audit),
-    /// Somebody has changed what is not the shard's.
+    /// A change outside of the shard that belongs in the audit trail.
     Audited(Arc<Caller>, Box<wire::AuditRecord>),
     /// GROUP_CREATE.
     GroupCreate(Asker, wire::GroupRequest),
@@ -231,13 +231,13 @@ pub enum Command {
     TokenRevoke(Asker, wire::TokenRevoke),
     /// TOKEN_LIST.
     TokenList(Asker),
-    /// Somebody wants to know what the shard holds: a part of the queues at a time, those behind a name.
+    /// Asks for the figures of the shard, and of one page of queues: those after the given name.
     Stats(GroupsOf, Arc<str>, oneshot::Sender<Stats>),
-    /// Somebody wants to know what one queue holds.
+    /// Asks for the figures of one queue.
     StatsOf(String, oneshot::Sender<Option<QueueStats>>),
     /// Who consumes; of one queue if named.
     Consumers(Option<String>, oneshot::Sender<Vec<ConsumerInfo>>),
-    /// Somebody wants to know from which queues messages are leased, by the ids of the leases; those that are stale have none.
+    /// Asks for the queue of each lease. A stale lease has none.
     LeasedFrom(Vec<Bytes>, oneshot::Sender<Vec<Option<Arc<str>>>>),
     /// A spare segment was written.
     Spare(Result<Spare<<DiskFiles as Files>::File>, JournalError>),

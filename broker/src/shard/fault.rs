@@ -52,7 +52,7 @@ pub enum Fault {
         /// Its index.
         index: u64,
     },
-    /// The shard cannot start anew: on the files that it has got from the cluster, or once the other nodes have said whether there is one.
+    /// The shard cannot start again: after a snapshot from the cluster, or after the other nodes have said whether a cluster exists.
     #[error("the node cannot go on with its data directory")]
     Restart(#[source] Box<super::StartError>),
     /// This node does not lead any more. The shard takes care of that itself; nobody else sees it.

@@ -77,7 +77,7 @@ const TURN_TIME: Duration = Duration::from_millis(20);
 
 /// One shard.
 pub struct Shard {
-    /// What it shares with the rest of the broker, and starts anew with.
+    /// What it shares with the rest of the broker. A shard that replaces this one starts with the same parts.
     parts: Parts,
     store: Arc<Store>,
     commands: Receiver<Command>,
@@ -96,7 +96,7 @@ pub struct Shard {
     frames: DeliverFrames,
     fetches: Fetches,
     large_replies: LargeReplies,
-    /// First sequences of the Publish entries that are applied and not answered yet, by position among all entries since the last answers.
+    /// For each entry that is applied but not answered yet: the sequence of its first message, or 0 if it is no Publish.
     firsts: Vec<u64>,
     scratch: Vec<u8>,
     latencies: Latencies,
@@ -106,13 +106,13 @@ pub struct Shard {
     /// Publishes that wait for a checkpoint, and what their connections sent after them.
     held: VecDeque<Command>,
     new_queues: NewQueues,
-    /// More is due than one turn moves.
+    /// More delayed messages are due than the last turn moved.
     more_due: bool,
     syncs: Syncs,
     stopping: bool,
     /// In a cluster: whether and how this shard serves.
     in_cluster: Option<Box<InCluster>>,
-    /// The files are to be replaced by what the cluster has sent.
+    /// A snapshot from the cluster is to replace the files.
     replaced: bool,
 }
 
@@ -133,7 +133,7 @@ impl Shard {
         self.run_watched(|_| {})
     }
 
-    /// The same; `watch` sees the shard between its turns.
+    /// Like [`Shard::run`]; `watch` sees the shard between its turns.
     fn run_watched(mut self, mut watch: impl FnMut(&Shard)) -> Result<Ended, Fault> {
         while !self.stopping {
             match self.turn(true) {
@@ -142,7 +142,7 @@ impl Shard {
             }
             watch(&self);
         }
-        // What came before the stop has been committed; whatever waits for a checkpoint is refused by silence and was never acknowledged.
+        // Everything before the stop is committed. Publishes that wait for a checkpoint get no reply, so they were never acknowledged.
         if let Some(journal) = self.log.journal() {
             journal.close()?;
         }
@@ -211,14 +211,14 @@ impl Shard {
                     let left = until.map_or(Duration::ZERO, |until| until.saturating_duration_since(began));
                     let left = left.max(self.pipeline.until_next());
                     let next = if left.is_zero() || self.log.is_empty() { None } else { runtime::receive(&self.commands, Some(left)) };
-                    // To wait is no work.
+                    // Waiting does not count as work.
                     began = runtime::now();
                     next
                 }
             };
             let Some(command) = next else { return Ok(false) };
             if matches!(command, Command::Committed) && self.in_cluster.is_none() {
-                // Whoever waits for that batch does not wait for this one.
+                // Clients that wait for the synced batch get their replies before this batch ends.
                 self.take_synced()?;
                 self.sessions.flush();
             }
@@ -302,7 +302,7 @@ impl Shard {
                 let _ = reply.send(self.consumers(queue.as_deref()));
             }
             Command::Stats(groups_of, after, reply) => {
-                // Whoever asked may have gone; then nobody misses the answer.
+                // The receiver may be gone; then nobody needs the answer.
                 let _ = reply.send(self.stats(groups_of, &after));
             }
             Command::StatsOf(queue, reply) => {
@@ -325,7 +325,7 @@ impl Shard {
                 self.payloads.prefetched(queue, seqs);
                 self.dispatch.payloads_ready(queue);
             }
-            // The turn looks for it by itself.
+            // It only wakes the shard. The turn takes committed batches by itself.
             Command::Committed => {}
             Command::Stop => self.stopping = true,
         }

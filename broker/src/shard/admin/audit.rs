@@ -1,7 +1,7 @@
 //! The audit trail: who has changed what, from where, and what came of it.
 //!
-//! A record goes into the batch of its change, so that both are durable or neither is. What is refused is summed up first
-//! (`metrics/denied.rs`). How long records are kept is the core's.
+//! A record goes into the same batch as its change, so that both are durable or neither is. Refusals are summed up first
+//! (`metrics/denied.rs`). The core decides how long records are kept.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ pub(in crate::shard) const RECORD_BYTES_MAX: usize = 4 << 10;
 /// Characters that are kept of what a client calls itself.
 const CLIENT_CHARS_MAX: usize = 64;
 
-/// What a change came to.
+/// The outcome of a change that succeeded.
 const DONE: &str = "done";
 
 /// What a command is to change: the action, and the queue.
@@ -96,7 +96,7 @@ impl Admin<'_> {
         self.push_done(record);
     }
 
-    /// Puts a record of a change into the batch that was made elsewhere.
+    /// Puts a record into the batch for a change that was made outside of the shard.
     pub(in crate::shard) fn deed_done(&mut self, caller: &Caller, record: wire::AuditRecord) {
         self.push_done(by(caller, record));
     }
@@ -105,14 +105,14 @@ impl Admin<'_> {
         self.push_audited(Audited::Change, wire::AuditRecord { at_ms: self.clock().wall(), outcome: DONE.to_owned(), ..record });
     }
 
-    /// The same for one that has all that it is to say.
+    /// Puts a complete record into the batch.
     fn push_audited(&mut self, what: Audited, record: wire::AuditRecord) {
-        // Each entry of a batch has another number, also where an older version reads it.
+        // Each record gets its own number, even for an older version that reads the entry.
         let number = self.state().next_audited() + self.entries_in_batch() as u64;
         self.push(Body::Audited { what, number, record: record.encode_to_vec() });
     }
 
-    /// What a record says of an entry; `None`: the entry is none of its business.
+    /// The record of an entry. `None`: such entries are not audited.
     fn record_of(&self, body: &Body) -> Option<wire::AuditRecord> {
         let schema_mode = self.parts().config.schema_mode;
         let record = |action: &str, queue: &str, subject: String, values| wire::AuditRecord {
@@ -198,7 +198,7 @@ impl Admin<'_> {
         self.own().answered + self.waiting_replies().len()
     }
 
-    /// Notes that a command was refused, if the last reply says so and has come since there were `before`.
+    /// Counts a refusal if the command's reply is an error. `before` is [`Admin::replies_made`] before the command.
     pub(in crate::shard) fn note_refusal(&self, (action, queue): (&'static str, String), before: usize) {
         let last = self.waiting_replies().last().filter(|_| self.replies_made() > before);
         let Some(Reply::Frames { session, bytes }) = last else { return };
@@ -253,12 +253,12 @@ pub(in crate::shard) fn until_denials_due(parts: &Parts, clock: &Clock) -> Optio
     parts.metrics.denials.until_due(clock.wall()).map(Duration::from_millis)
 }
 
-/// A record with whoever asked.
+/// Adds the caller to a record.
 fn by(caller: &Caller, record: wire::AuditRecord) -> wire::AuditRecord {
     wire::AuditRecord { who: caller.who.to_string(), from: caller.peer.to_string(), by: caller.way.to_string(), ..record }
 }
 
-/// Whom a refusal hits. Connections of one address are one.
+/// The caller as refusals are counted: all connections from one address count together.
 pub(crate) fn denied_to(caller: &Caller) -> Denied {
     let from = caller.peer.rsplit_once(':').map_or(&*caller.peer, |(address, _)| address);
     Denied { who: caller.who.to_string(), from: from.to_owned(), by: caller.way.to_string(), ..Denied::default() }

@@ -1,5 +1,5 @@
-//! What a new version of a contract breaks for the clients that read it: each is checked by the version that it was made for, and by the fields
-//! that it says it reads.
+//! Finds the clients that a new version of a contract breaks. Each reading client is checked against the version that it was generated
+//! from, and against the fields that it declares.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -10,20 +10,20 @@ use qwerq_proto::wire;
 use super::Admin;
 use super::clients::{Role, Seen, Who};
 
-/// Clients that are named beside a finding: so many that it breaks, and so many that it does not.
+/// A finding names at most this many clients that it breaks, and this many that it does not.
 const NAMED_MAX: usize = 20;
 
-/// The same of all findings together, as long as each can name one: an answer has to fit into a frame.
+/// The limit for all findings together, because the reply must fit into a frame. Each finding still names one client.
 const NAMED_IN_ALL_MAX: usize = 2_000;
 
-/// Versions that clients were made for and that are compared; those who were made for others are checked by the active one.
+/// At most this many of the clients' versions are compared. Clients of other versions are checked against the active one.
 const VERSIONS_MAX: usize = 20;
 
 /// The clients of a queue that read its messages or replies.
 pub(super) struct ReadingClients(Vec<(Seen, Reader)>);
 
 impl Admin<'_> {
-    /// Whoever reads the queue, for a candidate that is the version `known` if it is registered already.
+    /// The clients that read the queue. `known` is the candidate's version if it is registered already.
     pub(super) fn reading_clients(&self, queue: &Queue, known: Option<u32>, now: Millis) -> ReadingClients {
         let schemas = queue.schemas();
         let Some(active) = schemas.active() else { return ReadingClients(Vec::new()) };
@@ -43,7 +43,7 @@ impl Admin<'_> {
             let replies = seen.what.role == Role::Call;
             (seen, Reader { replies, ..reader })
         });
-        // Who was made for the candidate itself is not broken by it.
+        // The candidate cannot break a client that was generated from it.
         ReadingClients(readers.filter(|(_, reader)| Some(reader.version) != known).collect())
     }
 }
@@ -65,8 +65,8 @@ impl ReadingClients {
         names
     }
 
-    /// Adds to each finding whom it breaks and whom it does not, and what breaks somebody and was not found yet. Gives all whom something
-    /// breaks.
+    /// Adds to each finding the clients that it breaks and those that it does not. Adds the findings that only a client's version shows.
+    /// Returns all clients that break.
     pub(super) fn check(&self, verdict: &Verdict, queue: &Queue, findings: &mut Vec<wire::SchemaFinding>, now: Millis) -> BTreeSet<Who> {
         let is_refused = findings.iter().any(is_break);
         let key = |finding: &wire::SchemaFinding| (finding.rule.clone(), finding.path.clone(), finding.after.clone());
@@ -74,11 +74,11 @@ impl ReadingClients {
         for (place, finding) in findings.iter().enumerate() {
             places.entry(key(finding)).or_insert(place);
         }
-        // Many clients read the same, and what breaks one of them breaks all.
+        // Clients that read the same fields of the same version are one kind, and are checked once.
         let kinds = self.wanted();
         let kind_of = |reader: &Reader| kinds.binary_search(reader).expect("the kinds are those of these readers");
         let clients: Vec<usize> = self.0.iter().map(|(_, reader)| kind_of(reader)).collect();
-        // By finding the kinds that it breaks, in their order.
+        // For each finding: the kinds that it breaks, sorted.
         let mut hit: Vec<Vec<usize>> = vec![Vec::new(); findings.len()];
         for (kind, reader) in kinds.iter().enumerate() {
             for broken in verdict.breaks(reader, queue.options.compatibility) {
@@ -113,7 +113,7 @@ impl ReadingClients {
         broken.map(|((seen, _), _)| seen.client.clone()).collect()
     }
 
-    /// Parts the clients, whose kinds are `clients`, by whether theirs is among those that are hit.
+    /// Splits the clients into those whose kind is in `hit` and the others. `clients` has the kind of each client.
     fn sides(&self, clients: &[usize], hit: &[usize], named_max: usize) -> Sides {
         let mut broken: Vec<usize> = (0..clients.len()).filter(|at| hit.binary_search(&clients[*at]).is_ok()).collect();
         let name = |at: &usize| &*self.0[*at].0.client.name;

@@ -1,6 +1,6 @@
 //! Who publishes to a queue, consumes from it, calls it and serves it, and the contract that each was generated from.
 //!
-//! It is held in memory. What outlives the broker of it is in `known_clients.rs`, what a new version breaks for them in `client_impact.rs`.
+//! The list is in memory. `known_clients.rs` stores it for the next run, and `client_impact.rs` checks a new version against it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(super) const NAME_BYTES_MAX: usize = 256;
 /// Clients that a refusal names.
 const NAMED_MAX: usize = 20;
 
-/// What somebody does with a queue.
+/// How a client uses a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Use {
     pub(super) queue: QueueId,
@@ -73,7 +73,7 @@ impl Role {
         }
     }
 
-    /// Whether it reads messages, which the other side writes. Of a call both sides do both, once there are replies.
+    /// Whether a client in this role reads what another one writes. If calls have replies, both sides read and write.
     pub(super) fn reads(&self, has_reply: bool) -> bool {
         match self {
             Role::Publish => false,
@@ -94,7 +94,7 @@ impl Role {
 #[derive(Debug, Default)]
 struct Connected {
     who: Who,
-    /// When it last did so.
+    /// Its uses, each with the time of the last one.
     uses: FxHashMap<Use, Millis>,
 }
 
@@ -103,7 +103,7 @@ struct Connected {
 pub(in crate::shard) struct Clients {
     connected: FxHashMap<SessionId, Connected>,
     gone: BTreeMap<(Use, Who), Millis>,
-    /// What of them is noted durably.
+    /// Which of them are stored.
     pub(in crate::shard) noted: Noted,
 }
 
@@ -111,7 +111,7 @@ impl Clients {
     pub(in crate::shard) fn opened(&mut self, session: SessionId, name: &str, version: &str) {
         let who = Who { name: shortened(name).into(), version: shortened(version).into() };
         self.connected.insert(session, Connected { who, uses: FxHashMap::default() });
-        // Calls are not heard of here.
+        // Calls do not pass through the shard, so it must ask for them.
         self.noted.look_soon();
     }
 
@@ -137,7 +137,7 @@ impl Clients {
         }
     }
 
-    /// A connection is gone; what it did with calls is told here.
+    /// Notes that a connection has closed. `calls` are its uses as a caller or responder.
     fn closed(&mut self, session: SessionId, calls: impl Iterator<Item = Use>, now: Millis) {
         let Some(mut client) = self.connected.remove(&session) else { return };
         for what in calls {
@@ -160,7 +160,7 @@ impl Clients {
         self.gone.insert((what, who), last);
     }
 
-    /// Everybody with what they do, but for calls, and when they last did. Who is connected several times comes several times.
+    /// Every use except calls, with its client and its last time. A client with several connections appears several times.
     pub(super) fn all(&self, now: Millis) -> impl Iterator<Item = (&Use, &Who, Millis)> {
         let gone = self.gone.iter().map(|((what, who), last)| (what, who, *last));
         let connected = self.connected.values().flat_map(move |client| {
@@ -175,7 +175,7 @@ impl Clients {
         self.connected.get(&session).map(|client| &client.who)
     }
 
-    /// Forgets who is gone for too long, and of too many those who are gone for longest; a tenth at once, so that this is seldom.
+    /// Forgets clients that have been gone for too long. If too many remain, it forgets the oldest tenth, so that this runs seldom.
     fn forget(&mut self, now: Millis) {
         self.gone.retain(|_, seen| seen.saturating_add(REMEMBERED_MS) > now);
         let surplus = self.gone.len().saturating_sub(REMEMBERED_MAX * 9 / 10);
@@ -194,7 +194,7 @@ impl Clients {
         });
     }
 
-    /// A queue's clients, by name, those of its calls included; one that is connected several times is told once.
+    /// The clients of a queue, sorted by name, including callers and responders. A client with several connections appears once.
     fn of(&self, queue: &Queue, calls: &[(SessionId, CallUse)], now: Millis) -> Vec<Seen> {
         let mut clients: BTreeMap<(Use, Who), (bool, Millis)> = BTreeMap::new();
         for ((what, who), seen) in &self.gone {
@@ -239,7 +239,7 @@ pub(super) struct Seen {
 }
 
 impl Seen {
-    /// Whether somebody relies on what it does. The command line is for looking: nobody misses it once it is gone.
+    /// Whether a new version must consider it. The command line counts only while it is connected.
     pub(super) fn is_service(&self) -> bool {
         self.connected || &*self.client.name != COMMAND_LINE
     }
@@ -322,8 +322,8 @@ impl Admin<'_> {
         });
     }
 
-    /// The clients that breaks would hit, in words: those that read with an old version, those that write by one.
-    /// Consumers that say what they read, and do not read it, are left out, and so are writers where only known clients count.
+    /// Names the clients that the breaking changes affect: readers and writers of an old version. It leaves out consumers that declare
+    /// their fields and read no broken one. It leaves out writers if only known clients are protected.
     pub(super) fn clients_hit(&self, queue: &Queue, checked: &Checked, protected: Protected, now: Millis) -> Option<String> {
         let readers = checked.findings.iter().any(|finding| finding.breaks_old_readers);
         let writers = protected == Protected::Everybody && checked.findings.iter().any(|finding| finding.breaks_new_readers);

@@ -1,5 +1,5 @@
-//! EXPLAIN: why a message, a key or a group does not move. The core knows the obstacle; a message's id, and what became a dead letter, is
-//! found in payloads, a bounded number in a turn, so that a search through a large queue holds nobody up.
+//! EXPLAIN: why a message, a key or a group does not move. The core knows the obstacle. To find a message by its id, or its dead letters,
+//! the shard must read stored messages. It reads a bounded number in each turn, so that a long search does not block it.
 //!
 //! The sentences are in `explanation.rs`.
 
@@ -145,7 +145,7 @@ impl Admin<'_> {
         Ok(self.after_message(&search.request, seq))
     }
 
-    /// What is settled may be a dead letter; what is not cannot be one.
+    /// Only a settled message can have a dead letter.
     fn after_message(&self, request: &wire::Explain, seq: Seq) -> Place {
         let Ok(queue) = queue_of(self.state(), &request.queue) else { return Place::Done };
         let mut groups = queue.groups().values().filter(|group| request.group.is_empty() || request.group == group.name);

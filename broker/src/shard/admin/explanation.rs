@@ -23,7 +23,7 @@ pub(super) struct DeadLetter {
     pub(super) error: String,
 }
 
-/// Finds words for what is in the way in one queue.
+/// Writes the explanations for one queue.
 pub(super) struct Teller<'a> {
     pub(super) queue: &'a Queue,
     pub(super) now: Millis,
@@ -75,7 +75,7 @@ impl<'a> Teller<'a> {
         told
     }
 
-    /// What nobody gets yet, if there is something.
+    /// Describes the messages that cannot be delivered yet, if there are any.
     fn coming(&self) -> String {
         let delayed = self.queue.delayed();
         delayed.first().map_or_else(String::new, |next| {

@@ -1,8 +1,8 @@
-//! What the broker knows of clients after a restart, and as the next leader: a row for each client, written again on each day on which it is
-//! seen. Whoever trusts that all clients are known has to ask whether that is so.
+//! Stores the known clients for the next run and the next leader. Each client has a row, which is written again on each day on which the
+//! client is seen. The list may be incomplete, so call `why_unknown` before you rely on it.
 //!
-//! The rows are written with the checkpoints' pace, not with each message: a client that comes and goes within seconds before a crash may be
-//! missing. docs/adr/0031 says more.
+//! The rows are written every few seconds, not with each message. A client that comes and goes just before a crash may be missing.
+//! docs/adr/0031 says more.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ use crate::cluster::runtime;
 
 const DAY_MS: Millis = 24 * 60 * 60 * 1_000;
 
-/// How long news of clients are collected.
+/// How long newly seen clients are collected before their rows are written.
 const COLLECTING: Duration = Duration::from_secs(10);
 
 /// Rows that a turn writes; if there are more, the next one goes on.
@@ -31,7 +31,7 @@ const ROW_BYTES_MAX: usize = 4 << 10;
 /// The fields that a consumer reads are in it with their lengths, and there are a few numbers.
 const _: () = assert!(NAME_BYTES_MAX * 2 + name::NAME_BYTES_MAX + READS_MAX.1 + 2 * READS_MAX.0 + 200 <= ROW_BYTES_MAX);
 
-/// In place of a client: that others had to be forgotten.
+/// The key of the row which says that the broker had to forget clients.
 const FORGOTTEN: ClientKey = [0xff; 16];
 
 /// What is kept of a client.
@@ -88,34 +88,34 @@ impl Facts {
         (what, Who { name: self.client.into(), version: self.client_version.into() }, self.last)
     }
 
-    /// The same for as long as the client does the same.
+    /// The row's key. It depends on everything but the time.
     fn key(&self) -> ClientKey {
         let hash = Sha256::digest(Facts { last: 0, ..self.clone() }.encode_to_vec());
         hash[..16].try_into().expect("a hash has 32 bytes")
     }
 }
 
-/// What of the clients is noted durably, and what is to be.
+/// Which clients are stored, and which are still to be stored.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Noted {
     /// The day of each one's row; 0: it is still to be written.
     days: FxHashMap<(Use, Who), Millis>,
     /// Whose rows are to be written, and when they were last seen.
     news: BTreeMap<(Use, Who), Millis>,
-    /// Since when there are news.
+    /// When the first of the waiting rows was noted.
     since: Option<Instant>,
-    /// More was new than a turn writes.
+    /// The last turn could not write all rows.
     has_more: bool,
     /// The day on which all were looked at last.
     looked: Millis,
     /// When some had to be forgotten last.
     forgotten: Option<Millis>,
-    /// That has no row yet.
+    /// `forgotten` has changed and is not stored yet.
     forgot: bool,
 }
 
 impl Noted {
-    /// Somebody does something, which is news once a day.
+    /// Notes a use. Its row is written at most once a day.
     pub(super) fn saw(&mut self, what: &Use, who: &Who, at: Millis) {
         let client = (what.clone(), who.clone());
         match self.days.get(&client) {
@@ -129,7 +129,7 @@ impl Noted {
         self.look_soon();
     }
 
-    /// There may be news.
+    /// Starts the timer, because there may be rows to write.
     pub(super) fn look_soon(&mut self) {
         self.since.get_or_insert_with(runtime::now);
     }
@@ -143,7 +143,7 @@ impl Noted {
         self.forgotten = self.forgotten.max(Some(at));
     }
 
-    /// How long until news are written, if there are any.
+    /// How long until rows are written, if any wait.
     pub(in crate::shard) fn until_due(&self) -> Option<Duration> {
         if self.has_more {
             return Some(Duration::ZERO);
@@ -169,7 +169,7 @@ impl Clients {
                 continue;
             }
             let (what, who, last) = facts.into_use();
-            // A row takes its room until it is old, whatever has become of the queue.
+            // A row counts toward the limit until it expires, even if its queue was deleted.
             clients.noted.days.insert((what.clone(), who.clone()), last / DAY_MS);
             if state.queue(what.queue).is_some() {
                 clients.remember(what, who, last);
@@ -183,7 +183,7 @@ impl Admin<'_> {
     /// Puts the clients that were seen today for the first time into the batch, now and then.
     pub(in crate::shard) fn note_clients(&mut self, now: Millis) {
         let is_new_day = !is_same_day(self.own().clients.noted.looked, now);
-        // A leader that stops may have nobody left to agree with; the next one sees who comes to it.
+        // A leader that stops may have no quorum left. The next leader notes the clients that connect to it.
         let is_last = self.is_stopping() && self.runs_alone();
         let is_due = is_new_day || is_last || self.own().clients.noted.until_due() == Some(Duration::ZERO);
         if !is_due || !self.has_room(ROWS_AT_ONCE * ROW_BYTES_MAX) {
@@ -198,7 +198,7 @@ impl Admin<'_> {
         }
         if is_new_day {
             noted.days.retain(|_, day| *day == 0 || *day + REMEMBERED_MS / DAY_MS + 1 >= now / DAY_MS);
-            // Whoever is connected since yesterday may do nothing that is heard of.
+            // A client that has been connected since yesterday may send nothing that reaches the shard.
             self.own().clients.all(now).for_each(|(what, who, last)| noted.saw(what, who, last));
             noted.looked = now;
         }

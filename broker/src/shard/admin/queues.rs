@@ -1,4 +1,4 @@
-//! Administration of queues, and what the shard tells about them.
+//! Administration of queues: create, update, purge, delete, describe and list.
 
 use prost::Message;
 use qwerq_core::options::{Mode, UnknownWord};
@@ -31,7 +31,7 @@ impl Admin<'_> {
 
     pub(in crate::shard) fn queue_create(&mut self, asker: Asker, create: Box<wire::QueueCreate>) -> Result<(), Fault> {
         match self.plan_create(&create) {
-            // It comes back and finds the queue with these options.
+            // The command runs again after the commit, and then finds the queue with these options.
             Ok(Some(body)) => {
                 let name = create.name.clone();
                 return self.wait_for_queue(Command::QueueCreate(asker, create), &name, body);
@@ -134,7 +134,7 @@ impl Admin<'_> {
         Ok(())
     }
 
-    /// Has the log say who has removed what cannot be had back.
+    /// Logs who has removed data for good.
     fn note_removal(&self, asker: Asker, queue: &str, what: &str) {
         let by = self.sessions().get(asker.session).map(|session| session.caller.to_string());
         tracing::info!(queue, by, "{what}");
@@ -155,7 +155,7 @@ impl Admin<'_> {
         });
     }
 
-    /// The queues that are asked for and that somebody may look at; whoever wants many asks for a part at a time, since nothing else is done meanwhile.
+    /// The requested queues that the caller may see. A long list comes in pages, because the shard does nothing else while it builds one.
     fn listed(&self, list: &wire::QueueList, who: &Who) -> Result<wire::QueueListResponse, wire::Error> {
         let mode = Some(&list.mode).filter(|mode| !mode.is_empty());
         let mode: Option<Mode> =

@@ -1,5 +1,5 @@
-//! Dead letters as operators handle them: listed, purged, redriven, chosen by group, id, reason and time. Each request looks at a bounded
-//! number of dead letters and says where to go on, so that a large dead letter queue holds nobody up.
+//! Lists, purges and redrives dead letters, filtered by group, id, reason and time. Each request reads a bounded number of them and says
+//! where to continue, so that a large dead letter queue does not block the shard.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +34,7 @@ struct Chosen {
     dead_letters: Vec<(Seq, Properties, wire::Delivered)>,
     /// None when the request has as many as it wants.
     next: Option<Seq>,
-    /// The same for whoever reads page by page.
+    /// Where the next page begins.
     next_page: Option<Seq>,
 }
 
@@ -55,7 +55,7 @@ fn matches(wanted: &wire::DeadLetters, dead_letter: &wire::Delivered) -> bool {
         && wanted.until_ms.is_none_or(|until| header(dead_letter, FAILED_AT) < Some(rfc3339(until).as_str()))
 }
 
-/// Another payload is for one message: in place of many payloads it would be a mistake.
+/// A redrive may replace the payload of only one message. Replacing many with the same payload would be a mistake.
 fn check_payload(redrive: &wire::Redrive, wanted: &wire::DeadLetters) -> Result<(), wire::Error> {
     match redrive.payload.is_some() && wanted.id.is_empty() {
         false => Ok(()),
@@ -104,7 +104,7 @@ impl Admin<'_> {
         Ok(())
     }
 
-    /// Enters that the idempotency keys of messages are forgotten whose dead letters go, so that they can be published again.
+    /// Adds entries that forget the idempotency keys of these messages. Their dead letters are purged, so clients may publish them again.
     fn forget_keys(&mut self, source: &str, messages: &BTreeSet<(Seq, MessageId)>) {
         let Some(queue) = self.state().queue_named(source) else { return };
         let (queue, remembered) = (queue.id, queue.remembered_among(messages));
@@ -113,8 +113,8 @@ impl Admin<'_> {
         }
     }
 
-    /// The same for all dead letters of a queue. Dead letters that are older than the keys can be are not looked at, nor more than a purge has
-    /// time for.
+    /// Forgets the keys of all dead letters in `dlq`. It skips those that are older than the deduplication window, and reads a bounded
+    /// number.
     pub(super) fn forget_keys_of_dead_letters(&mut self, dlq: QueueId) -> Result<(), Fault> {
         let dead_letters = self.state().queue(dlq).expect("just looked up");
         let Some(source) = dead_letters.source_name().and_then(|source| self.state().queue_named(source)) else { return Ok(()) };
@@ -167,7 +167,7 @@ impl Admin<'_> {
         for (seq, properties, mut dead_letter) in chosen.dead_letters {
             if let Some(payload) = &redrive.payload {
                 dead_letter.payload = payload.clone();
-                // Whatever the dead letter was accepted under, these bytes were not.
+                // No version of the contract has accepted the new payload.
                 dead_letter.schema_version = 0;
             }
             let admitted = match header(&dead_letter, REASON) == Some(Reason::Damaged.word()) && redrive.payload.is_none() {
@@ -203,7 +203,7 @@ impl Admin<'_> {
         Ok(outcome)
     }
 
-    /// What arrives instead of a dead letter, and for which group alone, if its queue takes it.
+    /// Admits a dead letter to the queue `to`. Returns the message, and the group that alone gets it, if there is one.
     fn admit_dead_letter(
         &mut self,
         to: QueueId,
@@ -250,7 +250,7 @@ impl Admin<'_> {
         }
     }
 
-    /// The dead letters that a request means, from where it begins, as many as one request handles.
+    /// The dead letters that match a request, as many as one request handles.
     fn choose(&mut self, wanted: &wire::DeadLetters) -> Result<Result<Chosen, wire::Error>, Fault> {
         if name::is_dlq(&wanted.queue) {
             let source = wanted.queue.trim_end_matches(".dlq");

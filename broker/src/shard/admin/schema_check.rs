@@ -1,7 +1,7 @@
-//! The compatibility check at the moment of registration: which versions count now, and what the verdict says of them.
+//! The compatibility check of a new version: which versions it is compared with, and whether the result refuses it.
 //!
-//! Comparing is not done here: linking a large contract would hold up every queue. The shard hands out the versions, a blocking task
-//! compares, and the command comes back with the verdict; if another version has become active meanwhile, once more.
+//! The shard does not compare, because linking a large contract would delay every queue. It hands the versions to a blocking task, and the
+//! command returns with the verdict. If another version has become active meanwhile, this repeats.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ pub(super) enum Progress {
     Compare(Vec<Candidate>, Vec<Reader>),
 }
 
-/// What a check has come to.
+/// The result of a check.
 #[derive(Debug, Default)]
 pub(super) struct Checked {
     /// Breaks and warnings.
@@ -34,9 +34,9 @@ pub(super) struct Checked {
     pub(super) refused: bool,
     /// The readers that something breaks.
     pub(super) broken: BTreeSet<Who>,
-    /// Clients that nothing breaks, and whose word was taken against the queue's rule.
+    /// The queue's rule would refuse the version, but these clients have declared that they read nothing that breaks.
     pub(super) trusted: Vec<String>,
-    /// Why the queue's rule decided, though only known clients were to.
+    /// Why the queue's rule decided although the request asked to protect only known clients.
     pub(super) untrusted_because: String,
 }
 
@@ -114,7 +114,7 @@ fn versions_that_count(queue: &Queue, known: Option<u32>) -> Vec<u32> {
     versions
 }
 
-/// The refusal that a verdict amounts to, if it is one; `clients` are those that it would hit.
+/// The error for a version that the check refuses. `clients` names the affected clients.
 pub(super) fn refusal(queue: &Queue, checked: &Checked, protected: Protected, clients: Option<String>) -> Option<wire::Error> {
     let for_clients = protected == Protected::KnownClients && checked.untrusted_because.is_empty();
     let hits = |finding: &wire::SchemaFinding| finding.clients.iter().any(|client| client.breaks);

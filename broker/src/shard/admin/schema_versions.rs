@@ -1,4 +1,4 @@
-//! What becomes of versions: one is made active again, retired, or all are deleted with the contract.
+//! Changes registered versions: activates one again, retires one, or deletes the whole contract.
 
 use qwerq_core::{Body, QueueId};
 use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
@@ -63,7 +63,7 @@ impl Admin<'_> {
         Ok(())
     }
 
-    /// Tells whoever asked for it which version of a contract is active now.
+    /// Sends SCHEMA_CHANGED to the connections that have asked for it.
     pub(super) fn tell_schema_changed(&mut self, id: QueueId) {
         let queue = self.state().queue(id).expect("the caller has just changed it");
         let listens = |session: &Session| session.schema_events && session.caller.who.knows(&queue.name);

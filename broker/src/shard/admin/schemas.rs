@@ -1,6 +1,7 @@
-//! Contracts: registering a compiled one, and giving versions back. Same content is the same version; the newest registered is active.
+//! Registers compiled contracts and returns their versions. The same content is the same version. The version that was registered last is
+//! active.
 //!
-//! What becomes of versions afterwards is in `schema_versions.rs`, the compatibility check in `schema_check.rs`.
+//! `schema_versions.rs` activates, retires and deletes versions. `schema_check.rs` checks compatibility.
 
 use bytes::Bytes;
 use qwerq_core::{Body, Queue, QueueId, SchemaRecord};
@@ -97,7 +98,7 @@ impl Admin<'_> {
         Ok(Outcome::done(wire::SchemaResponse { version: Some(version_on_wire(queue, record)), ..response }))
     }
 
-    /// What a dry run says of a queue that is not there: a contract of its own breaks nobody.
+    /// The reply to a dry run for a queue that does not exist. A first version breaks no client.
     fn first_version(&self, command: &RegisterCommand) -> wire::SchemaResponse {
         let version = wire::SchemaVersion {
             queue: command.queue.clone(),
@@ -264,7 +265,7 @@ fn sources(command: &RegisterCommand) -> Vec<(String, [u8; 32])> {
     command.sources.iter().map(|source| (source.path.clone(), text_hash(&source.text))).collect()
 }
 
-/// A text's content address. It never is that of a descriptor file: the bytes would have to be both.
+/// The content address of a source text. It cannot be that of a descriptor file, because no bytes are both.
 fn text_hash(text: &str) -> [u8; 32] {
     Sha256::digest(text).into()
 }

@@ -1,5 +1,5 @@
-//! Tokens: made, rotated and revoked by admins. What is stored of one is `token/`'s; connections look them up in the table that is kept
-//! current here.
+//! Creates, rotates, revokes and lists tokens. `crate::token` defines what is stored of a token. Connections look tokens up in a shared
+//! table, which this file keeps current.
 
 use prost::Message;
 use qwerq_core::{Body, Format};
@@ -110,7 +110,7 @@ impl Admin<'_> {
         }
     }
 
-    /// Lets connections know the tokens that there are, and ends those whose token is not there any more, behind their answers.
+    /// Updates the shared table of tokens. Closes each connection whose token has ended, after its waiting replies.
     #[inline(never)]
     pub(in crate::shard) fn follow_tokens(&mut self) {
         self.parts().tokens.load(self.state().tokens());

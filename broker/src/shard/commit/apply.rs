@@ -61,7 +61,7 @@ pub(crate) fn apply_entry(
             locations.drop_queue(*queue);
             deleted_queues::free(state.take_deleted_queues());
         }
-        // All locations are looked at, so only when something went.
+        // This visits all locations of the queue, so it runs only if messages were removed.
         Applied::Group(queue, _) | Applied::Sought(queue, _) | Applied::SettledThrough(queue, _) => {
             if let Some(queue) = state.queue(*queue).filter(|queue| queue.messages().count() < before) {
                 locations.retain((queue.id, Space::Live), |seq| queue.messages().get(seq).is_some());
@@ -72,7 +72,7 @@ pub(crate) fn apply_entry(
     applied
 }
 
-/// Forgets where those of `seqs` are that are not stored any more.
+/// Forgets the locations of those `seqs` that are no longer stored.
 fn forget_removed(state: &State, locations: &mut Locations, queue: qwerq_core::QueueId, seqs: &[qwerq_core::Seq]) {
     let Some(messages) = state.queue(queue).map(qwerq_core::Queue::messages) else { return };
     for seq in seqs.iter().filter(|seq| messages.get(**seq).is_none()) {

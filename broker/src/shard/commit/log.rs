@@ -115,7 +115,7 @@ impl Log {
 
     /// Adds an entry that carries no payloads.
     pub(in crate::shard) fn push(&mut self, now: Millis, body: Body) {
-        // A group that moves counts nothing that it settled before as settled afterwards.
+        // Earlier settlements must stand before a seek, or they would count after it.
         if matches!(body, Body::Sought { .. }) {
             self.gather(now);
         }
@@ -185,8 +185,8 @@ impl Log {
         }
     }
 
-    /// Whether the next batch may be collected before this one is applied: it has new messages, messages that a group is done with, and notes
-    /// that nobody acts on.
+    /// Whether the next batch may be collected before this one is applied. That is so if this one has only new messages, settlements, and
+    /// notes that admission does not read.
     pub(super) fn may_go_ahead(&self) -> bool {
         let is_simple =
             |logged: &Logged| matches!(logged.body, Body::Publish(_) | Body::Settle(_) | Body::ClientSeen { .. } | Body::WallClock { .. });
@@ -252,7 +252,7 @@ impl Log {
         self.dead_letters.clear();
     }
 
-    /// Makes entries of what groups have to say.
+    /// Makes entries of the collected settlements and ended attempts.
     fn gather(&mut self, now: Millis) {
         for group in std::mem::take(&mut self.groups) {
             let settles = self.settles.get_mut(&group).map(std::mem::take).unwrap_or_default();

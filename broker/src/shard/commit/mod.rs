@@ -22,7 +22,7 @@ use apply::apply_entry;
 use log::Committed;
 
 impl Shard {
-    /// Takes up what dispatch proposes, and counts how messages end.
+    /// Adds a proposal of dispatch to the batch, and counts how messages end.
     pub(super) fn propose(&mut self, now: qwerq_core::Millis, proposal: Proposal) {
         match &proposal {
             Proposal::Settle { group, ending: Ending::Acked, .. } => self.activities.of(group.queue).acked += 1,
@@ -46,7 +46,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Makes room for another `bytes` in the batch, if there is not enough. What was in it is applied, and answered with the rest.
+    /// Makes room for another `bytes` in the batch. If it is too full, it is written and applied; its replies wait for the next commit.
     pub(super) fn make_room(&mut self, bytes: usize) -> Result<(), Fault> {
         if !self.log.has_room(bytes) {
             self.write()?;

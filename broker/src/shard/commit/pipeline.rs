@@ -1,10 +1,10 @@
-//! The pipelined commit, for slow disks and for clusters: while batches are under way to the disk, or to a quorum, the shard admits and sends
-//! off the next ones, delivers, and answers what does not depend on them. Where a commit is quick a turn waits for its own, which costs less
-//! (docs/adr/0034).
+//! Overlapped commits, for slow disks and for clusters. While batches are under way to the disk or to a quorum, the shard admits and sends
+//! the next ones, delivers, and sends replies that do not depend on them. If commits are fast, each turn waits for its own, which costs
+//! less (docs/adr/0034).
 //!
-//! Batches are applied and answered in order, each when it and all before it are committed. So nothing that is said or delivered can be lost,
-//! and until then they are one batch for whatever is admitted: `Pending` counts them all. Only new messages and settled ones go this way;
-//! [`Shard::commit`] waits for everything. The cluster's part is in `replication/mod.rs`.
+//! A batch is applied and answered when it and all earlier batches are committed. So nothing that a client has seen can be lost. Until
+//! then, `Pending` counts the messages of all of them for admission. Only new messages and settlements overlap; [`Shard::commit`] waits for
+//! all batches. The cluster's part is in `replication/`.
 
 use std::collections::VecDeque;
 use std::io;
@@ -31,7 +31,7 @@ use crate::shard::{Fault, Shard};
 /// Batches under way at once.
 const UNDER_WAY_MAX: usize = 16;
 
-/// Batches leave at least this part of a commit's usual time apart, so that the next one never has to wait for the oldest.
+/// Batches leave at least the usual commit time divided by this apart, so that the next one never waits for the oldest.
 const APART: u32 = 16;
 
 /// They are never further apart.
@@ -40,16 +40,16 @@ const APART_MAX: Duration = Duration::from_millis(1);
 /// New messages that a batch has before it leaves although more have arrived.
 const MESSAGES_MIN: u64 = 64;
 
-/// The same where commits are quick: half of the window that clients have by default.
+/// The same limit for fast commits: half of a client's default window.
 const HALF_WINDOW: u64 = 512;
 
-/// One more quick commit pays if the turn has worked for at least this part of a commit's usual time.
+/// An extra fast commit is worth it if the turn has worked for the usual commit time divided by this.
 const WORKED_PART: u32 = 6;
 
-/// A commit that usually takes longer is worth a hop to another thread.
+/// Commits begin to overlap when they usually take longer than this.
 const SLOW: Duration = Duration::from_micros(2_000);
 
-/// One that usually takes less than this is not any more.
+/// They stop overlapping when they usually take less than this.
 const FAST: Duration = Duration::from_micros(1_000);
 
 /// Batches under way.
@@ -58,7 +58,7 @@ pub(in crate::shard) struct Pipeline {
     under_way: VecDeque<UnderWay>,
     /// How many have arrived: the number of the oldest under way.
     arrived: u64,
-    /// They begin when they are needed.
+    /// The threads start with the first overlapped commit.
     syncers: Option<Syncers>,
     /// What a commit takes, as an average of the last ones.
     usual: Duration,
@@ -152,8 +152,9 @@ impl Pipeline {
         (self.usual / APART).min(APART_MAX)
     }
 
-    /// Whether a turn that has worked so long, and has so many new messages, sends them off and leaves the rest to the next one. What leaves in
-    /// parts comes back in parts, so that clients answer some while others are on their way. All at once, they would wait for each other.
+    /// Whether the turn should end its batch now and leave the other commands to the next turn. Smaller batches are acknowledged one by
+    /// one, so clients can send more while later batches are under way. With one large batch, clients and the shard would wait for each
+    /// other.
     pub(in crate::shard) fn is_time(&self, worked: Duration, messages: u64, batch_interval: Duration) -> bool {
         if self.is_slow {
             return messages >= MESSAGES_MIN && worked >= self.apart();
@@ -162,7 +163,7 @@ impl Pipeline {
         batch_interval.is_zero() && !self.has_left_some && messages >= HALF_WINDOW && worked >= self.usual / WORKED_PART
     }
 
-    /// How long the next batch goes on collecting: many small ones would all be under way at once, and the next one would wait for them.
+    /// How much longer the next batch collects. Without this, many small batches would fill the pipeline, and the next one would wait.
     pub(in crate::shard) fn until_next(&self) -> Duration {
         let last = self.under_way.back().filter(|last| self.is_slow && matches!(last.way, Way::Disk { .. }));
         last.map_or(Duration::ZERO, |last| self.apart().saturating_sub(runtime::since(last.batch.started)))
@@ -181,7 +182,7 @@ impl Pipeline {
         })
     }
 
-    /// Forgets what is under way: nobody hears of it.
+    /// Forgets the batches under way. Their replies are never sent.
     pub(in crate::shard) fn abandon(&mut self) {
         self.under_way.clear();
     }
@@ -195,7 +196,7 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Takes note of what there is, and waits for the oldest if that is wanted.
+    /// Takes the outcomes of finished syncs. With `wait` it waits until the oldest batch is synced.
     fn look(&mut self, wait: bool) -> Result<(), JournalError> {
         loop {
             let is_waiting = wait && self.under_way.front().is_some_and(|oldest| !oldest.is_synced());
@@ -218,7 +219,7 @@ impl Reply {
         }
     }
 
-    /// Whether it says that something is durable which may be in the batch.
+    /// Whether the reply confirms something that may be in the batch, and so must wait for its commit.
     fn is_promise(&self) -> bool {
         match self {
             Reply::Publish(reply) => !reply.items.iter().all(|item| matches!(item, ItemReply::Refused(_) | ItemReply::Duplicate { .. })),
@@ -261,7 +262,7 @@ impl Shard {
             && self.log.may_go_ahead()
     }
 
-    /// Answers whoever waits for no batch. The others stay in order.
+    /// Sends the replies that depend on no batch. The others keep their order.
     fn answer_what_may_go(&mut self) -> Result<(), Fault> {
         let mut waiting = Vec::with_capacity(self.replies.len());
         let mut free = Vec::new();

@@ -1,6 +1,6 @@
-//! Requests whose answers may be large, such as PEEK. A turn makes few bytes of them, so that others do not wait long, and one for which
-//! there is no room waits: its client has not read the last ones, or others have left much unread. The connection is not read from
-//! meanwhile, so nothing overtakes it.
+//! Requests whose replies may be large, such as PEEK. A turn makes a limited number of bytes of such replies, so that other clients do not
+//! wait long. A request also waits while its reply does not fit: its client has not read earlier replies, or other clients have left much
+//! unread. The broker does not read from the connection meanwhile, so no later request overtakes it.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -38,14 +38,14 @@ struct Request {
 /// The requests that wait.
 #[derive(Default)]
 pub(in crate::shard) struct LargeReplies {
-    /// For a turn that has made less.
+    /// They wait for a turn that has bytes left.
     next: VecDeque<Request>,
-    /// For room.
+    /// They wait until their reply fits.
     blocked: Vec<Request>,
     last_try: Option<Instant>,
     /// How many have come.
     count: u64,
-    /// The next one for which there is room is looked for among the last ones first.
+    /// The next search among the blocked requests begins with the newest.
     from_the_end: bool,
     /// Bytes of answers that this turn has made.
     made: usize,
@@ -57,7 +57,7 @@ impl LargeReplies {
         !self.next.is_empty()
     }
 
-    /// When those that wait for room want a turn.
+    /// How long until the blocked requests are tried again.
     pub(in crate::shard) fn until_next_try(&self) -> Option<Duration> {
         let since = self.last_try.map_or(AGAIN, runtime::since);
         (!self.blocked.is_empty()).then(|| AGAIN.saturating_sub(since))
@@ -80,7 +80,7 @@ impl Shard {
         let Some(session) = command.session() else { return Ok(()) };
         let mut request = Request { command, session, taken, bytes: ANSWER_BYTES_MAX, number: self.large_replies.count };
         self.large_replies.count += 1;
-        // Most are made at once, however long they are.
+        // Usually there is room for the largest possible reply, and its size need not be estimated.
         if !self.large_replies.are_enough() && self.has_room(&request) {
             return self.make(request);
         }
@@ -100,11 +100,11 @@ impl Shard {
         self.large_replies.made = 0;
         if self.large_replies.until_next_try() == Some(Duration::ZERO) {
             self.large_replies.last_try = Some(runtime::now());
-            // Whose connection is gone waits for nothing.
+            // Drop the requests of closed connections.
             let mut blocked = std::mem::take(&mut self.large_replies.blocked);
             blocked.retain(|request| !request.taken.is_closed());
             blocked.sort_by_key(|request| request.number);
-            // In turns from both ends: those that have waited for long may be of clients that do not read either.
+            // Search from both ends alternately, because the oldest requests may belong to clients that do not read.
             let found = match self.large_replies.from_the_end {
                 true => blocked.iter().rposition(|request| self.has_room(request)),
                 false => blocked.iter().position(|request| self.has_room(request)),

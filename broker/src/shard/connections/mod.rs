@@ -37,7 +37,7 @@ impl Shard {
                 }
                 Reply::Fetch(fetch) => self.begin_fetch(fetch)?,
                 Reply::End(session) => {
-                    // It gets nothing later in this turn.
+                    // Its frames leave now and not at the end of the turn, so the lease is checked now.
                     self.hold_lease()?;
                     self.sessions.end(session);
                 }
@@ -47,7 +47,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Whatever way an ERROR came about, it goes out here.
+    /// Every ERROR among the replies passes through here, so this is where it is counted.
     fn count_refusal(&self, frames: &[u8]) {
         if let Some(error) = reply::refusal_in(frames) {
             self.parts.metrics.refused(&error);
@@ -90,7 +90,7 @@ impl Shard {
             Durability::Interval(_) => wire::Durability::Interval,
             Durability::None => wire::Durability::None,
         };
-        // Before the client hears of it: it may publish again at once.
+        // Free the place before the reply leaves, because the client may publish again at once.
         drop(reply.place);
         self.send(reply.asker.session, |out| {
             reply::put_publish_ack(out, reply.asker, &mut results, durability, reply.contract_unknown);
@@ -114,14 +114,14 @@ impl Shard {
         self.replies.push(Reply::End(session));
     }
 
-    /// A connection has got a delivery and has much to read: it gets no further ones until it has caught up.
+    /// Pauses deliveries to a connection that has much left to read, until it catches up.
     pub(super) fn hold_back(&mut self, session: SessionId) {
         if self.sessions.get(session).is_some_and(|session| session.outbox.falls_behind()) {
             self.dispatch.pause(session);
         }
     }
 
-    /// A connection shows a sign of life. Whoever has not read what it got is not heard: it would get as much again.
+    /// Notes a sign of life. It does not count while the client has unread frames, because the client would only get more of them.
     pub(super) fn heard(&mut self, session: SessionId) {
         if self.dispatch.awaits(session) && self.sessions.get(session).is_none_or(|session| session.outbox.has_read()) {
             self.dispatch.heard(session);

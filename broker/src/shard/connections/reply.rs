@@ -1,5 +1,5 @@
-//! Replies wait for the commit of everything before them, so that nothing is said before it is durable and each connection hears its
-//! answers in the order of its questions.
+//! Replies wait for the commit of everything before them. So the broker confirms nothing before it is durable, and each connection gets its
+//! replies in the order of its requests.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -77,7 +77,7 @@ pub(in crate::shard) enum ItemReply {
     Refused(Box<wire::Error>),
 }
 
-/// Encodes frames for one asker. An answer that no client would take is refused; those that can be long end before.
+/// Encodes a reply. One that does not fit into a frame becomes an error; lists that can grow so long are cut before.
 pub(in crate::shard) fn frame(asker: Asker, opcode: Opcode, message: &impl Message) -> Reply {
     const REQUEST_ID_BYTES: usize = 4;
     let length = message.encoded_len();
@@ -123,7 +123,7 @@ pub(super) fn put_stored_result(out: &mut Vec<u8>, id: MessageId, seq: Option<Se
     }
 }
 
-/// The error of an item, in short if the errors before it have filled the answer: it must fit a frame, however many items there are.
+/// Shortens an item's error if earlier errors have filled the reply. The reply must fit into a frame, however many items there are.
 fn in_brief(out: &[u8], error: wire::Error) -> wire::Error {
     if out.len() < PUBLISH_ACK_LONG_BYTES {
         return error;

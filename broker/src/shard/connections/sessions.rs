@@ -1,5 +1,5 @@
-//! The connections that a shard serves, and what it says to them. Frames leave once a turn; in a cluster they are held until the lease was
-//! checked again, since it may turn out by the end of the turn that another node leads.
+//! The sessions of a shard, and their outboxes. Frames leave once a turn. In a cluster they are held until the leader's lease is checked
+//! again, because another node may lead by the end of the turn.
 
 use std::sync::Arc;
 
@@ -89,7 +89,7 @@ impl Sessions {
         }
     }
 
-    /// Ends a connection behind what it has got.
+    /// Closes a connection after the frames in its outbox.
     pub(in crate::shard) fn end(&mut self, id: SessionId) {
         if let Some(session) = self.all.remove(&id) {
             session.outbox.release();
@@ -97,7 +97,7 @@ impl Sessions {
         }
     }
 
-    /// Takes all of them out, with nothing to say.
+    /// Removes all sessions without sending anything.
     pub(in crate::shard) fn take_all(&mut self) -> impl Iterator<Item = Session> {
         self.touched.clear();
         self.all.drain().map(|(_, session)| session)

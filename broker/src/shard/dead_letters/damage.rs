@@ -1,8 +1,8 @@
-//! What becomes of a stored message that the disk has damaged: a dead letter with the reason `damaged` and without a payload, since nobody may
-//! work on a wrong one. The others of its queue go on.
+//! A stored message that the disk has damaged becomes a dead letter with the reason `damaged`. It has no payload, because no consumer may
+//! process a wrong one. The other messages of its queue are still delivered.
 //!
-//! It uses entries that every version reads: the message leaves for all groups, and the dead letter arrives. In a cluster the other nodes have the
-//! message, so the one that cannot read it stops, and another one leads. A cluster's only node does as a broker that runs alone.
+//! This uses entries that every version reads: the message leaves all groups, and the dead letter arrives. In a cluster the other nodes
+//! have the message, so the node that cannot read it stops and another one leads. A cluster of one node behaves like a single broker.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub(crate) struct Damage {
     pub(crate) rest: Vec<u8>,
 }
 
-/// Damaged messages that somebody came upon.
+/// Damaged messages that were found and are not dead letters yet.
 #[derive(Default)]
 pub(in crate::shard) struct Damages(BTreeMap<(QueueId, Space, u64), Damage>);
 
@@ -85,12 +85,12 @@ impl Shard {
 pub(crate) enum Step {
     /// A message moves, and this arrives.
     Move(Origin, MovedMessage),
-    /// A dead letter goes for good: dead letters of dead letters there are none.
+    /// A damaged dead letter is removed, because a dead letter queue has no dead letter queue.
     Remove(QueueId, Seq),
 }
 
-/// What becomes of a damaged message, at a time of the wall clock; nothing when it is not there any more. All steps are one batch, with
-/// nothing before them.
+/// The entries that replace a damaged message; none if it no longer exists. `wall` is the time of the wall clock. The entries must be the
+/// first ones of one batch.
 pub(crate) fn dead_letter_steps(state: &State, wall: Millis, (id, space): (QueueId, Space), number: u64, damage: &Damage) -> Vec<Step> {
     let Some(queue) = state.queue(id) else { return Vec::new() };
     let mut steps = Vec::new();

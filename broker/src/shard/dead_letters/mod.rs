@@ -73,8 +73,8 @@ pub(super) fn rfc3339(at: Millis) -> String {
 }
 
 impl Shard {
-    /// Writes the dead letters that dispatch has proposed into the batch. Nothing was committed since, so what they name is still there,
-    /// but for what an entry of the same batch takes away first; that is passed over when it is applied.
+    /// Writes the dead letters that dispatch has proposed into the batch. Nothing was committed since, so their messages still exist. If an
+    /// earlier entry of the same batch removes one, the state skips its dead letter.
     pub(super) fn write_dead_letters(&mut self) -> Result<(), Fault> {
         let mut by_group: BTreeMap<(QueueId, Option<GroupId>), Vec<DeadLetter>> = BTreeMap::new();
         for dead_letter in self.log.take_dead_letters() {

@@ -1,5 +1,5 @@
-//! Subscriptions and leases: what consumers ask for. Who gets which message is decided by the core's dispatch. Pulls are in `fetch.rs`,
-//! subscriptions without a group in `read.rs`.
+//! Subscriptions and leases: CONSUME, CREDIT, UNSUBSCRIBE and settlements. The core's dispatch decides who gets which message. Pulls are in
+//! `fetch.rs`, subscriptions without a group in `read.rs`.
 
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
 use qwerq_core::options::Mode;
@@ -122,7 +122,7 @@ impl Shard {
         let key = SubscriptionKey { session, number: credit.subscription.into() };
         let bounds =
             Bounds { messages: credit.prefetch.min(PREFETCH_MAX), bytes: or_default(credit.prefetch_bytes, PREFETCH_BYTES_DEFAULT) };
-        // A subscription that has just ended may still get credit; that is nobody's mistake.
+        // Credit may arrive for a subscription that has just ended. That is no error.
         let _ = self.dispatch.credit(key, bounds) || self.parts.calls.credit(key, bounds);
     }
 
@@ -198,7 +198,7 @@ impl Shard {
     }
 }
 
-/// What a consumer may hold, or a reader gets at first.
+/// The prefetch limits of a consumer, or the first credit of a reader.
 pub(super) fn bounds(consume: &wire::Consume) -> Bounds {
     Bounds { messages: or_default(consume.prefetch, PREFETCH_DEFAULT), bytes: or_default(consume.prefetch_bytes, PREFETCH_BYTES_DEFAULT) }
 }
@@ -218,7 +218,7 @@ fn check_consume(consume: &wire::Consume) -> Result<(), wire::Error> {
     Ok(())
 }
 
-/// What subscribing and fetching have in common: a group's name, or none, and how long leases last.
+/// Checks what CONSUME and FETCH have in common: the group's name and the visibility timeout.
 pub(super) fn check_wishes(group: &str, visibility_timeout_ms: u64) -> Result<(), wire::Error> {
     if !group.is_empty() {
         check_name("group", group)?;

@@ -1,7 +1,7 @@
-//! FETCH and CANCEL: a fetch is a pull of the core that is answered once, in its place among the replies if something is there at once,
-//! else when something comes, its time is up, or the client changes its mind.
+//! FETCH and CANCEL. A fetch is a pull of the core that is answered once. If a message is ready, the reply keeps its place among the
+//! others. Otherwise the fetch waits until a message comes, its time is up, or the client cancels it.
 //!
-//! Which message a pull gets is the core's business; how a delivery is written is in `mod.rs`.
+//! The core decides which message a pull gets. `mod.rs` encodes the delivery.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ const FETCH_MAX: u32 = 65_536;
 /// Fetches of one connection that may wait at once.
 const WAITING_MAX: usize = 1_024;
 
-/// How long a fetch that should not wait does so because its client has not read earlier answers.
+/// How long a fetch without a wait time still waits if its client has not read earlier replies.
 const BEHIND_WAIT_MS: Millis = 5_000;
 
 /// When such a client may try again if the fetch cannot wait.
@@ -266,7 +266,7 @@ impl Shard {
         }
     }
 
-    /// A connection is gone, and nobody hears its answers. Its pulls are ended by dispatch.
+    /// Drops the fetches of a closed connection. Dispatch ends their pulls.
     pub(in crate::shard) fn forget_fetches(&mut self, session: SessionId) {
         for replies in self.pipeline.replies().chain([&mut self.replies]) {
             replies.retain(|reply| !matches!(reply, Reply::Fetch(fetch) if fetch.asker.session == session));

@@ -22,7 +22,7 @@ impl Shard {
             return Ok(Err(ErrorCode::InvalidArgument
                 .with("a tail has no group and begins at the end; subscribe with the role CONSUME for either, or look back with peek")));
         }
-        // What was published before is not told any more.
+        // The tail begins after everything that was published before this request.
         self.commit()?;
         let queue = match queue_of(&self.state, &consume.queue) {
             Ok(queue) => queue,

@@ -1,5 +1,5 @@
-//! Subscriptions of the role SERVE. Their calls never pass through here; their numbers do, since a connection's subscriptions of all
-//! roles share them.
+//! Subscriptions of the role SERVE. Calls never pass through the shard. It only checks the subscription's number, because all roles of a
+//! connection share the numbers.
 
 use qwerq_core::SubscriptionKey;
 use qwerq_core::dispatch::Bounds;
@@ -31,7 +31,7 @@ impl Shard {
         };
         let ack = wire::ConsumeAck { subscription: consume.subscription, ..wire::ConsumeAck::default() };
         self.replies.push(reply::frame(asker, Opcode::ConsumeAck, &ack));
-        // The replies up to this one are out before the first call is.
+        // CONSUME_ACK must leave before the first call does.
         self.commit()?;
         self.parts.calls.serve(key, bounds, consume);
         Ok(())

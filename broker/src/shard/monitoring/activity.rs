@@ -1,11 +1,11 @@
-//! What comes to each queue and leaves it, for those who watch rates. One thread counts, so these are plain numbers.
+//! Counts the messages that enter and leave each queue, for rates. Only the shard's thread counts, so these are plain numbers.
 
 use qwerq_core::QueueId;
 use rustc_hash::FxHashMap;
 
 use crate::metrics::Activity;
 
-/// The counts of all queues. What happens comes in runs of one queue, so the last one is at hand.
+/// The counts of all queues. Events come in runs for one queue, so the last queue is cached.
 #[derive(Default)]
 pub(in crate::shard) struct Activities {
     queues: FxHashMap<QueueId, Activity>,

@@ -1,4 +1,4 @@
-//! Who consumes, with names in place of numbers. Responders are not the shard's: `calls` knows them.
+//! Lists the consumers, with names in place of ids. Responders are not included: `calls` knows them.
 
 use crate::shard::Shard;
 use crate::shard::command::ConsumerInfo;

@@ -1,4 +1,4 @@
-//! What the shard tells of itself: to the metrics page, and to those who watch queues.
+//! The figures of the shard and its queues, for the metrics page and the dashboard.
 
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::{Mode, OnFull};
@@ -8,11 +8,11 @@ use crate::metrics::{GroupFigures, GroupsOf, QueueStats, Stats};
 
 use crate::shard::Shard;
 
-/// Queues that are told of in one go: what else waits for the shard waits no longer than about a millisecond.
+/// Queues in one reply, so that other commands wait about a millisecond at most.
 const QUEUES_AT_ONCE: usize = 1_000;
 
 impl Shard {
-    /// The shard as a whole, and the queues behind the name `after`, as many as are told of in one go.
+    /// The figures of the shard, and of one page of queues: those after the name `after`.
     pub(in crate::shard) fn stats(&self, groups_of: GroupsOf, after: &str) -> Stats {
         let count = self.state.queue_count();
         let mut stats = Stats {
@@ -80,7 +80,7 @@ impl Shard {
         }
         figures.groups.sort_by(|a, b| a.name.cmp(&b.name));
         if queue.groups().is_empty() {
-            // Whoever comes first can have all of it. What a stream keeps waits for nobody all the same.
+            // The first group will find all messages ready. A stream keeps messages by design, so they do not count as unclaimed.
             figures.ready = queue.messages().count();
             figures.unclaimed = if is_stream { 0 } else { figures.depth };
         }

@@ -1,7 +1,7 @@
-//! The spans of a shard: what it does for messages whose publisher records a trace. Without a tracer they are off.
+//! The spans that the shard records for messages whose publisher records a trace. Without a tracer it records none.
 //!
-//! It keeps the contexts of deliveries until their acks, in memory and not for ever: a trace may lack its last span, a message never
-//! anything.
+//! It keeps the context of a delivery in memory until the ack, up to a limit. Beyond it a trace may lack its last span. Messages are not
+//! affected.
 
 use std::sync::Arc;
 use std::time::Instant;

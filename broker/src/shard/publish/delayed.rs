@@ -54,7 +54,7 @@ impl Shard {
         Ok(())
     }
 
-    /// The idempotency key of a delayed message, which learns its position.
+    /// The idempotency key of a delayed message. The entry carries it, so that the state can store the message's position with the key.
     fn key_of(&self, queue: QueueId, stored: &[u8]) -> Option<(String, MessageId)> {
         let id = MessageId(Fields::of(stored).id()?);
         Some((self.state.queue(queue)?.key_of_delayed(id)?.to_owned(), id))

@@ -119,7 +119,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Whether what breaks the contract goes to the dead letters instead of being refused.
+    /// Whether an item that breaks the contract becomes a dead letter instead of being refused.
     fn is_dead_letter(&self, queue: QueueId, item: &PublishItem, error: &wire::Error) -> bool {
         let options = &self.state.queue(queue).expect("just found or created").options;
         options.on_invalid == OnInvalid::Dlq
@@ -128,7 +128,7 @@ impl Shard {
             && message_size(item) <= u64::from(options.max_message_bytes)
     }
 
-    /// Writes what breaks the contract as dead letters.
+    /// Writes the items that break the contract as dead letters.
     fn dead_letter_invalid(
         &mut self,
         queue: QueueId,
@@ -227,7 +227,7 @@ impl Shard {
         queue.admit(pending, now, &message).map_err(|rejection| self.refused(queue, now, &rejection))
     }
 
-    /// A refusal by a full queue says how long whoever holds it up has been away.
+    /// The error for a rejection. If a group keeps the queue full, the error says how long that group has had no consumer.
     pub(super) fn refused(&self, queue: &Queue, now: Millis, rejection: &Rejection) -> wire::Error {
         let error = reply::refusal(rejection);
         let Rejection::QueueFull { obstacle: Obstacle::Group(holder), .. } = rejection else { return error };
@@ -265,7 +265,7 @@ impl Shard {
     }
 }
 
-/// What breaks the contract, as the dead letter that it becomes; `now` by the wall clock.
+/// The dead letter of an item that breaks the contract. `now` is the time of the wall clock.
 fn invalid_message(command: &PublishCommand, position: usize, id: MessageId, error: &wire::Error, now: Millis) -> MovedMessage {
     let item = &command.publish.items[position];
     let mut stored = Vec::new();
@@ -358,7 +358,7 @@ fn new_message(item: &PublishItem, size: u64) -> NewMessage<'_> {
     NewMessage { size, idempotency_key: &item.idempotency_key }
 }
 
-/// What is wrong with an item whatever its queue holds.
+/// Checks the rules for an item that do not depend on its queue.
 fn check_item(item: &PublishItem) -> Result<(), wire::Error> {
     check_headers(&item.headers)?;
     for (what, key) in [("ordering_key", &item.ordering_key), ("idempotency_key", &item.idempotency_key)] {

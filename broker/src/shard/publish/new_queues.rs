@@ -1,7 +1,7 @@
-//! Queues that are made by whoever publishes to them or asks for them. They go into the batch of the turn all together, and what wants them
-//! waits for that batch: a client that publishes to a thousand new queues costs one sync more, not a thousand.
+//! Creates queues on first use. All new queues of a turn go into one batch, and the commands that need them wait for its commit. So a
+//! client that publishes to a thousand new queues costs one more sync, not a thousand.
 //!
-//! Whatever else the same connection sends meanwhile keeps its place behind it.
+//! Later commands of the same connection wait, too, so that they keep their order.
 
 use qwerq_core::options::SchemaMode;
 use qwerq_core::{Body, SessionId};
@@ -67,7 +67,7 @@ impl Shard {
     pub(in crate::shard) fn wait_for_queue(&mut self, command: Command, name: &str, mut body: Body) -> Result<(), Fault> {
         let before = u32::try_from(self.new_queues.made.len()).expect("a batch is small");
         if self.new_queues.made.insert(name.to_owned()) {
-            // Each entry says its queue's own number, so that a journal which has lost one of them is still read right.
+            // Each entry names its queue's id, so that a journal that has lost one entry still gives the others the right ids.
             if let Body::QueueCreated { queue, .. } = &mut body {
                 queue.0 += before;
             }

@@ -1,9 +1,9 @@
 //! A shard in a cluster: it serves while its node leads, and applies what is committed while another one does.
 //!
-//! A leadership begins when the Epoch that the shard has proposed in its node's term is applied: then everything that was committed before is
-//! applied too, and dispatch is built from it. It ends when the node does not lead any more, or cannot know that it does: every connection
-//! hears `not-leader` and is closed, leases are gone. What the leadership had proposed and not seen committed may be committed later; then it is
-//! applied like the entries of another leader.
+//! A leadership begins when the shard applies the Epoch that it proposed in its node's term. Then all earlier entries are applied, too, and
+//! dispatch is built from the state. It ends when the node no longer leads, or cannot be sure that it does. Every connection then gets
+//! `not-leader` and is closed, and all leases end. Open proposals may still be committed later; they are applied like the entries of
+//! another leader.
 
 mod observers;
 #[cfg(test)]
@@ -72,7 +72,7 @@ impl JournalPlace {
     }
 }
 
-/// What a broker that runs alone never does is kept out of the way of what it does all the time.
+/// Some of these are `#[inline(never)]`, to keep them out of the hot path of a single broker.
 impl Shard {
     /// Whether another node leads, so that nobody is served here.
     pub(super) fn follows(&self) -> bool {
@@ -89,7 +89,7 @@ impl Shard {
         }
     }
 
-    /// A turn's beginning for a leader: it holds the lease, and has seen what is committed. Says whether that were batches of its own.
+    /// Begins a leader's turn: checks the lease and applies what is committed. Returns whether batches of its own were among that.
     pub(super) fn begin_turn(&mut self) -> Result<bool, Fault> {
         if self.in_cluster.is_none() {
             return Ok(false);
@@ -133,7 +133,7 @@ impl Shard {
             taken += 1;
         }
         self.interruption()?;
-        // Of what was asked before; nobody hears it.
+        // These replies are for connections that were closed when the leadership ended.
         self.replies.clear();
         self.seek_leadership();
         self.in_cluster.as_mut().expect("only a shard of a cluster comes here").has_entries_left = taken == AT_ONCE;
@@ -166,8 +166,8 @@ impl Shard {
         }
     }
 
-    /// Whether a connection's command is for the shard to carry out: it serves, and the connection wants more than to speak of the cluster.
-    /// Others are answered here.
+    /// Whether the shard should carry out a connection's command: it leads, and the connection is no observer. Other commands are answered
+    /// here.
     #[inline(never)]
     pub(super) fn is_served(&mut self, session: SessionId, command: &Command) -> bool {
         let follows = self.follows();
@@ -183,11 +183,11 @@ impl Shard {
             }
             return !follows && !*any_node;
         }
-        // One that was turned away is not served when this node leads a moment later: its client has heard that it is not.
+        // A connection that got `not-leader` is not served, even if this node leads a moment later.
         !observers.answer(session, command, || not_leader(cluster)) && !follows && self.sessions.get(session).is_some()
     }
 
-    /// Lets connections go that only speak of the cluster.
+    /// Closes the connections of observers.
     pub(super) fn close_observers(&mut self) {
         if let Some(in_cluster) = &mut self.in_cluster {
             in_cluster.observers.close();
@@ -261,7 +261,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Ends the leadership: everybody is sent away.
+    /// Ends the leadership and closes all connections.
     #[inline(never)]
     pub(super) fn depose(&mut self) {
         let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
@@ -270,7 +270,7 @@ impl Shard {
         tracing::warn!(connections = self.sessions.count(), "this node does not lead any more; its connections are closed");
         let error = not_leader(self.parts.cluster.as_ref());
         for session in self.sessions.take_all() {
-            // Of this turn, and maybe from a state that others have changed since.
+            // The frames of this turn may come from a state that another leader has changed since.
             session.outbox.forget_held();
             turn_away(&session.outbox, &error);
         }
@@ -329,7 +329,7 @@ impl Shard {
         }
     }
 
-    /// Whether a leader waits on for what it has proposed then.
+    /// Fails with [`Fault::Deposed`] if the leader should stop waiting for the proposal that it made at `since`.
     fn wait_on(&self, since: Instant) -> Result<(), Fault> {
         let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
         let is_followed = in_cluster.leadership.serving().is_some_and(|term| in_cluster.link.may_serve(term));

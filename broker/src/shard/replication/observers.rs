@@ -1,4 +1,5 @@
-//! Connections to a node that does not serve them: those that only speak of the cluster stay, others hear who leads and are closed.
+//! Observers are connections that only send requests about the cluster, so every node keeps them. A node that does not lead tells all other
+//! connections who leads, and closes them.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ pub(super) struct Observers {
 }
 
 impl Observers {
-    /// Keeps a connection that only speaks of the cluster.
+    /// Adds an observer.
     pub(super) fn add(&mut self, session: SessionId, outbox: &Arc<Outbox>) {
         self.outboxes.insert(session, Arc::clone(outbox));
     }
@@ -44,13 +45,13 @@ impl Observers {
         true
     }
 
-    /// Lets all of them go.
+    /// Closes all observers.
     pub(super) fn close(&mut self) {
         self.outboxes.drain().for_each(|(_, outbox)| outbox.close());
     }
 }
 
-/// Sends a connection away that wants to be served.
+/// Sends `not-leader` to a connection and closes it.
 pub(super) fn turn_away(outbox: &Outbox, not_leader: &wire::Error) {
     outbox.append(|out| encode_frame(out, Opcode::Error, None, not_leader));
     outbox.close();

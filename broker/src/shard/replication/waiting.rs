@@ -1,5 +1,5 @@
-//! What stands in for a shard while a node asks the others whether there is a cluster already (`cluster/beginning.rs`): it has opened no
-//! files, and answers clients that nobody leads.
+//! Replaces the shard while a new node asks the others whether a cluster exists (`cluster/beginning.rs`). It opens no files, and tells
+//! clients that no node leads.
 
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -24,7 +24,7 @@ impl Waiting {
     /// Waits until that is clear, or until told to stop.
     pub(in crate::shard) fn run(self) -> Result<Ended, Fault> {
         let Waiting { parts, commands, node } = self;
-        // It has no queue that somebody could get at.
+        // It has no stored tokens, and no queues that they would protect.
         parts.tokens.load(std::iter::empty());
         let back = parts.back.clone();
         let asking = node.ask(move || drop(back.send(Command::Committed)));
@@ -53,7 +53,7 @@ impl Waiting {
             }
         }
         observers.close();
-        // The port between nodes is the node's again.
+        // This frees the cluster port for the node.
         drop(asking);
         Ok(Ended::Replaced(parts, commands))
     }

@@ -1,4 +1,4 @@
-//! What a start says of the run before it: whether it ended in order, and how many messages may have been in what cannot be read.
+//! Logs how the previous run ended: whether it stopped in order, and how many messages an unreadable last write may have had.
 
 use bytes::Bytes;
 use qwerq_core::{Body, Entry};

@@ -117,7 +117,7 @@ pub(super) struct Data {
 enum As<'a> {
     /// The data of a broker that runs alone.
     Alone,
-    /// The same, to begin a cluster with. A start that was cut short may have begun that.
+    /// The data of a single broker that becomes the first node of a cluster. An interrupted start may have begun that already.
     Founder,
     /// The data of a member.
     Member(&'a HardState),
@@ -330,8 +330,8 @@ fn open(parts: &Parts, opening: As<'_>) -> Result<Found, StartError> {
     Ok(Found { store, state, journal, locations, bytes, last })
 }
 
-/// Makes of a broker that ran alone, or of an empty directory, the first node of a cluster: what it has goes into the store together with
-/// the cluster's first members, and the log begins behind it. Every step may be repeated after a crash.
+/// Turns a single broker's data, or an empty directory, into the first node of a cluster. A checkpoint stores its state together with the
+/// first members, and the log begins after it. Every step can be repeated after a crash.
 fn begin_cluster(parts: &Parts, node: &Node) -> Result<HardState, StartError> {
     let Found { store, mut state, mut journal, mut locations, .. } = open(parts, As::Founder)?;
     let last = journal.last();

@@ -1,8 +1,8 @@
-//! When checkpoints happen, and what waits for them. A generation ends at 64 MiB of journal, later if it has few messages, or after some
-//! seconds without that.
+//! When checkpoints happen, and what waits for them. A generation is the part of the journal between two checkpoints. It ends at 64 MiB,
+//! later if it has few messages, or after some seconds.
 //!
-//! One checkpoint runs at a time. When the next generation fills before it ends, publishes wait; acks do not, and connections that publish
-//! little wait much later than those that have filled it.
+//! One checkpoint runs at a time. If the next generation fills before it ends, publishes wait, but acks do not. Connections that publish
+//! little are held much later than those that filled the generation.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -29,7 +29,7 @@ const PART_OF_DISK: u64 = 32;
 
 pub(in crate::shard) struct Checkpoints {
     checkpointer: Checkpointer,
-    /// The same, shorter in a simulation.
+    /// [`GENERATION_AGE`], or less in tests.
     age: Duration,
     /// Journal bytes since the last freeze.
     bytes: usize,
@@ -43,7 +43,7 @@ pub(in crate::shard) struct Checkpoints {
     running: bool,
 }
 
-/// Journal bytes that a generation of few messages may have beside so much room.
+/// The most journal bytes that a generation of few messages may have on this disk.
 pub(in crate::shard) fn generation_bytes_max(room: &Room) -> usize {
     let of_disk = usize::try_from(room.disk_bytes / PART_OF_DISK).unwrap_or(usize::MAX);
     of_disk.clamp(GENERATION_BYTES, GENERATION_BYTES_MAX)
@@ -93,7 +93,7 @@ impl Checkpoints {
         !self.running && self.bytes > 0 && (self.bytes >= self.full_at() || runtime::since(self.since) >= self.age)
     }
 
-    /// The next generation is full while the last one is still being written. Little is taken all the same for a while.
+    /// Whether the next generation is full while the last one is still being written. `for_little` allows some more bytes.
     fn is_behind(&self, for_little: bool) -> bool {
         self.running && self.bytes >= self.full_at() + if for_little { LITTLE_BYTES_MAX } else { 0 }
     }
@@ -126,7 +126,7 @@ impl Shard {
         let is_little = |place: &Option<Place>| place.as_ref().is_some_and(Place::is_little);
         let behind =
             !self.space.is_low && matches!(command, Command::Publish(publish) if self.checkpoints.is_behind(is_little(&publish.place)));
-        // Whoever waits for a new queue goes on waiting there, in order, and is held when that is over.
+        // A connection that waits for a new queue keeps its order there, and is held afterwards.
         let behind = behind && !self.new_queues.has(session);
         let Some(session) = self.sessions.get_mut(session) else { return false };
         session.holding |= behind;
@@ -179,7 +179,7 @@ impl Shard {
             }
             self.space.note(room, low);
             if low {
-                // The checkpoint that they wait for does not end soon: they are refused, and may come again.
+                // The checkpoint will not end soon, so the held publishes are refused and clients can retry.
                 self.let_go_on()?;
             }
         }
@@ -259,7 +259,7 @@ impl Shard {
 
     /// Goes on with what waited for a checkpoint.
     fn let_go_on(&mut self) -> Result<(), Fault> {
-        // All of them are let go before the first is handled: one that still counted would hold up the others again.
+        // Release all sessions first. One that still counted as held would queue its commands again.
         let held = std::mem::take(&mut self.held);
         for session in held.iter().filter_map(Command::session) {
             if let Some(session) = self.sessions.get_mut(session) {

@@ -1,6 +1,6 @@
-//! Where payloads are: in the tail cache, in the journal, or in the store. Memory holds positions until the next checkpoint, then nothing.
-//! What comes from the disk is held to its checksum. A damaged message is nobody's fault but the disk's, so it is noted, and whoever asked
-//! goes on without it; `dead_letters/damage.rs` says what becomes of it.
+//! Finds payloads: in the tail cache, in the journal, or in the store. Memory holds their positions only until the next checkpoint. Bytes
+//! from the disk are checked against their checksum. A damaged message is noted, and the caller goes on without it;
+//! `dead_letters/damage.rs` then makes it a dead letter.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -31,7 +31,7 @@ pub(in crate::shard) struct Payloads {
     ahead: Ahead,
     /// A simulation has no threads that run by themselves, and does without.
     prefetch: Option<Prefetch>,
-    /// Messages that turned out to be damaged, until something becomes of them.
+    /// Damaged messages, until the next commit makes them dead letters.
     pub(in crate::shard) damages: Damages,
 }
 
@@ -229,12 +229,12 @@ impl Payloads {
         }
         let position = Position { segment: location.segment, offset: location.offset };
         let read = || self.journal.read(position, location.len as usize);
-        // What is read wrong once may only have been damaged on its way here.
+        // The first read may have been damaged in transfer, so it is repeated once.
         let damage = match read().and_then(|bytes| if location.is_of(&bytes) { Ok(bytes) } else { read() }) {
             Ok(bytes) if location.is_of(&bytes) => return Ok(Some(each(&bytes))),
             Ok(bytes) => Damage { what: "it fails its checksum in the journal".to_owned(), rest: bytes },
             Err(error @ JournalError::Misplaced { .. }) => Damage { what: error.to_string(), rest: Vec::new() },
-            // A disk that does not answer may do so again after a start.
+            // A read error is no damage: the disk may work again after a restart.
             Err(error) => return Err(error.into()),
         };
         self.damages.note(at, number, damage);

@@ -57,7 +57,7 @@ impl Prefetch {
         self.cached_until(queue, seq).is_some() || !self.request(queue, seq)
     }
 
-    /// Stays one prefetch ahead of somebody who will read `next`.
+    /// Stays one prefetch ahead of a consumer that will read `next`.
     pub(super) fn stay_ahead(&mut self, queue: QueueId, next: Seq) {
         let from = self.cached_until(queue, next).unwrap_or(next);
         if self.cached_until(queue, from).is_none() {
@@ -100,7 +100,7 @@ impl Worker {
         let work = move || {
             for (queue, from) in inbox.iter().take_while(|_| !is_stopped.load(Ordering::Relaxed)) {
                 let first = MessageKey { queue: queue.0, space: MessageKey::LIVE, number: from };
-                // A message that is damaged or missing counts as read: the shard must come to it, and finds the same.
+                // A damaged or missing message counts as prefetched, so that the shard reads it and finds the damage itself.
                 let end = store.prefetch(first, BYTES).unwrap_or(from).max(from + 1);
                 drop(back.send(Command::Prefetched(queue, from..end)));
             }
