@@ -21,11 +21,12 @@ const SAY_AGAIN: Duration = Duration::from_secs(60);
 
 /// File descriptors for clients' connections, on all ports together.
 #[derive(Debug, Clone)]
-pub(crate) struct Descriptors(Arc<Semaphore>);
+pub struct Descriptors(Arc<Semaphore>);
 
 impl Descriptors {
     /// As many as this process may have, less the reserve. A limit that is lower than that leaves a few.
-    pub(crate) fn of_process() -> Descriptors {
+    #[must_use]
+    pub fn of_process() -> Descriptors {
         let most = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let clients = most.saturating_sub(RESERVE).max(most / 4).max(1);
         Descriptors(Arc::new(Semaphore::new(usize::try_from(clients).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS))))
@@ -34,7 +35,7 @@ impl Descriptors {
 
 /// A port on which connections come in.
 #[derive(Debug)]
-pub(crate) struct Entrance<'a> {
+pub struct Entrance<'a> {
     listener: &'a TcpListener,
     /// Who comes here, for the log.
     who: &'static str,
@@ -47,25 +48,28 @@ pub(crate) struct Entrance<'a> {
 
 /// A connection that has come in.
 #[derive(Debug)]
-pub(crate) struct Accepted {
-    pub(crate) socket: TcpStream,
-    pub(crate) address: SocketAddr,
+pub struct Accepted {
+    /// The connection.
+    pub socket: TcpStream,
+    /// The client's address.
+    pub address: SocketAddr,
     /// To be kept for as long as the socket is open.
-    pub(crate) descriptor: Option<OwnedSemaphorePermit>,
+    pub descriptor: Option<OwnedSemaphorePermit>,
 }
 
 impl Entrance<'_> {
-    pub(crate) fn new<'a>(listener: &'a TcpListener, who: &'static str, descriptors: Option<Descriptors>) -> Entrance<'a> {
+    /// Accepts from `listener`. `who` names its clients in the log. Without `descriptors` the connections are not limited.
+    pub fn new<'a>(listener: &'a TcpListener, who: &'static str, descriptors: Option<Descriptors>) -> Entrance<'a> {
         Entrance { listener, who, descriptors, rest: None, said: None }
     }
 
     /// Whether connections wait for a file descriptor, as far as this can be seen.
-    pub(crate) fn lacks_descriptors(&self) -> bool {
+    pub fn lacks_descriptors(&self) -> bool {
         self.descriptors.as_ref().is_some_and(|Descriptors(free)| free.available_permits() == 0)
     }
 
     /// The next connection. Nothing is lost when this is dropped and called again.
-    pub(crate) async fn next(&mut self) -> Accepted {
+    pub async fn next(&mut self) -> Accepted {
         loop {
             let descriptor = match self.descriptors.clone() {
                 None => None,

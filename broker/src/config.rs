@@ -87,10 +87,10 @@ pub struct Config {
     pub cluster: Option<ClusterConfig>,
 }
 
-#[cfg(test)]
 impl Config {
-    /// The usual settings, on ports that are free.
-    pub(crate) fn in_tests(data_dir: &std::path::Path) -> Config {
+    /// The usual settings on free ports, for unit tests.
+    #[must_use]
+    pub fn in_tests(data_dir: &std::path::Path) -> Config {
         Config {
             bind: std::net::Ipv4Addr::LOCALHOST.into(),
             port: 0,

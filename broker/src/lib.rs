@@ -1,6 +1,6 @@
-//! The QWER-Q broker around the pure core: sockets, journal, store, registry, HTTP.
+//! The QWER-Q broker around the pure core: sockets, journal, store, registry, cluster.
 //!
-//! docs/architecture.md has the map; a message's life begins in `net/`.
+//! docs/architecture.md has the map; a message's life begins in `net/`. Other crates add protocols through [`front_end`].
 
 // The simulation of the cluster uses the disk of the journal's tests, which names this crate from outside.
 #[cfg(test)]
@@ -13,13 +13,12 @@ mod cluster;
 pub mod config;
 pub mod doctor;
 pub mod files;
-pub mod http;
+pub mod front_end;
 pub mod journal;
 mod limits;
 pub mod metrics;
-pub mod net;
+mod net;
 pub mod policies;
-pub mod proto_text;
 pub mod queue_options;
 mod serve;
 pub mod session;

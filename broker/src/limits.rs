@@ -130,10 +130,10 @@ const _: () = assert!(SEGMENT_BYTES as usize <= GENERATION_BYTES && GENERATION_B
 // A connection.
 
 /// Largest publish window, in requests.
-pub(crate) const PUBLISH_WINDOW_REQUESTS: u32 = 1_024;
+pub const PUBLISH_WINDOW_REQUESTS: u32 = 1_024;
 
 /// Largest publish window, in bytes.
-pub(crate) const PUBLISH_WINDOW_BYTES: u32 = 32 << 20;
+pub const PUBLISH_WINDOW_BYTES: u32 = 32 << 20;
 
 /// Most messages that a consumer can ask to hold, and most calls that a responder can take on at once.
 pub(crate) const PREFETCH_MAX: u32 = 65_536;
@@ -145,7 +145,7 @@ pub(crate) const PREFETCH_BYTES_DEFAULT: u64 = 16 << 20;
 pub(crate) const OUTBOX_BYTES_MAX: usize = 64 << 20;
 
 /// How often either side shows a sign of life.
-pub(crate) const HEARTBEAT: Duration = Duration::from_secs(10);
+pub const HEARTBEAT: Duration = Duration::from_secs(10);
 
 /// Silence that ends a connection.
 pub(crate) const SILENCE: Duration = HEARTBEAT.saturating_mul(2);
@@ -162,7 +162,7 @@ const _: () = assert!(HELLO_TIMEOUT.as_millis() < SILENCE.as_millis());
 pub const BUDGET_BYTES: RangeInclusive<u64> = 32 << 20..=256 << 20;
 
 /// What each connection may have under way without taking from that: as much in requests, and as much in answers.
-pub(crate) const ALLOWANCE_BYTES: u64 = 64 << 10;
+pub const ALLOWANCE_BYTES: u64 = 64 << 10;
 
 /// Memory of an item of a PUBLISH besides its bytes.
 pub(crate) const ITEM_MEMORY_BYTES: u64 = 256;
@@ -180,10 +180,10 @@ pub(crate) const BACKLOG_BYTES_MAX: u64 = 32 << 20;
 pub(crate) const AT_SHARD_BYTES: u64 = 3 * BATCH_BYTES_SOFT_MAX as u64;
 
 /// How long a client may keep memory that others wait for, without reading or sending `PROGRESS_BYTES`.
-pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(2);
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Bytes that count as progress.
-pub(crate) const PROGRESS_BYTES: u64 = 64 << 10;
+pub const PROGRESS_BYTES: u64 = 64 << 10;
 
 const _: () = assert!(*BUDGET_BYTES.start() / 2 >= FRAME_BYTES_MAX as u64);
 // A message that is delivered beyond the bound, and the answer to something else behind it, do not stop further requests.
@@ -259,10 +259,10 @@ pub(crate) const DRAIN_MIN: Duration = Duration::from_secs(2);
 /// How long clients that do not read may hold up the last commit after that.
 pub(crate) const LAST_FRAMES: Duration = Duration::from_secs(1);
 
-/// How long HTTP requests may go on after a stop.
-pub(crate) const HTTP_DRAIN: Duration = Duration::from_secs(2);
+/// How long requests to front ends may go on after a stop.
+pub(crate) const FRONT_END_DRAIN: Duration = Duration::from_secs(2);
 
-/// How long the last answers over HTTP and the last spans of traces may take once the shard has ended.
+/// How long the last answers of front ends and the last spans of traces may take once the shard has ended.
 pub(crate) const LAST_ANSWERS: Duration = Duration::from_secs(1);
 
 /// The longest stop, without the time that the disk takes for the last commit. In a cluster that waits for a quorum.
@@ -272,7 +272,7 @@ const STOP_MAX: Duration = longer(DRAIN, HAND_OVER.saturating_add(DRAIN_MIN))
     .saturating_add(LAST_ANSWERS);
 
 const _: () = assert!(STOP_MAX.as_millis() < ENGINES_WAIT.as_millis());
-const _: () = assert!(HTTP_DRAIN.as_millis() <= DRAIN.as_millis());
+const _: () = assert!(FRONT_END_DRAIN.as_millis() <= DRAIN.as_millis());
 // The promises that followers have made run out before another node can be elected.
 const _: () = assert!(2 * ELECTION_MAX.as_millis() + LEADER_HEARTBEAT.as_millis() < HAND_OVER.as_millis());
 

@@ -113,7 +113,7 @@ pub fn merged(base: &QueueOptions, given: &wire::QueueOptions, is_new: bool) -> 
 }
 
 /// Every option, as in force.
-pub(crate) fn options_on_wire(options: &QueueOptions, schema_mode: SchemaMode) -> wire::QueueOptions {
+pub fn options_on_wire(options: &QueueOptions, schema_mode: SchemaMode) -> wire::QueueOptions {
     wire::QueueOptions {
         schema_mode: Some(options.schema_mode.unwrap_or(schema_mode).to_string()),
         max_message_bytes: Some(u64::from(options.max_message_bytes)),

@@ -7,24 +7,21 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
-use tokio::runtime::Runtime;
 use tokio::sync::{oneshot, watch};
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::calls::Calls;
 use crate::cluster::{Cluster, ClusterConfig, Node};
 use crate::config::Config;
-use crate::http::{Access, HttpState, Readiness};
-use crate::limits::{DRAIN, DRAIN_MIN, HAND_OVER, HTTP_DRAIN, LAST_ANSWERS, LAST_FRAMES};
+use crate::front_end::{FrontEnd, HTTP, Task, Threads};
+use crate::limits::{DRAIN, DRAIN_MIN, FRONT_END_DRAIN, HAND_OVER, LAST_ANSWERS, LAST_FRAMES};
 use crate::metrics::Metrics;
+use crate::net::{self, Phase};
 use crate::policies::Policies;
-use crate::proto_text::ProtoText;
 use crate::shard::{Command, Ended, Fault, Parts, Shard, StartError, Started};
 use crate::tls::{Peers, Tls, TlsConfig};
 use crate::token::Tokens;
 use crate::traces::Tracer;
-use crate::{http, net};
 use no_access::NoAccess;
 use qwerq_contracts::registry::Registry;
 
@@ -72,29 +69,36 @@ pub enum ServeError {
 }
 
 /// Where a running broker listens.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Addresses {
     /// The binary protocol.
     pub broker: SocketAddr,
-    /// HTTP.
-    pub http: SocketAddr,
+    /// Each front end with its name, in the order in which `serve` got them.
+    pub front_ends: Vec<(&'static str, SocketAddr)>,
     /// Other nodes; `None`: the broker runs alone.
     pub cluster: Option<SocketAddr>,
 }
 
-/// Runs a broker until `stop` completes, then drains it. `proto_text` compiles what comes as text over HTTP.
+impl Addresses {
+    /// The address of the front end with this name.
+    #[must_use]
+    pub fn front_end(&self, name: &str) -> Option<SocketAddr> {
+        self.front_ends.iter().find_map(|&(other, address)| (other == name).then_some(address))
+    }
+}
+
+/// Runs a broker and its front ends until `stop` completes, then drains them.
 ///
 /// # Errors
 /// [`ServeError`]; the process should exit non-zero.
 pub async fn serve(
     config: Config,
-    proto_text: Arc<dyn ProtoText>,
+    front_ends: Vec<FrontEnd>,
     on_ready: impl FnOnce(Addresses),
     stop: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
     let config = Arc::new(config);
     let metrics = Arc::new(Metrics::beside(Arc::clone(&config.log_lines_dropped)));
-    let readiness = Arc::new(Readiness::new());
     let registry = Arc::new(Registry::new());
     let policies = Arc::new(Policies::new(config.schema_mode));
     let max_message_bytes = config.queue_defaults.max_message_bytes;
@@ -103,12 +107,16 @@ pub async fn serve(
     let protect = |files: Option<TlsConfig>, peers| files.map(|files| Tls::start(files, peers, Arc::clone(&metrics))).transpose();
     let tls = protect(config.tls.clone(), Peers::Clients)?;
     let tls_of_nodes = protect(config.cluster.as_ref().and_then(|cluster| cluster.tls.clone()), Peers::Nodes)?;
-    // Both ports are taken before recovery, so that a second broker fails at once; they answer when it is done.
+    // The ports are taken before recovery, so that a second broker fails at once; they answer when it is done.
     let broker_listener = listen(SocketAddr::new(config.bind, config.port), "--port").await?;
-    let http_listener = listen(SocketAddr::new(config.bind, config.http_port), "--metrics-port").await?;
-    let mut addresses = Addresses { broker: address_of(&broker_listener)?, http: address_of(&http_listener)?, cluster: None };
+    let mut addresses = Addresses { broker: address_of(&broker_listener)?, front_ends: Vec::new(), cluster: None };
+    let mut listeners = Vec::new();
+    for front_end in &front_ends {
+        let listener = listen(SocketAddr::new(config.bind, front_end.port), front_end.flag).await?;
+        addresses.front_ends.push((front_end.name, address_of(&listener)?));
+        listeners.push(listener);
+    }
 
-    // HTTP answers at once, so that probes can tell a start that takes its time from a process that hangs.
     let (commands, inbox) = std::sync::mpsc::channel();
     let (stop_sender, stop_receiver) = watch::channel(None);
     let tracer = config.otlp_endpoint.clone().map(|endpoint| Tracer::start(endpoint, Arc::clone(&metrics)));
@@ -116,7 +124,7 @@ pub async fn serve(
         Some(cluster) => {
             let listener = listen(cluster.bind, "--cluster-bind").await?;
             addresses.cluster = Some(address_of(&listener)?);
-            let (node, cluster) = become_node(&config, cluster, listener, tls_of_nodes.clone(), addresses)?;
+            let (node, cluster) = become_node(&config, cluster, listener, tls_of_nodes.clone(), &addresses)?;
             (Some(Arc::new(node)), Some(cluster))
         }
         None => (None, None),
@@ -133,7 +141,8 @@ pub async fn serve(
         cluster.clone(),
         commands.clone(),
     ));
-    let threads = HttpThreads::start()?;
+    let threads: Result<Vec<Threads>, _> = front_ends.iter().map(|front_end| Threads::start(front_end.name)).collect();
+    let threads = threads.map_err(|_| ServeError::Lost { what: "threads for HTTP" })?;
     let parts = Parts {
         config: Arc::clone(&config),
         metrics,
@@ -147,8 +156,12 @@ pub async fn serve(
         cluster: cluster.clone(),
     };
     let starting = tokio::task::spawn_blocking(move || Started::start(parts, inbox));
-    // The routes are built while the start waits for the disk.
-    let web = serve_http(&threads, http_listener, Arc::clone(&shared), Arc::clone(&readiness), proto_text, stop_receiver.clone())?;
+    // Front ends start while recovery waits for the disk. They answer at once, so that probes can tell a slow start from a hung process.
+    let mut serving = Vec::new();
+    for ((front_end, listener), threads) in front_ends.into_iter().zip(listeners).zip(&threads) {
+        let task = threads.run(front_end, listener, &shared, stopped(stop_receiver.clone()));
+        serving.push(task.map_err(|_| ServeError::Lost { what: "listening socket" })?);
+    }
     let mut stop = std::pin::pin!(stop);
     let started = tokio::select! {
         started = starting => started,
@@ -167,7 +180,7 @@ pub async fn serve(
     let thread = std::thread::Builder::new().name("shard".to_owned()).spawn(run);
     let thread = thread.map_err(|_| ServeError::Lost { what: "shard thread" })?;
 
-    let connections = net::start(broker_listener, shared, stop_receiver);
+    let connections = net::start(broker_listener, Arc::clone(&shared), stop_receiver);
     let clockwork = {
         let calls = Arc::clone(&calls);
         tokio::spawn(async move { calls.keep_time().await })
@@ -182,7 +195,7 @@ pub async fn serve(
              QWERQ_AUTH_TOKEN, or make tokens with `qwer-q token create`"
         );
     }
-    readiness.set_ready();
+    shared.lifecycle.advance_to(Phase::Ready);
     on_ready(addresses);
 
     let mut shard_ended = std::pin::pin!(shard_ended);
@@ -190,7 +203,7 @@ pub async fn serve(
         outcome = &mut shard_ended => return Err(failed(&config, outcome)),
         () = &mut stop => {}
     }
-    readiness.set_draining();
+    shared.lifecycle.advance_to(Phase::Draining);
     let told = Instant::now();
     if let Some(cluster) = &cluster {
         tokio::select! {
@@ -217,7 +230,13 @@ pub async fn serve(
             tracer.flush().await;
         }
     };
-    let answered = timeout_at((goaway + HTTP_DRAIN).max(Instant::now() + LAST_ANSWERS), web);
+    let served = async {
+        for task in serving {
+            // A front end that panicked has logged that.
+            let _ = task.await;
+        }
+    };
+    let answered = timeout_at((goaway + FRONT_END_DRAIN).max(Instant::now() + LAST_ANSWERS), served);
     let ((), _) = tokio::join!(flushed, answered);
     match outcome {
         Ok(Ok(())) => Ok(()),
@@ -240,12 +259,13 @@ fn become_node(
     cluster: &ClusterConfig,
     listener: TcpListener,
     tls: Option<Arc<Tls>>,
-    ports: Addresses,
+    ports: &Addresses,
 ) -> Result<(Node, Cluster), ServeError> {
     let lost = || ServeError::Lost { what: "listening socket" };
     let port = ports.cluster.ok_or_else(lost)?.port();
+    let http = ports.front_end(HTTP).ok_or(ServeError::Lost { what: "HTTP port, which a node of a cluster needs" })?;
     let listener = listener.into_std().map_err(|_| lost())?;
-    let address = cluster.address(port, ports.broker.port(), ports.http.port());
+    let address = cluster.address(port, ports.broker.port(), http.port());
     tracing::info!(node = cluster.node_id, raft = address.raft, client = address.client, http = address.http, "a node of a cluster");
     let node = Node::new(cluster.clone(), &config.data_dir, config.auth_token.clone(), tls, listener, address);
     node.map_err(|source| ServeError::Start {
@@ -270,61 +290,15 @@ fn failed(config: &Config, outcome: Result<Result<(), Fault>, oneshot::error::Re
     }
 }
 
+/// Completes when the broker stops. A closed channel means the same as a stop.
+fn stopped(mut stop: watch::Receiver<Option<Instant>>) -> Task {
+    Box::pin(async move { drop(stop.wait_for(Option::is_some).await) })
+}
+
 async fn listen(address: SocketAddr, flag: &'static str) -> Result<TcpListener, ServeError> {
     TcpListener::bind(address).await.map_err(|source| ServeError::Listen { address, flag, source })
 }
 
 fn address_of(listener: &TcpListener) -> Result<SocketAddr, ServeError> {
     listener.local_addr().map_err(|_| ServeError::Lost { what: "listening socket" })
-}
-
-/// Threads of its own for HTTP: JSON of large payloads takes its time, and clients of the protocol do not wait for that.
-struct HttpThreads(Option<Runtime>);
-
-impl HttpThreads {
-    const THREADS: usize = 2;
-
-    /// Tasks after which a thread looks who else has something to say. They may be long, and a probe is not to wait for many.
-    const TASKS: u32 = 2;
-
-    fn start() -> Result<HttpThreads, ServeError> {
-        let mut builder = tokio::runtime::Builder::new_multi_thread();
-        builder.enable_all().thread_name("http").worker_threads(HttpThreads::THREADS).event_interval(HttpThreads::TASKS);
-        builder.build().map(|runtime| HttpThreads(Some(runtime))).map_err(|_| ServeError::Lost { what: "threads for HTTP" })
-    }
-
-    fn runtime(&self) -> &Runtime {
-        self.0.as_ref().expect("it goes when this is dropped")
-    }
-}
-
-impl Drop for HttpThreads {
-    fn drop(&mut self) {
-        // What is still under way has had its time.
-        if let Some(runtime) = self.0.take() {
-            runtime.shutdown_background();
-        }
-    }
-}
-
-fn serve_http(
-    threads: &HttpThreads,
-    listener: TcpListener,
-    shared: Arc<net::Shared>,
-    readiness: Arc<Readiness>,
-    proto_text: Arc<dyn ProtoText>,
-    mut stop: watch::Receiver<Option<Instant>>,
-) -> Result<JoinHandle<()>, ServeError> {
-    let lost = |_| ServeError::Lost { what: "listening socket" };
-    // The socket belongs to the threads that wait for it.
-    let runtime = threads.runtime();
-    let _inside = runtime.enter();
-    let listener = listener.into_std().and_then(TcpListener::from_std).map_err(lost)?;
-    let config = &shared.config;
-    let access = Access::new(Arc::clone(&shared.tokens), &config.allowed_hosts, &config.allowed_origins);
-    let state = HttpState::new(readiness, access, shared, proto_text);
-    Ok(runtime.spawn(http::serve(listener, state, async move {
-        // A closed channel means the same as a stop.
-        let _ = stop.wait_for(Option::is_some).await;
-    })))
 }

@@ -58,7 +58,7 @@ impl Peers {
 
 /// What ports show, and whom they trust.
 #[derive(Debug)]
-pub(crate) struct Tls {
+pub struct Tls {
     config: TlsConfig,
     peers: Peers,
     shown: ArcSwap<Shown>,
@@ -94,12 +94,12 @@ impl Tls {
     }
 
     /// Whether plain connections are served too.
-    pub(crate) fn is_optional(&self) -> bool {
+    pub fn is_optional(&self) -> bool {
         self.config.optional
     }
 
     /// Shakes hands, which must be done by then.
-    pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(&self, socket: S, until: Instant) -> io::Result<TlsStream<S>> {
+    pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(&self, socket: S, until: Instant) -> io::Result<TlsStream<S>> {
         let acceptor = TlsAcceptor::from(Arc::clone(&self.shown.load().server));
         let shaken = match timeout_at(until, acceptor.accept(socket)).await {
             Ok(shaken) => shaken,
@@ -162,7 +162,7 @@ impl Tls {
 }
 
 /// Whether whoever has connected speaks TLS, as its first byte tells, which must come by then. It is left where it is.
-pub(crate) async fn is_spoken(socket: &TcpStream, until: Instant) -> io::Result<bool> {
+pub async fn is_spoken(socket: &TcpStream, until: Instant) -> io::Result<bool> {
     let mut first = [0];
     match timeout_at(until, socket.peek(&mut first)).await {
         Ok(Ok(0)) => Err(io::ErrorKind::UnexpectedEof.into()),

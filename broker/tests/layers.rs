@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// The layers, topmost first. A module imports from the layers below its own, and nothing from its own layer.
 const LAYERS: [&[&str]; 11] = [
     &["doctor", "serve"],
-    &["http"],
+    &["front_end"],
     &["net"],
     &["shard"],
     &["config"],
@@ -19,9 +19,12 @@ const LAYERS: [&[&str]; 11] = [
     &["calls", "store"],
     &["policies", "traces", "journal", "tls"],
     &["metrics", "session", "files", "accept"],
-    &["proto_text", "queue_options", "timestamp", "token"],
+    &["queue_options", "timestamp", "token"],
     &["checksum", "limits", "system"],
 ];
+
+/// The modules that a front end may name. Others are public only for the broker's own tests and benchmarks.
+const FOR_FRONT_ENDS: [&str; 6] = ["config", "front_end", "metrics", "queue_options", "timestamp", "token"];
 
 /// The order as the docs have it.
 fn order() -> String {
@@ -60,6 +63,27 @@ fn administration_sees_the_shard_only_through_its_view() {
 }
 
 #[test]
+fn the_http_crate_names_only_the_modules_for_front_ends() {
+    for (path, text) in http_sources() {
+        for path_start in tokens(&text).windows(3) {
+            if let [(line, "qwerq_broker"), _, (_, module)] = path_start {
+                assert!(FOR_FRONT_ENDS.contains(module), "{}:{line}: a front end may name only {FOR_FRONT_ENDS:?}", path.display());
+            }
+        }
+    }
+}
+
+#[test]
+fn the_http_crate_logs_as_a_part_of_the_broker() {
+    for (path, text) in http_sources() {
+        for call in text.split("tracing::").skip(1) {
+            let arguments = call.split_once('(').map_or("", |(_, arguments)| arguments.trim_start());
+            assert!(arguments.starts_with("target: \"qwerq_broker::http"), "{}: RUST_LOG=qwerq_broker misses a log line", path.display());
+        }
+    }
+}
+
+#[test]
 fn the_docs_have_the_order() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/architecture.md");
     let page = fs::read_to_string(page).expect("docs/architecture.md is there");
@@ -75,7 +99,7 @@ fn every_form_of_an_import_that_runs_upwards_is_found() {
         ("store/mod.rs", "use crate::{\n    files,\n    shard::{Fault, Shard as S},\n};", "store/mod.rs:3: store imports shard"),
         ("store/mod.rs", "pub(crate) use crate::shard::*;", "store/mod.rs:1: store imports shard"),
         ("store/mod.rs", "use crate::calls::Calls;", "store/mod.rs:1: store imports calls"),
-        ("store/mod.rs", "\nfn f() { crate::http::serve::<u8>(); }", "store/mod.rs:2: store imports http"),
+        ("store/mod.rs", "\nfn f() { crate::front_end::serve::<u8>(); }", "store/mod.rs:2: store imports front_end"),
         ("store/mod.rs", "fn f() -> Vec<qwerq_broker::net::Shared> {}", "store/mod.rs:1: store imports net"),
         ("store/row.rs", "use super::super::shard::Fault;", "store/row.rs:1: store imports shard"),
         ("store/row.rs", "use super::shard::Fault; use self::net::X; fn f() { shard::f(); }", ""),
@@ -85,16 +109,23 @@ fn every_form_of_an_import_that_runs_upwards_is_found() {
         ("store/mod.rs", "fn f(when: crate::When) {}", "store/mod.rs:1: store imports config"),
         ("store/mod.rs", "use crate::*;", "store/mod.rs:1: store imports `*`, which is in no layer"),
         ("other.rs", "use crate::files;", "other.rs:1: other, which is in no layer, imports files"),
-        ("net/mod.rs", "// crate::http\n/* /* */ crate::http */ const A: &str = \"crate::http \\\" crate::http\";", ""),
+        ("net/mod.rs", "// crate::front_end\n/* /* */ crate::front_end */ const A: &str = \"crate::front_end \\\" crate::front_end\";", ""),
         (
             "net/mod.rs",
-            "const A: &str = r#\"\" crate::http\"#; const B: [char; 2] = ['\"', '\\'']; fn f<'a>() { crate::http::f::<'a>() }",
-            "net/mod.rs:1: net imports http",
+            "const A: &str = r#\"\" crate::front_end\"#; const B: [char; 2] = ['\"', '\\'']; fn f<'a>() { crate::front_end::f::<'a>() }",
+            "net/mod.rs:1: net imports front_end",
         ),
         ("net/mod.rs", "pub(in crate::net) fn f(a: &crate::shard::Shard) -> impl Copy + use<'_> {}", ""),
     ] {
         assert_eq!(root.upwards(file, text).join("; "), found, "{text}");
     }
+}
+
+fn http_sources() -> Vec<(PathBuf, String)> {
+    let mut files = Vec::new();
+    rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("http/src"), &mut files);
+    assert!(files.len() > 50, "only {} sources", files.len());
+    files.into_iter().map(|path| (path.clone(), fs::read_to_string(path).expect("a source is text"))).collect()
 }
 
 fn rust_files(folder: &Path, files: &mut Vec<PathBuf>) {

@@ -57,7 +57,7 @@ pub(crate) const AREAS: &[Area] = &[
         broker_tests: &["journal", "store_kill"],
         ..NOTHING
     },
-    Area { name: "contracts", crates: &["qwerq-contracts"], broker_modules: &["proto_text"], needs: &[COMPARISONS, CORPUS], ..NOTHING },
+    Area { name: "contracts", crates: &["qwerq-contracts"], needs: &[COMPARISONS, CORPUS], ..NOTHING },
     Area {
         name: "gen",
         crates: &["qwerq-codegen", "qwerq-sdk-templates"],
@@ -74,7 +74,8 @@ pub(crate) const AREAS: &[Area] = &[
     Area { name: "cli", ..NOTHING },
     Area {
         name: "http",
-        broker_modules: &["config", "http", "metrics", "token", "traces"],
+        crates: &["qwerq-http"],
+        broker_modules: &["config", "front_end", "metrics", "token", "traces"],
         needs: &[COMPARISONS, TYPESCRIPT, BROWSER, ASYNCAPI, OPENAPI],
         ..NOTHING
     },

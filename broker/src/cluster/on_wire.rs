@@ -79,7 +79,7 @@ pub(crate) fn change(change: wire::ClusterChange) -> Result<Change, wire::Error>
 ///
 /// # Errors
 /// `invalid-argument`
-pub(crate) fn add(id: u64, raft_address: String) -> Result<Change, wire::Error> {
+fn add(id: u64, raft_address: String) -> Result<Change, wire::Error> {
     if id == 0 {
         return Err(ErrorCode::InvalidArgument.with("node numbers begin with 1; use the --cluster-node-id of the node"));
     }
@@ -93,7 +93,7 @@ pub(crate) fn add(id: u64, raft_address: String) -> Result<Change, wire::Error> 
 }
 
 /// What a broker without a cluster answers to all of it.
-pub(crate) fn runs_alone() -> wire::Error {
+pub fn runs_alone() -> wire::Error {
     ErrorCode::Unsupported.with("this broker runs alone; start it with --cluster-node-id, see docs/clustering.md")
 }
 

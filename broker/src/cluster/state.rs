@@ -12,7 +12,7 @@ use crate::files::Files;
 
 /// What a member is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum State {
+pub enum State {
     /// It was elected, and a majority has answered it of late.
     Leading,
     /// It started a moment ago, and hears no leader yet. It keeps the promise that it may have given one before: `lease.rs`.

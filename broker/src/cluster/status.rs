@@ -21,7 +21,7 @@ const LEADER_UNKNOWN_RETRY_MS: u64 = 250;
 
 /// What a node does in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
+pub enum Role {
     /// It serves clients.
     Leader,
     /// It votes and keeps a copy.
@@ -34,7 +34,7 @@ pub(crate) enum Role {
 
 impl Role {
     /// As users read it.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Role::Leader => "leader",
             Role::Follower => "follower",
@@ -46,79 +46,79 @@ impl Role {
 
 /// The cluster as one node sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ClusterStatus {
+pub struct ClusterStatus {
     /// Made at the cluster's bootstrap; empty on a node that nobody has taken up yet.
-    pub(crate) cluster_id: String,
+    pub cluster_id: String,
     /// The node that answers.
-    pub(crate) node_id: u64,
+    pub node_id: u64,
     /// What it does.
-    pub(crate) role: Role,
+    pub role: Role,
     /// Raft's term.
-    pub(crate) term: u64,
+    pub term: u64,
     /// Who leads, as far as this node has heard a short time ago.
-    pub(crate) leader: Option<u64>,
+    pub leader: Option<u64>,
     /// The last entry of this node's log.
-    pub(crate) last_log_index: u64,
+    pub last_log_index: u64,
     /// The term of that entry. It says which of two logs is newer, which the node's own term does not.
-    pub(crate) last_log_term: u64,
+    pub last_log_term: u64,
     /// The last entry that it knows to be committed.
-    pub(crate) committed_index: u64,
+    pub committed_index: u64,
     /// The last entry that it has applied.
-    pub(crate) applied_index: u64,
+    pub applied_index: u64,
     /// The last entry that its store includes.
-    pub(crate) snapshot_index: u64,
+    pub snapshot_index: u64,
     /// The last entry that is gone from its log.
-    pub(crate) purged_index: u64,
+    pub purged_index: u64,
     /// It has lost files and neither votes nor campaigns until it has caught up.
-    pub(crate) healing: bool,
+    pub healing: bool,
     /// What it waits for before it begins a cluster, for users.
-    pub(crate) waits: Option<String>,
+    pub waits: Option<String>,
     /// What it is, which decides what it may do; `None`: it is in no cluster yet.
-    pub(crate) state: Option<State>,
+    pub state: Option<State>,
     /// All nodes, by id.
-    pub(crate) members: Vec<Member>,
+    pub members: Vec<Member>,
 }
 
 /// A node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Member {
+pub struct Member {
     /// Its number.
-    pub(crate) id: u64,
+    pub id: u64,
     /// Where other nodes reach it.
-    pub(crate) raft_address: String,
+    pub raft_address: String,
     /// Where clients reach it; empty while that is not known.
-    pub(crate) client_address: String,
+    pub client_address: String,
     /// Where HTTP reaches it; empty while that is not known.
-    pub(crate) http_address: String,
+    pub http_address: String,
     /// Whether it votes.
-    pub(crate) voter: bool,
+    pub voter: bool,
     /// What it does, as far as the answering node can tell.
-    pub(crate) role: Option<Role>,
+    pub role: Option<Role>,
     /// The last entry that it is known to have on its disk; only the leader knows.
-    pub(crate) matched_index: Option<u64>,
+    pub matched_index: Option<u64>,
     /// Entries that it is behind the leader's log; only the leader knows.
-    pub(crate) lag: Option<u64>,
+    pub lag: Option<u64>,
     /// How long ago it last answered the leader, or how long that leads, if it never did; only the leader knows.
-    pub(crate) last_contact_ms: Option<u64>,
+    pub last_contact_ms: Option<u64>,
     /// The newest format of stored data that it reads, as far as the answering node has heard.
-    pub(crate) format: Option<u8>,
+    pub format: Option<u8>,
 }
 
 impl Member {
     /// Whether it has answered the leader, which asks, a short time ago.
-    pub(crate) fn answers(&self) -> bool {
+    pub fn answers(&self) -> bool {
         self.last_contact_ms.is_some_and(|ago| Duration::from_millis(ago) <= NODE_ALIVE)
     }
 }
 
 impl ClusterStatus {
     /// What the node is, or waits for, as users read it.
-    pub(crate) fn state_text(&self) -> Option<String> {
+    pub fn state_text(&self) -> Option<String> {
         self.waits.clone().or_else(|| self.state.map(|state| state.name().to_owned()))
     }
 
     /// The member that leads, if it is known.
-    pub(crate) fn leading_member(&self) -> Option<&Member> {
+    pub fn leading_member(&self) -> Option<&Member> {
         let leader = self.leader?;
         self.members.iter().find(|member| member.id == leader)
     }
@@ -169,7 +169,7 @@ impl ClusterStatus {
     }
 
     /// The ERROR of a node that does not lead, with the leader's addresses as far as they are known.
-    pub(crate) fn not_leader(&self) -> wire::Error {
+    pub fn not_leader(&self) -> wire::Error {
         let leader = self.leading_member().filter(|member| member.id != self.node_id && !member.client_address.is_empty());
         let Some(leader) = leader else {
             if let Some(waits) = &self.waits {

@@ -26,7 +26,8 @@ pub enum CallOutcome {
 }
 
 impl CallOutcome {
-    pub(crate) const ALL: [CallOutcome; 10] = [
+    /// All outcomes.
+    pub const ALL: [CallOutcome; 10] = [
         CallOutcome::Replied,
         CallOutcome::Failed,
         CallOutcome::InvalidReply,
@@ -39,7 +40,8 @@ impl CallOutcome {
         CallOutcome::Refused,
     ];
 
-    pub(crate) fn label(self) -> &'static str {
+    /// The value of the label `outcome`.
+    pub fn label(self) -> &'static str {
         match self {
             CallOutcome::Replied => "replied",
             CallOutcome::Failed => "failed",

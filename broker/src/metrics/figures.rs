@@ -69,7 +69,7 @@ impl Stats {
     }
 
     /// Leaves out queues that somebody may not see; sums tell of the others only.
-    pub(crate) fn hide(&mut self, is_seen: impl Fn(&str) -> bool) {
+    pub fn hide(&mut self, is_seen: impl Fn(&str) -> bool) {
         let all = self.queues.len();
         self.queues.retain(|queue| is_seen(&queue.name));
         if self.queues.len() == all {

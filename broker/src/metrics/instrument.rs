@@ -58,7 +58,7 @@ pub struct Histogram {
 
 impl Histogram {
     /// An empty histogram with these upper bounds, inclusive and ascending.
-    pub(crate) fn new(bounds: &'static [u64]) -> Histogram {
+    pub fn new(bounds: &'static [u64]) -> Histogram {
         Histogram { bounds, buckets: (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect(), sum: AtomicU64::new(0) }
     }
 
@@ -74,13 +74,13 @@ impl Histogram {
     }
 
     /// How many values fell into each range, with the range's upper bound; the last one has none.
-    pub(crate) fn ranges(&self) -> impl Iterator<Item = (Option<u64>, u64)> {
+    pub fn ranges(&self) -> impl Iterator<Item = (Option<u64>, u64)> {
         let bounds = self.bounds.iter().copied().map(Some).chain([None]);
         bounds.zip(self.buckets.iter().map(|values| values.load(Ordering::Relaxed)))
     }
 
     /// The sum of all values.
-    pub(crate) fn sum(&self) -> u64 {
+    pub fn sum(&self) -> u64 {
         self.sum.load(Ordering::Relaxed)
     }
 

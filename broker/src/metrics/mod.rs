@@ -2,7 +2,7 @@
 //!
 //! Counters are relaxed atomics that a shard adds to once per turn; nothing on the way of a message takes a lock or allocates. What is a
 //! property of the moment, such as a queue's depth, is not counted here but asked of the shards at each scrape ([`Stats`]), so that it
-//! cannot drift from the truth. How any of it is shown is not known here: that is `http/metrics/`'s. Read on in `instrument.rs`.
+//! cannot drift from the truth. How any of it is shown is not known here: that is `qwerq-http`'s. Read on in `instrument.rs`.
 
 mod call_outcome;
 mod denied;
@@ -35,9 +35,11 @@ pub enum Transport {
 }
 
 impl Transport {
-    pub(crate) const ALL: [Transport; 2] = [Transport::Tcp, Transport::WebSocket];
+    /// All transports.
+    pub const ALL: [Transport; 2] = [Transport::Tcp, Transport::WebSocket];
 
-    pub(crate) fn label(self) -> &'static str {
+    /// The value of the label `transport`.
+    pub fn label(self) -> &'static str {
         match self {
             Transport::Tcp => "tcp",
             Transport::WebSocket => "websocket",
@@ -179,27 +181,27 @@ impl Metrics {
     }
 
     /// Open connections by a transport.
-    pub(crate) fn open(&self, transport: Transport) -> u64 {
+    pub fn open(&self, transport: Transport) -> u64 {
         self.open[transport as usize].get()
     }
 
     /// Connections by a transport since the start.
-    pub(crate) fn opened(&self, transport: Transport) -> u64 {
+    pub fn opened(&self, transport: Transport) -> u64 {
         self.opened[transport as usize].get()
     }
 
     /// Calls that ended so.
-    pub(crate) fn calls(&self, outcome: CallOutcome) -> u64 {
+    pub fn calls(&self, outcome: CallOutcome) -> u64 {
         self.calls[outcome as usize].get()
     }
 
     /// Every code, and how often a client was told an error with it.
-    pub(crate) fn refusals(&self) -> impl Iterator<Item = (ErrorCode, u64)> {
+    pub fn refusals(&self) -> impl Iterator<Item = (ErrorCode, u64)> {
         self.refusals.all()
     }
 
     /// Calls `each` with a queue, a code and how many of the queue's payloads a contract refused with it.
-    pub(crate) fn violations(&self, each: impl FnMut(&str, &str, u64)) {
+    pub fn violations(&self, each: impl FnMut(&str, &str, u64)) {
         self.violations.each(each);
     }
 

@@ -52,7 +52,7 @@ fn record_of(change: &wire::ClusterChange) -> Option<wire::AuditRecord> {
     Some(wire::AuditRecord { action: action.to_owned(), subject, ..wire::AuditRecord::default() })
 }
 
-async fn carry_out(cluster: Option<&Cluster>, caller: &Caller, change: wire::ClusterChange) -> Result<(), wire::Error> {
+pub(super) async fn carry_out(cluster: Option<&Cluster>, caller: &Caller, change: wire::ClusterChange) -> Result<(), wire::Error> {
     let cluster = cluster.ok_or_else(cluster::runs_alone)?;
     cluster.apply(caller, cluster::change(change)?).await
 }

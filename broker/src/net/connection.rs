@@ -554,7 +554,7 @@ mod tests {
 
     fn shared() -> (Arc<Shared>, Receiver<Command>) {
         let (commands, inbox) = channel();
-        (Arc::new(Shared::in_tests(commands)), inbox)
+        (Arc::new(Shared::in_tests(crate::Config::in_tests(std::path::Path::new("nowhere")), commands)), inbox)
     }
 
     async fn next(client: &mut DuplexStream, buffer: &mut BytesMut) -> Option<Frame> {

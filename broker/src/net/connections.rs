@@ -8,7 +8,7 @@ use qwerq_core::SessionId;
 
 /// The connections of a broker.
 #[derive(Debug, Default)]
-pub struct Connections {
+pub(super) struct Connections {
     open: Mutex<BTreeMap<SessionId, ConnectionInfo>>,
 }
 
@@ -34,8 +34,7 @@ pub(super) struct Entry {
 
 impl Connections {
     /// Every connection, oldest first.
-    #[must_use]
-    pub fn list(&self) -> Vec<ConnectionInfo> {
+    pub(super) fn list(&self) -> Vec<ConnectionInfo> {
         self.lock().values().cloned().collect()
     }
 

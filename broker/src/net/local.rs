@@ -1,7 +1,7 @@
-//! A session without a socket: HTTP asks the broker through it, exactly as a client asks through its connection.
+//! A session without a socket: a front end asks the broker through it, exactly as a client asks through its connection.
 //!
-//! Requests go through `requests::handle` and come back through an outbox, so no rule of the broker is written a second time for HTTP. It
-//! knows neither JSON nor paths; those are `http/api/`'s.
+//! Requests go through `requests::handle` and come back through an outbox, so no rule of the broker is written a second time. It knows
+//! neither JSON nor paths.
 
 use std::future::ready;
 use std::pin::{Pin, pin};
@@ -18,12 +18,12 @@ use crate::session::{Caller, Outbox, Room};
 use crate::shard::Command;
 
 use super::requests::Client;
-use super::{Shared, requests};
+use super::{Broker, requests};
 
 /// A session of this process, open until it is dropped. What it asked for and did not wait to hear is cancelled then.
 #[derive(Debug)]
 pub struct LocalSession {
-    shared: Arc<Shared>,
+    broker: Broker,
     name: String,
     client: Client,
     outbox: Arc<Outbox>,
@@ -33,8 +33,8 @@ pub struct LocalSession {
 
 impl LocalSession {
     /// Opens a session for `caller`; `name` is what `schema clients` calls it.
-    #[must_use]
-    pub fn open(shared: &Arc<Shared>, caller: Arc<Caller>, name: &str) -> LocalSession {
+    pub(super) fn open(broker: Broker, caller: Arc<Caller>, name: &str) -> LocalSession {
+        let shared = &broker.shared;
         let session = shared.new_session();
         let outbox = shared.new_outbox();
         shared.calls.opened(session, Arc::clone(&outbox));
@@ -49,7 +49,7 @@ impl LocalSession {
         };
         shared.send(opened);
         LocalSession {
-            shared: Arc::clone(shared),
+            broker,
             name: name.to_owned(),
             client: Client { session, caller, window: Arc::default() },
             outbox,
@@ -61,9 +61,9 @@ impl LocalSession {
     /// A new session in place of this one: nobody waits any more for what it asked for.
     #[must_use]
     pub fn again(self) -> LocalSession {
-        let (shared, caller, name) = (Arc::clone(&self.shared), Arc::clone(&self.client.caller), self.name.clone());
+        let (broker, caller, name) = (self.broker.clone(), Arc::clone(&self.client.caller), self.name.clone());
         drop(self);
-        LocalSession::open(&shared, caller, &name)
+        LocalSession::open(broker, caller, &name)
     }
 
     /// Who asks.
@@ -72,10 +72,10 @@ impl LocalSession {
         &self.client.caller
     }
 
-    /// What all sessions share.
+    /// The broker of this session.
     #[must_use]
-    pub fn shared(&self) -> &Arc<Shared> {
-        &self.shared
+    pub fn broker(&self) -> &Broker {
+        &self.broker
     }
 
     /// Asks for something whose answer is an `Answer`.
@@ -110,8 +110,8 @@ impl LocalSession {
             let request_id = Some(self.last_request);
             let frame = Frame { opcode: opcode as u8, request_id, payload };
             // Whoever has read the request into memory has found room for it.
-            let room = Room::none(&self.shared.budget.requests);
-            requests::handle(&self.shared, &self.client, frame, Some(room), Instant::now()).await?;
+            let room = Room::none(&self.broker.shared.budget.requests);
+            requests::handle(&self.broker.shared, &self.client, frame, Some(room), Instant::now()).await?;
             loop {
                 let frame = self.next_frame().await?;
                 // Answers to what an earlier caller gave up on come as well; nobody waits for them.
@@ -137,7 +137,7 @@ impl LocalSession {
                 Some(frame) => return Ok(frame),
                 None => match self.outbox.take(Vec::new()).await {
                     Some(frames) => {
-                        if let Some(cluster) = &self.shared.cluster
+                        if let Some(cluster) = &self.broker.shared.cluster
                             && timeout(QUORUM_TIMEOUT, self.outbox.fenced(pin!(ready(())))).await != Ok(Some(()))
                         {
                             return Err(cluster.status().not_leader());
@@ -155,7 +155,7 @@ impl LocalSession {
 impl Drop for LocalSession {
     fn drop(&mut self) {
         let session = self.client.session;
-        self.shared.calls.closed(session, false);
-        self.shared.send(Command::Closed { session, graceful: true });
+        self.broker.shared.calls.closed(session, false);
+        self.broker.shared.send(Command::Closed { session, graceful: true });
     }
 }

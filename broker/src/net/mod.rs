@@ -6,23 +6,21 @@
 mod cluster;
 mod connection;
 mod connections;
+mod handle;
 mod hello;
 mod local;
+mod phase;
 mod requests;
 mod transport;
 mod websocket;
 
-use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use bytes::Bytes;
-use qwerq_core::dispatch::Bounds;
-use qwerq_core::{SessionId, SubscriptionKey};
+use qwerq_core::SessionId;
 use qwerq_proto::{ErrorCode, wire};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -33,37 +31,41 @@ use crate::accept::{Descriptors, Entrance};
 use crate::calls::Calls;
 use crate::cluster::Cluster;
 use crate::config::Config;
-use crate::metrics::{Denied, GroupsOf, Metrics, QueueStats, Stats};
+use crate::metrics::{Denied, Metrics};
 use crate::policies::Policies;
 use crate::session::{Budget, Caller, Outbox, Way};
-use crate::shard::{Command, ConsumerInfo, denied_to};
+use crate::shard::{Command, denied_to};
 use crate::tls::Tls;
-use crate::token::{Right, Tokens, Who};
+use crate::token::{Tokens, Who};
 use crate::traces::Tracer;
 use qwerq_contracts::registry::Registry;
 
-pub use connections::{ConnectionInfo, Connections};
+pub use connections::ConnectionInfo;
+use connections::Connections;
+pub use handle::{Broker, Stream, Task};
 pub use local::LocalSession;
+use phase::Lifecycle;
+pub use phase::Phase;
 
 /// What every connection shares.
 #[derive(Debug)]
-pub struct Shared {
+pub(crate) struct Shared {
     /// The broker's set-up.
-    pub config: Arc<Config>,
+    pub(crate) config: Arc<Config>,
     /// Who may come in.
-    pub tokens: Arc<Tokens>,
+    pub(crate) tokens: Arc<Tokens>,
     /// Counters.
-    pub metrics: Arc<Metrics>,
+    pub(crate) metrics: Arc<Metrics>,
     /// Compiled contracts.
-    pub registry: Arc<Registry>,
+    pub(crate) registry: Arc<Registry>,
     /// Schema modes.
-    pub policies: Arc<Policies>,
+    pub(crate) policies: Arc<Policies>,
     /// Calls in flight.
-    pub calls: Arc<Calls>,
+    pub(crate) calls: Arc<Calls>,
     /// Who is connected.
-    pub connections: Arc<Connections>,
+    connections: Arc<Connections>,
     /// Memory for what is under way.
-    pub budget: Arc<Budget>,
+    pub(crate) budget: Arc<Budget>,
     /// File descriptors for connections.
     pub(crate) descriptors: Descriptors,
     /// What the ports show to those who speak TLS; `None`: nobody can.
@@ -73,8 +75,10 @@ pub struct Shared {
     pub(crate) tracer: Option<Arc<Tracer>>,
     /// The cluster that this broker is a node of; `None`: it runs alone.
     pub(crate) cluster: Option<Cluster>,
+    /// Whether the broker takes requests.
+    pub(crate) lifecycle: Lifecycle,
     next_session: AtomicU64,
-    /// Connections over WebSocket, which HTTP accepts.
+    /// Connections over WebSocket, which a front end has accepted.
     websockets: TaskTracker,
     /// By when connections over WebSocket are to end, once they are.
     draining: watch::Sender<Option<Instant>>,
@@ -111,110 +115,24 @@ impl Shared {
             shard,
             tracer,
             cluster,
+            lifecycle: Lifecycle::default(),
             next_session: AtomicU64::new(1),
             websockets: TaskTracker::new(),
             draining: watch::Sender::new(None),
         }
     }
 
-    /// A broker with the usual settings whose shard is played by the test.
-    #[cfg(test)]
-    pub(crate) fn in_tests(shard: Sender<Command>) -> Shared {
-        use qwerq_core::options::SchemaMode;
-        let config = Config::in_tests(std::path::Path::new("nowhere"));
+    /// A broker without stored tokens, whose shard is played by a test.
+    pub(crate) fn in_tests(config: Config, shard: Sender<Command>) -> Shared {
         let (metrics, registry) = (Arc::new(Metrics::new()), Arc::new(Registry::new()));
-        let policies = Arc::new(Policies::new(SchemaMode::Permissive));
+        let policies = Arc::new(Policies::new(config.schema_mode));
         let calls = Arc::new(Calls::new(Arc::clone(&registry), Arc::clone(&policies), Arc::clone(&metrics), 1 << 20));
-        Shared::new(Arc::new(config), metrics, registry, policies, calls, Tokens::in_tests(None), None, None, None, shard)
-    }
-
-    /// What the shard holds at this moment, as far as `caller` may see it.
-    pub async fn stats(&self, caller: &Caller, groups_of: GroupsOf) -> Stats {
-        let mut stats = self.whole_stats(groups_of).await;
-        stats.hide(|queue| caller.who.may(Right::Look, queue));
-        stats
-    }
-
-    /// The same of all queues, for whoever asks himself who may see them. It takes a few of the shard's turns where there are many queues: the
-    /// shard tells of a part at a time, so that it is never away for long. One that is gone holds nothing; the process is ending.
-    pub(crate) async fn whole_stats(&self, groups_of: GroupsOf) -> Stats {
-        let mut stats = self.some_stats(groups_of, Arc::from("")).await;
-        while stats.is_partial {
-            let last = stats.queues.last().map_or_else(|| Arc::from(""), |queue| Arc::clone(&queue.name));
-            stats.append(self.some_stats(groups_of, last).await);
-        }
-        stats
-    }
-
-    /// What one queue holds at this moment; `None`: there is no such queue, or none that `caller` may see.
-    pub async fn stats_of(&self, caller: &Caller, queue: &str) -> Option<QueueStats> {
-        if !caller.who.may(Right::Look, queue) {
-            return None;
-        }
-        let (reply, answer) = oneshot::channel();
-        self.send(Command::StatsOf(queue.to_owned(), reply));
-        answer.await.ok().flatten()
-    }
-
-    /// From which queues messages are leased; stale leases have none.
-    pub async fn leased_from(&self, leases: Vec<Bytes>) -> Vec<Option<Arc<str>>> {
-        let (reply, answer) = oneshot::channel();
-        self.send(Command::LeasedFrom(leases, reply));
-        answer.await.unwrap_or_default()
-    }
-
-    /// Who consumes the queues that `caller` may see, or one of them; `None`: the broker ends.
-    pub async fn consumers(&self, caller: &Caller, queue: Option<&str>) -> Option<Vec<ConsumerInfo>> {
-        let (reply, answer) = oneshot::channel();
-        self.send(Command::Consumers(queue.map(str::to_owned), reply));
-        // A shard that is gone drops the question, and with it the answer.
-        let mut consumers = answer.await.ok()?;
-        consumers.retain(|consumer| caller.who.may(Right::Look, &consumer.queue));
-        Some(consumers)
-    }
-
-    /// Who serves calls on the queues that `caller` may see.
-    #[must_use]
-    pub fn responders(&self, caller: &Caller) -> Vec<(SubscriptionKey, String, Bounds, usize)> {
-        let mut responders = self.calls.responders();
-        responders.retain(|(_, queue, ..)| caller.who.may(Right::Look, queue));
-        responders
-    }
-
-    async fn some_stats(&self, groups_of: GroupsOf, after: Arc<str>) -> Stats {
-        let (reply, answer) = oneshot::channel();
-        self.send(Command::Stats(groups_of, after, reply));
-        answer.await.unwrap_or_default()
-    }
-
-    /// Completes when connections are to end.
-    pub(crate) fn drains(&self) -> impl Future<Output = ()> + use<> {
-        let mut draining = self.draining.subscribe();
-        async move {
-            stopped(&mut draining).await;
-        }
-    }
-
-    /// Serves a WebSocket once its handshake is done; `upgraded` gives nothing when that failed. `held` is kept until the connection ends.
-    pub(crate) fn serve_websocket<S>(
-        self: &Arc<Self>,
-        peer: String,
-        upgraded: impl Future<Output = Option<S>> + Send + 'static,
-        held: impl Send + 'static,
-    ) where
-        S: AsyncRead + AsyncWrite + Send + 'static,
-    {
-        let (shared, stop) = (Arc::clone(self), self.draining.subscribe());
-        self.websockets.spawn(async move {
-            if let Some(stream) = upgraded.await {
-                connection::serve_websocket(stream, &peer, shared, stop).await;
-            }
-            drop(held);
-        });
+        let tokens = Tokens::in_tests(config.auth_token.as_deref());
+        Shared::new(Arc::new(config), metrics, registry, policies, calls, tokens, None, None, None, shard)
     }
 
     /// Has the audit trail note whom the token, or its want, keeps out.
-    pub(crate) fn turned_away(&self, peer: &str, way: Way, error: &wire::Error) {
+    fn turned_away(&self, peer: &str, way: Way, error: &wire::Error) {
         if !matches!(error.known_code(), Some(ErrorCode::Unauthorized | ErrorCode::OriginRefused)) {
             return;
         }

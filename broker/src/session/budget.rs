@@ -34,6 +34,31 @@ impl Budget {
         let pool = |bytes| Arc::new(Pool::new(bytes));
         Budget { requests: pool(bytes / 2), at_shard: pool(AT_SHARD_BYTES), answers: pool(bytes / 4) }
     }
+
+    /// Takes memory for a request. It waits in line until there is enough.
+    pub async fn take_for_request(&self, bytes: u64) -> Room {
+        self.requests.take(bytes).await
+    }
+
+    /// Counts the memory of an answer that exists already, even beyond the limit.
+    #[must_use]
+    pub fn count_answer(&self, bytes: u64) -> Room {
+        let mut room = Room::none(&self.answers);
+        room.grow_to(bytes);
+        room
+    }
+
+    /// Whether a request waits for memory.
+    #[must_use]
+    pub fn has_waiting_request(&self) -> bool {
+        self.requests.is_wanted()
+    }
+
+    /// Whether unread answers take more memory than their limit.
+    #[must_use]
+    pub fn has_too_many_answers(&self) -> bool {
+        self.answers.is_full()
+    }
 }
 
 /// Bytes that all connections share.
@@ -127,7 +152,7 @@ impl Room {
     }
 
     /// Gives back what is more than this.
-    pub(crate) fn shrink_to(&mut self, bytes: u64) {
+    pub fn shrink_to(&mut self, bytes: u64) {
         let less = self.bytes.saturating_sub(bytes);
         self.pool.add(-signed(less));
         self.bytes -= less;

@@ -11,5 +11,5 @@ mod write_through;
 pub(crate) use file_cache::forget_cache;
 pub(crate) use remote::remote_file_system;
 pub(crate) use steady_clock::STEADY;
-pub(crate) use unsent::keep_little_unsent;
+pub use unsent::keep_little_unsent;
 pub(crate) use write_through::WRITES_THROUGH;

@@ -49,7 +49,6 @@ impl Tokens {
     }
 
     /// Those of a broker that stores none.
-    #[cfg(test)]
     pub(crate) fn in_tests(auth_token: Option<&str>) -> Arc<Tokens> {
         let tokens = Tokens::new(auth_token, Vec::new());
         tokens.load(std::iter::empty());
@@ -57,7 +56,7 @@ impl Tokens {
     }
 
     /// Takes in what is stored of every token. Those that are gone, or have changed, let nobody in any more.
-    pub fn load<'a>(&self, stored: impl Iterator<Item = (&'a Arc<str>, &'a [u8])>) {
+    pub(crate) fn load<'a>(&self, stored: impl Iterator<Item = (&'a Arc<str>, &'a [u8])>) {
         let before = self.known.load();
         let mut by_hash = FxHashMap::default();
         let mut is_closed = self.admin.is_some();

@@ -2,9 +2,10 @@
 
 use std::str::FromStr;
 
-use axum::body::Body;
-use axum::http::uri::{Authority, PathAndQuery};
-use axum::http::{Request, Uri, header};
+use bytes::Bytes;
+use http::uri::{Authority, PathAndQuery};
+use http::{Request, Uri, header};
+use http_body_util::Full;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
@@ -57,7 +58,7 @@ impl Endpoint {
         let request = Request::post(self.path.as_str())
             .header(header::HOST, self.authority.as_str())
             .header(header::CONTENT_TYPE, "application/x-protobuf")
-            .body(Body::from(body))
+            .body(Full::new(Bytes::from(body)))
             .expect("the parts were parsed before");
         // The connection does the work of the request; it ends with it.
         let connection = tokio::spawn(connection);

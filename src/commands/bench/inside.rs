@@ -2,14 +2,15 @@
 //!
 //! It has a runtime of its own on the broker's core. When the value goes it is stopped, and its directory is removed.
 
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 use std::thread::JoinHandle;
 
+use qwerq_broker::front_end::HTTP;
 use qwerq_broker::{Addresses, Config, ServeError};
 use tokio::sync::oneshot;
 
 use super::process::Launch;
-use crate::commands::serve::{ProtoCompiler, config_of};
+use crate::commands::serve::{config_of, front_ends};
 use crate::failure::Failure;
 
 /// A running broker.
@@ -46,7 +47,7 @@ impl InsideBroker {
 
     /// `127.0.0.1:port` of HTTP.
     pub(super) fn http_address(&self) -> String {
-        self.addresses.http.to_string()
+        self.addresses.front_end(HTTP).expect("every broker serves HTTP").to_string()
     }
 }
 
@@ -59,7 +60,8 @@ fn run(config: Config, ready: mpsc::Sender<Addresses>, stopped: oneshot::Receive
     };
     // A sender that has gone says stop as well.
     let stop = async { drop(stopped.await) };
-    let served: Result<(), ServeError> = runtime.block_on(qwerq_broker::serve(config, Arc::new(ProtoCompiler), on_ready, stop));
+    let front_ends = front_ends(&config);
+    let served: Result<(), ServeError> = runtime.block_on(qwerq_broker::serve(config, front_ends, on_ready, stop));
     runtime.shutdown_background();
     served.map_err(|error| failed(&error))
 }

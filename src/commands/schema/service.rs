@@ -3,10 +3,10 @@
 //! It finds the service; how its rpcs become queues is in `qwerq_codegen::service`, and registering is the caller's, which is the command or
 //! the broker's REST.
 
-use qwerq_broker::proto_text::RpcContract;
 use qwerq_codegen::compile::{Compiled, Service};
 use qwerq_codegen::diagnostic::Diagnostic;
 use qwerq_codegen::service::{RpcQueue, ServiceQueues};
+use qwerq_http::proto_text::RpcContract;
 
 use crate::failure::Failure;
 

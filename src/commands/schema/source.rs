@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 
 use clap::Args;
 use qwerq::{NewSchema, SourceFile};
-use qwerq_broker::proto_text::RpcContract;
 use qwerq_codegen::compile::{Breach, Compiled, compile};
+use qwerq_http::proto_text::RpcContract;
 
 use super::service;
 use crate::failure::Failure;

@@ -1,6 +1,7 @@
 //! `qwer-q serve`: settings in, a running broker out.
 //!
-//! What can be set is in `settings.rs`, where values come from in `sources.rs`; the broker itself is the crate `qwerq-broker`.
+//! What can be set is in `settings.rs`, where values come from in `sources.rs`; the broker itself is the crate `qwerq-broker`,
+//! and its HTTP port the crate `qwerq-http`.
 
 mod declared;
 mod memory;
@@ -18,6 +19,7 @@ use std::time::Duration;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 use qwerq_broker::config::Commits;
+use qwerq_broker::front_end::FrontEnd;
 use qwerq_broker::{ClusterConfig, Config, Durability, TlsConfig};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::SchemaMode;
@@ -27,7 +29,7 @@ use crate::failure::Failure;
 use crate::input::interruption::Interruption;
 use crate::input::setting::Setting;
 use crate::output::{self, log::Log};
-pub(crate) use proto_compiler::ProtoCompiler;
+use proto_compiler::ProtoCompiler;
 use settings::{BROKER_SETTINGS, DurabilityMode, Settings, queue_default_settings};
 use sources::Sources;
 
@@ -101,10 +103,16 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
     let interruption = interruption();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::failed(format!("the system does not start a thread: {error}")))?;
-    let served = runtime.block_on(async { qwerq_broker::serve(config, Arc::new(ProtoCompiler), announce, interruption.happened()).await });
+    let front_ends = front_ends(&config);
+    let served = runtime.block_on(async { qwerq_broker::serve(config, front_ends, announce, interruption.happened()).await });
     // A connection may still wait for a slow peer; nothing of it matters once the broker is drained.
     runtime.shutdown_background();
     served.map_err(|error| chain(&error))
+}
+
+/// The protocols that a broker serves besides the binary one.
+pub(crate) fn front_ends(config: &Config) -> Vec<FrontEnd> {
+    vec![qwerq_http::front_end(config.http_port, Arc::new(ProtoCompiler))]
 }
 
 /// SIGTERM, SIGQUIT and Ctrl-C drain the broker. Other signals that end a process by default, such as that of a closed terminal, do not.
@@ -142,7 +150,8 @@ fn chain(error: &dyn std::error::Error) -> Failure {
 fn announce(addresses: qwerq_broker::Addresses) {
     // The one line on stdout, once all ports answer. A closed pipe is not an error, and one that nobody reads holds nobody up.
     let cluster = addresses.cluster.map(|address| format!(", cluster {address}")).unwrap_or_default();
-    let line = format!("qwer-q {} is ready: broker {}, http {}{cluster}\n", env!("CARGO_PKG_VERSION"), addresses.broker, addresses.http);
+    let front_ends: String = addresses.front_ends.iter().map(|(name, address)| format!(", {name} {address}")).collect();
+    let line = format!("qwer-q {} is ready: broker {}{front_ends}{cluster}\n", env!("CARGO_PKG_VERSION"), addresses.broker);
     let say = move || drop(std::io::stdout().write_all(line.as_bytes()));
     drop(std::thread::Builder::new().name("ready line".to_owned()).spawn(say));
     give_back_memory();

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use qwerq_broker::proto_text::{CompiledService, CompiledText, Definition, ProtoText};
 use qwerq_codegen::compile::{Compiled, compile_texts, read_descriptor_set};
+use qwerq_http::proto_text::{CompiledService, CompiledText, Definition, ProtoText};
 use qwerq_proto::wire::SourceFile;
 
 use crate::commands::schema::service_contracts;
@@ -15,7 +15,7 @@ fn text(compiled: Compiled) -> CompiledText {
 
 /// The built-in compiler.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ProtoCompiler;
+pub(super) struct ProtoCompiler;
 
 impl ProtoText for ProtoCompiler {
     fn compile(&self, root: &str, files: &BTreeMap<String, String>) -> Result<CompiledText, String> {

@@ -2,7 +2,7 @@
 //!
 //! Written by hand, since a library hands out whole messages: it would have to hold as much of a message as the largest frame has before
 //! it is known who sends it. Here bytes pass through as they arrive, and the limits of frames hold as they do on TCP. The handshake is
-//! `http/ws.rs`'s; read on in `frame.rs`.
+//! `broker/http/src/ws.rs`'s; read on in `frame.rs`.
 
 mod frame;
 

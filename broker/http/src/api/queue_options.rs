@@ -1,0 +1,113 @@
+//! A queue's options in JSON, made from the table of [`qwerq_proto::queue_option`]: names, units and words as on the wire.
+
+use std::fmt;
+use std::sync::LazyLock;
+
+use qwerq_broker::queue_options::options_on_wire;
+use qwerq_core::options::SchemaMode;
+use qwerq_proto::queue_option::{Field, QUEUE_OPTIONS, QueueOption, Value, given};
+use qwerq_proto::wire;
+use serde::de::{Error, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use utoipa::openapi::RefOr;
+use utoipa::openapi::schema::{AdditionalProperties, KnownFormat, ObjectBuilder, Schema, SchemaFormat, SchemaType, Type};
+use utoipa::{PartialSchema, ToSchema};
+
+/// Options of a queue; one that is left out is the broker's default when a queue is made, and stays as it is when one is changed.
+#[derive(Debug, Default)]
+pub(crate) struct QueueOptions(wire::QueueOptions);
+
+static NAMES: LazyLock<Vec<&'static str>> = LazyLock::new(|| QUEUE_OPTIONS.iter().map(|option| option.name).collect());
+
+impl From<wire::QueueOptions> for QueueOptions {
+    fn from(options: wire::QueueOptions) -> QueueOptions {
+        QueueOptions(options)
+    }
+}
+
+impl From<QueueOptions> for wire::QueueOptions {
+    fn from(options: QueueOptions) -> wire::QueueOptions {
+        options.0
+    }
+}
+
+impl Serialize for QueueOptions {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(given(&self.0).into_iter().map(|(option, value)| (option.name, json(value))))
+    }
+}
+
+fn json(value: Value) -> serde_json::Value {
+    match value {
+        Value::Text(word) => word.into(),
+        Value::Number(number) => number.into(),
+    }
+}
+
+impl<'de> Deserialize<'de> for QueueOptions {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<QueueOptions, D::Error> {
+        deserializer.deserialize_struct("QueueOptions", &NAMES, Object)
+    }
+}
+
+/// Reads the fields of an object, none of them twice and none that is unknown.
+struct Object;
+
+impl<'de> Visitor<'de> for Object {
+    type Value = QueueOptions;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("struct QueueOptions")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<QueueOptions, A::Error> {
+        let mut options = wire::QueueOptions::default();
+        let mut seen = Vec::new();
+        while let Some(name) = fields.next_key::<String>()? {
+            let option = QUEUE_OPTIONS.iter().find(|option| option.name == name);
+            let option = option.ok_or_else(|| A::Error::unknown_field(&name, &NAMES))?;
+            if seen.contains(&option.name) {
+                return Err(A::Error::duplicate_field(option.name));
+            }
+            seen.push(option.name);
+            match option.field {
+                Field::Text(field) => *field(&mut options) = fields.next_value()?,
+                Field::U32(field) => *field(&mut options) = fields.next_value()?,
+                Field::U64(field) => *field(&mut options) = fields.next_value()?,
+            }
+        }
+        Ok(QueueOptions(options))
+    }
+}
+
+impl ToSchema for QueueOptions {}
+
+impl PartialSchema for QueueOptions {
+    /// Every option, with its default as the example.
+    fn schema() -> RefOr<Schema> {
+        let defaults = options_on_wire(&qwerq_core::QueueOptions::default(), SchemaMode::Permissive);
+        let object = ObjectBuilder::new()
+            .description(Some(
+                "Options of a queue; one that is left out is the broker's default when a queue is made, and stays as it is when one is\n\
+                 changed. docs/queues.md says what each means.",
+            ))
+            .additional_properties(Some(AdditionalProperties::FreeForm(false)));
+        let object =
+            given(&defaults).into_iter().fold(object, |object, (option, default)| object.property(option.name, property(option, default)));
+        object.into()
+    }
+}
+
+#[expect(deprecated, reason = "`example`, not `examples`, is what derived schemas have")]
+fn property(option: &QueueOption, default: Value) -> ObjectBuilder {
+    let number = |format| {
+        let number = ObjectBuilder::new().schema_type(SchemaType::from_iter([Type::Integer, Type::Null]));
+        number.format(Some(SchemaFormat::KnownFormat(format))).minimum(Some(0))
+    };
+    let property = match option.field {
+        Field::Text(_) => ObjectBuilder::new().schema_type(SchemaType::from_iter([Type::String, Type::Null])),
+        Field::U32(_) => number(KnownFormat::Int32),
+        Field::U64(_) => number(KnownFormat::Int64),
+    };
+    property.description(Some(option.field_description())).example(Some(json(default))).default(Some(serde_json::Value::Null))
+}

@@ -1,0 +1,184 @@
+//! /api/v1/tokens: who may come in, and what each may do. All of it is an admin's.
+
+use axum::Json;
+use axum::http::StatusCode;
+use qwerq_broker::front_end::LocalSession;
+use qwerq_broker::timestamp;
+use qwerq_broker::token;
+use qwerq_proto::{ErrorCode, Opcode, duration, wire};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::HttpState;
+use crate::extract::{JsonBody, Path, Session};
+use crate::problem::Problem;
+
+pub(super) fn routes() -> OpenApiRouter<HttpState> {
+    OpenApiRouter::new().routes(routes!(list, create)).routes(routes!(info, revoke)).routes(routes!(rotate))
+}
+
+/// A right, for the queues of a pattern.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TokenRight {
+    /// `publish`, `consume`, `call`, `serve`, `look`, `contract`, `manage` or `admin`.
+    #[schema(example = "publish")]
+    right: String,
+    /// Names of queues, in which `*` stands for any characters; `admin` is for all of them.
+    #[serde(default)]
+    #[schema(example = "invoices.*")]
+    queues: String,
+}
+
+/// A token. Its secret is not kept.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Token {
+    #[schema(example = "billing")]
+    name: String,
+    rights: Vec<TokenRight>,
+    /// When it was made, or last rotated. Of one that stands in the broker's settings nobody knows.
+    #[schema(format = DateTime)]
+    created_at: Option<String>,
+    /// When it ends by itself.
+    #[schema(format = DateTime)]
+    expires_at: Option<String>,
+    /// Who made it: a token's name, `admin` for `--auth-token`, `anybody`, or `settings`.
+    created_by: String,
+}
+
+impl From<wire::Token> for Token {
+    fn from(token: wire::Token) -> Token {
+        let right = |right: wire::TokenRight| TokenRight { right: right.right, queues: right.queues };
+        Token {
+            name: token.name,
+            rights: token.rights.into_iter().map(right).collect(),
+            created_at: (!token.declared).then(|| timestamp::format_ms(token.created_at_ms)),
+            expires_at: token.expires_at_ms.map(timestamp::format_ms),
+            created_by: token.created_by,
+        }
+    }
+}
+
+/// All tokens.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Tokens {
+    tokens: Vec<Token>,
+    /// There is no token, so everybody may do everything.
+    open: bool,
+}
+
+/// What a new token may do.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewToken {
+    #[schema(example = "billing")]
+    name: String,
+    rights: Vec<TokenRight>,
+    /// After which time it ends by itself, such as `90d`; never unless said.
+    #[schema(example = "90d")]
+    expires_in: Option<String>,
+}
+
+/// How a token changes.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Rotation {
+    /// For how long the former secret is valid too, such as `1h`; not at all unless said.
+    #[schema(example = "1h")]
+    keep_former: Option<String>,
+}
+
+/// What is said once.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Secret {
+    #[schema(example = "billing")]
+    name: String,
+    /// What clients present. Nobody can ask for it again.
+    secret: String,
+}
+
+/// List all tokens
+#[utoipa::path(get, path = "/api/v1/tokens", tag = "access", responses((status = 200, description = "Tokens, by name", body = Tokens)))]
+pub(crate) async fn list(Session(mut session): Session) -> Result<Json<Tokens>, Problem> {
+    let listed = listed(&mut session).await?;
+    Ok(Json(Tokens { tokens: listed.tokens.into_iter().map(Token::from).collect(), open: listed.open }))
+}
+
+/// Make a token
+///
+/// The first one of a broker without any must have the right `admin`; from then on a request without a token is refused.
+#[utoipa::path(
+    post, path = "/api/v1/tokens", tag = "access", request_body = NewToken,
+    responses((status = 200, description = "Its secret", body = Secret))
+)]
+pub(crate) async fn create(Session(mut session): Session, JsonBody(new): JsonBody<NewToken>) -> Result<Json<Secret>, Problem> {
+    let secret = token::new_secret(&new.name);
+    let create = wire::TokenCreate {
+        name: new.name.clone(),
+        rights: new.rights.into_iter().map(|right| wire::TokenRight { right: right.right, queues: right.queues }).collect(),
+        secret_hash: token::hash_of(&secret).to_vec().into(),
+        valid_ms: millis("expires_in", new.expires_in)?,
+    };
+    let _: wire::Done = session.ask(Opcode::TokenCreate, &create).await?;
+    Ok(Json(Secret { name: new.name, secret }))
+}
+
+/// Look at a token
+#[utoipa::path(
+    get, path = "/api/v1/tokens/{token}", tag = "access", params(("token" = String, Path, description = "Its name")),
+    responses((status = 200, description = "The token", body = Token))
+)]
+pub(crate) async fn info(Session(mut session): Session, Path(name): Path<String>) -> Result<Json<Token>, Problem> {
+    let found = listed(&mut session).await?.tokens.into_iter().find(|token| token.name == name);
+    let missing = || Problem::new(ErrorCode::TokenNotFound, format!("there is no token `{name}`")).detail("token", &name);
+    found.map(|token| Json(token.into())).ok_or_else(missing)
+}
+
+/// Revoke a token
+///
+/// Its connections end at once.
+#[utoipa::path(
+    delete, path = "/api/v1/tokens/{token}", tag = "access", params(("token" = String, Path, description = "Its name")),
+    responses((status = 204, description = "It lets nobody in any more"))
+)]
+pub(crate) async fn revoke(Session(mut session): Session, Path(name): Path<String>) -> Result<StatusCode, Problem> {
+    let _: wire::Done = session.ask(Opcode::TokenRevoke, &wire::TokenRevoke { name }).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Give a token another secret
+#[utoipa::path(
+    post, path = "/api/v1/tokens/{token}/rotate", tag = "access", params(("token" = String, Path, description = "Its name")),
+    request_body = Rotation,
+    responses((status = 200, description = "Its new secret", body = Secret))
+)]
+pub(crate) async fn rotate(
+    Session(mut session): Session,
+    Path(name): Path<String>,
+    JsonBody(rotation): JsonBody<Rotation>,
+) -> Result<Json<Secret>, Problem> {
+    let secret = token::new_secret(&name);
+    let rotate = wire::TokenRotate {
+        name: name.clone(),
+        secret_hash: token::hash_of(&secret).to_vec().into(),
+        keep_former_ms: millis("keep_former", rotation.keep_former)?,
+    };
+    let _: wire::Done = session.ask(Opcode::TokenRotate, &rotate).await?;
+    Ok(Json(Secret { name, secret }))
+}
+
+async fn listed(session: &mut LocalSession) -> Result<wire::TokenListResponse, Problem> {
+    Ok(session.ask(Opcode::TokenList, &wire::TokenList {}).await?)
+}
+
+/// A length of time that may be left out.
+fn millis(field: &str, text: Option<String>) -> Result<u64, Problem> {
+    let Some(text) = text else { return Ok(0) };
+    match duration::parse_ms(&text) {
+        Ok(0) => Err(Problem::new(ErrorCode::InvalidArgument, format!("`{field}` is longer than 0")).detail("field", field)),
+        Ok(ms) => Ok(ms),
+        Err(error) => Err(Problem::new(ErrorCode::InvalidArgument, format!("`{field}`: {error}")).detail("field", field)),
+    }
+}

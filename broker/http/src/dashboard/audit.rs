@@ -1,0 +1,88 @@
+//! Who has changed what, and who was refused.
+
+use askama::Template;
+use axum::response::Response;
+use qwerq_proto::{Opcode, wire};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::quantity::{count, time};
+
+use super::asked::Asked;
+use super::frame::{ErrorPage, Frame, Section, page};
+use super::pager::{Pager, ROWS};
+use super::visit::Visit;
+
+/// Which part of the list.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub(super) struct Shown {
+    /// Only of this queue.
+    queue: String,
+    /// Only records before this number.
+    before: String,
+}
+
+struct Row {
+    at: String,
+    who: String,
+    from: String,
+    action: String,
+    queue: String,
+    text: String,
+    outcome: String,
+    is_refused: bool,
+}
+
+#[derive(Template)]
+#[template(path = "audit.html")]
+struct AuditPage {
+    frame: Frame,
+    queue: String,
+    rows: Vec<Row>,
+    pager: Pager,
+}
+
+/// Who has changed what
+#[utoipa::path(
+    get, path = "/audit", tag = "dashboard", params(Shown),
+    responses((status = 200, description = "The page", body = String, content_type = "text/html"))
+)]
+pub(super) async fn audit(mut visit: Visit, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
+    let limit = u32::try_from(ROWS).expect("a page is short");
+    let before = shown.before.parse().ok();
+    let audit = wire::Audit { queue: shown.queue.clone(), limit, before, since_ms: None };
+    let listed: wire::AuditRecords = visit.ask(Opcode::Audit, &audit).await?;
+    // The name of a queue needs no escape in an address.
+    let of_queue = if shown.queue.is_empty() { String::new() } else { format!("queue={}&", shown.queue) };
+    let pager = Pager {
+        previous: before.map(|_: u64| format!("/audit?{}", of_queue.trim_end_matches('&'))),
+        previous_text: "Newest",
+        next: listed.next.map(|next| format!("/audit?{of_queue}before={next}")),
+        next_text: "Older",
+        ..Pager::default()
+    };
+    let rows = listed.records.into_iter().map(row).collect();
+    Ok(page(&AuditPage { frame: visit.frame("Audit", Section::Audit), queue: shown.queue, rows, pager }))
+}
+
+fn row(record: wire::AuditRecord) -> Row {
+    let is_refused = record.count > 0;
+    let changed = record.values.iter().map(|value| match (value.before.as_str(), value.after.as_str()) {
+        ("", after) => format!("{}: {after}", value.name),
+        (before, "") => format!("{}: {before}, gone", value.name),
+        (before, after) => format!("{}: {before} → {after}", value.name),
+    });
+    let parts = [record.subject, record.reason].into_iter().filter(|part| !part.is_empty()).chain(changed);
+    Row {
+        at: time(record.at_ms),
+        who: record.who,
+        from: record.from,
+        action: record.action,
+        queue: record.queue,
+        text: parts.collect::<Vec<_>>().join("; "),
+        outcome: if record.count > 1 { format!("{}, {} times", record.outcome, count(record.count)) } else { record.outcome },
+        is_refused,
+    }
+}

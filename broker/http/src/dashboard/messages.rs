@@ -1,0 +1,157 @@
+//! The message browser: what a queue or stream holds, page by page from a position on, or as a search finds it. Looking leases nothing.
+
+use askama::Template;
+use axum::response::Response;
+use qwerq_proto::wire;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::quantity::{count, counted};
+
+use super::asked::{Asked, QueueName};
+use super::frame::{ErrorPage, Frame, Section, page};
+use super::link::encoded;
+use super::message::{MessageView, PageContracts};
+use super::pager::Pager;
+use super::queue_head::{QueueHead, Tab};
+use super::search::{self, Search};
+use super::visit::Visit;
+
+/// Messages of one page.
+const ROWS: u32 = 50;
+
+/// What is looked for.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub(super) struct Sought {
+    /// First position, when nothing is searched for.
+    from: String,
+    /// Search: the whole ordering key.
+    key: String,
+    /// Search: part of the payload's JSON or text, of the id or of a header.
+    text: String,
+    /// Search: only before this position.
+    before: String,
+}
+
+impl Sought {
+    fn is_search(&self) -> bool {
+        !self.key.is_empty() || !self.text.is_empty()
+    }
+}
+
+/// How far a search has come.
+struct Progress {
+    looked_at: u64,
+    /// Messages that there are.
+    total: u64,
+    words: String,
+    /// Where it goes on; empty: it is done.
+    next: String,
+}
+
+#[derive(Template)]
+#[template(path = "messages.html")]
+struct MessagesPage {
+    frame: Frame,
+    head: QueueHead,
+    from_word: &'static str,
+    from: String,
+    key: String,
+    text: String,
+    messages: Vec<MessageView>,
+    /// Of a search.
+    progress: Option<Progress>,
+    pager: Pager,
+}
+
+/// The messages of a queue
+#[utoipa::path(
+    get, path = "/queues/{queue}/messages", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Sought),
+    responses(
+        (status = 200, description = "The page", body = String, content_type = "text/html"),
+        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
+    )
+)]
+pub(super) async fn messages(mut visit: Visit, QueueName(name): QueueName, Asked(sought): Asked<Sought>) -> Result<Response, ErrorPage> {
+    let queue = visit.queue(&name).await?;
+    let head = QueueHead::of(&mut visit, &queue, Tab::Messages).await?;
+    let (found, from, progress, pager) = match sought.is_search() {
+        true => {
+            let (found, progress) = searched(&mut visit, &queue, &sought).await?;
+            (found, String::new(), Some(progress), Pager::default())
+        }
+        false => {
+            let (found, from, pager) = listed(&mut visit, &queue, &sought, head.is_stream).await?;
+            (found, from.to_string(), None, pager)
+        }
+    };
+    let mut contracts = PageContracts::of(&name);
+    let mut messages = Vec::with_capacity(found.len());
+    for message in found {
+        messages.push(contracts.view(&mut visit, message).await);
+    }
+    Ok(page(&MessagesPage {
+        frame: visit.frame(format!("Messages of {name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
+        from_word: if head.is_stream { "From offset" } else { "From position" },
+        head,
+        from,
+        key: sought.key,
+        text: sought.text,
+        messages,
+        progress,
+        pager,
+    }))
+}
+
+/// Messages from a position on, and the way to the pages beside them.
+async fn listed(
+    visit: &mut Visit,
+    queue: &wire::QueueInfo,
+    sought: &Sought,
+    is_stream: bool,
+) -> Result<(Vec<wire::Delivered>, u64, Pager), ErrorPage> {
+    // A stream is read from the end backwards by people: what came last is what they look for.
+    let from = match sought.from.trim().parse() {
+        Ok(from) => from,
+        Err(_) if is_stream => queue.next_seq.saturating_sub(ROWS.into()).max(queue.first_seq),
+        Err(_) => queue.first_seq,
+    };
+    let mut messages = search::peek(visit, &queue.name, from, ROWS + 1).await?;
+    // An answer ends early when messages are large.
+    let next = match messages.len() > ROWS as usize {
+        true => messages.pop().map(|message| message.seq),
+        false => match messages.last() {
+            Some(last) => search::peek(visit, &queue.name, last.seq + 1, 1).await?.first().map(|next| next.seq),
+            None => None,
+        },
+    };
+    let link = |from: u64| format!("/queues/{}/messages?from={from}", queue.name);
+    let pager = Pager {
+        words: String::new(),
+        previous: (from > queue.first_seq).then(|| link(from.saturating_sub(ROWS.into()).max(queue.first_seq))),
+        previous_text: "Earlier",
+        next: next.map(link),
+        next_text: "Later",
+    };
+    Ok((messages, from, pager))
+}
+
+/// The next part of a search.
+async fn searched(visit: &mut Visit, queue: &wire::QueueInfo, sought: &Sought) -> Result<(Vec<wire::Delivered>, Progress), ErrorPage> {
+    let search = Search::new(&sought.key, &sought.text);
+    let before = sought.before.trim().parse().unwrap_or(queue.next_seq).min(queue.next_seq);
+    let found = search::back(visit, &queue.name, &search, queue.first_seq, before, ROWS as usize).await?;
+    let total = queue.depth.saturating_sub(queue.delayed);
+    let next = found.before.map_or_else(String::new, |before| {
+        format!("/queues/{}/messages?key={}&text={}&before={before}", queue.name, encoded(&sought.key), encoded(&sought.text))
+    });
+    let words = format!(
+        "{} found, {} of {} looked at",
+        count(found.messages.len() as u64),
+        count(found.looked_at),
+        counted(total, "message", "messages")
+    );
+    Ok((found.messages, Progress { looked_at: found.looked_at, total, words, next }))
+}

@@ -1,0 +1,138 @@
+//! The options of a queue, to read and to change, and the page that makes a queue.
+
+use askama::Template;
+use axum::response::Response;
+use qwerq_broker::queue_options::options_on_wire;
+use qwerq_broker::token::Right;
+use qwerq_proto::queue_option::{QueueOption, Value, ValueKind, given};
+use qwerq_proto::{name, wire};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::quantity::{bytes, count, time};
+
+use super::asked::{Asked, QueueName};
+use super::frame::{ErrorPage, Frame, Section, page};
+use super::queue_head::{QueueHead, Tab};
+use super::visit::Visit;
+
+/// An option as option_fields.html prints it.
+pub(super) struct OptionView {
+    /// Its name on the wire.
+    pub(super) name: &'static str,
+    /// Its value as people write it.
+    pub(super) value: String,
+    /// How `assets/dashboard.js` reads it: `text`, `number`, `duration` or `size`.
+    pub(super) kind: &'static str,
+    /// Empty: any value.
+    pub(super) choices: Vec<&'static str>,
+    pub(super) about: String,
+}
+
+#[derive(Template)]
+#[template(path = "options.html")]
+struct OptionsPage {
+    frame: Frame,
+    head: QueueHead,
+    options: Vec<OptionView>,
+    facts: Vec<(&'static str, String)>,
+    depth: String,
+}
+
+/// The options of a queue
+#[utoipa::path(
+    get, path = "/queues/{queue}/options", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue")),
+    responses(
+        (status = 200, description = "The page", body = String, content_type = "text/html"),
+        (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
+    )
+)]
+pub(super) async fn options(mut visit: Visit, QueueName(queue_name): QueueName) -> Result<Response, ErrorPage> {
+    let queue = visit.queue(&queue_name).await?;
+    visit.demand(Right::Manage, &queue_name)?;
+    let head = QueueHead::of(&mut visit, &queue, Tab::Options).await?;
+    let is_dlq = name::is_dlq(&queue_name);
+    let given = queue.options.unwrap_or_default();
+    let facts = vec![
+        ("Mode", given.mode.clone().unwrap_or_default()),
+        ("Made", time(queue.created_at_ms)),
+        ("Positions", format!("{} to {}", count(queue.first_seq), count(queue.next_seq))),
+        ("Size", bytes(queue.bytes)),
+    ];
+    let mut shown = views(&given);
+    // The mode is settled when a queue is made; a dead letter queue retries for ever and keeps what it has.
+    shown.retain(|option| option.name != "mode" && !(is_dlq && matches!(option.name, "on_failure" | "message_ttl_ms" | "delay_ms")));
+    Ok(page(&OptionsPage {
+        frame: visit.frame(format!("Options of {queue_name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
+        head,
+        options: shown,
+        facts,
+        depth: count(queue.depth),
+    }))
+}
+
+/// What the new queue is to be.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub(super) struct Wanted {
+    /// `queue` or `stream`.
+    mode: String,
+}
+
+#[derive(Template)]
+#[template(path = "create.html")]
+struct CreatePage {
+    frame: Frame,
+    options: Vec<OptionView>,
+}
+
+/// A form that makes a queue
+#[utoipa::path(
+    get, path = "/new", tag = "dashboard", params(Wanted),
+    responses((status = 200, description = "The page", body = String, content_type = "text/html"))
+)]
+pub(super) async fn create(visit: Visit, Asked(wanted): Asked<Wanted>) -> Response {
+    let config = visit.broker().config();
+    let mut given = options_on_wire(&config.queue_defaults, config.schema_mode);
+    if wanted.mode == "stream" {
+        // What a new stream has unless it says otherwise.
+        given = wire::QueueOptions { mode: Some(wanted.mode), max_messages: Some(0), on_full: Some("drop-oldest".into()), ..given };
+    }
+    page(&CreatePage { frame: visit.frame("New queue", Section::Queues), options: views(&given) })
+}
+
+/// Every option with what it decides, in the order of the protocol.
+pub(super) fn views(options: &wire::QueueOptions) -> Vec<OptionView> {
+    let mut options = given(options);
+    options.sort_by_key(|(option, _)| option.number);
+    let view = |(option, value): (&QueueOption, Value)| OptionView {
+        name: option.name,
+        value: option.kind.written(&value),
+        kind: match option.kind {
+            ValueKind::Word(_) | ValueKind::Compatibility => "text",
+            ValueKind::Count | ValueKind::CountOrNone => "number",
+            ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone | ValueKind::Backoff => "duration",
+            ValueKind::Size => "size",
+        },
+        choices: option.kind.words().collect(),
+        about: option.sentence_naming(|other| other.name.to_owned()),
+    };
+    options.into_iter().map(view).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_option_of_the_wire_is_shown() {
+        let defaults = options_on_wire(&qwerq_core::QueueOptions::default(), qwerq_core::options::SchemaMode::Permissive);
+        let shown: Vec<_> = views(&defaults).iter().map(|option| option.name).collect();
+        let debug = format!("{defaults:?}");
+        for name in &shown {
+            assert!(debug.contains(&format!("{name}: Some(")), "{name} in {debug}");
+        }
+        assert_eq!(debug.matches(": Some(").count(), shown.len());
+    }
+}

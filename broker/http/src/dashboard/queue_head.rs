@@ -1,0 +1,102 @@
+//! The top of every page about one queue: its name, what it is, what is wrong with it, and the way to its other pages.
+
+use qwerq_broker::token::Right;
+use qwerq_proto::{Opcode, name, wire};
+
+use crate::quantity::count;
+use crate::surroundings::Surroundings;
+use crate::trouble::{TroubleView, troubles};
+
+use super::frame::ErrorPage;
+use super::visit::Visit;
+
+/// A page of a queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Tab {
+    Overview,
+    Messages,
+    Publish,
+    DeadLetters,
+    Contract,
+    Options,
+}
+
+/// A link to one of them.
+pub(super) struct TabView {
+    pub(super) text: &'static str,
+    pub(super) href: String,
+    pub(super) is_current: bool,
+    /// How many dead letters there are, if there are.
+    pub(super) count: Option<String>,
+}
+
+/// What queue_head.html prints.
+pub(super) struct QueueHead {
+    pub(super) name: String,
+    /// Where one came from: address and words.
+    pub(super) up: (&'static str, &'static str),
+    pub(super) is_stream: bool,
+    pub(super) mode: String,
+    pub(super) schema_mode: String,
+    pub(super) troubles: Vec<TroubleView>,
+    /// Who answers calls; `None`: nobody can call it.
+    pub(super) responders: Option<u64>,
+    /// What waits for a group.
+    pub(super) backlog: u64,
+    pub(super) tabs: Vec<TabView>,
+    /// Dead letters of the queue.
+    pub(super) dead: u64,
+    /// Whether the visitor may change the queue and its dead letters, and its contract: what one may not do is not offered.
+    pub(super) may_manage: bool,
+    pub(super) may_contract: bool,
+}
+
+impl QueueHead {
+    /// The head of `queue`'s page `tab`.
+    pub(super) async fn of(visit: &mut Visit, queue: &wire::QueueInfo, tab: Tab) -> Result<QueueHead, ErrorPage> {
+        let is_dlq = name::is_dlq(&queue.name);
+        let dead = if is_dlq { 0 } else { dead_letters(visit, &queue.name).await };
+        let stats = visit.broker().stats_of(visit.caller(), &queue.name).await.unwrap_or_default();
+        let lately = visit.state().feed.dead_lettered_lately().get(&*queue.name).copied().unwrap_or(0);
+        let beside = Surroundings::of(visit.broker()).beside(&stats, lately);
+        let options = queue.options.clone().unwrap_or_default();
+        let mode = options.mode.unwrap_or_default();
+        let is_stream = mode == "stream";
+        let here = |suffix: &str| format!("/queues/{}{suffix}", queue.name);
+        let may = |right| visit.caller().who.may(right, &queue.name);
+        let all = [
+            (Tab::Overview, "Overview", here(""), true),
+            (Tab::Messages, "Messages", here("/messages"), true),
+            (Tab::Publish, "Publish", here("/publish"), !is_dlq && may(Right::Publish)),
+            (Tab::DeadLetters, "Dead letters", here("/dead-letters"), !is_dlq),
+            (Tab::Contract, "Contract", here("/contract"), !is_dlq),
+            (Tab::Options, "Options", here("/options"), may(Right::Manage)),
+        ];
+        let tabs = all.into_iter().filter(|(.., is_there)| *is_there).map(|(of, text, href, _)| TabView {
+            text,
+            href,
+            is_current: of == tab,
+            count: (of == Tab::DeadLetters && dead > 0).then(|| count(dead)),
+        });
+        Ok(QueueHead {
+            name: queue.name.clone(),
+            up: if is_stream { ("/streams", "Streams") } else { ("/", "Queues") },
+            is_stream,
+            schema_mode: options.schema_mode.unwrap_or_default(),
+            troubles: troubles(&stats, dead, &beside).into_iter().map(TroubleView::from).collect(),
+            responders: beside.responders,
+            backlog: stats.backlog,
+            tabs: tabs.collect(),
+            dead,
+            may_manage: may(Right::Manage),
+            may_contract: may(Right::Contract),
+            mode,
+        })
+    }
+}
+
+/// How many dead letters a queue has. A queue without a dead letter queue has none.
+async fn dead_letters(visit: &mut Visit, queue: &str) -> u64 {
+    let request = wire::QueueName { name: format!("{queue}.dlq") };
+    visit.try_ask::<wire::QueueInfo>(Opcode::QueueInfo, &request).await.map_or(0, |dlq| dlq.depth)
+}

@@ -1,0 +1,71 @@
+//! What generators of clients make mistakes of in an OpenAPI document that is right: the same is said in another way that they take.
+//!
+//! `tests/http/openapi/` has the generators that the document is held against.
+
+use serde_json::{Map, Value, json};
+
+/// Changes how the document says things, and nothing that it says.
+pub(crate) fn suit(document: &mut Value) {
+    let Some(schemas) = document.pointer_mut("/components/schemas").and_then(Value::as_object_mut) else { return };
+    schemas.values_mut().for_each(leave_out_defaults);
+    schemas.iter_mut().for_each(|(name, schema)| tell_from_property(name, schema));
+    name_arrays(schemas);
+}
+
+/// openapi-typescript takes a property with a default for one that must be given. All of our defaults are what one would expect.
+fn leave_out_defaults(schema: &mut Value) {
+    match schema {
+        Value::Array(schemas) => schemas.iter_mut().for_each(leave_out_defaults),
+        Value::Object(schema) => {
+            let properties = schema.get_mut("properties").and_then(Value::as_object_mut);
+            for property in properties.into_iter().flat_map(Map::values_mut).filter_map(Value::as_object_mut) {
+                property.remove("default");
+            }
+            schema.values_mut().for_each(leave_out_defaults);
+        }
+        _ => {}
+    }
+}
+
+/// openapi-python-client gives a class and its property one variable when they have one name, such as `Groups.groups`. A title names the class.
+fn tell_from_property(name: &str, schema: &mut Value) {
+    let has_own_name = schema.get("properties").is_some_and(|properties| properties.get(name.to_lowercase()).is_some());
+    if let Some(schema) = schema.as_object_mut().filter(|_| has_own_name) {
+        schema.insert("title".to_owned(), format!("{name}Answer").into());
+    }
+}
+
+/// Where one thing or an array of them is taken, openapi-python-client writes a check of types that Python refuses. It does not where the
+/// array is a schema of its own that it takes for an object.
+fn name_arrays(schemas: &mut Map<String, Value>) {
+    let mut named = Vec::new();
+    for (name, schema) in schemas.iter_mut() {
+        let Some(choices) = schema.get_mut("oneOf").and_then(Value::as_array_mut) else { continue };
+        for choice in choices.iter_mut().filter(|choice| choice["type"] == "array") {
+            let list = format!("{name}List");
+            let reference = json!({"$ref": format!("#/components/schemas/{list}")});
+            named.push((list, json!({"allOf": [std::mem::replace(choice, reference)]})));
+        }
+    }
+    schemas.extend(named);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_same_is_said_in_other_words() {
+        let order = json!({"properties": {"id": {"type": "string", "default": null}}});
+        let groups = json!({"properties": {"groups": {"type": "array"}}});
+        let many = json!({"type": "array", "items": {"$ref": "#/components/schemas/Order"}});
+        let orders = json!({"oneOf": [{"$ref": "#/components/schemas/Order"}, many]});
+        let mut document = json!({"components": {"schemas": {"Order": order, "Groups": groups, "Orders": orders}}});
+        suit(&mut document);
+        let schemas = &document["components"]["schemas"];
+        assert_eq!(schemas["Order"], json!({"properties": {"id": {"type": "string"}}}));
+        assert_eq!(schemas["Groups"]["title"], "GroupsAnswer");
+        assert_eq!(schemas["Orders"]["oneOf"][1], json!({"$ref": "#/components/schemas/OrdersList"}));
+        assert_eq!(schemas["OrdersList"], json!({"allOf": [many]}));
+    }
+}

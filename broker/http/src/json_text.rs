@@ -1,0 +1,63 @@
+//! JSON as tools and editors really send it: a byte order mark is passed over, and text that is not UTF-8 is refused by its name.
+//!
+//! It knows no shape of JSON; that is `extract.rs`'s.
+
+use qwerq_proto::ErrorCode;
+
+use super::problem::Problem;
+
+/// The JSON in `bytes`, without a byte order mark and the blanks around it.
+pub(crate) fn text(bytes: &[u8]) -> Result<&str, Problem> {
+    let refused = |why: String| Problem::new(ErrorCode::InvalidArgument, why);
+    if let Some(encoding) = wide_encoding(bytes) {
+        return Err(refused(format!("the JSON is in {encoding}; send it in UTF-8")));
+    }
+    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+    let text = std::str::from_utf8(bytes).map_err(|error| {
+        let at = error.valid_up_to();
+        refused(format!(
+            "the JSON is not in UTF-8: byte {at} is 0x{:02x}; PowerShell 5 sends UTF-8 with `charset=utf-8` in the Content-Type",
+            bytes[at]
+        ))
+    })?;
+    Ok(text.trim_matches([' ', '\t', '\r', '\n']))
+}
+
+/// UTF-16 and UTF-32 by their byte order mark, or by the zeros beside the first character, which in JSON is always one of ASCII.
+fn wide_encoding(bytes: &[u8]) -> Option<&'static str> {
+    match bytes {
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => Some("UTF-32"),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..] => Some("UTF-16"),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_byte_order_mark_is_no_part_of_the_text() {
+        for bytes in [&b"{}"[..], b"\xef\xbb\xbf{}", b"\xef\xbb\xbf\r\n{}\r\n"] {
+            assert_eq!(text(bytes).expect("JSON"), "{}");
+        }
+        assert_eq!(text(b"").expect("nothing"), "");
+    }
+
+    #[test]
+    fn another_encoding_is_named() {
+        let utf16 = |order: fn(u16) -> [u8; 2], text: &str| text.encode_utf16().flat_map(order).collect::<Vec<u8>>();
+        for (bytes, name) in [
+            (utf16(u16::to_le_bytes, "\u{feff}{}"), "UTF-16"),
+            (utf16(u16::to_be_bytes, "\u{feff}{}"), "UTF-16"),
+            (utf16(u16::to_le_bytes, "{}"), "UTF-16"),
+            (utf16(u16::to_be_bytes, "[{}]"), "UTF-16"),
+            (b"{\0\0\0}\0\0\0".to_vec(), "UTF-32"),
+            (b"{\"name\": \"J\xfcrgen\"}".to_vec(), "not in UTF-8: byte 11 is 0xfc"),
+        ] {
+            let problem = text(&bytes).expect_err(name).into_body();
+            let said = serde_json::to_string(&problem).expect("a problem is JSON");
+            assert!(said.contains(name), "{name:?} in {said}");
+        }
+    }
+}

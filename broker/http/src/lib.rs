@@ -1,0 +1,390 @@
+//! The HTTP port of the broker: probes, metrics, REST under /api/v1, WebSockets and the dashboard.
+//!
+//! It is a [front end](qwerq_broker::front_end): it reaches the broker through sessions and read-only views, and knows neither the shard,
+//! the journal nor the store. `access.rs` decides who may ask, once for each group of routes. `routes!` adds a route to its group and to
+//! the OpenAPI document. Only WebSockets are added without it. Read on in `router`, then in `api/`.
+//!
+//! Each log line names its target, `qwerq_broker::http::MODULE`, because operators filter the broker's log by `RUST_LOG=qwerq_broker`.
+
+mod access;
+mod api;
+mod asyncapi;
+mod contracts;
+mod dashboard;
+mod events;
+mod extract;
+mod generators;
+mod json_text;
+mod login;
+mod metrics;
+mod openapi;
+mod problem;
+pub mod proto_text;
+mod quantity;
+mod readiness;
+mod server;
+mod surroundings;
+mod trouble;
+mod turned_away;
+mod visit;
+mod ws;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::http::{StatusCode, header};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use axum::routing::any;
+use axum::{Extension, Router};
+use qwerq_broker::front_end::{Broker, Caller, FrontEnd, HTTP, LocalSession, Phase, Port, Task};
+use qwerq_broker::metrics::GroupsOf;
+use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES};
+use serde::Deserialize;
+use utoipa::IntoParams;
+use utoipa::openapi::OpenApi;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use access::Access;
+use contracts::TypeCache;
+use problem::{Problem, ProblemBody};
+use proto_text::ProtoText;
+
+/// Longest body of a request, in bytes: what one frame of the protocol takes.
+const BODY_BYTES_MAX: usize = MAX_FRAME_BYTES as usize;
+
+/// How long a request may take, its body included, unless it is one that waits.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The front end that serves HTTP on `port`. `proto_text` compiles contracts that are uploaded as text.
+#[must_use]
+pub fn front_end(port: u16, proto_text: Arc<dyn ProtoText>) -> FrontEnd {
+    FrontEnd { name: HTTP, port, flag: "--metrics-port", serve: Box::new(|port, broker| serve(port, broker, proto_text)) }
+}
+
+/// What all routes share. Cheap to clone.
+#[derive(Clone)]
+struct HttpState {
+    leaders: Arc<metrics::Leaders>,
+    access: Arc<Access>,
+    broker: Broker,
+    feed: events::Feed,
+    contracts: Arc<TypeCache>,
+    proto_text: Arc<dyn ProtoText>,
+}
+
+impl HttpState {
+    fn new(broker: Broker, proto_text: Arc<dyn ProtoText>) -> HttpState {
+        let config = broker.config();
+        let access = Arc::new(Access::new(Arc::clone(broker.tokens()), &config.allowed_hosts, &config.allowed_origins));
+        HttpState { leaders: Arc::default(), access, broker, feed: events::Feed::default(), contracts: Arc::default(), proto_text }
+    }
+
+    /// A session with the broker for whoever has sent a request, under the name that `schema clients` shows.
+    fn session(&self, caller: Arc<Caller>, client: &str) -> LocalSession {
+        self.broker.session(caller, client)
+    }
+
+    fn access(&self) -> &Arc<Access> {
+        &self.access
+    }
+}
+
+/// Builds the routes at once, and returns the task that serves them. Building takes some MB, which the broker gives back to the system
+/// when it is ready.
+fn serve(port: Port, broker: Broker, proto_text: Arc<dyn ProtoText>) -> Task {
+    let connections_max = broker.config().http_connections;
+    let (router, _) = router(HttpState::new(broker, proto_text));
+    Box::pin(server::serve(port, router, connections_max))
+}
+
+/// Four groups of routes, by who may ask: anyone; whoever has the token; whoever is about to present it; and the rest, which browsers can
+/// be tricked into asking and which therefore looks at Host and Origin too. It also returns what the handlers say of themselves.
+fn router(state: HttpState) -> (Router, OpenApi) {
+    let mut document = openapi::head();
+    // Methods that a route does not take are answered inside their group, so that its guard stands before them too.
+    let mut group = |routes: OpenApiRouter<HttpState>| {
+        let (router, described) = routes.split_for_parts();
+        document.merge(described);
+        router.method_not_allowed_fallback(method_not_allowed)
+    };
+    let access = state.access();
+    let long_polls = api::long_poll_routes().route_layer(from_fn_with_state(api::LONG_POLL_TIMEOUT, in_time));
+    let prompt = api::routes().routes(routes!(asyncapi::asyncapi_json)).route_layer(from_fn_with_state(REQUEST_TIMEOUT, in_time));
+    let events = OpenApiRouter::new().route("/api/v1/ws", any(events::events));
+    let api = prompt.merge(long_polls).merge(events).route_layer(from_fn_with_state(state.clone(), when_ready));
+    let scraped = group(scraped()).layer(from_fn_with_state(Arc::clone(access), access::require_token));
+    let open = group(open().route_layer(from_fn_with_state(REQUEST_TIMEOUT, in_time)))
+        .layer(from_fn_with_state(Arc::clone(access), access::without_token));
+    let pages = dashboard::pages().route_layer(from_fn_with_state(state.clone(), when_ready));
+    let pages = guarded().merge(pages).route_layer(from_fn_with_state(REQUEST_TIMEOUT, in_time));
+    let guarded = group(pages.merge(api))
+        .fallback(not_found)
+        .layer(from_fn_with_state(Arc::clone(access), access::guard))
+        .layer(from_fn(dashboard::instead_of_problems));
+    let all = group(probes()).merge(scraped).merge(open).merge(guarded);
+    let all = all
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(from_fn(access::careful))
+        .layer(from_fn_with_state(state.clone(), turned_away::note))
+        .with_state(state);
+    (all, document)
+}
+
+/// For anyone.
+fn probes() -> OpenApiRouter<HttpState> {
+    OpenApiRouter::new().routes(routes!(healthz)).routes(routes!(readyz))
+}
+
+/// For whoever has the token, under any name.
+fn scraped() -> OpenApiRouter<HttpState> {
+    OpenApiRouter::new().routes(routes!(scrape))
+}
+
+/// For whoever is about to present the token: login pages, and WebSockets that speak HELLO.
+fn open() -> OpenApiRouter<HttpState> {
+    let login = OpenApiRouter::new().routes(routes!(login::login)).routes(routes!(login::logout));
+    login.merge(dashboard::open()).route("/ws", any(ws::protocol))
+}
+
+/// For whoever has the token or a login, besides `api/`.
+fn guarded() -> OpenApiRouter<HttpState> {
+    OpenApiRouter::new().routes(routes!(openapi::openapi_json))
+}
+
+/// Middleware of what needs the shard, which a start may keep away for a while.
+async fn when_ready(State(state): State<HttpState>, request: Request, next: Next) -> Response {
+    match state.broker.phase() {
+        Phase::Starting => {
+            let problem = ErrorCode::Starting.with("the broker is starting; /readyz says when it is ready").retry_after_ms(1_000);
+            Problem::from(problem).into_response()
+        }
+        Phase::Ready | Phase::Draining => next.run(request).await,
+    }
+}
+
+/// Middleware: an end to requests that take too long, mostly because their body does not come.
+async fn in_time(State(limit): State<Duration>, request: Request, next: Next) -> Response {
+    match tokio::time::timeout(limit, next.run(request)).await {
+        Ok(response) => response,
+        Err(_) => {
+            let text = format!("the request took longer than {} s", limit.as_secs());
+            Problem::new(ErrorCode::Timeout, text).with_status(StatusCode::REQUEST_TIMEOUT).into_response()
+        }
+    }
+}
+
+/// The process runs and answers
+#[utoipa::path(get, path = "/healthz", tag = "operation", security(()), responses((status = 200, description = "It does", body = String, content_type = "text/plain")))]
+async fn healthz() -> &'static str {
+    "ok\n"
+}
+
+/// What is to be ready.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+struct ReadyQuery {
+    /// Of a cluster only the node that leads.
+    leader: bool,
+}
+
+/// The broker takes requests, or knows which node of its cluster does
+#[utoipa::path(
+    get, path = "/readyz", tag = "operation", security(()), params(ReadyQuery),
+    responses(
+        (status = 200, description = "It does", body = String, content_type = "text/plain"),
+        (status = 400, description = "The query is no good", body = ProblemBody, content_type = "application/problem+json"),
+        (status = 503, description = "It is starting or draining, or a node that is not fit to follow, or, if that was asked, does not lead", body = String, content_type = "text/plain"),
+    )
+)]
+async fn readyz(State(state): State<HttpState>, extract::Query(query): extract::Query<ReadyQuery>) -> Response {
+    match readiness::refusal(&state.broker, query.leader) {
+        None => "ready\n".into_response(),
+        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
+    }
+}
+
+/// Metrics for Prometheus
+#[utoipa::path(
+    get, path = "/metrics", tag = "operation",
+    responses((status = 200, description = "In Prometheus's text format", body = String, content_type = "text/plain"))
+)]
+async fn scrape(State(state): State<HttpState>, Extension(caller): Extension<Arc<Caller>>) -> Response {
+    let most = if state.broker.config().metrics_per_queue == Some(true) { usize::MAX } else { metrics::QUEUES_ONE_BY_ONE };
+    let stats = state.broker.stats(&caller, GroupsOf::AtMost(most)).await;
+    let one_by_one = state.broker.config().metrics_per_queue;
+    let text = match state.broker.cluster_status() {
+        Some(status) => metrics::render_node(state.broker.metrics(), &stats, one_by_one, &status, &state.leaders),
+        None => metrics::render(state.broker.metrics(), &stats, one_by_one),
+    };
+    ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response()
+}
+
+async fn not_found(request: Request) -> Problem {
+    let text = format!("there is no route {}; /api/v1/openapi.json lists all routes", request.uri().path());
+    Problem::new(ErrorCode::Unsupported, text).with_status(StatusCode::NOT_FOUND)
+}
+
+async fn method_not_allowed(request: Request) -> Problem {
+    let text = format!("{} does not take {}; the header Allow lists what it takes", request.uri().path(), request.method());
+    Problem::new(ErrorCode::Unsupported, text).with_status(StatusCode::METHOD_NOT_ALLOWED)
+}
+
+#[cfg(test)]
+mod tests {
+    use qwerq_broker::config::Config;
+    use qwerq_broker::front_end::{Budget, Descriptors, StandIn};
+    use qwerq_broker::metrics::QueueStats;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    /// A served broker whose parts the test holds.
+    struct Served {
+        address: std::net::SocketAddr,
+        stand_in: StandIn,
+        stop: oneshot::Sender<()>,
+        task: tokio::task::JoinHandle<()>,
+    }
+
+    fn config() -> Config {
+        Config::in_tests(std::path::Path::new("nowhere"))
+    }
+
+    async fn serve_with(config: Config, queues: Vec<QueueStats>) -> Served {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let budget = Arc::new(Budget::new(config.memory_budget));
+        let stand_in = StandIn::new(config, queues);
+        let (stop, stopped) = oneshot::channel();
+        let stopped = Box::pin(async { drop(stopped.await) });
+        let port = Port { listener, descriptors: Descriptors::of_process(), tls: None, budget, stop: stopped };
+        let task = tokio::spawn(serve(port, stand_in.broker(), Arc::new(proto_text::NoProtoText)));
+        Served { address, stand_in, stop, task }
+    }
+
+    impl Served {
+        /// Sends a GET with these header lines and returns the status and the whole answer.
+        async fn get(&self, path: &str, headers: &str) -> (u16, String) {
+            let mut stream = TcpStream::connect(self.address).await.unwrap();
+            let request = format!("GET {path} HTTP/1.1\r\nConnection: close\r\n{headers}\r\n");
+            stream.write_all(request.as_bytes()).await.unwrap();
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer).await.unwrap();
+            let status = answer.split(' ').nth(1).expect("a status line").parse().unwrap();
+            (status, answer)
+        }
+    }
+
+    const LOCAL: &str = "Host: localhost:9877\r\n";
+
+    /// Guarded like all pages, and made without asking the shard, which here knows one answer.
+    const PAGE: &str = "/api/v1/openapi.json";
+
+    #[tokio::test]
+    async fn readiness_is_503_until_ready_and_again_while_draining() {
+        let served = serve_with(config(), vec![]).await;
+        assert_eq!(served.get("/healthz", LOCAL).await.0, 200);
+        let (status, answer) = served.get("/readyz", LOCAL).await;
+        assert_eq!(status, 503);
+        assert!(answer.ends_with("starting\n"), "{answer}");
+        served.stand_in.advance_to(Phase::Ready);
+        assert_eq!(served.get("/readyz", LOCAL).await.0, 200);
+        served.stand_in.advance_to(Phase::Draining);
+        let (status, answer) = served.get("/readyz", LOCAL).await;
+        assert_eq!(status, 503);
+        assert!(answer.ends_with("draining\n"), "{answer}");
+        assert_eq!(served.get("/healthz", LOCAL).await.0, 200);
+    }
+
+    #[tokio::test]
+    async fn a_scrape_shows_counters_and_the_queues_of_that_moment() {
+        let orders = QueueStats { name: "orders".into(), depth: 7, in_flight: 2, ..QueueStats::default() };
+        let served = serve_with(config(), vec![orders]).await;
+        served.stand_in.broker().metrics().published.add(3);
+        let (status, answer) = served.get("/metrics", "Host: prometheus-target\r\n").await;
+        assert_eq!(status, 200);
+        for line in [
+            "content-type: text/plain; version=0.0.4; charset=utf-8\r\n",
+            "\nqwerq_messages_published_total 3\n",
+            "\nqwerq_messages_nacked_total 0\n",
+            "\nqwerq_queue_depth{queue=\"orders\"} 7\n",
+            "\nqwerq_in_flight_count 2\n",
+        ] {
+            assert!(answer.contains(line), "{line:?} in {answer}");
+        }
+    }
+
+    #[tokio::test]
+    async fn without_a_token_the_host_must_be_ours() {
+        let served = serve_with(Config { allowed_hosts: vec!["Queue.Example".to_owned()], ..config() }, vec![]).await;
+        for (host, status) in [
+            ("Host: localhost\r\n", 200),
+            ("Host: LOCALHOST:9877\r\n", 200),
+            ("Host: 127.0.0.1:9877\r\n", 200),
+            ("Host: 10.1.2.3\r\n", 200),
+            ("Host: [::1]:9877\r\n", 200),
+            ("Host: queue.example:9877\r\n", 200),
+            ("Host: evil.example\r\n", 403),
+            ("Host: evil.example:9877\r\n", 403),
+            ("Host: localhost.evil.example\r\n", 403),
+            ("Host: 127.0.0.1.evil.example\r\n", 403),
+            ("Host: evil.example@localhost\r\n", 403),
+            ("Host: localhost\r\nHost: evil.example\r\n", 403),
+            ("Host: \r\n", 403),
+            ("", 403),
+            // Without a token to check, a token changes nothing.
+            ("Host: evil.example\r\nAuthorization: Bearer t\r\n", 403),
+        ] {
+            assert_eq!(served.get(PAGE, host).await.0, status, "{host:?}");
+        }
+        let (status, answer) = served.get(PAGE, "Host: evil.example\r\n").await;
+        assert_eq!(status, 403);
+        assert!(answer.contains("evil.example") && answer.contains("--allowed-hosts"), "{answer}");
+        for path in ["/healthz", "/metrics"] {
+            assert_eq!(served.get(path, "Host: evil.example\r\n").await.0, 200, "{path}");
+        }
+        assert_eq!(served.get("/nothing", LOCAL).await.0, 404);
+        assert_eq!(served.get("/nothing", "Host: evil.example\r\n").await.0, 403);
+        assert_eq!(served.get("http://evil.example/", LOCAL).await.0, 403);
+    }
+
+    #[tokio::test]
+    async fn a_token_closes_all_but_the_probes() {
+        let served = serve_with(Config { auth_token: Some("s3cret".to_owned()), ..config() }, vec![]).await;
+        served.stand_in.advance_to(Phase::Ready);
+        for (headers, status) in [
+            ("", 401),
+            ("Authorization: Bearer wrong\r\n", 401),
+            ("Authorization: Basic s3cret\r\n", 401),
+            ("Authorization: s3cret\r\n", 401),
+            ("Authorization: Bearer wrong\r\nAuthorization: Bearer s3cret\r\n", 401),
+            ("Authorization: Bearer s3cret\r\n", 200),
+            ("authorization: bearer s3cret\r\n", 200),
+        ] {
+            for path in [PAGE, "/metrics"] {
+                let headers = format!("Host: anything.example\r\n{headers}");
+                assert_eq!(served.get(path, &headers).await.0, status, "{path} {headers:?}");
+            }
+            for path in ["/healthz", "/readyz"] {
+                assert_eq!(served.get(path, &format!("{LOCAL}{headers}")).await.0, 200, "{path} {headers:?}");
+            }
+        }
+        assert_eq!(served.get("/nothing", LOCAL).await.0, 401);
+        let (_, answer) = served.get(PAGE, LOCAL).await;
+        assert!(answer.contains("www-authenticate: Bearer\r\n"), "{answer}");
+    }
+
+    #[tokio::test]
+    async fn serve_returns_after_shutdown() {
+        let served = serve_with(config(), vec![]).await;
+        assert_eq!(served.get("/healthz", LOCAL).await.0, 200);
+        served.stop.send(()).expect("the server waits for it");
+        served.task.await.unwrap();
+    }
+}

@@ -1,0 +1,179 @@
+//! Logins of browsers: the token once, then a cookie that scripts cannot read.
+//!
+//! A login is a random id that this process remembers by its digest; a restart ends all of them. Who needs no cookie, since it can send
+//! the token itself, never comes here.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use axum::Extension;
+use axum::extract::State;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use qwerq_broker::token::Who;
+use qwerq_proto::ErrorCode;
+use serde::Deserialize;
+use sha2::{Digest, Sha256};
+use utoipa::ToSchema;
+
+use super::HttpState;
+use super::access::Access;
+use super::extract::{JsonBody, NoBody, Nothing};
+use super::problem::{Problem, ProblemBody};
+use super::server::Peer;
+
+/// Name of the cookie.
+pub(crate) const COOKIE: &str = "qwerq_login";
+
+/// How long a login lasts.
+const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
+
+/// Logins at once; beyond it the oldest ends.
+const LOGINS_MAX: usize = 1_024;
+
+/// Who has logged in.
+#[derive(Debug, Default)]
+pub(crate) struct Logins {
+    /// When each ends and whose it is, by the digest of its id: looking one up tells nobody how much of an id was right.
+    known: Mutex<HashMap<[u8; 32], (Instant, Who)>>,
+}
+
+impl Logins {
+    /// The id of a new login with somebody's token.
+    fn begin(&self, who: Who) -> String {
+        let id: [u8; 32] = rand::random();
+        let id: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
+        let now = Instant::now();
+        let mut known = self.lock();
+        known.retain(|_, (end, who)| *end > now && who.check().is_ok());
+        if known.len() >= LOGINS_MAX
+            && let Some(oldest) = known.iter().min_by_key(|(_, (end, _))| *end).map(|(digest, _)| *digest)
+        {
+            known.remove(&oldest);
+        }
+        known.insert(digest(&id), (now + LIFETIME, who));
+        id
+    }
+
+    /// Who has logged in and sends this request. A login ends with its token.
+    pub(crate) fn whose(&self, headers: &HeaderMap) -> Option<Who> {
+        let now = Instant::now();
+        let known = self.lock();
+        let is_valid = |(end, who): &&(Instant, Who)| *end > now && who.check().is_ok();
+        cookies(headers).find_map(|id| known.get(&digest(id)).filter(is_valid)).map(|(_, who)| who.clone())
+    }
+
+    fn end(&self, headers: &HeaderMap) {
+        let mut known = self.lock();
+        cookies(headers).for_each(|id| {
+            known.remove(&digest(id));
+        });
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<[u8; 32], (Instant, Who)>> {
+        // Nothing in here can be half done.
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn digest(id: &str) -> [u8; 32] {
+    Sha256::digest(id).into()
+}
+
+/// Every value that our cookie has in a request.
+fn cookies(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let lines = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
+    lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().strip_prefix(COOKIE)?.strip_prefix('='))
+}
+
+/// What a login presents.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Login {
+    /// The broker's token.
+    token: String,
+}
+
+/// Log in
+///
+/// Sets the cookie that a browser presents instead of the token. A broker without a token has nothing to log in to, and says so by
+/// setting none.
+#[utoipa::path(
+    post, path = "/api/v1/login", tag = "access", security(()), request_body = Login,
+    responses(
+        (status = 204, description = "Logged in", headers(("set-cookie" = String, description = "The login, for twelve hours"))),
+        (status = 401, description = "The token is wrong", body = ProblemBody, content_type = "application/problem+json"),
+    )
+)]
+pub(crate) async fn login(
+    State(state): State<HttpState>,
+    peer: Option<Extension<Peer>>,
+    JsonBody(login): JsonBody<Login>,
+) -> Result<Response, Problem> {
+    let access: &Arc<Access> = state.access();
+    match access.tokens().whose(&login.token)? {
+        Some(Who::Anybody(_)) => Ok(StatusCode::NO_CONTENT.into_response()),
+        Some(who) => {
+            let is_encrypted = peer.is_some_and(|Extension(peer)| peer.is_encrypted);
+            Ok(with_cookie(&access.logins().begin(who), LIFETIME, is_encrypted))
+        }
+        None => {
+            access.tokens().refuse(peer.map(|Extension(peer)| peer.address.ip())).await;
+            let text = "the broker does not know this token; use the one of --auth-token, or one that `qwer-q token create` has printed";
+            Err(Problem::new(ErrorCode::Unauthorized, text))
+        }
+    }
+}
+
+/// Log out
+#[utoipa::path(
+    post, path = "/api/v1/logout", tag = "access", security(()), request_body = Nothing,
+    responses((status = 204, description = "Logged out", headers(("set-cookie" = String, description = "Takes the cookie back"))))
+)]
+pub(crate) async fn logout(State(state): State<HttpState>, headers: HeaderMap, NoBody: NoBody) -> Response {
+    state.access().logins().end(&headers);
+    with_cookie("", Duration::ZERO, false)
+}
+
+/// `is_secure`: the browser never sends it without encryption.
+fn with_cookie(id: &str, lifetime: Duration, is_secure: bool) -> Response {
+    let secure = if is_secure { "; Secure" } else { "" };
+    let cookie = format!("{COOKIE}={id}; Path=/; HttpOnly; SameSite=Strict; Max-Age={}{secure}", lifetime.as_secs());
+    let cookie = HeaderValue::from_str(&cookie).expect("hexadecimal digits and our own text");
+    (StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn headers(cookie: &str) -> HeaderMap {
+        HeaderMap::from_iter([(header::COOKIE, HeaderValue::from_str(cookie).unwrap())])
+    }
+
+    #[test]
+    fn a_login_is_known_until_it_ends() {
+        let logins = Logins::default();
+        let (one, other) = (logins.begin(Who::Admin), logins.begin(Who::Admin));
+        assert!(logins.whose(&headers(&format!("theme=dark; {COOKIE}={one}"))).is_some());
+        for wrong in ["", "0", &one[1..], &format!("{one}0")] {
+            assert!(logins.whose(&headers(&format!("{COOKIE}={wrong}"))).is_none(), "{wrong:?}");
+        }
+        assert!(logins.whose(&headers(&format!("x{COOKIE}={one}"))).is_none());
+        logins.end(&headers(&format!("{COOKIE}={one}")));
+        assert!(logins.whose(&headers(&format!("{COOKIE}={one}"))).is_none());
+        assert!(logins.whose(&headers(&format!("{COOKIE}={other}"))).is_some());
+    }
+
+    #[test]
+    fn there_is_an_end_to_how_many_are_remembered() {
+        let logins = Logins::default();
+        let first = logins.begin(Who::Admin);
+        for _ in 0..LOGINS_MAX {
+            logins.begin(Who::Admin);
+        }
+        assert!(logins.whose(&headers(&format!("{COOKIE}={first}"))).is_none());
+        assert_eq!(logins.lock().len(), LOGINS_MAX);
+    }
+}

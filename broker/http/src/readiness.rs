@@ -1,0 +1,39 @@
+//! Whether the broker takes requests: what /readyz answers.
+
+use std::borrow::Cow;
+
+use qwerq_broker::front_end::{Broker, ClusterStatus, NodeState, Phase, Role};
+
+/// Why the broker is not ready, or `None` when it is.
+pub(crate) fn refusal(broker: &Broker, leader: bool) -> Option<Cow<'static, str>> {
+    match broker.phase() {
+        Phase::Starting => Some("starting".into()),
+        Phase::Draining => Some("draining".into()),
+        Phase::Ready => of_a_node(&broker.cluster_status()?, leader),
+    }
+}
+
+/// Why a node of a cluster is not ready, or `None` when it is.
+///
+/// A follower that knows its leader is: whoever comes is told where to go, and a rolling restart or an ordered start must be able to go on
+/// when one node leads and the others follow. One that copies what the others have is not: the next node must not be stopped before it is
+/// done. `leader`: only the node that leads counts, for balancers that cannot follow a redirect.
+fn of_a_node(status: &ClusterStatus, leader: bool) -> Option<Cow<'static, str>> {
+    if let Some(waits) = &status.waits {
+        return Some(waits.clone().into());
+    }
+    if leader && status.role != Role::Leader {
+        return Some("another node leads".into());
+    }
+    if status.leader.is_none() {
+        return Some("no leader".into());
+    }
+    // One that does not know itself as a voter has yet to be told of the membership.
+    let votes = status.members.iter().any(|member| member.id == status.node_id && member.voter);
+    match status.state {
+        Some(NodeState::Leading | NodeState::Following) if votes => None,
+        // It has heard one a short time ago.
+        Some(NodeState::CutOff | NodeState::Deposed | NodeState::Starting) => Some("no leader".into()),
+        _ => Some("catching up".into()),
+    }
+}

@@ -1,0 +1,340 @@
+//! HTTP connections: accept, how many there may be, time limits, and an orderly end. What is answered is the router's business.
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::response::IntoResponse;
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::header;
+use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use qwerq_broker::front_end::{Accepted, Entrance, Port, Tls, keep_little_unsent, speaks_tls};
+use qwerq_proto::ErrorCode;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use super::problem::Problem;
+use super::visit::{Resting, Socket, Visit};
+
+/// How long a client may take to send the head of its next request; a connection that is idle for so long is closed.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long it may take to say the first byte, and to shake hands if it is that of TLS.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Largest head of a request, in bytes.
+const HEAD_BYTES_MAX: usize = 64 * 1024;
+
+/// How long one who rests may take to leave when others need its place, until the next one is asked.
+const LEAVE: Duration = Duration::from_millis(100);
+
+/// How often it is looked whether file descriptors are short.
+const LOOK_AGAIN: Duration = Duration::from_secs(1);
+
+/// How long such a connection may take to end in order.
+const LAST_WORDS: Duration = Duration::from_secs(1);
+
+/// Who has sent a request, as an extension of it. A connection that becomes a WebSocket keeps its peer until it ends: it is still one of
+/// the connections that there may be.
+#[derive(Debug, Clone)]
+pub(crate) struct Peer {
+    pub(crate) address: SocketAddr,
+    /// Whether nobody on the way can read along.
+    pub(crate) is_encrypted: bool,
+    stream: Arc<TcpStream>,
+    visit: Arc<Visit>,
+    _slot: Arc<(OwnedSemaphorePermit, Option<OwnedSemaphorePermit>)>,
+}
+
+impl Peer {
+    /// The connection's bytes.
+    fn socket(&self) -> Socket {
+        // Answers are written whole; waiting for more to send only delays them.
+        if let Err(error) = self.stream.set_nodelay(true) {
+            tracing::debug!(target: "qwerq_broker::http::server", %error, "TCP_NODELAY is not available");
+        }
+        keep_little_unsent(&self.stream);
+        Socket::new(Arc::clone(&self.stream), Arc::clone(&self.visit))
+    }
+
+    /// Waits for the memory that a body of so many bytes takes.
+    pub(crate) async fn take_room(&self, body_bytes: u64) {
+        self.visit.take_room(body_bytes).await;
+    }
+
+    /// Gives back the memory that the body, which has come, does not take.
+    pub(crate) fn body_came(&self, body_bytes: usize) {
+        self.visit.body_came(body_bytes as u64);
+    }
+
+    /// Gives back the memory that the request does not need while it waits for somebody else.
+    pub(crate) fn waits(&self, body_bytes: usize) {
+        self.visit.waits(body_bytes as u64);
+    }
+
+    /// Completes when the client has closed its sending side. It may have left, or wait for its answer.
+    pub(crate) async fn has_said_all(&self) {
+        if self.stream.peek(&mut [0]).await.is_ok_and(|more| more > 0) {
+            // It has sent another request already, and what comes behind that cannot be seen.
+            std::future::pending().await
+        }
+    }
+}
+
+/// Where connections come in, as many at a time as there may be.
+struct Door<'a> {
+    entrance: Entrance<'a>,
+    slots: Arc<Semaphore>,
+    connections_max: usize,
+    resting: Arc<Resting>,
+    /// Who waits for a place.
+    next: Option<Accepted>,
+    /// Somebody has waited since the last one came in without waiting.
+    is_full: bool,
+}
+
+impl<'a> Door<'a> {
+    fn new(entrance: Entrance<'a>, connections_max: usize) -> Door<'a> {
+        let slots = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
+        Door { entrance, slots, connections_max, resting: Arc::default(), next: None, is_full: false }
+    }
+
+    /// The next connection, once there is room. Whoever rests for longest leaves for it. Those who come meanwhile wait in the system's backlog,
+    /// where they cost this process nothing.
+    async fn next(&mut self) -> (Accepted, OwnedSemaphorePermit) {
+        while self.next.is_none() {
+            let wait = if self.entrance.lacks_descriptors() { LEAVE } else { LOOK_AGAIN };
+            match timeout(wait, self.entrance.next()).await {
+                Ok(accepted) => self.next = Some(accepted),
+                // Clients of the protocol need them as well.
+                Err(_) if self.entrance.lacks_descriptors() => self.resting.send_one_away(),
+                Err(_) => {}
+            }
+        }
+        let slot = match Arc::clone(&self.slots).try_acquire_owned() {
+            Ok(slot) => {
+                self.is_full = false;
+                slot
+            }
+            Err(_) => {
+                if !self.is_full {
+                    tracing::warn!(target: "qwerq_broker::http::server",
+                        connections = self.connections_max,
+                        "all HTTP connections are in use; the broker closes those without a request for new ones (--http-connections)"
+                    );
+                    self.is_full = true;
+                }
+                loop {
+                    self.resting.send_one_away();
+                    if let Ok(slot) = timeout(LEAVE, Arc::clone(&self.slots).acquire_owned()).await {
+                        break slot.expect("nobody closes the semaphore");
+                    }
+                }
+            }
+        };
+        (self.next.take().expect("just accepted"), slot)
+    }
+}
+
+/// Serves HTTP to at most `connections_max` clients at a time until the port stops. Then it answers the requests in progress and
+/// returns. A client that stops in the middle of its request can hold up the return, so a caller that must end bounds the wait.
+pub(crate) async fn serve(port: Port, router: Router, connections_max: usize) {
+    let Port { listener, descriptors, tls, budget, stop: mut shutdown } = port;
+    let mut door = Door::new(Entrance::new(&listener, "HTTP clients", Some(descriptors)), connections_max);
+    let (stop, stopped) = watch::channel(false);
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            (accepted, slot) = door.next() => {
+                let visit = Arc::new(Visit::new(&door.resting, &budget));
+                let Accepted { socket, address, descriptor } = accepted;
+                let peer = Peer { address, is_encrypted: false, stream: Arc::new(socket), visit, _slot: Arc::new((slot, descriptor)) };
+                let (router, stopped) = (router.clone(), stopped.clone());
+                match tls.clone() {
+                    None => connections.spawn(serve_plain(peer, router, stopped)),
+                    Some(tls) => connections.spawn(serve_either(peer, tls, router, stopped)),
+                };
+            }
+            Some(_) = connections.join_next(), if !connections.is_empty() => {}
+            () = &mut shutdown => break,
+        }
+    }
+    drop(door);
+    drop(listener);
+    stop.send_replace(true);
+    while connections.join_next().await.is_some() {}
+}
+
+async fn serve_plain(peer: Peer, router: Router, stopped: watch::Receiver<bool>) {
+    let socket = peer.socket();
+    converse(peer, socket, router, stopped).await;
+}
+
+/// Serves a client that speaks TLS, or a plain one if there may be such ones. Others are told.
+async fn serve_either(mut peer: Peer, tls: Arc<Tls>, router: Router, stopped: watch::Receiver<bool>) {
+    let until = Instant::now() + HANDSHAKE_TIMEOUT;
+    let visit = Arc::clone(&peer.visit);
+    let shaken = async {
+        match speaks_tls(&peer.stream, until).await? {
+            true => tls.accept(peer.socket(), until).await.map(Some),
+            false => Ok(None),
+        }
+    };
+    // It has no request yet, so it leaves when others need its place.
+    let shaken = tokio::select! {
+        shaken = shaken => shaken,
+        () = visit.leave.notified() => return,
+    };
+    match shaken {
+        Ok(Some(stream)) => {
+            peer.is_encrypted = true;
+            converse(peer, stream, router, stopped).await;
+        }
+        Ok(None) if tls.is_optional() => serve_plain(peer, router, stopped).await,
+        Ok(None) => serve_plain(peer, Router::new().fallback(tls_required), stopped).await,
+        Err(error) => tracing::debug!(target: "qwerq_broker::http::server", %error, "an HTTP connection could not be opened"),
+    }
+}
+
+/// What every plain request is told where TLS is spoken.
+async fn tls_required() -> impl IntoResponse {
+    let problem = Problem::new(ErrorCode::TlsRequired, "this port speaks TLS only; begin the address with https:// or wss://");
+    ([(header::CONNECTION, "close")], problem)
+}
+
+/// Speaks HTTP on a stream.
+async fn converse<S>(peer: Peer, stream: S, router: Router, mut stopped: watch::Receiver<bool>)
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
+    let visit = Arc::clone(&peer.visit);
+    // Whoever has said all may still wait for the answer. With TLS that is no way to ask: who closes is gone.
+    let half_close = !peer.is_encrypted;
+    let router = TowerToHyperService::new(router);
+    let with_peer = service_fn(move |mut request: Request<Incoming>| {
+        peer.visit.begin();
+        request.extensions_mut().insert(peer.clone());
+        let (answered, visit) = (router.call(request), Arc::clone(&peer.visit));
+        async move { answered.await.map(|response| response.map(|body| visit.answer(body))) }
+    });
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEAD_TIMEOUT)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .half_close(half_close)
+        .serve_connection(TokioIo::new(stream), with_peer)
+        .with_upgrades();
+    let mut connection = pin!(connection);
+    let ended = tokio::select! {
+        ended = connection.as_mut() => ended,
+        () = async { drop(stopped.wait_for(|stopped| *stopped).await) } => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+        () = visit.leave.notified() => {
+            connection.as_mut().graceful_shutdown();
+            timeout(LAST_WORDS, connection).await.unwrap_or(Ok(()))
+        }
+    };
+    if let Err(error) = ended {
+        tracing::debug!(target: "qwerq_broker::http::server", %error, "an HTTP connection failed");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::routing::{get, post};
+    use qwerq_broker::front_end::{Budget, Descriptors};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Serves a router with nothing behind it until the test ends.
+    async fn served(connections_max: usize) -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let router = Router::new().route("/", get(|| async { "here" })).route("/", post(|body: String| async { body }));
+        let (descriptors, budget) = (Descriptors::of_process(), Arc::new(Budget::new(64 << 20)));
+        let port = Port { listener, descriptors, tls: None, budget, stop: Box::pin(std::future::pending()) };
+        tokio::spawn(serve(port, router, connections_max));
+        address
+    }
+
+    async fn send(socket: &mut TcpStream, text: &str) {
+        socket.write_all(text.as_bytes()).await.unwrap();
+    }
+
+    /// Reads one answer whose body is `here`.
+    async fn answered(socket: &mut TcpStream) {
+        let mut answer = Vec::new();
+        while !answer.ends_with(b"here") {
+            assert_ne!(socket.read_buf(&mut answer).await.unwrap(), 0, "{}", String::from_utf8_lossy(&answer));
+        }
+    }
+
+    const REQUEST: &str = "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n";
+
+    #[tokio::test]
+    async fn who_has_no_request_leaves_when_others_need_the_place() {
+        let address = served(2).await;
+        let mut inside = [TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap()];
+        for socket in &mut inside {
+            send(socket, REQUEST).await;
+            answered(socket).await;
+        }
+        let mut outside = TcpStream::connect(address).await.unwrap();
+        send(&mut outside, REQUEST).await;
+        answered(&mut outside).await;
+        let [mut first, mut second] = inside;
+        assert_eq!(first.read(&mut [0; 1]).await.unwrap(), 0, "it has rested for longest");
+        send(&mut second, REQUEST).await;
+        answered(&mut second).await;
+    }
+
+    #[tokio::test]
+    async fn who_has_a_request_stays_until_it_is_answered() {
+        let address = served(1).await;
+        let mut inside = TcpStream::connect(address).await.unwrap();
+        send(&mut inside, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4\r\nExpect: 100-continue\r\n\r\n").await;
+        // It says so once it reads the body.
+        let mut go_on = [0; "HTTP/1.1 100 Continue\r\n\r\n".len()];
+        inside.read_exact(&mut go_on).await.unwrap();
+        let mut outside = TcpStream::connect(address).await.unwrap();
+        send(&mut outside, REQUEST).await;
+        send(&mut inside, "here").await;
+        answered(&mut inside).await;
+        answered(&mut outside).await;
+    }
+
+    #[tokio::test]
+    async fn who_has_closed_its_sending_side_gets_its_answer() {
+        let address = served(1).await;
+        let mut socket = TcpStream::connect(address).await.unwrap();
+        send(&mut socket, REQUEST).await;
+        socket.shutdown().await.unwrap();
+        answered(&mut socket).await;
+    }
+
+    /// The clock jumps to the next timer whenever everybody waits, so nothing here takes any time.
+    #[tokio::test(start_paused = true)]
+    async fn a_head_that_does_not_come_ends_the_connection() {
+        let address = served(10).await;
+        for said in ["", "GET / HTTP/1.1\r\nHost: local"] {
+            let mut socket = TcpStream::connect(address).await.unwrap();
+            send(&mut socket, said).await;
+            let mut answer = String::new();
+            socket.read_to_string(&mut answer).await.unwrap();
+            assert!(!answer.contains("200 OK"), "{answer}");
+        }
+    }
+}

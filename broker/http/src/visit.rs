@@ -1,0 +1,319 @@
+//! What is known of an HTTP connection: whether it rests, what memory its request and answer take, and whether it gets on with them.
+//!
+//! Room for a body is taken before it is read, and given back when the answer has been written. A client that keeps room which others wait for,
+//! and neither sends nor reads, loses its connection.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::Shutdown;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use hyper::body::{Body as _, Frame, SizeHint};
+use qwerq_broker::front_end::{ALLOWANCE_BYTES, Budget, PROGRESS_BYTES, Room, STALL_TIMEOUT};
+use socket2::SockRef;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::sync::Notify;
+use tokio::time::{Instant, Sleep, sleep};
+
+/// Memory that a request takes for each byte of its body: the body, what is read from it, and the frame that is made of that.
+const MEMORY_PER_BYTE: u64 = 4;
+
+/// How often it is looked whether a client that does not get on is in the way of others.
+const LOOK_AGAIN: Duration = Duration::from_millis(500);
+
+/// Connections without a request, by when they began to rest.
+#[derive(Debug, Default)]
+pub(crate) struct Resting(Mutex<(u64, BTreeMap<u64, Arc<Notify>>)>);
+
+impl Resting {
+    fn lock(&self) -> MutexGuard<'_, (u64, BTreeMap<u64, Arc<Notify>>)> {
+        // Nothing in here can be half done.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn enter(&self, leave: &Arc<Notify>) -> u64 {
+        let mut resting = self.lock();
+        resting.0 += 1;
+        let number = resting.0;
+        resting.1.insert(number, Arc::clone(leave));
+        number
+    }
+
+    /// Asks the one that has rested for longest to leave, if there is one.
+    pub(crate) fn send_one_away(&self) {
+        if let Some((_, leave)) = self.lock().1.pop_first() {
+            leave.notify_one();
+        }
+    }
+}
+
+/// One connection.
+#[derive(Debug)]
+pub(crate) struct Visit {
+    resting: Arc<Resting>,
+    /// Told when others need the place.
+    pub(crate) leave: Arc<Notify>,
+    state: Mutex<State>,
+    budget: Arc<Budget>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Its number among those that rest; none: it has a request.
+    resting: Option<u64>,
+    /// What its request takes.
+    request: Option<Room>,
+    /// What its answer takes.
+    answer: Option<Room>,
+}
+
+impl Visit {
+    pub(crate) fn new(resting: &Arc<Resting>, budget: &Arc<Budget>) -> Visit {
+        let leave = Arc::default();
+        let state = State { resting: Some(resting.enter(&leave)), ..State::default() };
+        Visit { resting: Arc::clone(resting), leave, state: Mutex::new(state), budget: Arc::clone(budget) }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        // Nothing in here can be half done.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A request has come.
+    pub(crate) fn begin(&self) {
+        if let Some(number) = self.lock().resting.take() {
+            self.resting.lock().1.remove(&number);
+        }
+    }
+
+    /// Its answer is written.
+    fn end(&self) {
+        let mut state = self.lock();
+        *state = State { resting: Some(self.resting.enter(&self.leave)), ..State::default() };
+    }
+
+    /// Waits for the memory that a body of so many bytes takes. Little of it needs no room.
+    pub(crate) async fn take_room(&self, body_bytes: u64) {
+        let memory = body_bytes.saturating_mul(MEMORY_PER_BYTE);
+        if memory > ALLOWANCE_BYTES {
+            let room = self.budget.take_for_request(memory).await;
+            self.lock().request = Some(room);
+        }
+    }
+
+    /// The body has come, and was so long.
+    pub(crate) fn body_came(&self, body_bytes: u64) {
+        self.keep_room(body_bytes.saturating_mul(MEMORY_PER_BYTE));
+    }
+
+    /// The request waits for somebody else, and holds no more than its body meanwhile.
+    pub(crate) fn waits(&self, body_bytes: u64) {
+        self.keep_room(body_bytes);
+    }
+
+    fn keep_room(&self, memory: u64) {
+        let mut state = self.lock();
+        if memory <= ALLOWANCE_BYTES {
+            state.request = None;
+        } else if let Some(room) = &mut state.request {
+            room.shrink_to(memory);
+        }
+    }
+
+    /// The answer, whose memory counts until it is written.
+    pub(crate) fn answer(self: &Arc<Visit>, body: Body) -> Answer {
+        let bytes = body.size_hint().exact().unwrap_or_default();
+        if bytes > ALLOWANCE_BYTES {
+            let room = self.budget.count_answer(bytes);
+            self.lock().answer = Some(room);
+        }
+        Answer { body, written: Arc::new(Written(Arc::clone(self))) }
+    }
+
+    /// Whether it keeps memory that others wait for.
+    fn is_in_the_way(&self) -> bool {
+        let state = self.lock();
+        (state.request.is_some() && self.budget.has_waiting_request()) || (state.answer.is_some() && self.budget.has_too_many_answers())
+    }
+}
+
+impl Drop for Visit {
+    fn drop(&mut self) {
+        self.begin();
+    }
+}
+
+/// Ends a request when the last byte of its answer has been written.
+#[derive(Debug)]
+struct Written(Arc<Visit>);
+
+impl Drop for Written {
+    fn drop(&mut self) {
+        self.0.end();
+    }
+}
+
+/// The body of an answer.
+#[derive(Debug)]
+pub(crate) struct Answer {
+    body: Body,
+    written: Arc<Written>,
+}
+
+/// A part of an answer, which hyper keeps until it is written.
+struct Part {
+    bytes: Bytes,
+    _written: Arc<Written>,
+}
+
+impl AsRef<[u8]> for Part {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl hyper::body::Body for Answer {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        let part = |bytes: Bytes| match bytes.len() as u64 > ALLOWANCE_BYTES {
+            true => Bytes::from_owner(Part { bytes, _written: Arc::clone(&self.written) }),
+            false => bytes,
+        };
+        Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(part))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+/// A connection's socket. It fails when its client does not get on and is in the way of others.
+pub(crate) struct Socket {
+    stream: Arc<TcpStream>,
+    visit: Arc<Visit>,
+    reading: Progress,
+    writing: Progress,
+}
+
+/// How a client gets on with one direction.
+#[derive(Default)]
+struct Progress {
+    waiting: Option<Waiting>,
+    again: Option<Pin<Box<Sleep>>>,
+}
+
+/// The client is waited for.
+struct Waiting {
+    /// Since it last got on.
+    since: Instant,
+    /// When this was last so.
+    seen: Instant,
+    /// Bytes since it got on.
+    moved: u64,
+}
+
+impl Progress {
+    fn moved(&mut self, bytes: usize) {
+        let Some(waiting) = &mut self.waiting else { return };
+        waiting.moved += bytes as u64;
+        if waiting.moved >= PROGRESS_BYTES {
+            self.waiting = None;
+        }
+    }
+
+    /// While the socket is not ready. Fails when that has taken too long.
+    fn wait(&mut self, context: &mut Context<'_>, visit: &Visit) -> Poll<io::Error> {
+        let now = Instant::now();
+        // While it is waited for this comes by at least as often; so that was another time.
+        let waiting = self.waiting.take().filter(|waiting| now - waiting.seen < 2 * LOOK_AGAIN);
+        let since = waiting.as_ref().map_or(now, |waiting| waiting.since);
+        self.waiting = Some(Waiting { since, seen: now, moved: waiting.map_or(0, |waiting| waiting.moved) });
+        loop {
+            let again = self.again.get_or_insert_with(|| Box::pin(sleep(LOOK_AGAIN)));
+            ready!(again.as_mut().poll(context));
+            self.again = None;
+            if now - since >= STALL_TIMEOUT && visit.is_in_the_way() {
+                tracing::warn!(target: "qwerq_broker::http::visit", "an HTTP client makes no progress, and others need the memory; the broker closes its connection");
+                return Poll::Ready(io::ErrorKind::TimedOut.into());
+            }
+        }
+    }
+}
+
+impl Socket {
+    pub(crate) fn new(stream: Arc<TcpStream>, visit: Arc<Visit>) -> Socket {
+        Socket { stream, visit, reading: Progress::default(), writing: Progress::default() }
+    }
+
+    fn write(&mut self, context: &mut Context<'_>, write: impl Fn(&TcpStream) -> io::Result<usize>) -> Poll<io::Result<usize>> {
+        loop {
+            match self.stream.poll_write_ready(context) {
+                Poll::Ready(ready) => ready?,
+                Poll::Pending => return self.writing.wait(context, &self.visit).map(Err),
+            }
+            match write(&self.stream) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                written => {
+                    self.writing.moved(*written.as_ref().unwrap_or(&0));
+                    return Poll::Ready(written);
+                }
+            }
+        }
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let socket = &mut *self;
+        loop {
+            match socket.stream.poll_read_ready(context) {
+                Poll::Ready(ready) => ready?,
+                // Who rests has a time limit of its own.
+                Poll::Pending if socket.visit.lock().request.is_none() => return Poll::Pending,
+                Poll::Pending => return socket.reading.wait(context, &socket.visit).map(Err),
+            }
+            match socket.stream.try_read_buf(buffer) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                read => {
+                    socket.reading.moved(*read.as_ref().unwrap_or(&0));
+                    return Poll::Ready(read.map(drop));
+                }
+            }
+        }
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.write(context, |stream| stream.try_write(bytes))
+    }
+
+    fn poll_write_vectored(mut self: Pin<&mut Self>, context: &mut Context<'_>, parts: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
+        self.write(context, |stream| stream.try_write_vectored(parts))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(SockRef::from(&*self.stream).shutdown(Shutdown::Write))
+    }
+}

@@ -1,0 +1,54 @@
+//! What a front end sees of the broker. A front end is a crate that serves another protocol on a port of its own, such as `qwerq-http`.
+//!
+//! The program passes its [`FrontEnd`]s to [`serve`](crate::serve()). Each one gets a [`Port`] for its connections, and a [`Broker`] for
+//! sessions and read-only views. Besides this module it may use the plain values of `config`, `metrics`, `queue_options`, `timestamp` and
+//! `token`. It never sees the shard, its commands, the journal or the store. Read on in `net/handle.rs` and `net/local.rs`.
+
+mod stand_in;
+mod threads;
+
+use std::sync::Arc;
+
+use tokio::net::TcpListener;
+
+pub use crate::accept::{Accepted, Descriptors, Entrance};
+pub use crate::cluster::{ClusterStatus, Member, Role, State as NodeState, runs_alone};
+pub use crate::limits::{ALLOWANCE_BYTES, HEARTBEAT, PROGRESS_BYTES, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS, STALL_TIMEOUT};
+pub use crate::net::{Broker, ConnectionInfo, LocalSession, Phase, Stream, Task};
+pub use crate::session::{Budget, Caller, Room, Way};
+pub use crate::shard::ConsumerInfo;
+pub use crate::system::keep_little_unsent;
+pub use crate::tls::{Tls, is_spoken as speaks_tls};
+pub use stand_in::StandIn;
+pub(crate) use threads::Threads;
+
+/// The name of the front end that serves REST. The nodes of a cluster tell each other its port, so that they can redirect to the leader.
+pub const HTTP: &str = "http";
+
+/// A protocol that the broker serves on a port of its own.
+pub struct FrontEnd {
+    /// Names its threads, and its address in [`Addresses`](crate::Addresses).
+    pub name: &'static str,
+    /// The port, on the address [`Config::bind`](crate::Config::bind). 0 takes any free port.
+    pub port: u16,
+    /// The flag that sets the port, for the error when the port is in use.
+    pub flag: &'static str,
+    /// Makes the task that serves the port. The broker calls it while it still reads its data, and runs the task on threads of their own.
+    ///
+    /// After [`Port::stop`] the task should answer the requests in progress, and end. The broker waits only a short time for that.
+    pub serve: Box<dyn FnOnce(Port, Broker) -> Task + Send>,
+}
+
+/// A front end's socket, with the resources that the connections of all ports share.
+pub struct Port {
+    /// Accept from it through an [`Entrance`].
+    pub listener: TcpListener,
+    /// File descriptors for connections.
+    pub descriptors: Descriptors,
+    /// The broker's certificate. `None`: the broker has no TLS.
+    pub tls: Option<Arc<Tls>>,
+    /// Memory for requests and answers in progress.
+    pub budget: Arc<Budget>,
+    /// Completes when the port must stop accepting connections.
+    pub stop: Task,
+}

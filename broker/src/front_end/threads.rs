@@ -1,0 +1,46 @@
+//! The threads of a front end. JSON of a large payload takes long, and clients of the binary protocol must not wait for it.
+
+use std::io;
+use std::sync::Arc;
+
+use tokio::net::TcpListener;
+use tokio::runtime::{Builder, Runtime};
+use tokio::task::JoinHandle;
+
+use super::{FrontEnd, Port, Task};
+use crate::net::{Broker, Shared};
+
+const THREADS: usize = 2;
+
+/// Tasks that a thread runs before it polls its sockets again. Tasks may be long, and a probe must not wait for many of them.
+const EVENT_INTERVAL: u32 = 2;
+
+/// A runtime for one front end. Dropping it ends its tasks without waiting for them.
+pub(crate) struct Threads(Option<Runtime>);
+
+impl Threads {
+    pub(crate) fn start(name: &str) -> io::Result<Threads> {
+        let mut builder = Builder::new_multi_thread();
+        builder.enable_all().thread_name(name).worker_threads(THREADS).event_interval(EVENT_INTERVAL);
+        Ok(Threads(Some(builder.build()?)))
+    }
+
+    /// Runs a front end on these threads.
+    pub(crate) fn run(&self, front_end: FrontEnd, listener: TcpListener, shared: &Arc<Shared>, stop: Task) -> io::Result<JoinHandle<()>> {
+        let runtime = self.0.as_ref().expect("only drop takes it");
+        // A socket must be registered with the runtime that waits for it.
+        let _inside = runtime.enter();
+        let listener = TcpListener::from_std(listener.into_std()?)?;
+        let port =
+            Port { listener, descriptors: shared.descriptors.clone(), tls: shared.tls.clone(), budget: Arc::clone(&shared.budget), stop };
+        Ok(runtime.spawn((front_end.serve)(port, Broker::new(Arc::clone(shared)))))
+    }
+}
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}

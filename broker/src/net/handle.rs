@@ -1,0 +1,196 @@
+//! [`Broker`], the handle by which a front end reaches the broker: sessions for requests, and read-only views.
+//!
+//! A view that takes a [`Caller`] shows only what that caller may see. With the other views the front end checks the rights itself. This
+//! module knows no protocol of a front end. Read on in `local.rs`.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use qwerq_contracts::Unknown;
+use qwerq_contracts::registry::Registry;
+use qwerq_core::SubscriptionKey;
+use qwerq_core::dispatch::Bounds;
+use qwerq_proto::wire;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::oneshot;
+
+use crate::cluster::{Cluster, ClusterStatus};
+use crate::config::Config;
+use crate::metrics::{GroupsOf, Metrics, QueueStats, Stats};
+use crate::session::{Caller, Way};
+use crate::shard::{Command, ConsumerInfo};
+use crate::token::{Right, Tokens};
+
+use super::{ConnectionInfo, LocalSession, Phase, Shared, cluster, connection, stopped};
+
+/// A future that can be spawned.
+pub type Task<T = ()> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// The bytes of a connection that a front end has accepted.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+/// A running broker. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Broker {
+    pub(super) shared: Arc<Shared>,
+}
+
+/// Requests.
+impl Broker {
+    pub(crate) fn new(shared: Arc<Shared>) -> Broker {
+        Broker { shared }
+    }
+
+    /// Opens a session for `caller`. `schema clients` shows it under the name `client`.
+    #[must_use]
+    pub fn session(&self, caller: Arc<Caller>, client: &str) -> LocalSession {
+        LocalSession::open(self.clone(), caller, client)
+    }
+
+    /// Speaks the binary protocol over a WebSocket. `upgraded` gives the stream after the handshake, or `None` if the handshake failed.
+    /// `held` is dropped when the connection ends.
+    ///
+    /// It is not generic, so that the code for messages is compiled in this crate, which is optimised for them.
+    pub fn serve_websocket(&self, peer: String, upgraded: Task<Option<Box<dyn Stream>>>, held: Box<dyn Send>) {
+        let (shared, stop) = (Arc::clone(&self.shared), self.shared.draining.subscribe());
+        self.shared.websockets.spawn(async move {
+            if let Some(stream) = upgraded.await {
+                connection::serve_websocket(stream, &peer, shared, stop).await;
+            }
+            drop(held);
+        });
+    }
+
+    /// Changes the members or the leader of the cluster. It may take as long as a new node needs to copy all data.
+    ///
+    /// # Errors
+    /// The broker runs alone, the change is invalid, `caller` is no admin, or the cluster refuses the change or does not finish it.
+    pub async fn change_cluster(&self, caller: &Caller, change: wire::cluster_change::Change) -> Result<(), wire::Error> {
+        cluster::carry_out(self.shared.cluster.as_ref(), caller, wire::ClusterChange { change: Some(change) }).await
+    }
+
+    /// Notes in the audit trail that a client was refused because of its token or its origin. It ignores other errors.
+    pub fn turned_away(&self, peer: &str, way: Way, error: &wire::Error) {
+        self.shared.turned_away(peer, way, error);
+    }
+}
+
+/// Views that do not ask the shard.
+impl Broker {
+    /// The settings.
+    #[must_use]
+    pub fn config(&self) -> &Config {
+        &self.shared.config
+    }
+
+    /// Whether the broker takes requests.
+    #[must_use]
+    pub fn phase(&self) -> Phase {
+        self.shared.lifecycle.phase()
+    }
+
+    /// Completes when the broker tells its connections to end.
+    pub fn drains(&self) -> impl Future<Output = ()> + use<> {
+        let mut draining = self.shared.draining.subscribe();
+        async move {
+            stopped(&mut draining).await;
+        }
+    }
+
+    /// The counters.
+    #[must_use]
+    pub fn metrics(&self) -> &Metrics {
+        &self.shared.metrics
+    }
+
+    /// The tokens, which say who presents a secret.
+    #[must_use]
+    pub fn tokens(&self) -> &Arc<Tokens> {
+        &self.shared.tokens
+    }
+
+    /// The compiled contracts of all queues.
+    #[must_use]
+    pub fn contracts(&self) -> &Arc<Registry> {
+        &self.shared.registry
+    }
+
+    /// How a queue treats fields that its contract does not have.
+    #[must_use]
+    pub fn unknown_fields(&self, queue: &str) -> Unknown {
+        self.shared.policies.unknown(queue)
+    }
+
+    /// All connections of the binary protocol, oldest first.
+    #[must_use]
+    pub fn connections(&self) -> Vec<ConnectionInfo> {
+        self.shared.connections.list()
+    }
+
+    /// All responders, each with its queue, its limits, and the number of its calls in progress.
+    #[must_use]
+    pub fn responders(&self) -> Vec<(SubscriptionKey, String, Bounds, usize)> {
+        self.shared.calls.responders()
+    }
+
+    /// The cluster as this node sees it. `None`: the broker runs alone.
+    #[must_use]
+    pub fn cluster_status(&self) -> Option<ClusterStatus> {
+        self.shared.cluster.as_ref().map(Cluster::status)
+    }
+}
+
+/// Views that ask the shard. After the shard has ended they are empty.
+impl Broker {
+    /// The figures of the queues that `caller` may see.
+    pub async fn stats(&self, caller: &Caller, groups_of: GroupsOf) -> Stats {
+        let mut stats = self.whole_stats(groups_of).await;
+        stats.hide(|queue| caller.who.may(Right::Look, queue));
+        stats
+    }
+
+    /// The figures of all queues. The shard reports a part of the queues in each turn, so that it is never busy for long.
+    pub async fn whole_stats(&self, groups_of: GroupsOf) -> Stats {
+        let mut stats = self.stats_after(groups_of, Arc::from("")).await;
+        while stats.is_partial {
+            let last = stats.queues.last().map_or_else(|| Arc::from(""), |queue| Arc::clone(&queue.name));
+            stats.append(self.stats_after(groups_of, last).await);
+        }
+        stats
+    }
+
+    /// The figures of one queue. `None`: the queue does not exist, or `caller` may not see it.
+    pub async fn stats_of(&self, caller: &Caller, queue: &str) -> Option<QueueStats> {
+        if !caller.who.may(Right::Look, queue) {
+            return None;
+        }
+        self.ask(|reply| Command::StatsOf(queue.to_owned(), reply)).await.flatten()
+    }
+
+    /// The queue of each lease, or `None` for a stale lease.
+    pub async fn leased_from(&self, leases: Vec<Bytes>) -> Vec<Option<Arc<str>>> {
+        self.ask(|reply| Command::LeasedFrom(leases, reply)).await.unwrap_or_default()
+    }
+
+    /// The consumers of `queue`, or of all queues, that `caller` may see. `None`: the shard has ended.
+    pub async fn consumers(&self, caller: &Caller, queue: Option<&str>) -> Option<Vec<ConsumerInfo>> {
+        let mut consumers = self.ask(|reply| Command::Consumers(queue.map(str::to_owned), reply)).await?;
+        consumers.retain(|consumer| caller.who.may(Right::Look, &consumer.queue));
+        Some(consumers)
+    }
+
+    async fn stats_after(&self, groups_of: GroupsOf, after: Arc<str>) -> Stats {
+        self.ask(|reply| Command::Stats(groups_of, after, reply)).await.unwrap_or_default()
+    }
+
+    /// `None`: the shard has ended, and has dropped the command.
+    async fn ask<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Option<T> {
+        let (reply, answer) = oneshot::channel();
+        self.shared.send(command(reply));
+        answer.await.ok()
+    }
+}
