@@ -1,9 +1,9 @@
-//! Who may ask what over HTTP: the token (or the cookie of a login), the Host header, the Origin.
+//! Access control for HTTP: the token (or the cookie of a login), the Host header and the Origin header.
 //!
-//! A web page can make its visitor's browser ask a broker on the visitor's machine, by a name that the page's owner lets
-//! resolve to 127.0.0.1. It cannot choose the Host header, so a broker without a token answers to names that it knows only. Nor can it
-//! choose its Origin, or send JSON without asking first, so what changes something looks at both (the latter in `extract.rs`). Logins are
-//! kept in `login.rs`.
+//! A web page can make a browser send requests to a broker on the same machine, through a name that resolves to 127.0.0.1. The page cannot
+//! choose the Host header, so a broker without a token accepts only host names that it knows. The page cannot choose its Origin either, or
+//! send JSON without a preflight. So requests that change something are checked for both; `extract.rs` checks the content type. `login.rs`
+//! keeps the logins.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ const CORS_RESPONSE_HEADERS: &str = "location, retry-after";
 /// How long a browser may remember the answer to a preflight, in seconds.
 const CORS_MAX_AGE_S: &str = "600";
 
-/// The rules that requests are held to.
+/// The access rules of the port.
 #[derive(Debug)]
 pub(crate) struct Access {
     tokens: Arc<Tokens>,
@@ -53,17 +53,18 @@ impl Access {
         }
     }
 
-    /// Who may come in.
+    /// The broker's tokens.
     pub(crate) fn tokens(&self) -> &Tokens {
         &self.tokens
     }
 
-    /// Who has logged in.
+    /// The logins of browsers.
     pub(crate) fn logins(&self) -> &Logins {
         &self.logins
     }
 
-    /// Whose token a request has; refused without one, if there is any. An Authorization header that is wrong is not made good by a cookie.
+    /// Finds the owner of a request's token. If the broker has tokens, a request without one is refused. A valid cookie does not make up
+    /// for a wrong Authorization header.
     fn check_token(&self, request: &Request) -> Result<Who, Problem> {
         let headers = request.headers();
         let known = match headers.contains_key(header::AUTHORIZATION) {
@@ -76,12 +77,12 @@ impl Access {
         known.ok_or_else(|| Problem::new(ErrorCode::Unauthorized, "send the broker's token as `Authorization: Bearer TOKEN`"))
     }
 
-    /// Without a token anyone may ask, but only by a name of ours.
+    /// If the broker has no tokens, anyone may ask, but only under an allowed host name.
     fn check_name(&self, request: &Request) -> Result<(), Problem> {
         if self.tokens.are_none() { self.check_host(request) } else { Ok(()) }
     }
 
-    /// Refuses pages of other sites what changes something, or opens a WebSocket.
+    /// Refuses a request from a page of another site if it changes something or opens a WebSocket.
     fn check_origin(&self, request: &Request) -> Result<(), Problem> {
         let harmless = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
         if harmless && !request.headers().contains_key(header::UPGRADE) {
@@ -99,7 +100,7 @@ impl Access {
         Ok(())
     }
 
-    /// A page that came from this port, by whatever scheme a proxy before it speaks.
+    /// Whether the page came from this port. The scheme is ignored, because a proxy may change it.
     fn is_own_origin(&self, origin: &HeaderValue, headers: &HeaderMap) -> bool {
         let authority = origin.to_str().ok().and_then(|origin| origin.strip_prefix("http://").or(origin.strip_prefix("https://")));
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
@@ -117,7 +118,7 @@ impl Access {
         request.headers().get(header::ORIGIN).filter(|origin| self.allows(origin)).cloned()
     }
 
-    /// Refuses a request to a name that is not ours.
+    /// Refuses a request to a host name that is not allowed.
     fn check_host(&self, request: &Request) -> Result<(), Problem> {
         let mut named = named_hosts(request).peekable();
         if named.peek().is_none() {
@@ -146,7 +147,7 @@ impl Access {
     }
 }
 
-/// Middleware of what machines scrape: the token, if one is set, and no look at names.
+/// Middleware for scrapers: it requires the token if one is set, and does not check the host name.
 pub(crate) async fn require_token(State(access): State<Arc<Access>>, mut request: Request, next: Next) -> Response {
     match access.check_token(&request) {
         Ok(who) => {
@@ -160,7 +161,7 @@ pub(crate) async fn require_token(State(access): State<Arc<Access>>, mut request
     }
 }
 
-/// Middleware of what asks for the token itself: the login, and what speaks HELLO.
+/// Middleware for routes that check the token themselves: the login, and WebSockets that send HELLO.
 pub(crate) async fn without_token(State(access): State<Arc<Access>>, request: Request, next: Next) -> Response {
     let checks = |access: &Access, request: &Request| {
         access.check_name(request)?;
@@ -169,7 +170,7 @@ pub(crate) async fn without_token(State(access): State<Arc<Access>>, request: Re
     guarded(&access, request, next, checks).await
 }
 
-/// Middleware of everything else: the token before all, or without one the Host rule.
+/// Middleware for all other routes: it checks the token first, or the host name if the broker has no tokens.
 pub(crate) async fn guard(State(access): State<Arc<Access>>, request: Request, next: Next) -> Response {
     let checks = |access: &Access, request: &Request| {
         let who = access.check_token(request)?;
@@ -179,7 +180,7 @@ pub(crate) async fn guard(State(access): State<Arc<Access>>, request: Request, n
     guarded(&access, request, next, checks).await
 }
 
-/// Holds a request to `checks`, which say whose token it has, where they look for one.
+/// Runs `checks` on a request. Checks that look for a token return its owner.
 async fn guarded(
     access: &Access,
     mut request: Request,
@@ -188,7 +189,7 @@ async fn guarded(
 ) -> Response {
     let foreign = access.allowed_origin(&request);
     let response = match checks(access, &request) {
-        // A browser sends no token with a preflight, so it is answered before the token is looked for; it only says who may ask.
+        // A browser sends no token with a preflight, so the preflight is answered before the token is checked. It only tells who may ask.
         _ if foreign.is_some() && is_preflight(&request) => preflight(),
         Ok(who) => {
             if let Some(who) = who {
@@ -213,13 +214,13 @@ fn introduce(request: &mut Request, who: Who) {
     request.extensions_mut().insert(Arc::new(Caller { who, peer: peer.into(), way: Way::Http }));
 }
 
-/// Where a request comes from that has presented a token.
+/// The client's address, if the request has presented a token.
 fn presented_from(request: &Request) -> Option<IpAddr> {
     let peer = request.extensions().get::<Peer>().filter(|_| request.headers().contains_key(header::AUTHORIZATION));
     peer.map(|peer| peer.address.ip())
 }
 
-/// A 401 says how to do better, and waits where its address has presented many wrong tokens.
+/// Makes the response to a refused request. A 401 says how to authenticate, and is delayed if the address has presented many wrong tokens.
 async fn refused(access: &Access, address: Option<IpAddr>, problem: Problem) -> Response {
     if problem.code() == ErrorCode::Unauthorized.name() {
         access.tokens.refuse(address).await;
@@ -258,7 +259,7 @@ fn foreign_host(host: &str) -> Problem {
     Problem::new(ErrorCode::OriginRefused, text)
 }
 
-/// Middleware of all answers: what browsers are told to be careful about.
+/// Middleware for all responses: it adds the security headers for browsers.
 pub(crate) async fn careful(request: Request, next: Next) -> Response {
     let mut response = next.run(request).await;
     let headers = response.headers_mut();
@@ -271,7 +272,7 @@ pub(crate) async fn careful(request: Request, next: Next) -> Response {
         (header::HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
         (header::HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
     ] {
-        // A page that has scripts and styles of its own says so itself.
+        // A page with its own scripts and styles has set its own policy.
         headers.entry(name).or_insert(HeaderValue::from_static(value));
     }
     response
@@ -287,8 +288,8 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then_some(token)
 }
 
-/// Every host that the request names: in its target and in its Host headers. Proxies and servers differ in which one they
-/// believe, so all of them must be ours.
+/// Every host that the request names, in its target and in its Host headers. Proxies and servers differ in which one they use, so all of
+/// them must be allowed.
 fn named_hosts(request: &Request) -> impl Iterator<Item = String> {
     let target = request.uri().authority().map(|authority| authority.as_str().to_owned());
     let headers = request.headers().get_all(header::HOST).iter();

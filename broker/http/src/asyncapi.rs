@@ -49,7 +49,7 @@ pub(crate) async fn asyncapi_json(
     Ok(Json(document.finish(state.broker.config().port)))
 }
 
-/// Every queue whose name contains `search`, asked for a part at a time so that the shard is never away for long.
+/// Every queue whose name contains `search`. It asks page by page, so that the shard is never busy for long.
 async fn listed(session: &mut LocalSession, search: String) -> Result<Vec<wire::QueueInfo>, Problem> {
     const LIMIT: u32 = 500;
     let mut list = wire::QueueList { search, limit: LIMIT, ..wire::QueueList::default() };
@@ -113,7 +113,7 @@ impl Document {
                 "proto": format!("/api/v1/schemas/{}/versions/{}?format=proto", contract.queue, contract.version),
             });
             message["payload"] = json!({ "$ref": schema_ref(&contract.queue, message_type) });
-            // A contract that cannot be read for JSON says nothing of its payload; one that can replaces this.
+            // This placeholder stays if the contract cannot be converted to a JSON Schema. Otherwise it is replaced.
             self.schemas.entry(schema_name(&contract.queue, message_type)).or_insert(json!({}));
         } else {
             message["contentType"] = "application/octet-stream".into();
@@ -151,7 +151,7 @@ fn channel_ref(queue: &str) -> String {
     format!("#/channels/{queue}")
 }
 
-/// Two queues may have types of one name and of different content. A type's name has no `-`, so this is one name for one pair.
+/// Two queues may have different types with the same name. A type's name has no `-`, so each pair of queue and type gets its own name.
 fn schema_name(queue: &str, message_type: &str) -> String {
     format!("{queue}--{message_type}")
 }

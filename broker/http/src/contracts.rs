@@ -1,6 +1,7 @@
-//! Descriptors of contracts, for payloads in JSON. They are large and slow to make, so those in use are kept, by fingerprint.
+//! A cache of the descriptors of contracts, for payloads in JSON. They are large and slow to build, so those in use are kept by
+//! fingerprint.
 //!
-//! Which version a message keeps is said by the message, which one checks new ones by the registry; bytes are checked there too.
+//! A stored message names its contract version. The registry names the version for new messages, and validates their bytes.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,15 +17,15 @@ use qwerq_contracts::{Fingerprint, message_descriptor};
 
 use super::problem::Problem;
 
-/// Contracts that are kept; beyond it the one that was made first goes.
+/// The most contracts in the cache. Beyond that the oldest one is dropped.
 const KEPT_MAX: usize = 256;
 
 /// The types of one version of a contract.
 #[derive(Debug)]
 pub(crate) struct Types {
-    /// Of messages and requests.
+    /// The type of messages and requests.
     pub(crate) message: MessageDescriptor,
-    /// Of replies.
+    /// The type of replies.
     pub(crate) reply: Option<MessageDescriptor>,
 }
 
@@ -54,8 +55,8 @@ impl TypeCache {
         }
     }
 
-    /// The version that a stored message of a queue was accepted under; dead letters keep the contract of the queue that they come from.
-    /// `None`: it was accepted without one, nobody has it any more, or it cannot be made into types.
+    /// The contract version that a stored message was accepted under. Dead letters keep the contract of their source queue. `None`: the
+    /// message was accepted without a contract, the version no longer exists, or its types cannot be built.
     pub(crate) async fn version(&self, session: &mut LocalSession, queue: &str, version: u32) -> Option<Typed> {
         let queue = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
         let contract = session.broker().contracts().get(queue).filter(|_| session.caller().who.knows(queue))?;
@@ -95,13 +96,13 @@ impl TypeCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<(Fingerprint, Arc<Types>)>> {
-        // Nothing in here can be half done.
+        // A panic cannot leave the data inconsistent.
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Typed {
-    /// The payload that a message in JSON is.
+    /// Converts a message from JSON to its payload.
     pub(crate) fn decode(&self, json: &[u8]) -> Result<Bytes, Problem> {
         json::decode(&self.types.message, json)
             .map_err(|error| self.problem(&error).detail("type", self.types.message.full_name()).detail("version", self.version.version))
@@ -112,7 +113,7 @@ impl Typed {
         if error.path.is_empty() { problem } else { problem.detail("path", &error.path) }
     }
 
-    /// What checks publishers who wrote for this version.
+    /// The fingerprint that a publisher names to be validated against this version.
     pub(crate) fn fingerprint(&self) -> Bytes {
         Bytes::copy_from_slice(self.version.contract.fingerprint())
     }

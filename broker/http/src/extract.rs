@@ -1,7 +1,7 @@
-//! What handlers take out of requests. It is axum's extraction with our problems in place of its refusals.
+//! Extractors for handlers. They are those of axum, but they refuse with our problems.
 //!
-//! Every route that changes something takes one of [`JsonBody`], [`RawBody`] and [`NoBody`], each of which looks at the Content-Type: a form
-//! of a foreign page can send a body without asking first, but only as a form or as text.
+//! Every route that changes something takes [`JsonBody`], [`RawBody`] or [`NoBody`], and each of them checks the Content-Type. A form on
+//! another site can send a body without a preflight, but only as form data or text.
 
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for Path<T>
     }
 }
 
-/// Parameters behind the `?`.
+/// Parameters of the query string.
 #[derive(Debug)]
 pub(crate) struct Query<T>(pub(crate) T);
 
@@ -144,13 +144,13 @@ impl<S: Send + Sync> FromRequest<S> for RawBody {
     }
 }
 
-/// How a body is packed, if it is.
+/// The Content-Encoding of a body, if it has one.
 fn encoding_of(headers: &HeaderMap) -> Option<String> {
     let encodings = headers.get_all(header::CONTENT_ENCODING).iter().map(|encoding| String::from_utf8_lossy(encoding.as_bytes()));
     encodings.map(|encoding| encoding.trim().to_ascii_lowercase()).find(|encoding| !matches!(encoding.as_str(), "" | "identity"))
 }
 
-/// How long a body can be: as long as it says, or as long as one may be.
+/// The most bytes that a body can have: its declared length, or the limit.
 fn length_of(headers: &HeaderMap) -> u64 {
     let most = super::BODY_BYTES_MAX as u64;
     let is_chunked = headers.contains_key(header::TRANSFER_ENCODING);
@@ -206,11 +206,11 @@ pub(crate) fn parse_one_or_many<T: DeserializeOwned>(bytes: &[u8]) -> Result<One
 pub(crate) enum OneOrMany<T> {
     /// An object.
     One(T),
-    /// An array, with what is wrong with each that is no such object.
+    /// An array. Each element is an object or the reason why it is invalid.
     Many(Vec<Result<T, Problem>>),
 }
 
-/// How many things an answer holds: the default, or what the request says within its bounds.
+/// The number of items in a response: the requested one within its bounds, or the default.
 pub(crate) fn limit(given: Option<usize>, default: usize, max: usize) -> Result<usize, Problem> {
     match given {
         None => Ok(default),
@@ -236,13 +236,13 @@ impl FromRequestParts<HttpState> for Session {
     }
 }
 
-/// Who has sent a request, as its guard has found out.
+/// Who has sent a request, as the access check has found.
 pub(crate) fn caller(parts: &Parts) -> Result<Arc<Caller>, Problem> {
     let caller = parts.extensions.get::<Arc<Caller>>().cloned();
     caller.ok_or_else(|| Problem::new(ErrorCode::Internal, "it is not known who sends this request"))
 }
 
-/// What `schema clients` calls whoever asks over HTTP.
+/// The name under which `schema clients` shows an HTTP client.
 fn client_name(headers: &HeaderMap) -> String {
     const CHARS_MAX: usize = 64;
     let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();

@@ -1,10 +1,10 @@
-//! What generators of clients make mistakes of in an OpenAPI document that is right: the same is said in another way that they take.
+//! Workarounds for client generators that mishandle parts of a valid OpenAPI document. Each one says the same in a form that they accept.
 //!
-//! `tests/http/openapi/` has the generators that the document is held against.
+//! `tests/http/openapi/` runs these generators on the document.
 
 use serde_json::{Map, Value, json};
 
-/// Changes how the document says things, and nothing that it says.
+/// Applies all workarounds. The meaning of the document does not change.
 pub(crate) fn suit(document: &mut Value) {
     let Some(schemas) = document.pointer_mut("/components/schemas").and_then(Value::as_object_mut) else { return };
     schemas.values_mut().for_each(leave_out_defaults);
@@ -12,7 +12,7 @@ pub(crate) fn suit(document: &mut Value) {
     name_arrays(schemas);
 }
 
-/// openapi-typescript takes a property with a default for one that must be given. All of our defaults are what one would expect.
+/// openapi-typescript treats a property with a default as required. All our defaults are the obvious ones, so they can be left out.
 fn leave_out_defaults(schema: &mut Value) {
     match schema {
         Value::Array(schemas) => schemas.iter_mut().for_each(leave_out_defaults),
@@ -35,8 +35,8 @@ fn tell_from_property(name: &str, schema: &mut Value) {
     }
 }
 
-/// Where one thing or an array of them is taken, openapi-python-client writes a check of types that Python refuses. It does not where the
-/// array is a schema of its own that it takes for an object.
+/// If a body may be one item or an array, openapi-python-client writes a type check that Python rejects. It does not if the array is a
+/// named schema, which it treats as an object.
 fn name_arrays(schemas: &mut Map<String, Value>) {
     let mut named = Vec::new();
     for (name, schema) in schemas.iter_mut() {

@@ -1,6 +1,7 @@
-//! JSON as tools and editors really send it: a byte order mark is passed over, and text that is not UTF-8 is refused by its name.
+//! Accepts JSON as tools and editors send it. A byte order mark is skipped. Text in another encoding than UTF-8 is refused, and the error
+//! names the encoding.
 //!
-//! It knows no shape of JSON; that is `extract.rs`'s.
+//! This module does not parse JSON. `extract.rs` does.
 
 use qwerq_proto::ErrorCode;
 
@@ -23,7 +24,7 @@ pub(crate) fn text(bytes: &[u8]) -> Result<&str, Problem> {
     Ok(text.trim_matches([' ', '\t', '\r', '\n']))
 }
 
-/// UTF-16 and UTF-32 by their byte order mark, or by the zeros beside the first character, which in JSON is always one of ASCII.
+/// Detects UTF-16 and UTF-32 by their byte order mark, or by the zero bytes beside the first character, which in JSON is always ASCII.
 fn wide_encoding(bytes: &[u8]) -> Option<&'static str> {
     match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => Some("UTF-32"),

@@ -82,7 +82,7 @@ impl HttpState {
         HttpState { leaders: Arc::default(), access, broker, feed: events::Feed::default(), contracts: Arc::default(), proto_text }
     }
 
-    /// A session with the broker for whoever has sent a request, under the name that `schema clients` shows.
+    /// Opens a session for the sender of a request. `schema clients` shows it under the name `client`.
     fn session(&self, caller: Arc<Caller>, client: &str) -> LocalSession {
         self.broker.session(caller, client)
     }
@@ -100,11 +100,12 @@ fn serve(port: Port, broker: Broker, proto_text: Arc<dyn ProtoText>) -> Task {
     Box::pin(server::serve(port, router, connections_max))
 }
 
-/// Four groups of routes, by who may ask: anyone; whoever has the token; whoever is about to present it; and the rest, which browsers can
-/// be tricked into asking and which therefore looks at Host and Origin too. It also returns what the handlers say of themselves.
+/// Builds the router and the OpenAPI document. The routes are in four groups, by who may ask: anyone; scrapers with the token; clients that
+/// are about to present the token; and the rest. Browsers can be tricked into sending requests, so the last group also checks Host and
+/// Origin.
 fn router(state: HttpState) -> (Router, OpenApi) {
     let mut document = openapi::head();
-    // Methods that a route does not take are answered inside their group, so that its guard stands before them too.
+    // An unsupported method is answered inside the route's group, so that the group's access check runs first.
     let mut group = |routes: OpenApiRouter<HttpState>| {
         let (router, described) = routes.split_for_parts();
         document.merge(described);
@@ -138,23 +139,23 @@ fn probes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(healthz)).routes(routes!(readyz))
 }
 
-/// For whoever has the token, under any name.
+/// For clients with the token, under any host name.
 fn scraped() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(scrape))
 }
 
-/// For whoever is about to present the token: login pages, and WebSockets that speak HELLO.
+/// For clients that are about to present the token: the login, and WebSockets that send HELLO.
 fn open() -> OpenApiRouter<HttpState> {
     let login = OpenApiRouter::new().routes(routes!(login::login)).routes(routes!(login::logout));
     login.merge(dashboard::open()).route("/ws", any(ws::protocol))
 }
 
-/// For whoever has the token or a login, besides `api/`.
+/// For clients with the token or a login, in addition to `api/`.
 fn guarded() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(openapi::openapi_json))
 }
 
-/// Middleware of what needs the shard, which a start may keep away for a while.
+/// Middleware for routes that need the shard. It refuses requests while the broker is starting.
 async fn when_ready(State(state): State<HttpState>, request: Request, next: Next) -> Response {
     match state.broker.phase() {
         Phase::Starting => {
@@ -165,7 +166,7 @@ async fn when_ready(State(state): State<HttpState>, request: Request, next: Next
     }
 }
 
-/// Middleware: an end to requests that take too long, mostly because their body does not come.
+/// Middleware that ends requests which take too long, usually because their body does not arrive.
 async fn in_time(State(limit): State<Duration>, request: Request, next: Next) -> Response {
     match tokio::time::timeout(limit, next.run(request)).await {
         Ok(response) => response,
@@ -283,7 +284,7 @@ mod tests {
 
     const LOCAL: &str = "Host: localhost:9877\r\n";
 
-    /// Guarded like all pages, and made without asking the shard, which here knows one answer.
+    /// A route with the same access check as all pages. It needs no shard.
     const PAGE: &str = "/api/v1/openapi.json";
 
     #[tokio::test]

@@ -1,7 +1,7 @@
-//! Logins of browsers: the token once, then a cookie that scripts cannot read.
+//! Logins of browsers. A browser sends the token once, and gets a cookie that scripts cannot read.
 //!
-//! A login is a random id that this process remembers by its digest; a restart ends all of them. Who needs no cookie, since it can send
-//! the token itself, never comes here.
+//! A login is a random id, and this process keeps its digest. A restart ends all logins. Clients that send the token with each request need
+//! no login.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,18 +29,18 @@ pub(crate) const COOKIE: &str = "qwerq_login";
 /// How long a login lasts.
 const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
 
-/// Logins at once; beyond it the oldest ends.
+/// The most logins at a time. Beyond that the oldest one ends.
 const LOGINS_MAX: usize = 1_024;
 
 /// Who has logged in.
 #[derive(Debug, Default)]
 pub(crate) struct Logins {
-    /// When each ends and whose it is, by the digest of its id: looking one up tells nobody how much of an id was right.
+    /// The end and the owner of each login, by the digest of its id. So the time of a look-up does not reveal how much of an id was right.
     known: Mutex<HashMap<[u8; 32], (Instant, Who)>>,
 }
 
 impl Logins {
-    /// The id of a new login with somebody's token.
+    /// Begins a login for the owner of a token, and returns its id.
     fn begin(&self, who: Who) -> String {
         let id: [u8; 32] = rand::random();
         let id: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -72,7 +72,7 @@ impl Logins {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<[u8; 32], (Instant, Who)>> {
-        // Nothing in here can be half done.
+        // A panic cannot leave the data inconsistent.
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,5 @@
-//! The OpenAPI document, made from the routes themselves: what handlers say of their success, and here what is common to all of them.
+//! The OpenAPI document, generated from the routes. Each handler describes its own success. This module adds what all of them have in
+//! common.
 
 use std::sync::OnceLock;
 
@@ -52,7 +53,7 @@ pub(crate) fn head() -> Spec {
     head
 }
 
-/// Adds what every route of a kind may answer, so that no handler has to say it.
+/// Adds the responses that all routes of a kind share, so that no handler has to list them.
 fn complete(document: &mut Spec) {
     for (path, item) in &mut document.paths.paths {
         let operations = [
@@ -91,7 +92,7 @@ fn name_parameters(operation: &mut Operation) {
     }
 }
 
-/// Handlers of several nouns have the same name.
+/// Makes the id of an operation unique. Handlers of different resources have the same name.
 fn unique(tags: Option<&[String]>, id: &str) -> String {
     let noun = tags.and_then(|tags| tags.first()).map_or("http", String::as_str).replace(' ', "_");
     format!("{noun}_{id}")
@@ -128,7 +129,7 @@ fn refusals(path: &str, method: &Method) -> Vec<StatusCode> {
     let is_api = path.starts_with("/api/v1/") && !is_access && path != "/api/v1/openapi.json";
     if is_api {
         statuses.extend([S::BAD_REQUEST, S::NOT_FOUND, S::REQUEST_TIMEOUT, S::SERVICE_UNAVAILABLE, S::INTERNAL_SERVER_ERROR]);
-        // A stream is no queue, nor the other way round.
+        // The route may be for a queue and name a stream, or the other way round.
         statuses.push(S::CONFLICT);
         if path.ends_with("/call") {
             statuses.extend([S::FAILED_DEPENDENCY, S::GATEWAY_TIMEOUT]);
@@ -163,7 +164,7 @@ fn codes(status: StatusCode) -> String {
     }
 }
 
-/// What cannot be negative is called int64 by the generator, which leaves out the upper half.
+/// The generator calls unsigned integers int64, which excludes the upper half of their range.
 fn name_unsigned(value: &mut Value) {
     match value {
         Value::Array(values) => values.iter_mut().for_each(name_unsigned),

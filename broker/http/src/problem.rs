@@ -1,6 +1,6 @@
-//! What HTTP answers when it does not do what it was asked: an RFC 9457 problem with the broker's own stable code.
+//! Errors over HTTP: an RFC 9457 problem with the broker's stable error code.
 //!
-//! The codes and their pages are those of the protocol (docs/errors/); this module only knows which status each one is.
+//! The codes and their pages are those of the protocol (docs/errors/). This module only maps each code to a status.
 
 use std::collections::BTreeMap;
 
@@ -46,18 +46,18 @@ pub(crate) struct ProblemBody {
 }
 
 impl ProblemBody {
-    /// The HTTP status that it has, or would have alone.
+    /// Its HTTP status. For an item of a batch it is the status that the item would have on its own.
     pub(crate) fn status(&self) -> StatusCode {
         StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 }
 
-/// A refusal on its way out.
+/// An error response.
 #[derive(Debug)]
 pub(crate) struct Problem(Box<ProblemBody>);
 
 impl Problem {
-    /// A problem that HTTP itself has with a request.
+    /// A problem that this crate finds in a request, before it reaches the broker.
     pub(crate) fn new(code: ErrorCode, detail: impl Into<String>) -> Problem {
         code.with(detail).into()
     }
@@ -79,7 +79,7 @@ impl Problem {
         &self.0.code
     }
 
-    /// What it says as JSON, for answers that tell of several items.
+    /// Its JSON body, for responses with a result for each item.
     pub(crate) fn into_body(self) -> ProblemBody {
         *self.0
     }
@@ -115,10 +115,10 @@ impl IntoResponse for Problem {
     }
 }
 
-/// The status of a code.
+/// The HTTP status of a code.
 ///
-/// A server error is the broker's own trouble, upon which a balancer may take it out of service. That nobody answers a call is not:
-/// the broker is well.
+/// A 5xx status means that the broker itself has a problem, and a load balancer may then take it out of service. So a call that nobody
+/// answers does not get one.
 pub(crate) fn status(code: ErrorCode) -> StatusCode {
     use ErrorCode as E;
     match code {

@@ -1,5 +1,5 @@
-//! .proto text on its way to descriptors. Compilers are no part of the broker, which checks descriptors only; the process that
-//! runs it brings one.
+//! The interface to a compiler of .proto text. The broker only checks descriptors and has no compiler. The program that runs it provides
+//! one.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ pub struct RpcContract {
     pub reply_type: String,
 }
 
-/// What a service becomes.
+/// The result of compiling a service.
 #[derive(Debug, Clone)]
 pub struct CompiledService {
     /// What its contracts have in common.

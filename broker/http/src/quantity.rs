@@ -46,7 +46,7 @@ pub(crate) fn age(ms: u64) -> String {
     }
 }
 
-/// A time as pages show it, to the second and with its zone; nothing for the epoch itself, which nobody means.
+/// A time as pages show it, to the second and with its zone. It is empty for 0, which means that there is no time.
 pub(crate) fn time(ms: u64) -> String {
     match ms {
         0 => String::new(),

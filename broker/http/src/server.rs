@@ -1,4 +1,4 @@
-//! HTTP connections: accept, how many there may be, time limits, and an orderly end. What is answered is the router's business.
+//! HTTP connections: accepting them, their limit, their timeouts, and a graceful stop. The router makes the responses.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -28,27 +28,27 @@ use super::visit::{Resting, Socket, Visit};
 /// How long a client may take to send the head of its next request; a connection that is idle for so long is closed.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long it may take to say the first byte, and to shake hands if it is that of TLS.
+/// How long a client may take to send its first byte, and to finish the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Largest head of a request, in bytes.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 
-/// How long one who rests may take to leave when others need its place, until the next one is asked.
+/// How long the server waits for an idle connection to close before it tells the next one, when new connections need the slot.
 const LEAVE: Duration = Duration::from_millis(100);
 
-/// How often it is looked whether file descriptors are short.
+/// How often the server checks whether file descriptors are short.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// How long such a connection may take to end in order.
+/// How long an idle connection that was told to close may take to end gracefully.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
-/// Who has sent a request, as an extension of it. A connection that becomes a WebSocket keeps its peer until it ends: it is still one of
-/// the connections that there may be.
+/// The sender of a request, stored as an extension of the request. A WebSocket keeps its peer until it ends, so it still counts towards the
+/// limit of connections.
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
     pub(crate) address: SocketAddr,
-    /// Whether nobody on the way can read along.
+    /// Whether the connection uses TLS.
     pub(crate) is_encrypted: bool,
     stream: Arc<TcpStream>,
     visit: Arc<Visit>,
@@ -56,7 +56,7 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    /// The connection's bytes.
+    /// Sets up the socket for HTTP.
     fn socket(&self) -> Socket {
         // Answers are written whole; waiting for more to send only delays them.
         if let Err(error) = self.stream.set_nodelay(true) {
@@ -71,12 +71,12 @@ impl Peer {
         self.visit.take_room(body_bytes).await;
     }
 
-    /// Gives back the memory that the body, which has come, does not take.
+    /// Gives back the memory that the body did not need, after it has arrived.
     pub(crate) fn body_came(&self, body_bytes: usize) {
         self.visit.body_came(body_bytes as u64);
     }
 
-    /// Gives back the memory that the request does not need while it waits for somebody else.
+    /// Gives back the memory that the request does not need while it waits for another client.
     pub(crate) fn waits(&self, body_bytes: usize) {
         self.visit.waits(body_bytes as u64);
     }
@@ -84,21 +84,21 @@ impl Peer {
     /// Completes when the client has closed its sending side. It may have left, or wait for its answer.
     pub(crate) async fn has_said_all(&self) {
         if self.stream.peek(&mut [0]).await.is_ok_and(|more| more > 0) {
-            // It has sent another request already, and what comes behind that cannot be seen.
+            // The client has sent another request already, which hides the end of the stream.
             std::future::pending().await
         }
     }
 }
 
-/// Where connections come in, as many at a time as there may be.
+/// Accepts connections up to their limit.
 struct Door<'a> {
     entrance: Entrance<'a>,
     slots: Arc<Semaphore>,
     connections_max: usize,
     resting: Arc<Resting>,
-    /// Who waits for a place.
+    /// An accepted connection that waits for a slot.
     next: Option<Accepted>,
-    /// Somebody has waited since the last one came in without waiting.
+    /// A connection has had to wait for a slot, and none has got one at once since then.
     is_full: bool,
 }
 
@@ -108,14 +108,14 @@ impl<'a> Door<'a> {
         Door { entrance, slots, connections_max, resting: Arc::default(), next: None, is_full: false }
     }
 
-    /// The next connection, once there is room. Whoever rests for longest leaves for it. Those who come meanwhile wait in the system's backlog,
-    /// where they cost this process nothing.
+    /// The next connection, once there is a slot. The connection that has been idle for longest is closed to make room. Further connections
+    /// wait in the system's backlog, where they cost this process nothing.
     async fn next(&mut self) -> (Accepted, OwnedSemaphorePermit) {
         while self.next.is_none() {
             let wait = if self.entrance.lacks_descriptors() { LEAVE } else { LOOK_AGAIN };
             match timeout(wait, self.entrance.next()).await {
                 Ok(accepted) => self.next = Some(accepted),
-                // Clients of the protocol need them as well.
+                // Clients of the binary protocol need file descriptors too.
                 Err(_) if self.entrance.lacks_descriptors() => self.resting.send_one_away(),
                 Err(_) => {}
             }
@@ -145,8 +145,8 @@ impl<'a> Door<'a> {
     }
 }
 
-/// Serves HTTP to at most `connections_max` clients at a time until the port stops. Then it answers the requests in progress and
-/// returns. A client that stops in the middle of its request can hold up the return, so a caller that must end bounds the wait.
+/// Serves HTTP to at most `connections_max` clients at a time until the port stops. Then it answers the requests in progress and returns. A
+/// client that stalls in the middle of a request can delay the return, so the broker limits its wait.
 pub(crate) async fn serve(port: Port, router: Router, connections_max: usize) {
     let Port { listener, descriptors, tls, budget, stop: mut shutdown } = port;
     let mut door = Door::new(Entrance::new(&listener, "HTTP clients", Some(descriptors)), connections_max);
@@ -179,7 +179,7 @@ async fn serve_plain(peer: Peer, router: Router, stopped: watch::Receiver<bool>)
     converse(peer, socket, router, stopped).await;
 }
 
-/// Serves a client that speaks TLS, or a plain one if there may be such ones. Others are told.
+/// Serves a client that speaks TLS, or a plain client if TLS is optional. Otherwise a plain client gets an error.
 async fn serve_either(mut peer: Peer, tls: Arc<Tls>, router: Router, stopped: watch::Receiver<bool>) {
     let until = Instant::now() + HANDSHAKE_TIMEOUT;
     let visit = Arc::clone(&peer.visit);
@@ -189,7 +189,7 @@ async fn serve_either(mut peer: Peer, tls: Arc<Tls>, router: Router, stopped: wa
             false => Ok(None),
         }
     };
-    // It has no request yet, so it leaves when others need its place.
+    // The connection has no request yet, so it closes when others need its slot.
     let shaken = tokio::select! {
         shaken = shaken => shaken,
         () = visit.leave.notified() => return,
@@ -205,7 +205,7 @@ async fn serve_either(mut peer: Peer, tls: Arc<Tls>, router: Router, stopped: wa
     }
 }
 
-/// What every plain request is told where TLS is spoken.
+/// The response to every plain request on a port that requires TLS.
 async fn tls_required() -> impl IntoResponse {
     let problem = Problem::new(ErrorCode::TlsRequired, "this port speaks TLS only; begin the address with https:// or wss://");
     ([(header::CONNECTION, "close")], problem)
@@ -217,7 +217,7 @@ where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let visit = Arc::clone(&peer.visit);
-    // Whoever has said all may still wait for the answer. With TLS that is no way to ask: who closes is gone.
+    // A plain client that has closed its sending side may still wait for the response. With TLS a close means that the client is gone.
     let half_close = !peer.is_encrypted;
     let router = TowerToHyperService::new(router);
     let with_peer = service_fn(move |mut request: Request<Incoming>| {
@@ -306,7 +306,7 @@ mod tests {
         let address = served(1).await;
         let mut inside = TcpStream::connect(address).await.unwrap();
         send(&mut inside, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4\r\nExpect: 100-continue\r\n\r\n").await;
-        // It says so once it reads the body.
+        // The server sends this when it begins to read the body.
         let mut go_on = [0; "HTTP/1.1 100 Continue\r\n\r\n".len()];
         inside.read_exact(&mut go_on).await.unwrap();
         let mut outside = TcpStream::connect(address).await.unwrap();

@@ -1,4 +1,4 @@
-//! What the shard's figures do not tell of a queue: who answers calls on it, and what it has refused lately.
+//! Facts about a queue that the shard's figures do not have: its responders, and its recent refusals.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ pub(crate) struct Beside {
     pub(crate) dead_lettered_lately: u64,
     /// Messages that it has refused in the last ten minutes.
     pub(crate) refused_lately: u64,
-    /// Who answers calls; `None`: its contract has no reply, and nobody answers.
+    /// The number of responders. `None`: the contract has no reply type, and there is no responder.
     pub(crate) responders: Option<u64>,
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct Surroundings {
 }
 
 impl Surroundings {
-    /// As they are now.
+    /// Collects the current facts.
     pub(crate) fn of(broker: &Broker) -> Surroundings {
         let mut responders = HashMap::new();
         for (_, queue, ..) in broker.responders() {
@@ -36,7 +36,7 @@ impl Surroundings {
         Surroundings { registry: Arc::clone(broker.contracts()), refused: broker.metrics().publishes_refused_lately(), responders }
     }
 
-    /// What is beside the figures of `queue`.
+    /// The facts about `queue`.
     pub(crate) fn beside(&self, queue: &QueueStats, dead_lettered_lately: u64) -> Beside {
         let can_be_called = || {
             let contract = self.registry.get(&queue.name).filter(|_| queue.schema_version != 0);

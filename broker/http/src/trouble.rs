@@ -1,7 +1,7 @@
-//! What is wrong with a queue, worst first, and the order of queues by it.
+//! Finds the problems of a queue, worst first, and orders queues by them.
 //!
-//! It checks the figures of a queue and what `surroundings.rs` adds; what to do about it, `explain` knows. The dashboard's overview and
-//! the events that keep it live say the same, since both ask here.
+//! It checks the figures of a queue and the facts from `surroundings.rs`. It gives no advice: `explain` does. The dashboard's overview and
+//! its live events both use this module, so they agree.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -13,20 +13,20 @@ use serde::Serialize;
 use super::quantity::{age, count, counted};
 use super::surroundings::Beside;
 
-/// From this share of a limit on a queue is near full, in percent.
+/// A queue is nearly full from this percentage of a limit on.
 const NEAR_FULL_PERCENT: u64 = 80;
 
 /// A group is behind when its oldest message has waited for so long.
 const BEHIND_MS: u64 = 60_000;
 
-/// From then on it is bad.
+/// From this wait on, the problem is `bad` instead of a warning.
 const FAR_BEHIND_MS: u64 = 10 * 60_000;
 
 /// What is wrong with a queue, worst first.
 pub(crate) fn troubles(queue: &QueueStats, dead_letters: u64, beside: &Beside) -> Vec<Trouble> {
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a share in percent, rounded before it is cut")]
     let fill_percent = ((queue.fill * 10_000.0).round() / 100.0) as u64;
-    // A queue that can be called may be used as a plain one just as well, and then nobody needs to answer.
+    // A queue with a reply type may also be used as a plain queue, and then it needs no responder.
     let is_called = queue.depth == 0 && queue.activity.published == 0 && queue.consumers == 0;
     let found = [
         (dead_letters > 0).then_some(Trouble::DeadLetters { recent: beside.dead_lettered_lately, stored: dead_letters }),
@@ -37,7 +37,7 @@ pub(crate) fn troubles(queue: &QueueStats, dead_letters: u64, beside: &Beside) -
         (queue.behind_ms >= BEHIND_MS).then_some(Trouble::Behind(queue.behind_ms)),
         // A stream that drops its oldest is meant to be full.
         (queue.refuses && fill_percent >= NEAR_FULL_PERCENT).then_some(Trouble::NearFull(fill_percent)),
-        // A dead letter queue that stands alone waits for people, not for consumers.
+        // A dead letter queue without its source queue waits for an operator, not for consumers.
         (queue.unclaimed > 0 && !queue.is_dlq()).then_some(Trouble::NeverConsumed(queue.unclaimed)),
     ];
     let mut troubles: Vec<Trouble> = found.into_iter().flatten().collect();
@@ -58,11 +58,11 @@ pub(crate) struct Checked {
     pub(crate) responders: Option<u64>,
 }
 
-/// Checks all queues, in their order; `beside` tells of each what its figures do not.
+/// Checks all queues, in their order. `beside` gives the other facts about each queue.
 pub(crate) fn check(queues: &[QueueStats], beside: impl Fn(usize) -> Beside) -> Vec<Checked> {
     let dead_letters_of: HashMap<&str, u64> =
         queues.iter().filter_map(|queue| Some((queue.name.strip_suffix(name::DLQ_SUFFIX)?, queue.depth))).collect();
-    // Only the owners of dead letters are asked for by name: they are few.
+    // Only the queues that have dead letters are looked up by name. They are few.
     let owners: HashSet<&str> = queues.iter().map(|queue| &*queue.name).filter(|name| dead_letters_of.contains_key(name)).collect();
     let check = |(at, queue): (usize, &QueueStats)| {
         if queue.name.strip_suffix(name::DLQ_SUFFIX).is_some_and(|owner| owners.contains(owner)) {
@@ -86,7 +86,7 @@ pub(crate) enum Trouble {
     StuckKeys(u64),
     /// Messages wait for a group that nobody consumes for.
     NoConsumer(u64),
-    /// It is there to be called, and nobody answers.
+    /// The queue is used for calls, and has no responder.
     NoResponder,
     /// A group has consumers, and its oldest message waits for so many milliseconds.
     Behind(u64),
@@ -97,7 +97,7 @@ pub(crate) enum Trouble {
 }
 
 impl Trouble {
-    /// How bad it is, then how much of it there is. What is bad weighs more than any warning.
+    /// The severity, then the amount. Any `bad` problem weighs more than any warning.
     fn weight(self) -> (u8, u64) {
         match self {
             Trouble::DeadLetters { recent, .. } if recent > 0 => (10, recent),

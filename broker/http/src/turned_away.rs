@@ -1,4 +1,4 @@
-//! Whom the token, or the want of one, keeps out over HTTP: the audit trail notes it.
+//! Records HTTP requests in the audit trail that were refused because of their token or their origin.
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;

@@ -1,7 +1,7 @@
-//! What is known of an HTTP connection: whether it rests, what memory its request and answer take, and whether it gets on with them.
+//! The state of an HTTP connection: whether it is idle, the memory of its request and response, and whether the client makes progress.
 //!
-//! Room for a body is taken before it is read, and given back when the answer has been written. A client that keeps room which others wait for,
-//! and neither sends nor reads, loses its connection.
+//! Memory for a body is reserved before the body is read, and released when the response is written. A client loses its connection if it
+//! holds memory that others wait for, and neither sends nor reads.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,16 +24,16 @@ use tokio::time::{Instant, Sleep, sleep};
 /// Memory that a request takes for each byte of its body: the body, what is read from it, and the frame that is made of that.
 const MEMORY_PER_BYTE: u64 = 4;
 
-/// How often it is looked whether a client that does not get on is in the way of others.
+/// How often a stalled client is checked for holding memory that others wait for.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
-/// Connections without a request, by when they began to rest.
+/// Idle connections, in the order in which they became idle.
 #[derive(Debug, Default)]
 pub(crate) struct Resting(Mutex<(u64, BTreeMap<u64, Arc<Notify>>)>);
 
 impl Resting {
     fn lock(&self) -> MutexGuard<'_, (u64, BTreeMap<u64, Arc<Notify>>)> {
-        // Nothing in here can be half done.
+        // A panic cannot leave the data inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -45,7 +45,7 @@ impl Resting {
         number
     }
 
-    /// Asks the one that has rested for longest to leave, if there is one.
+    /// Tells the connection that has been idle for longest to close, if there is one.
     pub(crate) fn send_one_away(&self) {
         if let Some((_, leave)) = self.lock().1.pop_first() {
             leave.notify_one();
@@ -57,7 +57,7 @@ impl Resting {
 #[derive(Debug)]
 pub(crate) struct Visit {
     resting: Arc<Resting>,
-    /// Told when others need the place.
+    /// Notified when other connections need the slot.
     pub(crate) leave: Arc<Notify>,
     state: Mutex<State>,
     budget: Arc<Budget>,
@@ -65,11 +65,11 @@ pub(crate) struct Visit {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Its number among those that rest; none: it has a request.
+    /// Its number among the idle connections. `None`: it has a request.
     resting: Option<u64>,
-    /// What its request takes.
+    /// The memory of its request.
     request: Option<Room>,
-    /// What its answer takes.
+    /// The memory of its response.
     answer: Option<Room>,
 }
 
@@ -81,7 +81,7 @@ impl Visit {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // Nothing in here can be half done.
+        // A panic cannot leave the data inconsistent.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -98,7 +98,7 @@ impl Visit {
         *state = State { resting: Some(self.resting.enter(&self.leave)), ..State::default() };
     }
 
-    /// Waits for the memory that a body of so many bytes takes. Little of it needs no room.
+    /// Waits for the memory for a body of this length. A small body needs no reservation.
     pub(crate) async fn take_room(&self, body_bytes: u64) {
         let memory = body_bytes.saturating_mul(MEMORY_PER_BYTE);
         if memory > ALLOWANCE_BYTES {
@@ -107,12 +107,12 @@ impl Visit {
         }
     }
 
-    /// The body has come, and was so long.
+    /// Shrinks the reservation to the real length of the body.
     pub(crate) fn body_came(&self, body_bytes: u64) {
         self.keep_room(body_bytes.saturating_mul(MEMORY_PER_BYTE));
     }
 
-    /// The request waits for somebody else, and holds no more than its body meanwhile.
+    /// Shrinks the reservation to the body alone, while the request waits for another client.
     pub(crate) fn waits(&self, body_bytes: u64) {
         self.keep_room(body_bytes);
     }
@@ -200,7 +200,7 @@ impl hyper::body::Body for Answer {
     }
 }
 
-/// A connection's socket. It fails when its client does not get on and is in the way of others.
+/// A connection's socket. It fails when its client stalls and holds memory that others wait for.
 pub(crate) struct Socket {
     stream: Arc<TcpStream>,
     visit: Arc<Visit>,
@@ -208,20 +208,20 @@ pub(crate) struct Socket {
     writing: Progress,
 }
 
-/// How a client gets on with one direction.
+/// A client's progress in one direction.
 #[derive(Default)]
 struct Progress {
     waiting: Option<Waiting>,
     again: Option<Pin<Box<Sleep>>>,
 }
 
-/// The client is waited for.
+/// A wait for the client.
 struct Waiting {
-    /// Since it last got on.
+    /// When the client last made progress.
     since: Instant,
-    /// When this was last so.
+    /// When the socket was last found not ready.
     seen: Instant,
-    /// Bytes since it got on.
+    /// Bytes moved since the last progress.
     moved: u64,
 }
 
@@ -234,10 +234,10 @@ impl Progress {
         }
     }
 
-    /// While the socket is not ready. Fails when that has taken too long.
+    /// Called while the socket is not ready. Fails when the client has stalled for too long and others need its memory.
     fn wait(&mut self, context: &mut Context<'_>, visit: &Visit) -> Poll<io::Error> {
         let now = Instant::now();
-        // While it is waited for this comes by at least as often; so that was another time.
+        // During a wait this runs at least every `LOOK_AGAIN`. So an older record belongs to an earlier wait.
         let waiting = self.waiting.take().filter(|waiting| now - waiting.seen < 2 * LOOK_AGAIN);
         let since = waiting.as_ref().map_or(now, |waiting| waiting.since);
         self.waiting = Some(Waiting { since, seen: now, moved: waiting.map_or(0, |waiting| waiting.moved) });
@@ -281,7 +281,7 @@ impl AsyncRead for Socket {
         loop {
             match socket.stream.poll_read_ready(context) {
                 Poll::Ready(ready) => ready?,
-                // Who rests has a time limit of its own.
+                // An idle connection has its own timeout.
                 Poll::Pending if socket.visit.lock().request.is_none() => return Poll::Pending,
                 Poll::Pending => return socket.reading.wait(context, &socket.visit).map(Err),
             }

@@ -1,6 +1,6 @@
-//! `/ws`: the handshake that turns a request into a connection of the protocol. The broker's `net/websocket/` then speaks on it.
+//! `/ws`: the handshake that turns a request into a connection of the binary protocol. The broker's `net/websocket/` then serves it.
 //!
-//! Who may open one is decided in `access.rs` (Host, Origin) and by HELLO (the token), since a browser cannot send an Authorization header.
+//! A browser cannot send an Authorization header here. So `access.rs` checks only Host and Origin, and HELLO carries the token.
 
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};

@@ -27,13 +27,14 @@ use super::new_message::payload;
 /// Longest time that a caller can wait over HTTP.
 pub(crate) const TIMEOUT_MS_MAX: u64 = 300_000;
 
-/// How long a caller waits that does not say.
+/// The timeout of a call that does not set one.
 const TIMEOUT_MS: u64 = 30_000;
 
-/// How long a caller that has closed its sending side still gets its reply. Most of those have left, and a responder would work for nobody.
+/// How long a call goes on after the caller has closed its sending side. Most such callers have left, and the responder's work would be
+/// wasted.
 const MAY_HAVE_LEFT: Duration = Duration::from_secs(5);
 
-/// It waits for its reply.
+/// The route of calls, which waits for a reply.
 pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(call))
 }
@@ -154,7 +155,7 @@ pub(crate) async fn call(
     Ok(Json(CallAnswer { payload, headers: headers(&reply.headers), schema_version }).into_response())
 }
 
-/// The responder's own error: it has done its work, and this is the outcome.
+/// An error that the responder itself has returned as the result of the call.
 fn failed(queue: &str, error: wire::Error) -> Problem {
     let problem = Problem::from(error).detail("queue", queue).detail("side", "responder");
     problem.with_status(axum::http::StatusCode::FAILED_DEPENDENCY)

@@ -1,4 +1,4 @@
-//! A contract on its way in: .proto text, or a descriptor set that protoc or buf made.
+//! An uploaded contract: .proto text, or a descriptor set from protoc or buf.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ pub(crate) struct CandidateQuery {
     compatibility_for: String,
 }
 
-/// What the broker is asked about the contract in a request, whose path ends with the queue.
+/// The registration that a request proposes. The queue is the last part of the request's path.
 pub(crate) struct Proposed(pub(crate) wire::SchemaRegister);
 
 impl FromRequest<HttpState> for Proposed {
@@ -133,7 +133,7 @@ pub(crate) struct ServiceCandidate {
 }
 
 impl ServiceCandidate {
-    /// One registration an rpc, and warnings.
+    /// Returns one registration for each rpc, and warnings.
     pub(crate) async fn registrations(self, proto_text: &Arc<dyn ProtoText>) -> Result<(Vec<wire::SchemaRegister>, Vec<String>), Problem> {
         let ServiceCandidate { service, files, root, descriptor_set_base64, queue, force } = self;
         let definition = definition(files, root, descriptor_set_base64)?;
@@ -153,7 +153,7 @@ impl ServiceCandidate {
     }
 }
 
-/// What a body says of where its types are.
+/// Reads from a request body where its types are defined.
 fn definition(files: BTreeMap<String, String>, root: Option<String>, set: Option<String>) -> Result<Definition, Problem> {
     if let (Some(base64), true) = (&set, files.is_empty()) {
         let set = BASE64.decode(base64).map_err(|error| invalid(format!("descriptor_set_base64: {error}")))?;
@@ -171,7 +171,7 @@ fn definition(files: BTreeMap<String, String>, root: Option<String>, set: Option
     Ok(Definition::Text { root, files })
 }
 
-/// Has the compiler do something, away from the tasks that answer requests.
+/// Runs the compiler on another thread, so that it does not block other requests.
 async fn compiling<T: Send + 'static>(
     proto_text: &Arc<dyn ProtoText>,
     work: impl FnOnce(&dyn ProtoText) -> Result<T, String> + Send + 'static,

@@ -1,4 +1,4 @@
-//! /api/v1/consumers and /api/v1/connections: who is there and what they hold.
+//! /api/v1/consumers and /api/v1/connections: the connected clients, and the messages that they hold.
 
 use std::sync::Arc;
 
@@ -164,10 +164,10 @@ pub(crate) async fn connections(
     Ok(Json(Connections { connections: connected(&state, &caller, &consumers)? }))
 }
 
-/// Connections, oldest first; `consumers` are those of all queues.
+/// Connections, oldest first. `consumers` are those of all queues.
 ///
 /// # Errors
-/// `forbidden` for all but admins: a connection tells of its client, whatever that does.
+/// `forbidden` unless the caller is an admin, because the list shows the clients of all queues.
 pub(crate) fn connected(state: &HttpState, caller: &Caller, consumers: &[Consumer]) -> Result<Vec<Connection>, wire::Error> {
     caller.who.demand(Right::Admin, "")?;
     let mut of_session = std::collections::BTreeMap::<u64, (usize, u64)>::new();

@@ -1,4 +1,4 @@
-//! /api/v1/cluster: the nodes of a cluster, and its changes. Every node answers the question; changes are the leader's.
+//! /api/v1/cluster: the status of a cluster, and its changes. Every node reports the status. Only the leader makes changes.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(status))
 }
 
-/// Those that wait for a node to catch up, or to lead.
+/// The routes that wait until a node has caught up or leads.
 pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(add)).routes(routes!(remove)).routes(routes!(transfer))
 }
@@ -146,7 +146,7 @@ impl MemberBody {
     }
 }
 
-/// What a member does: what the node knows of it, or what follows from the membership.
+/// The role of a member, as this node knows it or as it follows from the membership.
 pub(crate) fn role_of(member: &Member, leader: Option<u64>) -> Option<Role> {
     let follows = match leader == Some(member.id) {
         true => Some(Role::Leader),

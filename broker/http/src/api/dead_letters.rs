@@ -183,7 +183,7 @@ pub(crate) struct RedriveRequest {
 }
 
 impl RedriveRequest {
-    /// The payload in place of the letters' own; `typed` is the contract of the queue that they go to.
+    /// The payload that replaces that of the dead letters. `typed` is the contract of the queue that they go to.
     fn payload(&self, typed: Option<&Typed>) -> Result<Option<Bytes>, Problem> {
         let RedriveRequest { body, payload_text: text, payload_base64: base64, .. } = self;
         new_message::payload(body.as_deref(), text.as_deref(), base64.as_deref(), typed)
@@ -287,7 +287,7 @@ impl LetterChoice {
     }
 }
 
-/// How many may still be taken, when there is a bound.
+/// How many dead letters may still be taken. `None`: there is no limit.
 struct Left(Option<u64>);
 
 impl Left {
@@ -295,7 +295,7 @@ impl Left {
         Left(choice.max.map(u64::from))
     }
 
-    /// Bounds the next request; says whether there is one.
+    /// Sets the limit of the next request. Returns false if nothing may be taken any more.
     fn limit(&self, letters: &mut wire::DeadLetters) -> bool {
         // On the wire 0 is no bound.
         letters.max = self.0.map_or(0, |left| u32::try_from(left).unwrap_or(u32::MAX));
@@ -307,7 +307,7 @@ impl Left {
     }
 }
 
-/// The queue that letters come from; naming its dead letter queue means the same.
+/// The queue that the dead letters come from. The client may also name its dead letter queue.
 fn source(queue: String) -> String {
     queue.strip_suffix(name::DLQ_SUFFIX).map(str::to_owned).unwrap_or(queue)
 }

@@ -1,4 +1,4 @@
-//! /api/v1/queues/{queue}/explain: why something does not move.
+//! /api/v1/queues/{queue}/explain: why messages are not delivered.
 
 use std::collections::BTreeMap;
 

@@ -173,7 +173,7 @@ pub(crate) async fn commit(
     Path((queue, group)): Path<(String, String)>,
     JsonBody(commit): JsonBody<Commit>,
 ) -> Result<Json<Group>, Problem> {
-    // The answer is the group, so it is asked before anything is done whether that may be seen.
+    // The response shows the group, so the right to look is checked before anything changes.
     session.caller().who.demand(Right::Look, &queue)?;
     let request = wire::CommitOffset { queue: queue.clone(), group: group.clone(), offset: commit.offset };
     let _: wire::Done = session.ask(Opcode::CommitOffset, &request).await?;

@@ -1,5 +1,5 @@
-//! Fetching messages and what becomes of them: a lease that a fetch gives runs to its timeout, whatever becomes of the connection, and
-//! whoever has its id settles it.
+//! Fetching and settling messages. The lease of a fetched message does not depend on the connection. It lasts until its timeout, and any
+//! client that has its id can settle it.
 
 use axum::extract::{FromRequest, FromRequestParts, Request, State};
 use axum::http::HeaderMap;
@@ -30,7 +30,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(ack)).routes(routes!(nack)).routes(routes!(reject)).routes(routes!(release)).routes(routes!(extend))
 }
 
-/// Those that may wait.
+/// The routes that may wait for a message.
 pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(fetch))
 }
@@ -117,7 +117,8 @@ pub(crate) async fn fetch(
     let fetched = match waited {
         Some(fetched) => fetched,
         None => {
-            // The client may have left, and what came later would be nobody's. If it has not, it gets what is there.
+            // The client may have left, so stop waiting: nobody would receive a later message. If it is still there, it gets what is ready
+            // now.
             session = session.again();
             session.ask(Opcode::Fetch, &wire::Fetch { wait_ms: 0, ..fetch }).await?
         }
@@ -129,9 +130,9 @@ pub(crate) async fn fetch(
     message::answer(wanted, &queue, &fetched.messages, FetchAnswer { messages })
 }
 
-/// A body that says what becomes of leases.
+/// A request body that settles leases.
 pub(crate) trait Settlement {
-    /// The leases, and what is said of all of them.
+    /// Returns the lease ids, and the settlement for all of them.
     fn into_parts(self) -> (Vec<String>, wire::Settle);
 }
 
@@ -275,7 +276,7 @@ pub(crate) async fn extend(leases: Leases<ExtendRequest>) -> Result<Json<SettleA
     leases.settle(Opcode::ExtendVisibility).await
 }
 
-/// What a request says of leases, and the session that says it to the broker.
+/// A request about leases, and the session that passes it to the broker.
 pub(crate) struct Leases<R> {
     session: LocalSession,
     queue: String,
@@ -299,7 +300,7 @@ impl<R: Settlement> Leases<R> {
         let Leases { mut session, queue, request } = self;
         let who = &session.caller().who;
         who.demand(Right::Consume, &queue)?;
-        // A path to no queue is a mistake, which whoever may look is told.
+        // A queue that does not exist is reported only to callers who may look at it.
         if who.may(Right::Look, &queue) {
             let _: wire::QueueInfo = session.ask(Opcode::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
         }

@@ -20,7 +20,7 @@ use qwerq_contracts::json::{self, Json};
 
 use super::schema_version::hex;
 
-/// The header that tells of a raw payload what JSON would have beside it.
+/// The header that carries the other fields of a message when the body is its raw payload.
 pub(crate) const MESSAGE_HEADER: &str = "qwerq-message";
 
 /// A stored message, or a delivery of one.
@@ -68,7 +68,7 @@ pub(crate) struct Message {
 }
 
 impl Message {
-    /// Without its payload.
+    /// A message without its payload.
     fn head(queue: &str, delivered: &wire::Delivered) -> Message {
         let leased = !delivered.lease_id.is_empty();
         Message {
@@ -90,7 +90,7 @@ impl Message {
         }
     }
 
-    /// With its payload, by the contract if there is one.
+    /// A message with its payload, decoded by the contract if there is one.
     pub(crate) fn new(queue: &str, delivered: &wire::Delivered, typed: Option<&Typed>) -> Message {
         let mut message = Message::head(queue, delivered);
         let payload = Payload::new(&delivered.payload, typed.map(|typed| &typed.types.message));
@@ -99,7 +99,7 @@ impl Message {
         message
     }
 
-    /// All of them, each by the version that it was accepted under.
+    /// Converts messages, each by the contract version that it was accepted under.
     pub(crate) async fn all(session: &mut LocalSession, contracts: &TypeCache, queue: &str, delivered: &[wire::Delivered]) -> Vec<Message> {
         let mut known: BTreeMap<u32, Option<Typed>> = BTreeMap::new();
         let mut messages = Vec::with_capacity(delivered.len());
@@ -149,7 +149,7 @@ impl Payload {
     }
 }
 
-/// What a client wants to have.
+/// The form of the response that a client asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wanted {
     /// JSON.
@@ -159,7 +159,7 @@ pub(crate) enum Wanted {
 }
 
 impl Wanted {
-    /// What the Accept header names first of what there is; without one, or with one that takes anything, JSON.
+    /// The first supported type in the Accept header. JSON if there is no such header, or if it accepts anything.
     pub(crate) fn of(headers: &HeaderMap) -> Wanted {
         let named = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
         let essences = named.map(|range| range.split(';').next().unwrap_or_default().trim().to_ascii_lowercase());
@@ -174,7 +174,7 @@ impl Wanted {
     }
 }
 
-/// The payload of the first of them as it is, with the rest in the header `qwerq-message`; nothing there: 204.
+/// Responds with the raw payload of the first message, and its other fields in the header `qwerq-message`. Without a message it is 204.
 pub(crate) fn raw(queue: &str, delivered: &[wire::Delivered]) -> Result<Response, Problem> {
     let Some(first) = delivered.first() else {
         return Ok(StatusCode::NO_CONTENT.into_response());
@@ -184,7 +184,7 @@ pub(crate) fn raw(queue: &str, delivered: &[wire::Delivered]) -> Result<Response
     Ok((headers, first.payload.clone()).into_response())
 }
 
-/// What raw bytes are called.
+/// The content type of a raw payload.
 pub(crate) fn content_type(schema_version: u32) -> HeaderValue {
     HeaderValue::from_static(if schema_version > 0 { "application/x-protobuf" } else { "application/octet-stream" })
 }
@@ -210,12 +210,12 @@ pub(crate) fn headers(headers: &[wire::Header]) -> BTreeMap<String, String> {
     headers.iter().map(|header| (header.name.clone(), header.value.clone())).collect()
 }
 
-/// An id as it is written.
+/// Formats an id.
 pub(crate) fn id_text(bytes: &Bytes) -> String {
     <[u8; 16]>::try_from(&bytes[..]).map_or_else(|_| hex(bytes), |bytes| MessageId(bytes).to_string())
 }
 
-/// An id as it was written.
+/// Parses an id.
 pub(crate) fn parse_id(text: &str) -> Result<Bytes, Problem> {
     let id: MessageId = text.parse().map_err(|error| Problem::new(ErrorCode::InvalidArgument, format!("{text:?}: {error}")))?;
     Ok(Bytes::copy_from_slice(&id.0))

@@ -73,7 +73,7 @@ pub(crate) struct PublishedMany {
 }
 
 impl IntoResponse for PublishedMany {
-    /// An array of which nothing is stored was refused, with the status that all its messages have.
+    /// If no message of an array was stored and all have the same status, the response has that status.
     fn into_response(self) -> Response {
         let mut statuses = self.results.iter().filter_map(|result| match result {
             PublishResult::Published(_) => None,
@@ -144,7 +144,7 @@ pub(crate) async fn publish(
     let messages = parse_one_or_many::<NewMessage>(&body)?;
     let typed = state.contracts.active(&mut session, &queue).await?;
     let contract = typed.as_ref().map(|typed| typed.fingerprint()).unwrap_or_default();
-    // The broker never sees these.
+    // These messages are refused before the broker sees them, so they are counted here.
     let refused = |messages: usize| state.broker.metrics().publishes_refused(&queue, messages as u64);
     match messages {
         OneOrMany::One(message) => {
@@ -174,7 +174,7 @@ async fn publish_one(
     published(result, durability).map(Json)
 }
 
-/// Publishes the items that are some, and gathers what became of all.
+/// Publishes the items that are `Some`, and collects the results of all items.
 async fn publish_many(
     session: &mut LocalSession,
     mut publish: wire::Publish,
@@ -214,7 +214,7 @@ async fn publish_many(
                 all.results.push(PublishResult::Published(published));
             }
             Err(problem) => {
-                // The others of an atomic publish are refused only because of the one that is.
+                // In an atomic publish, one refused message causes the refusal of all others.
                 if atomic && first_refusal.is_none() && problem.code() != ErrorCode::AtomicRefused.name() {
                     first_refusal = Some(problem.detail("index", at));
                     continue;

@@ -1,7 +1,7 @@
-//! REST under /api/v1, one file a noun. Handlers turn JSON into the protocol's messages and back and know no rule of the broker: they ask
-//! through a session, and what it refuses becomes a problem.
+//! REST under /api/v1, with one file for each resource. Handlers convert between JSON and the protocol's messages, and know no rule of the
+//! broker. They ask through a session, and each refusal becomes a problem.
 //!
-//! Shapes are those of the command line's `--json`: names as on the wire, times in RFC 3339, durations in milliseconds.
+//! The JSON is that of the command line's `--json`: names as on the wire, times in RFC 3339, durations in milliseconds.
 
 mod audit;
 mod calls;
@@ -34,10 +34,10 @@ use utoipa_axum::router::OpenApiRouter;
 
 use super::HttpState;
 
-/// How long a request may take that waits for a message or a reply, and has been told how long at most.
+/// The timeout of requests that wait for a message or a reply. It is longer than any wait that a client can ask for.
 pub(super) const LONG_POLL_TIMEOUT: Duration = Duration::from_millis(calls::TIMEOUT_MS_MAX + 30_000);
 
-/// Every route of REST but those that wait.
+/// All REST routes that do not wait.
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     [
         messages::routes(),
@@ -58,7 +58,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     .fold(queues::routes(), OpenApiRouter::merge)
 }
 
-/// Those that wait for a message, a reply or another node.
+/// The routes that wait for a message, a reply or another node.
 pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     leases::long_poll_routes().merge(calls::long_poll_routes()).merge(cluster::long_poll_routes())
 }

@@ -1,4 +1,5 @@
-//! The headers of a message or a call in JSON, as they were given: a name that occurs twice is for the broker to refuse, not for a map to hide.
+//! The headers of a message or a call in JSON. They are kept as a list, so that the broker can refuse a name that occurs twice. A map would
+//! hide it.
 
 use std::fmt;
 
@@ -6,7 +7,7 @@ use qwerq_proto::wire;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 
-/// Headers on their way in.
+/// The headers of a new message.
 #[derive(Debug, Default)]
 pub(crate) struct NewHeaders(Vec<wire::Header>);
 

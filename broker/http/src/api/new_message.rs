@@ -1,4 +1,4 @@
-//! A message on its way in: JSON, or raw bytes with the rest in the header `qwerq-message`.
+//! A message to publish: JSON, or raw bytes with the other fields in the header `qwerq-message`.
 
 use axum::http::HeaderMap;
 use base64::Engine;
@@ -50,7 +50,7 @@ pub(crate) struct NewMessage {
 }
 
 impl NewMessage {
-    /// What the header of a raw payload says.
+    /// Reads the fields of a raw message from its header.
     pub(crate) fn of_raw(headers: &HeaderMap) -> Result<NewMessage, Problem> {
         let Some(value) = headers.get(MESSAGE_HEADER) else {
             return Ok(NewMessage::default());
@@ -63,14 +63,14 @@ impl NewMessage {
         }
     }
 
-    /// The item that it is, with the payload that it has in itself.
+    /// Converts it into an item of a PUBLISH, with its own payload.
     pub(crate) fn into_item(self, typed: Option<&Typed>) -> Result<wire::PublishItem, Problem> {
         let payload = payload(self.body.as_deref(), self.payload_text.as_deref(), self.payload_base64.as_deref(), typed)?;
         let payload = payload.ok_or_else(no_payload)?;
         self.item_with(payload)
     }
 
-    /// The item that it is, with this payload.
+    /// Converts it into an item of a PUBLISH, with this payload.
     pub(crate) fn item_with(self, payload: Bytes) -> Result<wire::PublishItem, Problem> {
         let deliver_at = self.deliver_at.map(|text| timestamp::parse_ms(&text)).transpose();
         Ok(wire::PublishItem {
@@ -86,7 +86,7 @@ impl NewMessage {
     }
 }
 
-/// The payload that one of three says; `None`: none of them does.
+/// The payload from whichever of the three fields is set. `None`: no field is set.
 pub(crate) fn payload(
     body: Option<&RawValue>,
     text: Option<&str>,
@@ -107,7 +107,7 @@ pub(crate) fn payload(
     payload.map(Some)
 }
 
-/// A message without a payload is one whose `body` was forgotten: an empty one is written as such.
+/// The error for a message without a payload. The client has probably forgotten `body`: an empty payload must be given explicitly.
 pub(crate) fn no_payload() -> Problem {
     let text =
         "there is no payload: put the message into `body`, as in {\"body\": {\"id\": \"A-1\"}}; an empty payload is \"payload_text\": \"\"";

@@ -1,4 +1,5 @@
-//! Looking through stored messages: page by page, with a filter that the broker does not have. What one request looks at is bounded.
+//! Browsing stored messages page by page, with a filter that the broker itself does not have. One request scans a limited number of
+//! messages.
 
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
@@ -10,19 +11,19 @@ use crate::problem::Problem;
 
 use super::message::parse_id;
 
-/// Messages of an answer, unless the request says.
+/// The default number of messages in a response.
 const PAGE: usize = 20;
 
-/// Messages of an answer at most.
+/// The most messages in a response.
 const PAGE_MAX: usize = 1_000;
 
-/// Messages that one request looks at before it says where to go on.
+/// The most messages that one request scans. Then the response says where to continue.
 const LOOKED_AT_MAX: usize = 20_000;
 
-/// Payload bytes of an answer after which it ends.
+/// A response ends after this many payload bytes.
 const PAGE_BYTES: usize = 8 << 20;
 
-/// Messages of one PEEK while a filter is searched for.
+/// Messages that one PEEK asks for when there is a filter.
 const SEARCH_PAGE: u32 = 500;
 
 /// What messages must have.
@@ -82,13 +83,13 @@ impl PeekFilter {
     }
 }
 
-/// A time of the query.
+/// Parses a time in the query.
 pub(crate) fn time(name: &str, text: Option<String>) -> Result<Option<u64>, Problem> {
     let time = text.map(|text| timestamp::parse_ms(&text)).transpose();
     time.map_err(|why| Problem::new(ErrorCode::InvalidArgument, format!("{name}: {why}")))
 }
 
-/// Looks for messages from where `from` says.
+/// Finds messages, beginning at `from`.
 pub(crate) async fn peek(
     session: &mut LocalSession,
     mut from: wire::Peek,

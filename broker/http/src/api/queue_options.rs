@@ -13,7 +13,8 @@ use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{AdditionalProperties, KnownFormat, ObjectBuilder, Schema, SchemaFormat, SchemaType, Type};
 use utoipa::{PartialSchema, ToSchema};
 
-/// Options of a queue; one that is left out is the broker's default when a queue is made, and stays as it is when one is changed.
+/// The options of a queue. A missing option takes the broker's default when the queue is created, and keeps its value when the queue is
+/// changed.
 #[derive(Debug, Default)]
 pub(crate) struct QueueOptions(wire::QueueOptions);
 
@@ -50,7 +51,7 @@ impl<'de> Deserialize<'de> for QueueOptions {
     }
 }
 
-/// Reads the fields of an object, none of them twice and none that is unknown.
+/// Reads the fields of an object. It refuses duplicate and unknown fields.
 struct Object;
 
 impl<'de> Visitor<'de> for Object {

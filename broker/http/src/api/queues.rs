@@ -1,4 +1,4 @@
-//! /api/v1/queues and one queue of it: list, make, look at, change, empty, delete.
+//! /api/v1/queues and single queues: list, create, show, change, purge, delete.
 
 use axum::Json;
 use axum::http::StatusCode;
@@ -17,10 +17,10 @@ use super::groups::Group;
 use super::queue_options::QueueOptions;
 use super::schema_version::SchemaVersion;
 
-/// Queues of a page, unless the request says.
+/// The default number of queues on a page.
 const PAGE: usize = 100;
 
-/// Queues of a page at most.
+/// The most queues on a page.
 const PAGE_MAX: usize = 1_000;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
@@ -186,7 +186,7 @@ pub(crate) async fn delete(
     if query.with_dead_letters && gone.as_ref().err().is_none_or(is_missing) {
         match session.ask::<wire::Done>(Opcode::QueueDelete, &dead_letters).await {
             Err(error) if is_missing(&error) => {}
-            // The queue itself may have gone before.
+            // The queue itself may have been deleted earlier.
             outcome => return Ok(outcome.map(|_| StatusCode::NO_CONTENT)?),
         }
     }

@@ -1,4 +1,4 @@
-//! Where something begins, as text: the forms that the command line's `--from` takes.
+//! Start positions as text, in the forms that `--from` takes on the command line.
 
 use qwerq_broker::timestamp;
 use qwerq_proto::wire::{StartAt, start_at::At};

@@ -1,4 +1,4 @@
-//! /api/v1/streams/{queue}/messages: reading a stream from a place, without a group and without leases.
+//! /api/v1/streams/{queue}/messages: reading a stream from a position, without a group and without leases.
 
 use axum::Json;
 use axum::extract::State;
@@ -54,7 +54,7 @@ pub(crate) async fn read(
     }
     let from = wire::Peek { queue: queue.clone(), start_at, ..wire::Peek::default() };
     let mut found = peek(&mut session, from, query.limit, &PeekFilter::default()).await?;
-    // A stream goes on: whoever is at its end comes back to the same place.
+    // A stream grows, so a reader at its end continues from the same position.
     let after_last = found.messages.last().map(|last| last.seq + 1);
     found.next = found.next.or(after_last).or(Some(info.next_seq));
     Ok(Json(MessagePage::of(&mut session, &state, &queue, &found).await))

@@ -1,4 +1,4 @@
-//! /api/v1/tokens: who may come in, and what each may do. All of it is an admin's.
+//! /api/v1/tokens: the tokens and their rights. Only admins may use these routes.
 
 use axum::Json;
 use axum::http::StatusCode;
@@ -173,7 +173,7 @@ async fn listed(session: &mut LocalSession) -> Result<wire::TokenListResponse, P
     Ok(session.ask(Opcode::TokenList, &wire::TokenList {}).await?)
 }
 
-/// A length of time that may be left out.
+/// Parses an optional duration.
 fn millis(field: &str, text: Option<String>) -> Result<u64, Problem> {
     let Some(text) = text else { return Ok(0) };
     match duration::parse_ms(&text) {

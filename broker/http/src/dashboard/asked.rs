@@ -1,4 +1,4 @@
-//! What an address asks for. A page is for people: what of it cannot be read is as if it had not been said.
+//! The path and query of a page's address. People edit addresses by hand, so what cannot be parsed is ignored.
 
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use super::frame::{ErrorPage, Look};
 
-/// What stands behind the `?`.
+/// The query string.
 pub(super) struct Asked<T>(pub(super) T);
 
 impl<S: Send + Sync, T: DeserializeOwned + Default> FromRequestParts<S> for Asked<T> {

@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 
 macro_rules! assets {
     ($($name:literal: $kind:literal,)*) => {
-        /// Name, media type and content of each.
+        /// The name, media type and content of each asset.
         const ASSETS: &[(&str, &str, &[u8])] =
             &[$(($name, $kind, include_bytes!(concat!(env!("CARGO_MANIFEST_DIR"), "/assets/", $name))),)*];
     };

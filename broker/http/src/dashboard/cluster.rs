@@ -29,7 +29,7 @@ struct MemberView {
 struct ClusterPage {
     frame: Frame,
     summary: String,
-    /// Something that an operator should know.
+    /// A warning for the operator.
     warning: String,
     /// Where the leader's dashboard is, when this node does not lead.
     leader_dashboard: String,
@@ -80,7 +80,7 @@ fn warning(status: &ClusterStatus) -> String {
     text.to_owned()
 }
 
-/// `http://` before the address that the leader says of itself; nothing on the leader's own page.
+/// The URL of the leader's dashboard. It is empty on the leader's own page.
 fn leader_dashboard(status: &ClusterStatus) -> String {
     let other = status.leading_member().filter(|member| member.id != status.node_id);
     other.map_or_else(String::new, |member| link(&member.http_address))

@@ -25,7 +25,7 @@ impl From<Consumer> for ConsumerView {
             client: consumer.client,
             queue: consumer.queue,
             group: consumer.group.unwrap_or_default(),
-            // A lease of it expired: it gets nothing until it shows a sign of life.
+            // One of its leases has expired. It gets no messages until it shows a sign of life.
             role: if consumer.silent { format!("{}, silent", consumer.role) } else { consumer.role.to_owned() },
             connection: consumer.session.to_string(),
             in_flight: count(consumer.in_flight),

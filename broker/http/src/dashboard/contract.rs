@@ -35,7 +35,7 @@ struct VersionView {
     registered_by: String,
     fingerprint: String,
     is_shown: bool,
-    /// The one before the one that is shown.
+    /// It is the version before the one that is shown.
     is_older: bool,
     can_activate: bool,
     can_retire: bool,
@@ -44,7 +44,7 @@ struct VersionView {
 struct FileView {
     path: String,
     text: String,
-    /// An import of everybody's, which hardly anybody wants to read.
+    /// A common import, which is folded because few people want to read it.
     is_folded: bool,
 }
 

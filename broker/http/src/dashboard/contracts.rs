@@ -42,7 +42,7 @@ struct ContractsPage {
     pager: Pager,
 }
 
-/// What makes clients of the broker's contracts.
+/// The commands that generate clients from the broker's contracts.
 pub(super) const GEN_COMMANDS: [&str; 4] = [
     "qwer-q gen --lang rust --out src/queues",
     "qwer-q gen --lang typescript --out src/queues",

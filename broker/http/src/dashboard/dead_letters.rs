@@ -1,6 +1,6 @@
-//! The dead letters of a queue: why each is one, its payload to edit, and what can be done with one, some or all of them.
+//! The page of a queue's dead letters: why each one failed, an editor for its payload, and actions on one, some or all of them.
 //!
-//! `assets/dead_letters.js` sends what is done; here is only what is shown.
+//! This module only renders the page. `assets/dead_letters.js` sends the actions.
 
 use askama::Template;
 use axum::response::Response;
@@ -25,7 +25,7 @@ use super::visit::Visit;
 /// Dead letters of one page.
 const ROWS: u32 = 50;
 
-/// Dead letters up to which those that a filter shows are counted.
+/// The most dead letters that are scanned to count the matches of a filter.
 const COUNTED_MAX: u64 = 10_000;
 
 /// Lines that the payload's editor has at most.
@@ -74,7 +74,7 @@ struct DeadLettersPage {
     /// The filter as the API takes it.
     filter: String,
     matching: &'static str,
-    /// How many dead letters that are, on all pages, in words.
+    /// How many dead letters match on all pages, as text.
     matching_count: String,
     has_contract: bool,
     /// The message type that edited payloads are of.
@@ -150,7 +150,7 @@ pub(super) async fn dead_letters(mut visit: Visit, QueueName(name): QueueName, A
     }))
 }
 
-/// How many dead letters a filter shows on all pages, as far as so many were looked at.
+/// Counts the dead letters that match a filter on all pages, up to the limit of the scan.
 async fn counted_dead_letters(visit: &mut Visit, wanted: &wire::DeadLetters) -> Result<String, ErrorPage> {
     const AT_ONCE: u32 = 1_000;
     let (mut total, mut from_seq) = (0, 0);

@@ -1,4 +1,4 @@
-//! The difference of two versions of a contract: of their texts, line by line, and what it breaks at which level.
+//! The difference between two versions of a contract: a line diff of their texts, and what the change breaks at each level.
 
 use askama::Template;
 use axum::response::Response;
@@ -74,7 +74,7 @@ pub(super) async fn diff(mut visit: Visit, QueueName(name): QueueName, Asked(pai
     let to = version(&mut visit, &name, &pair.to).await?;
     let numbers = (number(&from), number(&to));
     let files = files(&from.sources, &to.sources);
-    // Two large closures take a while to link; other requests go on meanwhile.
+    // Two large descriptor sets take long to link, and must not block other requests.
     let compared = tokio::task::spawn_blocking(move || compare(&linked(&from)?, &linked(&to)?).ok()).await.ok().flatten();
     let unread = || ErrorCode::Internal.with("a version that is stored cannot be read; the log of the broker's start says more");
     let changes = compared.ok_or_else(|| visit.refused(unread()))?;

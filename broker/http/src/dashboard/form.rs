@@ -1,13 +1,13 @@
-//! The message types of a contract as views of a form: for each field what it is called, what it takes and how it is written.
+//! The message types of a contract as form views: the name, input and encoding of each field.
 //!
-//! It reads descriptors and decides everything; the templates print, and `assets/message-form.js` copies and collects. Types refer to each
-//! other by name, so a recursive type is no trouble.
+//! This module reads descriptors and makes all decisions. The templates print, and `assets/message-form.js` copies fields and collects
+//! their values. Types refer to each other by name, so recursive types work.
 
 use std::collections::{HashSet, VecDeque};
 
 use prost_reflect::{Cardinality, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 
-/// Types beyond this many are not reachable by any form that people fill in; they are written as JSON.
+/// The most types that get a form. Further types are entered as JSON.
 const TYPES_MAX: usize = 200;
 
 /// A message type.
@@ -37,15 +37,15 @@ pub(super) struct FieldView {
     pub(super) value: ValueView,
 }
 
-/// What takes one value.
+/// An input for one value.
 pub(super) struct ValueView {
     /// `value`, or `key` for a map's.
     pub(super) class: &'static str,
     /// What message-form.js reads and writes it as.
     pub(super) kind: &'static str,
-    /// Of a message.
+    /// The name of the type, if the value is a message.
     pub(super) type_name: String,
-    /// What it is called where no visible label stands beside it; of a message also on its button.
+    /// Its name where it has no visible label. For a message it is also on the button.
     pub(super) label: String,
     /// A message that can be set and cleared.
     pub(super) has_switch: bool,
@@ -77,7 +77,7 @@ struct Reached<'a> {
 }
 
 impl Reached<'_> {
-    /// Whether there is going to be a form of `message`.
+    /// Queues `message` for a form. Returns whether it will get one.
     fn reach(&mut self, message: &MessageDescriptor) -> bool {
         if self.seen.contains(message.full_name()) {
             return true;
@@ -216,7 +216,7 @@ fn value_view(field: &FieldDescriptor, reached: &mut Reached<'_>) -> ValueView {
     }
 }
 
-/// Types with a JSON form of their own: what reads it, and an example.
+/// For a type with its own JSON form: the kind of its input, and an example.
 fn well_known(message: &MessageDescriptor) -> Option<(&'static str, &'static str)> {
     Some(match message.full_name().strip_prefix("google.protobuf.")? {
         "Timestamp" => ("timestamp", "2026-01-31T12:00:00Z"),

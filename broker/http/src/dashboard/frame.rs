@@ -1,6 +1,6 @@
-//! What all pages have in common: the frame around their content, the headers of the answer, and the page that says what is wrong.
+//! What all pages have in common: the frame around their content, the response headers, and the error page.
 //!
-//! Pages answer with [`page`]. It knows no queue; who shows one reads on in `queue_head.rs`.
+//! Handlers respond with [`page`]. This module knows no queue. Pages about a queue also use `queue_head.rs`.
 
 use askama::Template;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -9,7 +9,7 @@ use qwerq_proto::{ErrorCode, wire};
 
 use crate::problem;
 
-/// What scripts, styles and requests of a page may be: our own, and nothing inline.
+/// The content security policy: scripts, styles and requests only from this origin, and nothing inline.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; form-action 'self'; \
      base-uri 'none'; frame-ancestors 'none'";
 
@@ -37,7 +37,7 @@ pub(super) struct NavItem {
     pub(super) is_current: bool,
 }
 
-/// What of a visitor decides how pages look.
+/// The facts about a visitor that change how pages look.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Look {
     /// `light` or `dark`, when the visitor chose one.
@@ -83,7 +83,7 @@ impl Look {
         }
     }
 
-    /// The frame of a page for somebody who may see nothing else.
+    /// The frame without navigation, for a visitor who may see no other page.
     pub(super) fn bare_frame(self, title: &str) -> Frame {
         Frame { has_nav: false, can_sign_out: false, ..self.frame(title, Section::Nowhere) }
     }
@@ -122,7 +122,7 @@ impl Frame {
     }
 }
 
-/// The answer that a page is.
+/// Renders a page as a response.
 pub(super) fn page(template: &impl Template) -> Response {
     page_with(StatusCode::OK, template)
 }

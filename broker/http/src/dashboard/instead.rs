@@ -1,6 +1,6 @@
-//! What a person sees in place of a problem in JSON: the login page where a login is missing, and a page that says what is not here.
+//! Pages that replace a JSON problem: the login page if a login is missing, and an error page otherwise.
 //!
-//! Only for who asks with a browser for a page; the API's answers stay as they are.
+//! This applies only when a browser asks for a page. The responses of the API do not change.
 
 use axum::extract::Request;
 use axum::http::{HeaderMap, Method, StatusCode, header};
@@ -11,7 +11,7 @@ use qwerq_proto::ErrorCode;
 use super::frame::{ErrorPage, Look};
 use super::sign_in;
 
-/// Middleware of what the dashboard's pages stand among.
+/// Middleware for the group of routes that has the dashboard's pages.
 pub(crate) async fn instead_of_problems(request: Request, next: Next) -> Response {
     let is_page = *request.method() == Method::GET && accepts_html(request.headers()) && !request.uri().path().starts_with("/api/");
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();

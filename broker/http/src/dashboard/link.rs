@@ -1,4 +1,4 @@
-//! What visitors wrote, as part of an address.
+//! Escapes a visitor's input for use in a URL.
 
 /// `text` as the value of a query parameter.
 pub(super) fn encoded(text: &str) -> String {

@@ -1,6 +1,6 @@
-//! A stored message as pages show it: its payload by its contract, or why it has no such form, and as text or bytes then.
+//! A stored message as pages show it. The payload is decoded by its contract. If that fails, the page says why, and shows text or bytes.
 //!
-//! Contracts are fetched by the version that the message was accepted under, once each for a page.
+//! A page fetches each contract version once.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -71,7 +71,7 @@ pub(super) struct PageContracts {
 }
 
 impl PageContracts {
-    /// The contracts that payloads of `queue` were checked by; dead letters come from the queue that they are of.
+    /// The contracts that validated the payloads of `queue`. For dead letters they are those of the source queue.
     pub(super) fn of(queue: &str) -> PageContracts {
         PageContracts { queue: queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue).to_owned(), known: HashMap::new() }
     }
@@ -128,7 +128,7 @@ struct Body {
     note: Option<String>,
 }
 
-/// A payload as JSON by its contract; where that cannot be, as text or bytes, and why.
+/// A payload as JSON by its contract. If that fails: as text or bytes, with the reason.
 fn body(payload: &[u8], stated: u32, readable: Option<&Readable>) -> Body {
     let raw = |violation, note| {
         let (text, form) = as_text_or_bytes(payload);
@@ -136,7 +136,7 @@ fn body(payload: &[u8], stated: u32, readable: Option<&Readable>) -> Body {
     };
     let Some(readable) = readable else { return raw(None, None) };
     if let Err(violation) = readable.version.contract.validate(payload, Unknown::Accept) {
-        // Without a contract of its own a message cannot break one; it is only no example of the one that came later.
+        // The message was accepted without a contract, so it breaks none. It just does not match the contract that was registered later.
         let note = format!("It is not a {}: {}", readable.version.contract.message_type(), violation.message);
         return match stated {
             0 => raw(None, Some(note)),
@@ -210,12 +210,12 @@ fn shortened(text: &str, chars: usize) -> String {
     }
 }
 
-/// A message's id as users write it.
+/// Formats a message's id.
 pub(super) fn id_text(id: &[u8]) -> String {
     <[u8; 16]>::try_from(id).map_or_else(|_| String::new(), |id| MessageId(id).to_string())
 }
 
-/// What users write, as a message's id.
+/// Parses a message's id.
 pub(super) fn parse_id(text: &str) -> Option<Bytes> {
     text.parse::<MessageId>().ok().map(|id| Bytes::copy_from_slice(&id.0))
 }

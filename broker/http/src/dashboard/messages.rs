@@ -1,4 +1,5 @@
-//! The message browser: what a queue or stream holds, page by page from a position on, or as a search finds it. Looking leases nothing.
+//! The message browser: the messages of a queue or stream, page by page from a position, or as results of a search. Browsing leases
+//! nothing.
 
 use askama::Template;
 use axum::response::Response;
@@ -44,10 +45,10 @@ impl Sought {
 /// How far a search has come.
 struct Progress {
     looked_at: u64,
-    /// Messages that there are.
+    /// The number of all messages.
     total: u64,
     words: String,
-    /// Where it goes on; empty: it is done.
+    /// Where the search continues. Empty: it is done.
     next: String,
 }
 
@@ -105,14 +106,14 @@ pub(super) async fn messages(mut visit: Visit, QueueName(name): QueueName, Asked
     }))
 }
 
-/// Messages from a position on, and the way to the pages beside them.
+/// The messages from a position on, and the links to the neighbouring pages.
 async fn listed(
     visit: &mut Visit,
     queue: &wire::QueueInfo,
     sought: &Sought,
     is_stream: bool,
 ) -> Result<(Vec<wire::Delivered>, u64, Pager), ErrorPage> {
-    // A stream is read from the end backwards by people: what came last is what they look for.
+    // A stream opens at its end, because people look for the newest messages.
     let from = match sought.from.trim().parse() {
         Ok(from) => from,
         Err(_) if is_stream => queue.next_seq.saturating_sub(ROWS.into()).max(queue.first_seq),

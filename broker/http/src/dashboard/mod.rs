@@ -1,7 +1,7 @@
-//! The dashboard: pages for people, rendered here and readable without scripts. What a visitor does goes through /api/v1 by the modules
-//! in broker/http/assets/, and no page has a way of its own to change anything.
+//! The dashboard: pages that the server renders, and that are readable without scripts. The scripts in broker/http/assets/ make all changes
+//! through /api/v1. No page changes anything itself.
 //!
-//! A handler asks the broker through [`visit::Visit`], decides what is shown, and fills the view of a template in broker/http/templates/.
+//! A handler asks the broker through [`visit::Visit`], decides what to show, and fills a template from broker/http/templates/.
 
 mod asked;
 mod asset;
@@ -39,7 +39,7 @@ use super::HttpState;
 
 pub(super) use instead::instead_of_problems;
 
-/// The pages, for whoever has the token or a login.
+/// The pages that need the token or a login.
 pub(super) fn pages() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new()
         .routes(routes!(overview::overview))
@@ -59,7 +59,7 @@ pub(super) fn pages() -> OpenApiRouter<HttpState> {
         .routes(routes!(options::options))
 }
 
-/// What whoever is about to sign in needs.
+/// The routes that a visitor needs before signing in.
 pub(super) fn open() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(asset::asset)).routes(routes!(sign_in::sign_in))
 }

@@ -60,7 +60,7 @@ pub(super) async fn options(mut visit: Visit, QueueName(queue_name): QueueName) 
         ("Size", bytes(queue.bytes)),
     ];
     let mut shown = views(&given);
-    // The mode is settled when a queue is made; a dead letter queue retries for ever and keeps what it has.
+    // The mode is fixed when a queue is created. A dead letter queue retries without limit and keeps its messages.
     shown.retain(|option| option.name != "mode" && !(is_dlq && matches!(option.name, "on_failure" | "message_ttl_ms" | "delay_ms")));
     Ok(page(&OptionsPage {
         frame: visit.frame(format!("Options of {queue_name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
@@ -96,7 +96,7 @@ pub(super) async fn create(visit: Visit, Asked(wanted): Asked<Wanted>) -> Respon
     let config = visit.broker().config();
     let mut given = options_on_wire(&config.queue_defaults, config.schema_mode);
     if wanted.mode == "stream" {
-        // What a new stream has unless it says otherwise.
+        // The defaults of a new stream.
         given = wire::QueueOptions { mode: Some(wanted.mode), max_messages: Some(0), on_full: Some("drop-oldest".into()), ..given };
     }
     page(&CreatePage { frame: visit.frame("New queue", Section::Queues), options: views(&given) })

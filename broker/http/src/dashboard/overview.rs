@@ -1,4 +1,4 @@
-//! The first page: all queues, those in trouble first, and what the broker does right now. Without queues: how to make one.
+//! The first page: all queues, those with problems first, and the broker's current activity. Without queues it shows how to create one.
 
 use std::cmp::Reverse;
 
@@ -34,7 +34,7 @@ pub(super) struct Shown {
 
 /// A number at the top.
 pub(super) struct Figure {
-    /// What live.js knows it by.
+    /// The key by which live.js finds it.
     pub(super) key: &'static str,
     pub(super) text: &'static str,
     pub(super) value: String,
@@ -50,10 +50,10 @@ pub(super) struct Rate {
 struct Row {
     name: String,
     is_stream: bool,
-    /// Who answers calls, where there is somebody.
+    /// The responders, if there are any.
     served: String,
     worst: Option<TroubleView>,
-    /// How many troubles there are besides, and which.
+    /// How many other problems the queue has, and which.
     others: usize,
     others_text: String,
     backlog: String,
@@ -87,7 +87,7 @@ struct Overview {
     frame: Frame,
     is_empty: bool,
     may_create: bool,
-    /// Queues that there are, for live.js to see whether some have come or gone.
+    /// The number of queues. live.js uses it to notice that queues were created or deleted.
     queues: usize,
     first_steps: &'static [Step],
     summary: String,
@@ -110,7 +110,7 @@ pub(super) async fn overview(visit: Visit, Asked(shown): Asked<Shown>) -> Result
     let queues = visit.broker().stats(visit.caller(), GroupsOf::None).await.queues;
     let (known, surroundings) = (queues.len(), Surroundings::of(visit.broker()));
     let checked = check(&queues, |at| surroundings.beside(&queues[at], lately.get(&queues[at].name).copied().unwrap_or(0)));
-    // Dead letter queues are parts of those that they belong to.
+    // A dead letter queue is shown as a part of its source queue.
     let mut found: Vec<(QueueStats, Checked)> = queues.into_iter().zip(checked).filter(|(_, checked)| !checked.is_part).collect();
     let sum = |of: fn(&(QueueStats, Checked)) -> u64| count(found.iter().map(of).sum());
     let figures = [

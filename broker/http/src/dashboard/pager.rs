@@ -1,4 +1,4 @@
-//! The way from one page of a list to the next.
+//! The links between the pages of a list.
 
 /// What pager.html prints.
 #[derive(Debug, Default)]
@@ -13,7 +13,7 @@ pub(super) struct Pager {
 /// Rows of one page of a list that is known as a whole.
 pub(super) const ROWS: usize = 100;
 
-/// The part of `all` that page `number` (from 1) shows, and the way on. `link` makes the address of a page.
+/// The part of `all` on page `number` (from 1), and the links to other pages. `link` makes the URL of a page.
 pub(super) fn numbered<T>(all: Vec<T>, number: usize, link: impl Fn(usize) -> String) -> (Vec<T>, Pager) {
     let total = all.len();
     let last = total.div_ceil(ROWS).max(1);

@@ -1,4 +1,4 @@
-//! The page of one queue: what it holds and does, its groups and consumers, and why something does not move.
+//! The page of one queue: its figures, its groups and consumers, and why messages are not delivered.
 
 use askama::Template;
 use axum::response::Response;
@@ -143,7 +143,7 @@ fn group(group: wire::GroupInfo) -> GroupView {
     }
 }
 
-/// The answer to the question; without one, what the groups wait for.
+/// The explanation that the visitor has asked for. Without a question it explains what the groups wait for.
 async fn explained(visit: &mut Visit, queue: &str, question: &Question) -> Result<Vec<ExplanationView>, wire::Error> {
     let which = question.which.trim();
     let mut request = wire::Explain { queue: queue.to_owned(), ..wire::Explain::default() };
@@ -159,7 +159,7 @@ async fn explained(visit: &mut Visit, queue: &str, question: &Question) -> Resul
     Ok(explained.explanations.into_iter().map(view).collect())
 }
 
-/// Of a queue that holds nothing, since it is there to be called.
+/// The explanation for a queue that is empty because it is used for calls.
 fn of_calls(responders: Option<u64>) -> ExplanationView {
     match responders.unwrap_or(0) {
         0 => ExplanationView {

@@ -1,4 +1,4 @@
-//! The top of every page about one queue: its name, what it is, what is wrong with it, and the way to its other pages.
+//! The top of every page about one queue: its name, its kind, its problems, and the links to its other pages.
 
 use qwerq_broker::token::Right;
 use qwerq_proto::{Opcode, name, wire};
@@ -33,7 +33,7 @@ pub(super) struct TabView {
 /// What queue_head.html prints.
 pub(super) struct QueueHead {
     pub(super) name: String,
-    /// Where one came from: address and words.
+    /// The link to the parent page: its URL and its text.
     pub(super) up: (&'static str, &'static str),
     pub(super) is_stream: bool,
     pub(super) mode: String,
@@ -46,7 +46,7 @@ pub(super) struct QueueHead {
     pub(super) tabs: Vec<TabView>,
     /// Dead letters of the queue.
     pub(super) dead: u64,
-    /// Whether the visitor may change the queue and its dead letters, and its contract: what one may not do is not offered.
+    /// Whether the visitor may change the queue with its dead letters, and its contract. Pages offer only the actions that are allowed.
     pub(super) may_manage: bool,
     pub(super) may_contract: bool,
 }

@@ -1,7 +1,7 @@
-//! Searching the messages of a queue or stream: newest first, back to the oldest, by what pages show of them.
+//! Searches the messages of a queue or stream as pages show them, from the newest to the oldest.
 //!
-//! One request looks at a bounded number of messages and says where the next one goes on; `assets/search.js` asks again until it is
-//! stopped. The shard gives few messages at a time, and they are decoded on a thread that nobody waits for.
+//! One request scans a limited number of messages and says where to continue. `assets/search.js` repeats the request until it is stopped.
+//! The shard returns few messages at a time, and a separate thread decodes them.
 
 use qwerq_proto::{Opcode, wire};
 
@@ -9,7 +9,7 @@ use super::frame::ErrorPage;
 use super::message::{PageContracts, Readable, id_text, searched};
 use super::visit::Visit;
 
-/// Messages that one question to the shard is about, at most.
+/// The most messages in one request to the shard.
 const WINDOW: u64 = 200;
 
 /// Messages after which a request ends.
@@ -60,12 +60,12 @@ impl Search {
     }
 }
 
-/// Text without what makes no difference to a search: case, and the blanks between the parts of JSON.
+/// Removes what a search ignores: case, and the whitespace between JSON tokens.
 fn plain(text: &str) -> String {
     text.to_lowercase().replace("\": ", "\":").replace(", \"", ",\"")
 }
 
-/// Looks at the messages from `first` on that lie before a position, until `rows` are found or enough were looked at.
+/// Scans backwards from a position to `first`, until it has found `rows` messages or has reached the limit of a scan.
 pub(super) async fn back(
     visit: &mut Visit,
     queue: &str,
@@ -83,12 +83,12 @@ pub(super) async fn back(
         }
         let start = end.saturating_sub(width).max(first);
         let Some(window) = window(visit, queue, start, end).await? else {
-            // There is more in it than one answer holds.
+            // The window has more than one answer can hold.
             width = (width / 4).max(1);
             continue;
         };
         let window_bytes: usize = window.iter().map(|message| message.payload.len()).sum();
-        // Where messages were settled there are wide gaps, which are passed in long steps.
+        // Settled messages leave wide gaps, which the search crosses in long steps.
         width = match window.len() as u64 {
             few if few < WINDOW / 4 && window_bytes < WINDOW_BYTES => width.saturating_mul(4),
             _ => width,
@@ -126,7 +126,7 @@ pub(super) async fn peek(visit: &mut Visit, queue: &str, from_seq: u64, max: u32
     Ok(peeked.messages)
 }
 
-/// Those that are sought, newest first.
+/// The messages that match, newest first.
 async fn chosen(visit: &mut Visit, contracts: &mut PageContracts, search: &Search, messages: Vec<wire::Delivered>) -> Vec<wire::Delivered> {
     let mut readable = Vec::with_capacity(messages.len());
     for message in messages {

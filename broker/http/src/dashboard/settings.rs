@@ -1,4 +1,4 @@
-//! What this broker was started with: above all when an acknowledged message is safe.
+//! The page of the broker's settings. It begins with when an acknowledged message is durable.
 
 use askama::Template;
 use axum::response::Response;

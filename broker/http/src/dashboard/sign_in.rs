@@ -1,4 +1,4 @@
-//! Where a visitor presents the token: a page of its own, and what a visitor without a login sees in place of any other page.
+//! The sign-in page. It has its own address, and also replaces any other page for a visitor without a login.
 
 use askama::Template;
 use axum::http::{HeaderMap, StatusCode};
@@ -34,7 +34,7 @@ pub(super) async fn sign_in(headers: HeaderMap, Asked(then): Asked<Then>) -> Res
     page(&content(Look::of(&headers, false), &then.next))
 }
 
-/// The login page in place of `path`, which is gone on to afterwards.
+/// The sign-in page in place of `path`. After the login the browser continues to `path`.
 pub(super) fn in_place_of(path: &str, look: Look) -> Response {
     page_with(StatusCode::UNAUTHORIZED, &content(look, path))
 }
@@ -43,7 +43,7 @@ fn content(look: Look, next: &str) -> SignIn {
     SignIn { frame: look.bare_frame("Sign in"), next: own_path(next).to_owned() }
 }
 
-/// A path of this origin, whatever was asked for: `//host` and `/\host` are another one's.
+/// Limits the target of a redirect to a path of this origin. `//host` and `/\host` name another origin.
 fn own_path(next: &str) -> &str {
     let is_own = next.starts_with('/') && !next.starts_with("//") && !next.contains('\\') && !next.starts_with("/login");
     if is_own { next } else { "/" }

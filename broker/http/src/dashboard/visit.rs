@@ -56,7 +56,7 @@ impl Visit {
         self.caller().who.demand(right, queue).map_err(|error| self.refused(error))
     }
 
-    /// Refuses what only the node of a cluster that leads can show, where no question to the broker does.
+    /// Refuses a page on a node that does not lead. Pages that send no request to the broker need this check.
     pub(super) fn leads(&self) -> Result<(), ErrorPage> {
         match self.broker().cluster_status() {
             Some(status) if status.role != Role::Leader => Err(self.refused(status.not_leader())),
@@ -86,7 +86,7 @@ impl Visit {
         &self.state
     }
 
-    /// A version of the contract of `queue`; 0 is the active one. `None`: there is none, or nobody has it any more.
+    /// A version of the contract of `queue`. 0 is the active one. `None`: there is no such version.
     pub(super) async fn contract(&mut self, queue: &str, version: u32) -> Option<Readable> {
         let contract = self.session.broker().contracts().get(queue).filter(|_| self.caller().who.knows(queue))?;
         let version = if version == 0 { contract.active() } else { contract.version(version) }?;

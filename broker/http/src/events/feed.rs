@@ -1,4 +1,4 @@
-//! The one task that samples the broker, for as long as somebody watches.
+//! The task that samples the broker. It runs only while a client watches.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,10 +16,10 @@ use crate::trouble::{Checked, check};
 use super::Newest;
 use super::rates::{Rates, RatesOfQueue};
 
-/// Between two samples.
+/// The time between two samples.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Changes of contracts that one sample tells at most.
+/// The most changes of contracts in one sample.
 const CHANGES_MAX: usize = 100;
 
 /// The broker at one moment.
@@ -36,7 +36,7 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// The sample as somebody may see it.
+    /// The part of the sample that `who` may see.
     pub(super) fn seen_by(self: &Arc<Sample>, who: &Who) -> Arc<Sample> {
         let is_seen = |queue: &str| who.may(Right::Look, queue);
         if self.stats.queues.iter().all(|queue| is_seen(&queue.name)) && self.changes.iter().all(|change| is_seen(&change.queue)) {
@@ -61,7 +61,7 @@ pub(super) struct SchemaChange {
     pub(super) before: u32,
 }
 
-/// Where samples are to be had.
+/// The source of samples.
 #[derive(Default, Clone)]
 pub(crate) struct Feed(Arc<Mutex<Option<watch::Sender<Newest>>>>);
 
@@ -71,7 +71,7 @@ impl Feed {
         let mut running = self.lock();
         if let Some(sender) = &*running {
             let mut receiver = sender.subscribe();
-            // The one that is there is news to whoever has just come.
+            // A new subscriber has not seen the current sample yet.
             receiver.mark_changed();
             return receiver;
         }
@@ -89,7 +89,7 @@ impl Feed {
         lately.filter(|(_, count)| *count > 0).collect()
     }
 
-    /// Passes a sample on; says no, and forgets the feed, when nobody watches any more.
+    /// Publishes a sample. If nobody watches any more, it ends the feed and returns false.
     fn publish(&self, sample: Arc<Sample>) -> bool {
         let mut running = self.lock();
         let sent = running.as_ref().is_some_and(|sender| sender.send(Some(sample)).is_ok());
@@ -100,7 +100,7 @@ impl Feed {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Option<watch::Sender<Newest>>> {
-        // Nothing in here can be half done.
+        // A panic cannot leave the data inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -111,7 +111,7 @@ async fn run(feed: Feed, broker: Broker) {
     let mut sampler = Sampler::default();
     loop {
         ticks.tick().await;
-        // Each of them is told of the queues that it may see: `Sample::seen_by`.
+        // `Sample::seen_by` filters the queues for each client.
         let stats = broker.whole_stats(GroupsOf::None).await;
         let sample = sampler.sample(stats, &Surroundings::of(&broker), Instant::now().into_std());
         if !feed.publish(Arc::new(sample)) {

@@ -1,7 +1,7 @@
-//! `/api/v1/ws`: what happens, as JSON, once a second, for the dashboard and whoever else watches. docs/events.md is the reference.
+//! `/api/v1/ws`: the broker's state as JSON, once a second, for the dashboard and other clients. docs/events.md is the reference.
 //!
-//! One task samples the broker for all who watch, and none when nobody does. Each of them looks at the newest sample only: who reads
-//! slowly misses ticks and costs no memory. Read on in `feed.rs`, `rates.rs` and `view.rs`.
+//! One task samples the broker for all clients, and only while there are any. Each client gets only the newest sample, so a slow reader
+//! misses ticks and costs no memory. Read on in `feed.rs`, `rates.rs` and `view.rs`.
 
 mod feed;
 mod rates;
@@ -39,14 +39,14 @@ pub(super) async fn events(
     upgrade: WebSocketUpgrade,
 ) -> Response {
     upgrade.max_message_size(REQUEST_BYTES_MAX).max_frame_size(REQUEST_BYTES_MAX).on_upgrade(|socket| async move {
-        // However it ends, nobody is left to hear of it.
+        // The client is gone when this returns, so there is nobody to tell about an error.
         let _ = Watcher::new(socket, state, caller).run().await;
-        // It was one of the connections that there may be until now.
+        // The WebSocket has counted towards the limit of connections until now.
         drop(peer);
     })
 }
 
-/// Nothing can be said any more.
+/// The connection has ended.
 struct Gone;
 
 /// One client.
@@ -78,7 +78,7 @@ impl Watcher {
                 message = self.socket.recv() => match message {
                     Some(Ok(Message::Text(text))) => {
                         self.request(text.as_str()).await?;
-                        // What it asks for it sees at once.
+                        // The client sees the result of its request at once.
                         if greeted {
                             let sample = samples.borrow().clone();
                             self.tell(sample.as_ref(), true).await?;
@@ -102,7 +102,7 @@ impl Watcher {
         }
     }
 
-    /// Takes a request; a wrong one changes nothing and is answered.
+    /// Handles a request. An invalid one gets an error and changes nothing.
     async fn request(&mut self, text: &str) -> Result<(), Gone> {
         match Watch::parse(text) {
             Ok(watch) => {

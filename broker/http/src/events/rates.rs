@@ -17,7 +17,7 @@ pub(super) struct RatesOfQueue {
     pub(super) delivered: f64,
     pub(super) acked: f64,
     pub(super) dead_lettered: f64,
-    /// So many messages became dead letters since the rate is taken.
+    /// Messages that became dead letters within the window.
     #[serde(skip)]
     pub(super) dead_lettered_lately: u64,
 }
@@ -30,7 +30,7 @@ pub(super) struct Rates {
 }
 
 impl Rates {
-    /// Takes the counts of a moment, later than all before; gives the rates in the same order.
+    /// Adds the counts of a moment that is later than all earlier ones. Returns the rates in the same order.
     pub(super) fn advance<'a>(&mut self, now: Instant, counts: impl Iterator<Item = (&'a Arc<str>, Activity)>) -> Vec<RatesOfQueue> {
         let mut before = std::mem::take(&mut self.queues);
         let known = self.times.len();
@@ -41,11 +41,11 @@ impl Rates {
         let mut rates = Vec::new();
         for (name, activity) in counts {
             let mut samples = before.remove(name).unwrap_or_default();
-            // A count that has fallen is another queue's of the same name.
+            // If a count has fallen, the queue was deleted and created again.
             if samples.back().is_some_and(|last| last.published > activity.published || last.delivered > activity.delivered) {
                 samples.clear();
             }
-            // A queue that was not there a moment ago has had nothing then.
+            // A new queue had counts of zero at the previous sample.
             if samples.is_empty() && known > 0 {
                 samples.push_back(Activity::default());
             }
@@ -77,7 +77,7 @@ impl Rates {
     }
 }
 
-/// A tenth is as exact as anybody reads.
+/// One decimal is exact enough.
 #[expect(clippy::cast_precision_loss, reason = "a rate for people needs no 64 bits")]
 fn rounded(count: u64, seconds: f64) -> f64 {
     (count as f64 / seconds * 10.0).round() / 10.0

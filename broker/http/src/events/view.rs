@@ -30,9 +30,9 @@ const WITH_GROUPS_MAX: usize = 10;
 pub(super) struct Watch {
     /// So many queues, the busiest first.
     top: usize,
-    /// These too, whatever they do.
+    /// These queues too, even if they are idle.
     queues: BTreeSet<String>,
-    /// The groups of these as well; they need not be named twice.
+    /// The groups of these queues too. They need not be named in `queues` as well.
     groups: BTreeSet<String>,
     #[serde(skip)]
     with_groups: Vec<String>,
@@ -81,11 +81,11 @@ impl Watch {
     }
 }
 
-/// What a client is told.
+/// An event for a client.
 #[derive(Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum Event<'a> {
-    /// First, and whenever the client has asked for something else.
+    /// Sent first, and whenever the client has changed what it watches.
     Snapshot(State<'a>),
     /// Every second.
     Tick(State<'a>),
@@ -130,7 +130,7 @@ struct QueueView<'a> {
     name: &'a str,
     mode: &'static str,
     depth: u64,
-    /// What waits for a group, which is not all that a stream keeps.
+    /// Messages that wait for a group. A stream may keep more than these.
     backlog: u64,
     bytes: u64,
     ready: u64,

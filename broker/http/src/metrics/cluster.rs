@@ -6,7 +6,7 @@ use qwerq_broker::front_end::{ClusterStatus, Role};
 
 use super::page::{Page, seconds_of_ms};
 
-/// Changes of leadership, as far as looks at the status show them: one that comes and goes between two scrapes still raises the term.
+/// Counts the changes of leadership that scrapes see. A leader that comes and goes between two scrapes still raises the term.
 #[derive(Debug, Default)]
 pub(crate) struct Leaders {
     /// One more than the term that was last seen with a leader; 0: none was.
@@ -27,7 +27,7 @@ impl Leaders {
     }
 }
 
-/// All of them.
+/// Writes all families of a node.
 pub(super) fn families(page: &mut Page, status: &ClusterStatus, leaders: &Leaders) {
     page.gauge("qwerq_cluster_is_leader", "1: this node leads.", u64::from(status.role == Role::Leader));
     page.gauge("qwerq_cluster_has_leader", "1: this node knows who leads.", u64::from(status.leader.is_some()));

@@ -1,6 +1,7 @@
-//! Every family of /metrics: its name, its help and where its numbers come from.
+//! Every family of /metrics: its name, its help text and the source of its values.
 //!
-//! Names that were given once stay. docs/monitoring.md, docs/grafana-dashboard.json and docs/alerts.yml speak of them, and a test compares.
+//! A released name never changes. docs/monitoring.md, docs/grafana-dashboard.json and docs/alerts.yml use the names, and a test compares
+//! them.
 
 use std::sync::atomic::Ordering;
 
@@ -11,10 +12,10 @@ use super::cluster::{self, Leaders};
 use super::page::{Page, plain, seconds, seconds_of_ms};
 use super::process;
 
-/// Queues that are shown one by one at most, unless told otherwise; of more there are sums.
+/// By default at most this many queues are shown one by one. With more queues there are only sums.
 pub(crate) const QUEUES_ONE_BY_ONE: usize = 1_000;
 
-/// Groups that are shown one by one at most, unless told otherwise.
+/// The same limit for groups.
 const GROUPS_ONE_BY_ONE: u64 = 5_000;
 
 /// Stands for all queues, or groups, where they are not shown one by one. Nothing has this name: names begin with a letter or a digit.
@@ -111,7 +112,7 @@ fn tls(page: &mut Page, metrics: &Metrics) {
     const EXPIRY: &str = "qwerq_tls_certificate_expiry_timestamp_seconds";
     page.family(EXPIRY, "gauge", "When the certificate expires, by whom it is shown to.");
     for (peers, valid_until) in ["clients", "nodes"].into_iter().zip(&metrics.tls_valid_until) {
-        // Without one there is nothing that a rule could warn of.
+        // Without a certificate there is no expiry for an alert to warn of.
         if let valid_until @ 1.. = valid_until.get() {
             page.sample(EXPIRY, &[("peers", peers)], valid_until);
         }

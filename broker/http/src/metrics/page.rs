@@ -7,7 +7,7 @@ use qwerq_broker::metrics::{Counter, Histogram};
 /// The media type of a [`Page`].
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// A page in the making.
+/// A page of metrics that is being written.
 #[derive(Default)]
 pub(super) struct Page {
     pub(super) text: String,
