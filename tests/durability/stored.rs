@@ -7,8 +7,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use qwerq_broker::files::DiskFiles;
+use qwerq_broker::journal::{self, Batch, Journal};
+use qwerq_broker::store::{Checkpoint, Location, Payloads, RowChange, Store, StoreOptions};
 use serde_json::Value;
 
+use crate::damage::{doctor, findings, places};
 use crate::support::broker::{Broker, instead};
 use crate::support::cli::{done, with_stdin};
 use crate::support::http::ask;
@@ -176,4 +180,71 @@ fn an_older_version_opens_what_this_one_has_stored_with_its_features() {
         // And back.
         assert_eq!(snapshot(&Broker::start_by(Vec::new(), data)), stored, "killed: {kill}, and back");
     }
+}
+
+/// Keys of optional rows: one of the broker, and one of the first queue.
+const OPTIONAL_ROWS: [&[u8]; 2] = [b"Q\0\0\0\0\x80", b"history"];
+
+/// The content of optional data.
+const LATER: &[u8] = b"of a later format";
+
+/// The payloads of a checkpoint without messages.
+struct NoPayloads;
+
+impl Payloads for NoPayloads {
+    fn read(&self, _: Location, _: &mut Vec<u8>) -> std::io::Result<()> {
+        Err(std::io::ErrorKind::NotFound.into())
+    }
+}
+
+/// Adds the optional rows and an optional entry to a directory, as a later version would.
+fn add_optional_data(data: &Path) {
+    let store = Store::open(&data.join("store"), StoreOptions::default()).expect("no broker has it");
+    let applied = store.applied().expect("it is sound");
+    let rows = OPTIONAL_ROWS.map(|key| RowChange::Put { key: key.to_vec(), value: LATER.to_vec() }).into();
+    store.checkpoint(Checkpoint { rows, applied, ..Checkpoint::default() }, &NoPayloads).expect("writable");
+
+    let files = DiskFiles::open(&data.join("journal")).expect("no broker has it");
+    let options = journal::Options::new(u128::from_be_bytes(store.store_id()));
+    let mut journal = Journal::open(files, options, applied, &mut |_| Ok(())).expect("it is sound");
+    let mut batch = Batch::new();
+    batch.begin_record(0, 48);
+    // An entry begins with its version and its time.
+    batch.buffer().extend([1, 0].iter().chain(LATER));
+    batch.end_record();
+    journal.append(batch).expect("writable");
+    journal.close().expect("writable");
+}
+
+fn optional_rows(data: &Path) -> Vec<Vec<u8>> {
+    let store = Store::open(&data.join("store"), StoreOptions::default()).expect("no broker has it");
+    let mut keys = Vec::new();
+    let each = |key: &[u8], value: &[u8]| {
+        keys.extend((value == LATER).then(|| key.to_vec()));
+        Ok::<(), std::io::Error>(())
+    };
+    store.load(each).expect("it is sound");
+    keys
+}
+
+#[test]
+fn optional_data_of_a_later_format_is_skipped_and_its_rows_are_kept() {
+    let mut broker = Broker::start(&[]);
+    let data = broker.data().to_owned();
+    let publish = |broker: &Broker, text: &[u8]| assert!(Raw::hello(broker.address).publish_payloads("orders", &[text])[0].error.is_none());
+    publish(&broker, b"before");
+    assert_eq!(broker.terminate().code(), Some(0));
+    add_optional_data(&data);
+    assert!(findings(&doctor(&data, &[], 0)).is_empty());
+
+    broker.restart();
+    publish(&broker, b"after the optional entry");
+    assert_eq!(get(&broker, "/queues/orders")["depth"], 2);
+    until("a checkpoint has taken the messages over", || !places(&data.join("store"), b"after the optional entry").is_empty());
+    assert_eq!(broker.terminate().code(), Some(0));
+    assert_eq!(optional_rows(&data), OPTIONAL_ROWS);
+
+    fs::remove_dir_all(data.join("journal")).expect("removable");
+    assert!(doctor(&data, &["--repair"], 0)["set_aside"].is_string(), "the repair writes a new store");
+    assert_eq!(optional_rows(&data), OPTIONAL_ROWS);
 }

@@ -3,7 +3,7 @@
 //! Refusals have a list of their own, so that nobody can push changes out by asking for what is refused. All records are numbered in the order
 //! in which they came.
 //!
-//! Release 0.1.0 takes an entry and a row of this for a descriptor file that no contract refers to, as it does with `sightings.rs`.
+//! Commit a5a4c78 takes an entry and a row of this for a descriptor file that no contract refers to, as it does with `sightings.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

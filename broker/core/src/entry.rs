@@ -9,7 +9,7 @@ mod passed_over;
 
 use crate::audit::{self, Audited};
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
-use crate::format::Format;
+use crate::format::OPTIONAL_ENTRIES;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::options::QueueOptions;
 use crate::schema::SchemaRecord;
@@ -207,6 +207,11 @@ pub enum Body {
         /// What is to be read there.
         record: Vec<u8>,
     },
+    /// A newer version wrote an entry of an optional kind that this one does not know. Only its time is applied.
+    Skipped {
+        /// The kind byte of its record.
+        kind: u8,
+    },
 }
 
 /// Messages enter a queue, in order.
@@ -336,16 +341,6 @@ pub enum Applied {
 }
 
 impl Body {
-    /// The oldest format that holds it. While a node of the cluster reads less, it must not be proposed.
-    #[must_use]
-    pub fn format(&self) -> Format {
-        match self {
-            Body::QueueCreated { options, .. } | Body::QueueUpdated { options, .. } => options.format(),
-            Body::Token { .. } => Format::TOKENS,
-            _ => Format::FIRST,
-        }
-    }
-
     /// The kind byte of the entry's record. Numbers are never reused.
     #[must_use]
     pub fn kind(&self) -> u8 {
@@ -372,6 +367,7 @@ impl Body {
             Body::Purged { .. } => 16,
             Body::Sought { .. } => 17,
             Body::SettledThrough { .. } => 18,
+            Body::Skipped { kind } => *kind,
         }
     }
 }
@@ -415,11 +411,12 @@ impl Entry {
     /// Appends the record payload. A Publish or Moved goes through [`ItemWriter`] instead.
     ///
     /// # Panics
-    /// On [`Body::Publish`] and [`Body::Moved`].
+    /// On [`Body::Publish`], [`Body::Moved`] and [`Body::Skipped`].
     pub fn encode(&self, out: &mut Vec<u8>) {
         put_head(out, self.now);
         match &self.body {
             Body::Publish(_) | Body::Moved(_) => panic!("an entry with messages is written by ItemWriter, which has the payloads"),
+            Body::Skipped { .. } => panic!("a skipped entry is only read: its content is not kept"),
             Body::Epoch { epoch } => put_varint(out, *epoch),
             Body::Settle(settle) => settle.encode(out),
             Body::KeysForgotten { .. } | Body::WallClock { .. } => {
@@ -514,7 +511,7 @@ impl Entry {
     /// Reads a record's payload.
     ///
     /// # Errors
-    /// [`DecodeError`]; an unknown kind or version means that a newer qwer-q wrote the journal, and must stop the start.
+    /// [`DecodeError`]; an unknown version or required kind means that a newer qwer-q wrote the journal, and must stop the start.
     pub fn decode(kind: u8, payload: &[u8]) -> Result<Entry, DecodeError> {
         let from = &mut Decoder::new(payload);
         from.version("entry version", VERSION)?;
@@ -545,6 +542,7 @@ impl Entry {
             16 => Body::Purged { queue: queue(from)?, to: from.varint()?, delayed_to: from.varint()? },
             17 => Body::Sought { queue: queue(from)?, group: group(from)?, to: from.varint()? },
             18 => Body::SettledThrough { queue: queue(from)?, group: group(from)?, through: from.varint()? },
+            _ if OPTIONAL_ENTRIES.contains(&kind) => return Ok(Entry { now, body: Body::Skipped { kind } }),
             _ => return Err(DecodeError::Newer { what: "entry type", number: u64::from(kind) }),
         };
         from.finish()?;
@@ -706,7 +704,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn any_bytes_decode_or_err(kind in 0u8..40, bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..80)) {
+        fn any_bytes_decode_or_err(kind in 0u8..64, bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..80)) {
             let _ = Entry::decode(kind, &bytes);
         }
     }

@@ -1,28 +1,48 @@
-//! The formats of what is stored, in entries and rows: one number for all of it.
+//! The format: one number for all that is stored, in entries, in rows and in the store.
 //!
 //! A value is written in the oldest format that can hold it, and every format up to the newest is read. So an older version opens the
-//! directory, and an older node follows the log, as long as nobody uses what came after it. docs/adr/0027 says more.
+//! directory, and an older node follows the log, as long as nobody uses what came after it. docs/adr/0027 gives the reasons.
 //!
-//! | format | since | what it can hold that the one before cannot |
-//! |---|---|---|
-//! | 1 | 0.1.0 | |
-//! | 2 | 0.2.0 | tokens with rights |
+//! # Optional kinds
+//!
+//! A reader refuses an entry or a row of a kind that it does not know, unless the kind is in one of the ranges below. It skips those.
+//! Commits a5a4c78 and ab5d279 refuse them too. So only format 4 and later may write them, and this version writes none.
+//!
+//! Use an optional kind only for data that may be lost or stale, such as a history. Data that changes a delivery, such as a priority or
+//! a schedule, needs a required kind and a new format: a node that skipped it would deliver differently.
+
+use std::ops::RangeInclusive;
 
 use crate::codec::{DecodeError, Decoder, put_varint};
+
+/// The optional kinds of entries. Kinds from 64 on are the records of a cluster.
+pub(crate) const OPTIONAL_ENTRIES: RangeInclusive<u8> = 48..=63;
+
+/// The optional kinds of rows, by the first byte of the key.
+pub(crate) const OPTIONAL_ROWS: RangeInclusive<u8> = b'a'..=b'z';
+
+/// The optional kinds of a queue's rows, by the byte after the queue's id. Such a row is deleted with its queue.
+pub(crate) const OPTIONAL_QUEUE_ROWS: RangeInclusive<u8> = 128..=255;
 
 /// A format, by its number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Format(pub u8);
 
 impl Format {
-    /// The format of release 0.1.0.
+    /// The format of commit a5a4c78.
     pub const FIRST: Format = Format(1);
 
-    /// The first that has tokens. An older version would let everybody in, so it must not open what has some.
+    /// Tokens with rights, since commit 41785c0. An older version would let everybody in, so it must not open data with tokens.
     pub const TOKENS: Format = Format(2);
 
-    /// The newest that this version reads, and writes where it must.
-    pub const NEWEST: Format = Format::TOKENS;
+    /// A store that leaves large messages in the journal, since commit e17614b3.
+    ///
+    /// Only a node's own store has this format. No entry, row or snapshot does, so a leader never demands it of another node. It must
+    /// not: commit ab5d279 reads this format but announces 2.
+    pub const KEPT_MESSAGES: Format = Format(3);
+
+    /// The newest format that this version reads. A node announces it to the other nodes.
+    pub const NEWEST: Format = Format::KEPT_MESSAGES;
 }
 
 /// A number among others that are stored one after the other.
@@ -62,6 +82,49 @@ pub(crate) fn format(from: &mut Decoder<'_>, what: &'static str) -> Result<Forma
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Applied, Body, Entry, QueueId, QueueOptions, State, row};
+
+    /// A state with the queue 0, and no changes to write.
+    fn with_a_queue() -> State {
+        let mut state = State::default();
+        state.apply(Entry { now: 5, body: state.create_queue("orders", QueueOptions::default()) });
+        state.take_changes();
+        state
+    }
+
+    #[test]
+    fn an_entry_of_an_optional_kind_is_skipped_and_only_moves_the_clock() {
+        for kind in [48, 63] {
+            let (mut state, mut expected) = (with_a_queue(), with_a_queue());
+            // The version, the time, and content of a later format.
+            let entry = Entry::decode(kind, &[1, 9, 0xff, 0xff]).unwrap();
+            assert_eq!(entry, Entry { now: 9, body: Body::Skipped { kind } });
+            assert_eq!(state.apply(entry), Applied::Nothing);
+            expected.clock = 9;
+            assert_eq!(state.take_changes().rows, expected.take_changes().rows);
+        }
+    }
+
+    #[test]
+    fn a_row_of_an_optional_kind_is_skipped_and_no_checkpoint_changes_it() {
+        for key in [b"a".to_vec(), b"z and more".to_vec(), row::keyed(QueueId(0), 128, b""), row::keyed(QueueId(0), 255, b"more")] {
+            let mut state = with_a_queue();
+            assert_eq!(state.load(&key, b"content of a later format"), Ok(()), "{key:?}");
+            assert_eq!(state.take_changes().rows, with_a_queue().take_changes().rows, "{key:?}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_kind_that_is_not_optional_is_refused_with_its_number() {
+        let newer = |what, number: u8| DecodeError::Newer { what, number: u64::from(number) };
+        for kind in [47, 64] {
+            assert_eq!(Entry::decode(kind, &[1, 9]), Err(newer("entry type", kind)));
+        }
+        for kind in [b'Z', b'a' - 1, b'z' + 1] {
+            assert_eq!(with_a_queue().load(&[kind], b""), Err(newer("row type", kind)));
+        }
+        assert_eq!(with_a_queue().load(&row::keyed(QueueId(0), 127, b""), b""), Err(newer("queue row", 127)));
+    }
 
     #[test]
     fn a_value_is_written_in_the_oldest_format_that_holds_it() {

@@ -374,7 +374,7 @@ mod tests {
         let options = QueueOptions { schema_mode: Some(SchemaMode::Strict), mode: Mode::Stream, ..QueueOptions::default() };
         let mut bytes = Vec::new();
         options.encode(&mut bytes);
-        assert_eq!((options.format(), bytes[0]), (Format::FIRST, 1), "release 0.1.0 knows all of them");
+        assert_eq!((options.format(), bytes[0]), (Format::FIRST, 1), "commit a5a4c78 knows all of them");
         let mut from = Decoder::new(&bytes);
         assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
         from.finish().unwrap();

@@ -4,8 +4,8 @@
 //! |---|---|
 //! | `S` | shard: clock, epoch, next queue id, next group id, a 0 that was a count |
 //! | `F` hash | a descriptor file |
-//! | `F` 32 zeros | the steps of the wall clock; release 0.1.0 takes them for a file that no contract refers to |
-//! | `F` 11 zeros, 1, client, day | what is known of a client that was seen on that day; release 0.1.0 takes it for such a file as well |
+//! | `F` 32 zeros | the steps of the wall clock; commit a5a4c78 takes them for a file that no contract refers to |
+//! | `F` 11 zeros, 1, client, day | what is known of a client that was seen on that day; commit a5a4c78 takes it for such a file as well |
 //! | `F` 11 zeros, 2 or 3, time, number | a record of the audit trail, of a change or a refusal; the same is true of it |
 //! | `Q` queue `0` | queue: name, options, next_seq, active schema version |
 //! | `Q` queue `1` version | a schema version |
@@ -16,6 +16,7 @@
 //! | `Q` queue `5` due number | a delayed message |
 //! | `Q` queue `6` client | publishes that a client may send again |
 //! | `T` name | a token: a hash of its secret, and what it may do |
+//! | `a` to `z`; `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |
 //!
 //! Numbers in keys are big-endian, so that a queue's rows are neighbours and load in this order.
 
@@ -24,6 +25,7 @@ use std::sync::Arc;
 use crate::audit;
 use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::delayed::DelayedKey;
+use crate::format::{OPTIONAL_QUEUE_ROWS, OPTIONAL_ROWS};
 use crate::group::Group;
 use crate::ids::{GroupId, MessageId, QueueId};
 use crate::queue::{Queue, Remembered};
@@ -204,7 +206,7 @@ impl State {
     /// Takes in one row, at start. Rows come in the order of their keys; [`State::loaded`] follows the last.
     ///
     /// # Errors
-    /// [`DecodeError`] when the row is corrupt or from a newer version.
+    /// [`DecodeError`] when the row is corrupt, or a newer version wrote it and its kind is not optional.
     pub fn load(&mut self, key: &[u8], value: &[u8]) -> Result<(), DecodeError> {
         let mut at = Decoder::new(key);
         let mut from = Decoder::new(value);
@@ -229,6 +231,9 @@ impl State {
             b'Q' => {
                 let id = QueueId(u32::from_be_bytes(at.array()?));
                 let part = at.byte()?;
+                if OPTIONAL_QUEUE_ROWS.contains(&part) {
+                    return Ok(());
+                }
                 if part == 0 {
                     let queue = Queue::decode(id, &mut from)?;
                     self.names.insert(Arc::clone(&queue.name), id);
@@ -242,6 +247,7 @@ impl State {
                 let name = std::str::from_utf8(at.rest()).map_err(|_| DecodeError::Utf8)?;
                 self.tokens.insert(name.into(), from.rest().into());
             }
+            other if OPTIONAL_ROWS.contains(&other) => return Ok(()),
             other => return Err(DecodeError::Newer { what: "row type", number: u64::from(other) }),
         }
         from.finish()

@@ -1,7 +1,7 @@
 //! Which clients were seen on which day, so that a broker knows them after a restart, and the next leader does. What is kept of a client is
 //! the shell's: here it is bytes.
 //!
-//! Release 0.1.0 takes an entry and a row of this for a descriptor file that no contract refers to. It notes no clients itself, which shows in
+//! Commit a5a4c78 takes an entry and a row of this for a descriptor file that no contract refers to. It notes no clients itself, which shows in
 //! the epochs: then they are known from now on only.
 
 use std::collections::BTreeMap;
@@ -138,7 +138,7 @@ impl Sightings {
     /// Takes in a row, at start.
     pub(crate) fn load(&mut self, (client, day): (ClientKey, u32), from: &mut Decoder<'_>) -> Result<(), DecodeError> {
         if is_watch(&client) {
-            // Release 0.1.0 has stored what the entry says, which is nothing.
+            // Commit a5a4c78 has stored what the entry says, which is nothing.
             if !from.is_empty() {
                 from.version("sightings version", VERSION)?;
                 self.watch = Some((from.varint()?, from.varint()?));

@@ -262,6 +262,7 @@ impl State {
                 self.audit.add(now, what, number, record);
                 Applied::Nothing
             }
+            Body::Skipped { .. } => Applied::Nothing,
         }
     }
 

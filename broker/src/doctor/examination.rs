@@ -326,6 +326,10 @@ impl Examination {
     /// Applies an entry whose payload begins at `position` of the journal.
     fn replay_entry(&mut self, kind: u8, payload: &[u8], position: Position, is_sound: bool) {
         let Ok(Entry { now, mut body }) = Entry::decode(kind, payload) else { return self.cannot_decode() };
+        if !is_sound && matches!(body, Body::Skipped { .. }) {
+            // The damage may be in the kind.
+            return self.cannot_decode();
+        }
         if let Body::Epoch { epoch } = &mut body
             && self.mark.is_some()
         {

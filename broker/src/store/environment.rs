@@ -4,7 +4,7 @@
 //!
 //! | table | key | value |
 //! |---|---|---|
-//! | `meta` | `format` | u32 |
+//! | `meta` | `format` | u32: the [`Format`] of these tables, 1 or 3. The core checks the format of each row |
 //! | | `store-id` | 16 random bytes, made at creation |
 //! | | `applied` | term u64, index u64, journal checksum u32 |
 //! | | `journal` | nothing: there has been a journal. Stores of the first release get it at their next start |
@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvOpenOptions, MdbError, RoTxn, RwTxn, WithoutTls};
+use qwerq_core::Format;
 
 use super::address_space;
 use super::dir_lock::{DirLock, denied};
@@ -34,11 +35,8 @@ use crate::files::wait;
 /// LMDB's file.
 pub(crate) const FILE: &str = "data.mdb";
 
-/// The newest format that this program reads. Messages may stay in the journal with it.
-pub(super) const FORMAT: u32 = 3;
-
-/// The format of a store that has all messages itself. There is no format 2 of the store.
-const FIRST_FORMAT: u32 = 1;
+/// The newest format that this program reads, as `meta` stores it.
+pub(super) const NEWEST_FORMAT: u32 = Format::NEWEST.0 as u32;
 
 pub(super) type Table = Database<'static, Bytes, Bytes>;
 
@@ -95,7 +93,7 @@ impl Environment {
             if meta.get(txn, FORMAT_KEY)?.is_none() {
                 sync_dirs(dir)?;
                 let id: [u8; 16] = rand::random();
-                put_sealed(meta, txn, FORMAT_KEY, &FIRST_FORMAT.to_le_bytes())?;
+                put_sealed(meta, txn, FORMAT_KEY, &u32::from(Format::FIRST.0).to_le_bytes())?;
                 put_sealed(meta, txn, STORE_ID_KEY, &id)?;
                 put_sealed(meta, txn, APPLIED_KEY, &applied_bytes(Applied::default()))?;
             }
@@ -143,7 +141,7 @@ impl Environment {
     /// Writes down the oldest format that holds what there is, so that older programs read the store while they can.
     pub(super) fn put_oldest_format(&self, txn: &mut RwTxn<'_>) -> Result<(), StoreError> {
         let is_first = self.kept.is_empty(txn).map_err(|error| self.fail(error))?;
-        let format = if is_first { FIRST_FORMAT } else { FORMAT };
+        let format = u32::from(if is_first { Format::FIRST } else { Format::KEPT_MESSAGES }.0);
         if self.format(txn)? != format {
             put_sealed(self.meta, txn, FORMAT_KEY, &format.to_le_bytes()).map_err(|error| self.fail(error))?;
         }
@@ -226,8 +224,8 @@ fn refuse_newer(dir: &Path, env: &Env<WithoutTls>) -> Result<(), StoreError> {
     };
     let txn = env.read_txn().map_err(fail)?;
     let found = u32::from_le_bytes(read_meta(dir, meta, &txn, FORMAT_KEY)?);
-    if found > FORMAT {
-        return Err(StoreError::NewerFormat { path: dir.to_owned(), found, supported: FORMAT });
+    if found > NEWEST_FORMAT {
+        return Err(StoreError::NewerFormat { path: dir.to_owned(), found, supported: NEWEST_FORMAT });
     }
     Ok(())
 }

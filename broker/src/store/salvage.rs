@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use super::block_salvage::{BlockEntry, Damaged, read_block};
-use super::environment::{APPLIED_KEY, FILE, FORMAT, FORMAT_KEY, JOURNAL_KEY, STORE_ID_KEY, applied_from, has_nothing};
+use super::environment::{APPLIED_KEY, FILE, FORMAT_KEY, JOURNAL_KEY, NEWEST_FORMAT, STORE_ID_KEY, applied_from, has_nothing};
 use super::pages::{Commit, Entry, read_all};
 use super::removal::is_removed;
 use super::{Applied, Location, MessageKey};
@@ -101,7 +101,9 @@ impl<'a> StoreSalvage<'a> {
         let Some(row) = unsealed(entry.key, entry.value) else { return };
         match (entry.table, row.key.as_slice()) {
             (b"removed", _) => drop(self.removed.insert(row.key, row.value)),
-            (b"meta", FORMAT_KEY) => self.head.is_newer = row.value.try_into().is_ok_and(|format| u32::from_le_bytes(format) > FORMAT),
+            (b"meta", FORMAT_KEY) => {
+                self.head.is_newer = row.value.try_into().is_ok_and(|format| u32::from_le_bytes(format) > NEWEST_FORMAT)
+            }
             (b"meta", STORE_ID_KEY) => self.head.id = row.value.try_into().ok().map(u128::from_be_bytes),
             (b"meta", JOURNAL_KEY) => self.head.has_journal = true,
             (b"meta", APPLIED_KEY) => self.head.applied = row.value.try_into().ok().map(applied_from),

@@ -406,11 +406,11 @@ fn a_newer_format_is_refused_untouched() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let mut txn = store.environment.write().unwrap();
-    store.environment.put_format(&mut txn, environment::FORMAT + 1).unwrap();
+    store.environment.put_format(&mut txn, environment::NEWEST_FORMAT + 1).unwrap();
     txn.commit().unwrap();
     drop(store);
     let error = Store::open(dir.path(), StoreOptions::default()).unwrap_err().to_string();
-    let (found, known) = (environment::FORMAT + 1, environment::FORMAT);
+    let (found, known) = (environment::NEWEST_FORMAT + 1, environment::NEWEST_FORMAT);
     let expected = format!("has format {found}, this program knows up to {known}");
     assert!(error.contains(&expected), "{error}");
 }

@@ -1,7 +1,7 @@
-//! Entries that came after release 0.1.0 and of which nothing depends on being applied by every version. They are written as settlements of
-//! a group that no queue has: 0.1.0 reads those and passes over them, so it can still open the directory, and be a node of the cluster.
+//! Two entries that are written as settlements of a group that no queue has. Commit a5a4c78 reads such a settlement and ignores it, so it
+//! can still open the directory and be a node of the cluster.
 //!
-//! What must be applied by everybody is no case for this: it gets a kind of its own.
+//! Add no entry here. A new entry that a reader may skip gets an optional kind: see `format.rs`.
 
 use super::{Body, Settle};
 use crate::ids::{GroupId, QueueId};

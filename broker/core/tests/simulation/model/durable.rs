@@ -79,7 +79,7 @@ impl Model {
                 Applied::Nothing
             }
             // It says nothing of messages.
-            Body::ClientSeen { .. } | Body::ClientsWatched | Body::Audited { .. } => Applied::Nothing,
+            Body::ClientSeen { .. } | Body::ClientsWatched | Body::Audited { .. } | Body::Skipped { .. } => Applied::Nothing,
             Body::Token { .. } => Applied::Token,
             Body::SchemaFile { .. }
             | Body::SchemaVersion { .. }
