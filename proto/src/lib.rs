@@ -1,8 +1,8 @@
 //! All that two QWER-Q processes must agree on: opcodes, frames, messages and error codes, and the options of a queue with the way in which
 //! users write them.
 //!
-//! The crate knows no socket, no clock and no broker. `docs/protocol.md` is the reference in prose, with test vectors that
-//! `tests/vectors.rs` reads from it. Read on in [`frame`], then [`wire`].
+//! The crate knows no socket, no clock and no broker. `docs/protocol.md` is the reference in prose, and `tests/vectors.md` has the
+//! test vectors. Read on in [`frame`], then [`opcode`] and [`wire`].
 
 pub mod duration;
 pub mod error;

@@ -1,4 +1,4 @@
-//! The tables of docs/protocol.md: opcodes from `src/opcode.rs`, messages from the comments of wire.proto, and the options of a queue from
+//! The tables of docs/protocol.md: opcodes from `src/opcode/table.rs`, messages from the comments of wire.proto, and the options of a queue from
 //! `src/queue_option.rs`. `cargo xtask bless` rewrites them.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use qwerq_proto::{ErrorCode, Opcode};
 
 use crate::support;
 
-const OPCODES: &str = "<!-- Made from proto/src/opcode.rs by `cargo xtask bless`. -->\n";
+const OPCODES: &str = "<!-- Made from proto/src/opcode/table.rs by `cargo xtask bless`. -->\n";
 const MESSAGES: &str = "<!-- Made from proto/proto/qwerq/v1/wire.proto by `cargo xtask bless`. -->\n";
 
 #[test]

@@ -13,73 +13,21 @@ use crate::support;
 const LIMIT: u32 = 16 << 20;
 const VECTORS: &str = include_str!("vectors.md");
 
-/// The name of the message that `opcode` carries, and `payload` decoded as that type and encoded again.
-fn through_type(opcode: Opcode, payload: &[u8]) -> (&'static str, Vec<u8>) {
-    macro_rules! through {
-        ($name:ident) => {{
-            let message = wire::$name::decode(payload).unwrap_or_else(|e| panic!("{}: {e}", opcode.name()));
-            (stringify!($name), message.encode_to_vec())
-        }};
-    }
-    match opcode {
-        Opcode::Publish => through!(Publish),
-        Opcode::PublishAck => through!(PublishAck),
-        Opcode::Consume => through!(Consume),
-        Opcode::ConsumeAck => through!(ConsumeAck),
-        Opcode::Message => through!(Deliver),
-        Opcode::Ack | Opcode::Nack | Opcode::Release | Opcode::Reject | Opcode::ExtendVisibility => through!(Settle),
-        Opcode::Settled | Opcode::ExtendVisibilityAck => through!(Settled),
-        Opcode::Error => through!(Error),
-        Opcode::Heartbeat => through!(Heartbeat),
-        Opcode::Unsubscribe => through!(Unsubscribe),
-        Opcode::SubscriptionEnded => through!(SubscriptionEnded),
-        Opcode::Done => through!(Done),
-        Opcode::SchemaRegister => through!(SchemaRegister),
-        Opcode::SchemaGet => through!(SchemaGet),
-        Opcode::SchemaResponse => through!(SchemaResponse),
-        Opcode::SchemaChanged => through!(SchemaChanged),
-        Opcode::SchemaList => through!(SchemaList),
-        Opcode::SchemaListResponse => through!(SchemaListResponse),
-        Opcode::Call => through!(Call),
-        Opcode::CallResponse => through!(CallResponse),
-        Opcode::QueueList => through!(QueueList),
-        Opcode::QueueListResponse => through!(QueueListResponse),
-        Opcode::Hello => through!(Hello),
-        Opcode::HelloAck => through!(HelloAck),
-        Opcode::Seek | Opcode::GroupCreate | Opcode::GroupDelete => through!(GroupRequest),
-        Opcode::CommitOffset => through!(CommitOffset),
-        Opcode::Credit => through!(Credit),
-        Opcode::Fetch => through!(Fetch),
-        Opcode::Fetched => through!(Fetched),
-        Opcode::Cancel => through!(Cancel),
-        Opcode::GoAway => through!(GoAway),
-        Opcode::QueueCreate => through!(QueueCreate),
-        Opcode::QueueUpdate => through!(QueueUpdate),
-        Opcode::QueueDelete | Opcode::QueueInfo | Opcode::QueuePurge => through!(QueueName),
-        Opcode::QueueInfoResponse => through!(QueueInfo),
-        Opcode::QueuePurged => through!(Purged),
-        Opcode::Peek => through!(Peek),
-        Opcode::Explain => through!(Explain),
-        Opcode::Explained => through!(Explained),
-        Opcode::DeadLetters | Opcode::DeadLettersPurge => through!(DeadLetters),
-        Opcode::Redrive => through!(Redrive),
-        Opcode::Redriven => through!(Redriven),
-        Opcode::SchemaActivate | Opcode::SchemaRetire => through!(SchemaSelect),
-        Opcode::SchemaDelete => through!(QueueName),
-        Opcode::SchemaClients => through!(QueueName),
-        Opcode::SchemaClientsResponse => through!(SchemaClients),
-        Opcode::Audit => through!(Audit),
-        Opcode::AuditRecords => through!(AuditRecords),
-        Opcode::ClusterStatus => through!(ClusterStatus),
-        Opcode::ClusterStatusResponse => through!(ClusterStatusResponse),
-        Opcode::ClusterChange => through!(ClusterChange),
-        Opcode::TokenCreate => through!(TokenCreate),
-        Opcode::TokenRotate => through!(TokenRotate),
-        Opcode::TokenRevoke => through!(TokenRevoke),
-        Opcode::TokenList => through!(TokenList),
-        Opcode::TokenListResponse => through!(TokenListResponse),
-    }
+macro_rules! through_type {
+    ($($section:ident {
+        $($name:ident = $value:literal, $text:literal, $sender:ident, $message:ident $(-> $reply:ident)? $({ $($facts:tt)* })?;)*
+    })*) => {
+        /// `payload`, decoded as the type that `opcode` carries and encoded again.
+        fn through_type(opcode: Opcode, payload: &[u8]) -> Vec<u8> {
+            let encoded = match opcode {
+                $($(Opcode::$name => wire::$message::decode(payload).map(|message| message.encode_to_vec()),)*)*
+            };
+            encoded.unwrap_or_else(|error| panic!("{}: {error}", opcode.name()))
+        }
+    };
 }
+
+qwerq_proto::opcode_table!(through_type);
 
 /// A fenced block whose first line is `kind key=value...`.
 struct Block<'a> {
@@ -113,8 +61,9 @@ fn bytes_of_hex(text: &str) -> Vec<u8> {
 
 #[test]
 fn every_opcode_names_the_message_that_it_carries() {
+    let pool = support::pool();
     for opcode in Opcode::ALL {
-        assert_eq!(opcode.message(), through_type(*opcode, &[]).0);
+        assert!(pool.get_message_by_name(&format!("qwerq.v1.{}", opcode.message())).is_some(), "{}", opcode.name());
     }
 }
 
@@ -137,7 +86,7 @@ fn every_opcode_has_a_vector_and_every_vector_is_what_the_code_speaks() {
         let correlated = block.attributes.get("correlated").map(|id| id.parse().expect("a request id"));
         assert_eq!(frame.request_id, correlated, "{name}");
 
-        let (message, encoded) = through_type(opcode, &frame.payload);
+        let (message, encoded) = (opcode.message(), through_type(opcode, &frame.payload));
         let mut again = Vec::new();
         encode_payload_frame(&mut again, opcode, frame.request_id, &encoded);
         assert_eq!(again, bytes, "{name}: encoded again");

@@ -132,30 +132,8 @@ fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         }
         Opcode::Unsubscribe => raw.send(opcode, id, &wire::Unsubscribe { subscription: 7, keep_leases: false }),
         Opcode::Hello | Opcode::Heartbeat | Opcode::Credit | Opcode::Cancel | Opcode::CallResponse => return false,
-        // The broker says these.
-        Opcode::PublishAck
-        | Opcode::Message
-        | Opcode::Error
-        | Opcode::ExtendVisibilityAck
-        | Opcode::ConsumeAck
-        | Opcode::Settled
-        | Opcode::Done
-        | Opcode::SchemaResponse
-        | Opcode::SchemaChanged
-        | Opcode::SchemaListResponse
-        | Opcode::QueueListResponse
-        | Opcode::HelloAck
-        | Opcode::Fetched
-        | Opcode::SubscriptionEnded
-        | Opcode::GoAway
-        | Opcode::QueueInfoResponse
-        | Opcode::QueuePurged
-        | Opcode::Explained
-        | Opcode::Redriven
-        | Opcode::SchemaClientsResponse
-        | Opcode::ClusterStatusResponse
-        | Opcode::TokenListResponse
-        | Opcode::AuditRecords => return false,
+        _ if opcode.sender() == "broker" => return false,
+        _ => panic!("add a request of {} for the queue `orders`", opcode.name()),
     }
     true
 }

@@ -1,16 +1,17 @@
 //! From a frame to a command: decode the message that the opcode demands, check payloads, hand it to the shard.
+//!
+//! This module does not know which right a request needs. Read on in `session/request.rs`, which makes the requests of their table.
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::Bytes;
-use prost::Message;
+use prost::{DecodeError, Message};
 use qwerq_core::SessionId;
 use qwerq_proto::{ErrorCode, Frame, Opcode, encode_frame, wire};
 use tokio::sync::oneshot;
 
 use crate::limits::{ALLOWANCE_BYTES, ITEM_MEMORY_BYTES, PUBLISH_ITEMS_MAX, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
-use crate::session::{self, Asker, Caller, Room, Window};
+use crate::session::{Asker, Caller, Encoded, Operation, Request, Room, Window};
 use crate::shard::{ActivateCommand, Check, Command, Protected, PublishCommand, RegisterCommand, Traced, compare};
 use crate::traces::{Context, TRACEPARENT};
 use qwerq_contracts::Contract;
@@ -51,17 +52,20 @@ struct Ask<'a> {
 }
 
 impl Ask<'_> {
-    /// Reads the message that the opcode demands, and asks whether its caller may ask that.
-    fn read<M: Message + Default + session::Request>(self, payload: Bytes) -> Result<(Asker, M), Refused> {
-        let message = decode(self.opcode, payload)?;
-        Ok((self.permit(&message)?, message))
+    /// Decodes a request, and checks that its caller may make it.
+    #[inline]
+    fn read<M>(self, request: Encoded<M>) -> Result<(Asker, M), Refused> {
+        let message = (request.decode)(request.payload).map_err(|error| self.malformed(&error))?;
+        match self.client.caller.permit((self.client.session, self.request_id), (request.claim)(&message)) {
+            Ok(asker) => Ok((asker, message)),
+            Err(error) if error.known_code() == Some(ErrorCode::Unauthorized) => Err(Refused::Connection(error)),
+            Err(error) => Err(Refused::Request(error)),
+        }
     }
 
-    fn permit(self, request: &impl session::Request) -> Result<Asker, Refused> {
-        let permitted = self.client.caller.permit((self.client.session, self.request_id), self.opcode, request);
-        permitted.map_err(|error| {
-            if error.known_code() == Some(ErrorCode::Unauthorized) { Refused::Connection(error) } else { Refused::Request(error) }
-        })
+    fn malformed(self, error: &DecodeError) -> wire::Error {
+        let name = self.opcode.name();
+        ErrorCode::MalformedMessage.with(format!("the payload of {name} does not decode: {error}")).detail("opcode", name)
     }
 }
 
@@ -102,128 +106,93 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
     if matches!(opcode, Opcode::Call | Opcode::CallResponse) && payload.len() as u64 > ALLOWANCE_BYTES {
         shared.budget.answers.until_not_full().await;
     }
-    let command = match opcode {
-        Opcode::Publish => return publish(shared, ask, payload, room, received).await,
-        Opcode::Heartbeat => Command::Heartbeat(session),
-        Opcode::Ack | Opcode::Nack | Opcode::Reject | Opcode::Release | Opcode::ExtendVisibility => {
-            let (asker, settle) = ask.read(payload)?;
+    let Some(request) = Request::of(opcode, payload) else {
+        let text = format!("{} is not a request", opcode.name());
+        return Err(Refused::Request(ErrorCode::Unsupported.with(text).detail("opcode", opcode as u8)));
+    };
+    // No `_` arm: a new row of the table must get a handler.
+    let command = match request {
+        Request::Publish(request) => return publish(shared, ask, request, room, received).await,
+        Request::Heartbeat(_) => Command::Heartbeat(session),
+        Request::Ack(request)
+        | Request::Nack(request)
+        | Request::Reject(request)
+        | Request::Release(request)
+        | Request::ExtendVisibility(request) => {
+            let (asker, settle) = ask.read(request)?;
             Command::Settle(asker, opcode, settle)
         }
-        Opcode::Call => {
-            let (asker, call) = ask.read(payload)?;
+        Request::Call(request) => {
+            let (asker, call) = ask.read(request)?;
             return Ok(shared.calls.call(asker.session, asker.request_id, call)?);
         }
-        Opcode::CallResponse => {
-            let (asker, response) = ask.read(payload)?;
+        Request::CallResponse(request) => {
+            let (asker, response) = ask.read(request)?;
             shared.calls.respond(asker.session, asker.request_id, response);
             return Ok(());
         }
-        Opcode::Consume => {
-            let (asker, consume) = ask.read(payload)?;
+        Request::Consume(request) => {
+            let (asker, consume) = ask.read(request)?;
             Command::Consume(asker, Box::new(consume))
         }
-        Opcode::Fetch => {
-            let (asker, fetch) = ask.read(payload)?;
+        Request::Fetch(request) => {
+            let (asker, fetch) = ask.read(request)?;
             Command::Fetch(asker, Box::new(may_wait(asker, fetch)?))
         }
-        Opcode::Cancel => {
-            let (_, cancel) = ask.read::<wire::Cancel>(payload)?;
-            // What is no call is a fetch; what is neither has its reply on the way.
+        Request::Cancel(request) => {
+            let (_, cancel) = ask.read(request)?;
+            // If it names no call, it names a fetch, or a request whose reply is on its way.
             if shared.calls.cancel(session, cancel) {
                 return Ok(());
             }
             Command::Cancel(session, cancel)
         }
-        Opcode::Credit => Command::Credit(session, ask.read(payload)?.1),
-        Opcode::Unsubscribe => of_two(Command::Unsubscribe, ask.read(payload)?),
-        Opcode::QueueCreate => {
-            let (asker, create) = ask.read(payload)?;
-            Command::QueueCreate(asker, Box::new(create))
+        Request::Credit(request) => Command::Credit(session, ask.read(request)?.1),
+        Request::Unsubscribe(request) => {
+            let (asker, unsubscribe) = ask.read(request)?;
+            Command::Unsubscribe(asker, unsubscribe)
         }
-        Opcode::QueueUpdate => {
-            let (asker, update) = ask.read(payload)?;
-            Command::QueueUpdate(asker, Box::new(update))
-        }
-        Opcode::QueueDelete => of_queue(Command::QueueDelete, ask.read(payload)?),
-        Opcode::QueueInfo => of_queue(Command::QueueInfo, ask.read(payload)?),
-        Opcode::QueuePurge => of_queue(Command::QueuePurge, ask.read(payload)?),
-        Opcode::QueueList => return look(shared, of_two(Command::QueueList, ask.read(payload)?)).await,
-        Opcode::Audit => return look(shared, of_two(Command::Audit, ask.read(payload)?)).await,
-        Opcode::GroupCreate => of_two(Command::GroupCreate, ask.read(payload)?),
-        Opcode::GroupDelete => of_two(Command::GroupDelete, ask.read(payload)?),
-        Opcode::SchemaRegister => {
-            let (asker, register) = ask.read(payload)?;
+        Request::SchemaRegister(request) => {
+            let (asker, register) = ask.read(request)?;
             return Ok(register_schema(shared, asker, register).await?);
         }
-        Opcode::SchemaGet => return look(shared, of_two(Command::SchemaGet, ask.read(payload)?)).await,
-        Opcode::SchemaActivate => {
-            let (asker, select) = ask.read(payload)?;
+        Request::SchemaActivate(request) => {
+            let (asker, select) = ask.read(request)?;
             return Ok(activate_schema(shared, asker, select).await?);
         }
-        Opcode::SchemaRetire => of_two(Command::SchemaRetire, ask.read(payload)?),
-        Opcode::SchemaClients => of_queue(Command::SchemaClients, ask.read(payload)?),
-        Opcode::SchemaDelete => of_queue(Command::SchemaDelete, ask.read(payload)?),
-        Opcode::SchemaList => return look(shared, of_two(Command::SchemaList, ask.read(payload)?)).await,
-        Opcode::Explain => {
-            if ask.request_id.is_none() {
-                return Err(ErrorCode::CorrelationRequired.with("EXPLAIN must carry a request id; set the flag CORRELATED").into());
-            }
-            of_two(Command::Explain, ask.read(payload)?)
-        }
-        Opcode::Peek => return look(shared, of_two(Command::Peek, ask.read(payload)?)).await,
-        Opcode::Seek => of_two(Command::Seek, ask.read(payload)?),
-        Opcode::CommitOffset => of_two(Command::CommitOffset, ask.read(payload)?),
-        Opcode::DeadLetters => return look(shared, of_two(Command::DeadLetters, ask.read(payload)?)).await,
-        Opcode::Redrive => of_two(Command::Redrive, ask.read(payload)?),
-        Opcode::DeadLettersPurge => of_two(Command::DeadLettersPurge, ask.read(payload)?),
-        Opcode::ClusterStatus => {
-            let (asker, _) = ask.read::<wire::ClusterStatus>(payload)?;
-            cluster::status(shared, asker);
+        Request::ClusterStatus(request) => {
+            cluster::status(shared, ask.read(request)?.0);
             return Ok(());
         }
-        Opcode::ClusterChange => {
-            let (asker, change) = ask.read(payload)?;
+        Request::ClusterChange(request) => {
+            let (asker, change) = ask.read(request)?;
             return Ok(cluster::change(shared, asker, &client.caller, change)?);
         }
-        Opcode::TokenCreate => of_two(Command::TokenCreate, ask.read(payload)?),
-        Opcode::TokenRotate => of_two(Command::TokenRotate, ask.read(payload)?),
-        Opcode::TokenRevoke => of_two(Command::TokenRevoke, ask.read(payload)?),
-        Opcode::TokenList => Command::TokenList(ask.read::<wire::TokenList>(payload)?.0),
-        Opcode::Hello => return Err(ErrorCode::HelloRequired.with("HELLO is the first frame of a connection, and only the first").into()),
-        _ => {
-            let text = format!("{} is not a request", opcode.name());
-            return Err(Refused::Request(ErrorCode::Unsupported.with(text).detail("opcode", opcode as u8)));
+        Request::Hello(_) => {
+            return Err(ErrorCode::HelloRequired.with("HELLO is the first frame of a connection, and only the first").into());
+        }
+        Request::Operation(request) => {
+            if opcode == Opcode::Explain && ask.request_id.is_none() {
+                return Err(ErrorCode::CorrelationRequired.with("EXPLAIN must carry a request id; set the flag CORRELATED").into());
+            }
+            let (asker, operation) = ask.read(request)?;
+            if operation.has_large_reply() {
+                return wait_for_large_reply(shared, asker, operation).await;
+            }
+            Command::Operation(asker, operation)
         }
     };
     shared.send(command);
     Ok(())
 }
 
-/// A command that takes the request as it is.
-fn of_two<M>(command: fn(Asker, M) -> Command, (asker, message): (Asker, M)) -> Command {
-    command(asker, message)
-}
-
-/// A command that takes the name of a queue.
-fn of_queue(command: fn(Asker, String) -> Command, (asker, queue): (Asker, wire::QueueName)) -> Command {
-    command(asker, queue.name)
-}
-
 /// Asks for something that may be large, and returns when the answer is made: what follows on this connection waits for it.
-async fn look(shared: &Shared, command: Command) -> Result<(), Refused> {
+async fn wait_for_large_reply(shared: &Shared, asker: Asker, operation: Box<Operation>) -> Result<(), Refused> {
     let (taken, made) = oneshot::channel();
-    shared.send(Command::LargeReply(Box::new(command), taken));
+    shared.send(Command::LargeReply(asker, operation, taken));
     // The shard drops the sender when the answer is made, and when it ends.
     let _ = made.await;
     Ok(())
-}
-
-fn decode<M: Message + Default>(opcode: Opcode, payload: Bytes) -> Result<M, wire::Error> {
-    M::decode(payload).map_err(|error| {
-        ErrorCode::MalformedMessage
-            .with(format!("the payload of {} does not decode: {error}", opcode.name()))
-            .detail("opcode", opcode.name())
-    })
 }
 
 /// A FETCH that waits would hold up the replies behind it, unless it is correlated.
@@ -246,16 +215,22 @@ fn answer(shared: &Shared, (session, request_id): (SessionId, Option<u32>), opco
     shared.send(Command::Reply { session, frames });
 }
 
-async fn publish(shared: &Shared, ask: Ask<'_>, payload: Bytes, room: Option<Room>, received: Instant) -> Result<(), Refused> {
+async fn publish(
+    shared: &Shared,
+    ask: Ask<'_>,
+    request: Encoded<wire::Publish>,
+    room: Option<Room>,
+    received: Instant,
+) -> Result<(), Refused> {
     let too_many = |items: usize| {
         let text = format!("{items} items, at most {PUBLISH_ITEMS_MAX} fit one PUBLISH");
         Err(Refused::Request(ErrorCode::InvalidArgument.with(text)))
     };
-    let items = items_of(&payload);
+    let items = items_of(&request.payload);
     if items > PUBLISH_ITEMS_MAX {
         return too_many(items);
     }
-    let bytes = payload.len() as u64;
+    let bytes = request.payload.len() as u64;
     let Some(mut place) = ask.client.window.enter(bytes, PUBLISH_WINDOW_REQUESTS, u64::from(PUBLISH_WINDOW_BYTES)) else {
         let text =
             format!("more than {PUBLISH_WINDOW_REQUESTS} requests or {PUBLISH_WINDOW_BYTES} bytes are unanswered; wait for PUBLISH_ACKs");
@@ -267,7 +242,7 @@ async fn publish(shared: &Shared, ask: Ask<'_>, payload: Bytes, room: Option<Roo
         Some(room) => place.keep(room, memory),
         None => place.take_room(&shared.budget.requests, memory).await,
     }
-    let (asker, publish) = ask.read::<wire::Publish>(payload)?;
+    let (asker, publish) = ask.read(request)?;
     // Fields that this version does not know may have hidden some.
     if publish.items.len() > PUBLISH_ITEMS_MAX {
         return too_many(publish.items.len());
@@ -419,6 +394,8 @@ async fn checked(shared: &Arc<Shared>, asker: Asker, own: Option<Candidate>, com
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     #[test]

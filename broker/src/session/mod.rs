@@ -9,6 +9,7 @@ mod caller;
 mod headers;
 mod outbox;
 mod permission;
+mod request;
 mod subscription;
 mod window;
 
@@ -17,6 +18,7 @@ pub use caller::{Caller, Way};
 pub(crate) use headers::{RESERVED_HEADER, check_headers};
 pub use outbox::Outbox;
 pub(crate) use outbox::{DirectWrite, Fence};
-pub use permission::{Asker, Need, Request, need};
+pub use permission::{Asker, Claim, Need};
+pub use request::{Action, Encoded, Operation, Request};
 pub(crate) use subscription::wire_number;
 pub use window::{Place, Window};

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::files::{DiskFiles, Files};
 use crate::journal::{JournalError, Spare, Synced};
 use crate::metrics::{GroupsOf, QueueStats, Stats};
-use crate::session::{Asker, Caller, Outbox, Place};
+use crate::session::{Asker, Caller, Operation, Outbox, Place};
 use crate::store::{Checkpoint, Checkpointed, StoreError};
 use qwerq_contracts::Contract;
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict};
@@ -153,7 +153,7 @@ pub enum Command {
     /// The shard drops the sender when it reaches this command. So a connection learns that its earlier commands are handled.
     Mark(oneshot::Sender<()>),
     /// A request whose answer may be large. It waits until there is room for the answer; when the answer is made, the sender is dropped.
-    LargeReply(Box<Command>, oneshot::Sender<()>),
+    LargeReply(Asker, Box<Operation>, oneshot::Sender<()>),
     /// A frame that the connection has made itself and that must keep its place among the replies.
     Reply {
         /// The connection.
@@ -175,62 +175,14 @@ pub enum Command {
     Unsubscribe(Asker, wire::Unsubscribe),
     /// ACK, NACK, REJECT, RELEASE or EXTEND_VISIBILITY.
     Settle(Asker, Opcode, wire::Settle),
-    /// QUEUE_CREATE.
-    QueueCreate(Asker, Box<wire::QueueCreate>),
-    /// QUEUE_UPDATE.
-    QueueUpdate(Asker, Box<wire::QueueUpdate>),
-    /// QUEUE_DELETE.
-    QueueDelete(Asker, String),
-    /// QUEUE_INFO.
-    QueueInfo(Asker, String),
-    /// QUEUE_PURGE.
-    QueuePurge(Asker, String),
-    /// QUEUE_LIST.
-    QueueList(Asker, wire::QueueList),
-    /// AUDIT.
-    Audit(Asker, wire::Audit),
+    /// A request that the connection passes on as it is.
+    Operation(Asker, Box<Operation>),
     /// A change outside of the shard that belongs in the audit trail.
     Audited(Arc<Caller>, Box<wire::AuditRecord>),
-    /// GROUP_CREATE.
-    GroupCreate(Asker, wire::GroupRequest),
-    /// GROUP_DELETE.
-    GroupDelete(Asker, wire::GroupRequest),
     /// SCHEMA_REGISTER, compiled.
     Register(Box<RegisterCommand>),
-    /// SCHEMA_GET.
-    SchemaGet(Asker, wire::SchemaGet),
-    /// SCHEMA_LIST.
-    SchemaList(Asker, wire::SchemaList),
     /// SCHEMA_ACTIVATE.
     SchemaActivate(Box<ActivateCommand>),
-    /// SCHEMA_RETIRE.
-    SchemaRetire(Asker, wire::SchemaSelect),
-    /// SCHEMA_CLIENTS.
-    SchemaClients(Asker, String),
-    /// SCHEMA_DELETE.
-    SchemaDelete(Asker, String),
-    /// PEEK.
-    Peek(Asker, wire::Peek),
-    /// EXPLAIN.
-    Explain(Asker, wire::Explain),
-    /// SEEK.
-    Seek(Asker, wire::GroupRequest),
-    /// COMMIT_OFFSET.
-    CommitOffset(Asker, wire::CommitOffset),
-    /// DEAD_LETTERS.
-    DeadLetters(Asker, wire::DeadLetters),
-    /// REDRIVE.
-    Redrive(Asker, wire::Redrive),
-    /// DEAD_LETTERS_PURGE.
-    DeadLettersPurge(Asker, wire::DeadLetters),
-    /// TOKEN_CREATE.
-    TokenCreate(Asker, wire::TokenCreate),
-    /// TOKEN_ROTATE.
-    TokenRotate(Asker, wire::TokenRotate),
-    /// TOKEN_REVOKE.
-    TokenRevoke(Asker, wire::TokenRevoke),
-    /// TOKEN_LIST.
-    TokenList(Asker),
     /// Asks for the figures of the shard, and of one page of queues: those after the given name.
     Stats(GroupsOf, Arc<str>, oneshot::Sender<Stats>),
     /// Asks for the figures of one queue.
@@ -254,6 +206,11 @@ pub enum Command {
 }
 
 impl Command {
+    /// The command of an operation.
+    pub(crate) fn operation(asker: Asker, operation: Operation) -> Command {
+        Command::Operation(asker, Box::new(operation))
+    }
+
     /// Who waits for an answer, if somebody does.
     pub(super) fn asker(&self) -> Option<Asker> {
         match self {
@@ -261,35 +218,11 @@ impl Command {
             Command::Register(command) => Some(command.asker),
             Command::SchemaActivate(command) => Some(command.asker),
             Command::Settle(asker, _, settle) => settle.confirm.then_some(*asker),
-            Command::LargeReply(command, _) => command.asker(),
             Command::Consume(asker, _)
             | Command::Fetch(asker, _)
             | Command::Unsubscribe(asker, _)
-            | Command::QueueCreate(asker, _)
-            | Command::QueueUpdate(asker, _)
-            | Command::QueueDelete(asker, _)
-            | Command::QueueInfo(asker, _)
-            | Command::QueuePurge(asker, _)
-            | Command::QueueList(asker, _)
-            | Command::Audit(asker, _)
-            | Command::GroupCreate(asker, _)
-            | Command::GroupDelete(asker, _)
-            | Command::SchemaGet(asker, _)
-            | Command::SchemaList(asker, _)
-            | Command::SchemaRetire(asker, _)
-            | Command::SchemaDelete(asker, _)
-            | Command::SchemaClients(asker, _)
-            | Command::Peek(asker, _)
-            | Command::Explain(asker, _)
-            | Command::Seek(asker, _)
-            | Command::CommitOffset(asker, _)
-            | Command::DeadLetters(asker, _)
-            | Command::Redrive(asker, _)
-            | Command::DeadLettersPurge(asker, _)
-            | Command::TokenCreate(asker, _)
-            | Command::TokenRotate(asker, _)
-            | Command::TokenRevoke(asker, _)
-            | Command::TokenList(asker) => Some(*asker),
+            | Command::LargeReply(asker, ..)
+            | Command::Operation(asker, _) => Some(*asker),
             Command::Opened { .. }
             | Command::Closed { .. }
             | Command::Heartbeat(_)

@@ -17,6 +17,7 @@ mod delivery;
 mod fault;
 mod lookup;
 mod monitoring;
+mod operations;
 mod publish;
 mod replication;
 mod start;
@@ -261,7 +262,7 @@ impl Shard {
             Command::Heartbeat(_) | Command::Mark(_) => {}
             Command::Unheard(session) => self.dispatch.stop_listening(session),
             Command::Listening(session) => self.dispatch.listen(self.clock.now(), session),
-            Command::LargeReply(command, taken) => self.reply_when_room(*command, taken)?,
+            Command::LargeReply(asker, operation, taken) => self.reply_when_room(asker, operation, taken)?,
             Command::Reply { session, frames } => self.replies.push(Reply::Frames { session, bytes: frames }),
             Command::Publish(command) => self.publish(*command)?,
             Command::Consume(asker, consume) => self.consume(asker, &consume)?,
@@ -270,34 +271,10 @@ impl Shard {
             Command::Credit(session, credit) => self.credit(session, &credit),
             Command::Unsubscribe(asker, unsubscribe) => self.unsubscribe(asker, &unsubscribe),
             Command::Settle(asker, opcode, settle) => self.settle(asker, opcode, &settle),
-            Command::QueueCreate(asker, create) => self.admin().queue_create(asker, create)?,
-            Command::QueueUpdate(asker, update) => self.admin().queue_update(asker, &update)?,
-            Command::QueueDelete(asker, name) => self.admin().queue_delete(asker, &name)?,
-            Command::QueueInfo(asker, name) => self.admin().queue_info(asker, &name),
-            Command::QueuePurge(asker, name) => self.admin().queue_purge(asker, &name)?,
-            Command::QueueList(asker, list) => self.admin().queue_list(asker, &list),
-            Command::Audit(asker, audit) => self.admin().audit(asker, &audit),
+            Command::Operation(asker, operation) => self.operate(asker, &operation)?,
             Command::Audited(caller, deed) => self.admin().deed_done(&caller, *deed),
-            Command::GroupCreate(asker, request) => self.admin().group_create(asker, &request)?,
-            Command::GroupDelete(asker, request) => self.admin().group_delete(asker, &request)?,
             Command::Register(command) => self.admin().register(*command)?,
-            Command::SchemaGet(asker, get) => self.admin().schema_get(asker, &get),
-            Command::SchemaList(asker, list) => self.admin().schema_list(asker, &list),
             Command::SchemaActivate(command) => self.admin().schema_activate(*command)?,
-            Command::SchemaRetire(asker, select) => self.admin().schema_retire(asker, &select)?,
-            Command::SchemaClients(asker, name) => self.admin().schema_clients(asker, &name),
-            Command::SchemaDelete(asker, name) => self.admin().schema_delete(asker, &name)?,
-            Command::Peek(asker, peek) => self.peek(asker, &peek)?,
-            Command::Explain(asker, request) => self.admin().explain(asker, request)?,
-            Command::Seek(asker, request) => self.admin().seek(asker, &request)?,
-            Command::CommitOffset(asker, commit) => self.admin().commit_offset(asker, &commit)?,
-            Command::DeadLetters(asker, dead_letters) => self.admin().dead_letters(asker, &dead_letters)?,
-            Command::Redrive(asker, redrive) => self.admin().redrive(asker, &redrive)?,
-            Command::DeadLettersPurge(asker, dead_letters) => self.admin().dead_letters_purge(asker, &dead_letters)?,
-            Command::TokenCreate(asker, create) => self.admin().token_create(asker, &create)?,
-            Command::TokenRotate(asker, rotate) => self.admin().token_rotate(asker, &rotate)?,
-            Command::TokenRevoke(asker, revoke) => self.admin().token_revoke(asker, &revoke)?,
-            Command::TokenList(asker) => self.admin().token_list(asker),
             Command::Consumers(queue, reply) => {
                 let _ = reply.send(self.consumers(queue.as_deref()));
             }

@@ -19,7 +19,7 @@ use crate::config::{Config, Durability};
 use crate::limits::{MESSAGE_BYTES_MAX, PUBLISH_ITEMS_MAX};
 use crate::metrics::{GroupsOf, Metrics, Stats};
 use crate::policies::Policies;
-use crate::session::{Asker, Caller, Outbox};
+use crate::session::{Asker, Caller, Operation, Outbox};
 use crate::token::Tokens;
 
 pub(super) const CLIENT: Asker = Asker::in_tests(SessionId(1), None);
@@ -184,7 +184,7 @@ impl Scene {
     }
 
     async fn create(&mut self, queue: &str, options: wire::QueueOptions) {
-        self.send(Command::QueueCreate(CLIENT, Box::new(wire::QueueCreate { name: queue.to_owned(), options: Some(options) })));
+        self.send(Command::operation(CLIENT, Operation::QueueCreate(wire::QueueCreate { name: queue.to_owned(), options: Some(options) })));
         let _: wire::QueueInfo = self.answer(Opcode::QueueInfoResponse).await;
     }
 
@@ -272,7 +272,7 @@ async fn large_messages_are_delivered_looked_at_and_redriven_in_frames_that_clie
     let sizes = [200 << 10, MESSAGE_BYTES_MAX as usize, 7 << 20, MESSAGE_BYTES_MAX as usize];
     scene.publish_payloads("orders", &sizes).await;
 
-    scene.send(Command::Peek(CLIENT, wire::Peek { queue: "orders".to_owned(), max: 10, ..wire::Peek::default() }));
+    scene.send(Command::operation(CLIENT, Operation::Peek(wire::Peek { queue: "orders".to_owned(), max: 10, ..wire::Peek::default() })));
     let peeked: wire::Fetched = scene.answer(Opcode::Fetched).await;
     assert!(!peeked.messages.is_empty());
 
@@ -292,7 +292,7 @@ async fn large_messages_are_delivered_looked_at_and_redriven_in_frames_that_clie
     let mut dead_letters = wire::DeadLetters { queue: "orders".to_owned(), ..wire::DeadLetters::default() };
     let mut listed = 0;
     loop {
-        scene.send(Command::DeadLetters(CLIENT, dead_letters.clone()));
+        scene.send(Command::operation(CLIENT, Operation::DeadLetters(dead_letters.clone())));
         let page: wire::Fetched = scene.answer(Opcode::Fetched).await;
         listed += page.messages.len();
         let Some(next) = page.next_seq else { break };
@@ -303,7 +303,10 @@ async fn large_messages_are_delivered_looked_at_and_redriven_in_frames_that_clie
     let mut redriven = 0;
     dead_letters.from_seq = 0;
     loop {
-        scene.send(Command::Redrive(CLIENT, wire::Redrive { letters: Some(dead_letters.clone()), ..wire::Redrive::default() }));
+        scene.send(Command::operation(
+            CLIENT,
+            Operation::Redrive(wire::Redrive { letters: Some(dead_letters.clone()), ..wire::Redrive::default() }),
+        ));
         let page: wire::Redriven = scene.answer(Opcode::Redriven).await;
         redriven += page.redriven;
         let Some(next) = page.next_seq else { break };
@@ -321,8 +324,8 @@ async fn the_next_large_answer_waits_until_the_last_one_is_read() {
     let mut made = Vec::new();
     for _ in 0..4 {
         let (taken, is_made) = oneshot::channel();
-        let peek = Command::Peek(CLIENT, wire::Peek { queue: "orders".to_owned(), ..wire::Peek::default() });
-        scene.send(Command::LargeReply(Box::new(peek), taken));
+        let peek = Operation::Peek(wire::Peek { queue: "orders".to_owned(), ..wire::Peek::default() });
+        scene.send(Command::LargeReply(CLIENT, Box::new(peek), taken));
         made.push(is_made);
     }
     // Somebody else is answered meanwhile, once a turn.
@@ -339,7 +342,7 @@ async fn the_next_large_answer_waits_until_the_last_one_is_read() {
         any_node: false,
     });
     for _ in 0..10 {
-        scene.send(Command::QueueInfo(other, "orders".to_owned()));
+        scene.send(Command::operation(other, Operation::QueueInfo(wire::QueueName { name: "orders".to_owned() })));
         outbox.take(Vec::new()).await.expect("an open connection");
     }
     let unread = scene.outbox.waiting_bytes();

@@ -2,7 +2,7 @@
 //!
 //! `--auth-token` is the admin's. Others have a name and rights, see `right.rs` and `grant.rs`; the shard stores them as `record.rs` says and
 //! keeps [`Tokens`] current, in which connections look them up without asking it. Which request needs which right is in
-//! `session/permission.rs`.
+//! `proto/src/opcode/table.rs`.
 
 mod attempts;
 mod declared;

@@ -13,6 +13,7 @@ use super::connection::Connection;
 use super::network::Net;
 use super::runtime::{WORLD, dice, instant, sleep, up_to};
 use super::shard::number_of;
+use crate::session::Operation;
 use crate::shard::{Command, PublishCommand};
 
 const QUEUE: &str = "orders";
@@ -106,7 +107,11 @@ impl Clients {
         loop {
             sleep(up_to(20, 150)).await;
             // Before the first message there is no queue, which is an error.
-            if connection.ask(|asker| Command::QueueInfo(asker, QUEUE.to_owned())).await.is_some() {
+            if connection
+                .ask(|asker| Command::operation(asker, Operation::QueueInfo(wire::QueueName { name: QUEUE.to_owned() })))
+                .await
+                .is_some()
+            {
                 self.net.ledger.count(|covered| &mut covered.looks);
             } else {
                 connection = self.connect().await;

@@ -14,7 +14,7 @@ use qwerq_proto::{Opcode, wire};
 use crate::limits::LISTED_BYTES_MAX;
 use crate::metrics::{Denied, is_denial};
 use crate::queue_options::options_on_wire;
-use crate::session::{Asker, Caller};
+use crate::session::{Action, Asker, Caller, Operation};
 use crate::shard::Parts;
 use crate::shard::clock::Clock;
 
@@ -42,24 +42,16 @@ const DONE: &str = "done";
 /// What a command is to change: the action, and the queue.
 pub(in crate::shard) fn deed(command: &Command) -> Option<(&'static str, String)> {
     let (action, queue) = match command {
-        Command::QueueCreate(_, create) => ("queue.create", &create.name),
-        Command::QueueUpdate(_, update) => ("queue.update", &update.name),
-        Command::QueueDelete(_, queue) => ("queue.delete", queue),
-        Command::QueuePurge(_, queue) => ("queue.purge", queue),
-        Command::GroupDelete(_, group) => ("group.delete", &group.queue),
-        Command::Seek(_, group) => ("group.seek", &group.queue),
-        Command::Register(register) if !register.dry_run => ("contract.register", &register.queue),
-        Command::SchemaActivate(activate) => ("contract.activate", &activate.select.queue),
-        Command::SchemaRetire(_, select) => ("contract.retire", &select.queue),
-        Command::SchemaDelete(_, queue) => ("contract.delete", queue),
-        Command::Redrive(_, redrive) => ("dlq.redrive", redrive.letters.as_ref().map(|dead_letters| &dead_letters.queue)?),
-        Command::DeadLettersPurge(_, dead_letters) => ("dlq.purge", &dead_letters.queue),
-        Command::TokenCreate(..) => ("token.create", &String::new()),
-        Command::TokenRotate(..) => ("token.rotate", &String::new()),
-        Command::TokenRevoke(..) => ("token.revoke", &String::new()),
+        // A REDRIVE that names no dead letters is about no queue.
+        Command::Operation(_, operation) if matches!(&**operation, Operation::Redrive(redrive) if redrive.letters.is_none()) => {
+            return None;
+        }
+        Command::Operation(_, operation) => (operation.audit_name()?, operation.queue()),
+        Command::Register(register) if !register.dry_run => (Action::SchemaRegister.name(), &*register.queue),
+        Command::SchemaActivate(activate) => (Action::SchemaActivate.name(), &*activate.select.queue),
         _ => return None,
     };
-    Some((action, queue.clone()))
+    Some((action, queue.to_owned()))
 }
 
 /// A value that has changed; what was not there before, or is not any more, is empty.
@@ -132,45 +124,47 @@ impl Admin<'_> {
             Body::QueueCreated { name, options, .. } => {
                 let values = changed(&self.parts().config.queue_defaults, options, schema_mode);
                 let values = values.into_iter().map(|value| wire::AuditValue { before: String::new(), ..value }).collect();
-                Some(record("queue.create", name, String::new(), values))
+                Some(record(Action::QueueCreate.name(), name, String::new(), values))
             }
             Body::QueueUpdated { queue, options } => {
-                about(queue, "queue.update", &|queue| (String::new(), changed(&queue.options, options, schema_mode)))
+                about(queue, Action::QueueUpdate.name(), &|queue| (String::new(), changed(&queue.options, options, schema_mode)))
                     .filter(|record| !record.values.is_empty())
             }
             Body::QueueDeleted { queue } => {
-                about(queue, "queue.delete", &|queue| (String::new(), vec![value("messages", queue.stored_messages(), "")]))
+                about(queue, Action::QueueDelete.name(), &|queue| (String::new(), vec![value("messages", queue.stored_messages(), "")]))
             }
             Body::Purged { queue, .. } => {
-                about(queue, "queue.purge", &|queue| (String::new(), vec![value("messages", queue.stored_messages(), 0)]))
+                about(queue, Action::QueuePurge.name(), &|queue| (String::new(), vec![value("messages", queue.stored_messages(), 0)]))
             }
-            Body::GroupDeleted { queue, group } => about(queue, "group.delete", &|queue| {
+            Body::GroupDeleted { queue, group } => about(queue, Action::GroupDelete.name(), &|queue| {
                 let group = queue.groups().get(group);
                 (group.map_or_else(String::new, |group| group.name.clone()), Vec::new())
             }),
-            Body::Sought { queue, group, to } => about(queue, "group.seek", &|queue| {
+            Body::Sought { queue, group, to } => about(queue, Action::Seek.name(), &|queue| {
                 let group = queue.groups().get(group);
                 let (name, floor) = group.map_or_else(Default::default, |group| (group.name.clone(), group.ack_floor()));
                 (name, vec![value("position", floor, to)])
             }),
-            Body::SchemaVersion { queue, record } => about(queue, "contract.register", &|queue| {
+            Body::SchemaVersion { queue, record } => about(queue, Action::SchemaRegister.name(), &|queue| {
                 (record.message_type.clone(), vec![value("version", active(queue), record.version)])
             }),
             Body::SchemaRefreshed { queue, record } => {
                 about(queue, "contract.refresh", &|_| (record.message_type.clone(), vec![value("version", record.version, record.version)]))
             }
             Body::SchemaActive { queue, version } => {
-                about(queue, "contract.activate", &|queue| (String::new(), vec![value("version", active(queue), version)]))
+                about(queue, Action::SchemaActivate.name(), &|queue| (String::new(), vec![value("version", active(queue), version)]))
             }
-            Body::SchemaRetired { queue, version } => about(queue, "contract.retire", &|_| (format!("version {version}"), Vec::new())),
+            Body::SchemaRetired { queue, version } => {
+                about(queue, Action::SchemaRetire.name(), &|_| (format!("version {version}"), Vec::new()))
+            }
             Body::SchemaDeleted { queue } => {
-                about(queue, "contract.delete", &|queue| (String::new(), vec![value("version", active(queue), "")]))
+                about(queue, Action::SchemaDelete.name(), &|queue| (String::new(), vec![value("version", active(queue), "")]))
             }
             Body::Token { name, facts } => {
                 let action = match (facts, self.state().token(name)) {
-                    (None, _) => "token.revoke",
-                    (Some(_), Some(_)) => "token.rotate",
-                    (Some(_), None) => "token.create",
+                    (None, _) => Action::TokenRevoke.name(),
+                    (Some(_), Some(_)) => Action::TokenRotate.name(),
+                    (Some(_), None) => Action::TokenCreate.name(),
                 };
                 Some(record(action, "", name.clone(), Vec::new()))
             }
@@ -189,7 +183,8 @@ impl Admin<'_> {
             | Body::WallClock { .. }
             | Body::ClientSeen { .. }
             | Body::ClientsWatched
-            | Body::Audited { .. } => None,
+            | Body::Audited { .. }
+            | Body::Skipped { .. } => None,
         }
     }
 

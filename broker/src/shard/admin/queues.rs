@@ -8,7 +8,7 @@ use qwerq_proto::{ErrorCode, Opcode, name};
 
 use crate::limits::{GROUPS_LISTED_MAX, LISTED_BYTES_MAX, LISTED_WHOLE_BYTES_MAX};
 use crate::queue_options::{merged, options_on_wire};
-use crate::session::Asker;
+use crate::session::{Asker, Operation};
 use crate::token::{Right, Who};
 
 use super::Admin;
@@ -29,12 +29,12 @@ impl Admin<'_> {
         Ok(self.state().queue_named(name).expect("just created").id)
     }
 
-    pub(in crate::shard) fn queue_create(&mut self, asker: Asker, create: Box<wire::QueueCreate>) -> Result<(), Fault> {
-        match self.plan_create(&create) {
+    pub(in crate::shard) fn queue_create(&mut self, asker: Asker, create: &wire::QueueCreate) -> Result<(), Fault> {
+        match self.plan_create(create) {
             // The command runs again after the commit, and then finds the queue with these options.
             Ok(Some(body)) => {
-                let name = create.name.clone();
-                return self.wait_for_queue(Command::QueueCreate(asker, create), &name, body);
+                let command = Command::operation(asker, Operation::QueueCreate(create.clone()));
+                return self.wait_for_queue(command, &create.name, body);
             }
             Ok(None) => {}
             Err(error) => {

@@ -12,7 +12,7 @@ use qwerq_proto::wire;
 use qwerq_proto::{ErrorCode, Opcode, name};
 
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
-use crate::session::{Asker, RESERVED_HEADER};
+use crate::session::{Action, Asker, RESERVED_HEADER};
 use crate::shard::lookup::{group_of, queue_of};
 
 use super::Admin;
@@ -89,7 +89,7 @@ impl Admin<'_> {
                     self.forget_keys(&wanted.queue, &sources);
                     self.push(Body::Removed { queue, seqs: dead_letters.into_iter().map(|(seq, ..)| seq).collect() });
                     self.push_record(wire::AuditRecord {
-                        action: "dlq.purge".to_owned(),
+                        action: Action::DeadLettersPurge.name().to_owned(),
                         queue: wanted.queue.clone(),
                         values: vec![value("letters", messages, "")],
                         ..wire::AuditRecord::default()
@@ -192,7 +192,7 @@ impl Admin<'_> {
         }
         if outcome.redriven > 0 {
             self.push_record(wire::AuditRecord {
-                action: "dlq.redrive".to_owned(),
+                action: Action::Redrive.name().to_owned(),
                 queue: redrive.letters.as_ref().map(|dead_letters| dead_letters.queue.clone()).unwrap_or_default(),
                 subject: redrive.to.clone(),
                 values: vec![value("letters", outcome.redriven, "")],

@@ -5,15 +5,14 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use qwerq_core::SessionId;
 use qwerq_proto::wire;
 use tokio::sync::oneshot;
 
 use crate::cluster::runtime;
 use crate::limits::{ALLOWANCE_BYTES, ANSWER_BYTES_MAX, LISTED_BYTES_MAX, LISTED_MAX};
+use crate::session::{Asker, Operation};
 
 use super::reply::Reply;
-use crate::shard::command::Command;
 use crate::shard::lookup::start_of;
 use crate::shard::{Fault, Shard};
 
@@ -25,8 +24,8 @@ const AGAIN: Duration = Duration::from_millis(5);
 
 /// A request that waits.
 struct Request {
-    command: Command,
-    session: SessionId,
+    asker: Asker,
+    operation: Box<Operation>,
     /// The connection is read from again when this is dropped.
     taken: oneshot::Sender<()>,
     /// Bytes of its answer, as far as they are known.
@@ -76,15 +75,19 @@ impl LargeReplies {
 
 impl Shard {
     /// Answers such a request, or lets it wait.
-    pub(in crate::shard) fn reply_when_room(&mut self, command: Command, taken: oneshot::Sender<()>) -> Result<(), Fault> {
-        let Some(session) = command.session() else { return Ok(()) };
-        let mut request = Request { command, session, taken, bytes: ANSWER_BYTES_MAX, number: self.large_replies.count };
+    pub(in crate::shard) fn reply_when_room(
+        &mut self,
+        asker: Asker,
+        operation: Box<Operation>,
+        taken: oneshot::Sender<()>,
+    ) -> Result<(), Fault> {
+        let mut request = Request { asker, operation, taken, bytes: ANSWER_BYTES_MAX, number: self.large_replies.count };
         self.large_replies.count += 1;
         // Usually there is room for the largest possible reply, and its size need not be estimated.
         if !self.large_replies.are_enough() && self.has_room(&request) {
             return self.make(request);
         }
-        request.bytes = if let Command::Peek(_, peek) = &request.command { self.peeked_bytes(peek) } else { 0 };
+        request.bytes = if let Operation::Peek(peek) = &*request.operation { self.peeked_bytes(peek) } else { 0 };
         if !self.has_room(&request) {
             self.large_replies.blocked.push(request);
         } else if self.large_replies.are_enough() && request.bytes > ALLOWANCE_BYTES {
@@ -126,21 +129,13 @@ impl Shard {
     }
 
     fn has_room(&self, request: &Request) -> bool {
-        self.sessions.get(request.session).is_none_or(|session| session.outbox.takes_answer(request.bytes))
+        self.sessions.get(request.asker.session).is_none_or(|session| session.outbox.takes_answer(request.bytes))
     }
 
     /// Makes an answer. If it turns out that there is no room for it, it is made again when there is.
     fn make(&mut self, mut request: Request) -> Result<(), Fault> {
         let before = self.replies.len();
-        match &request.command {
-            Command::Peek(asker, peek) => self.peek(*asker, peek)?,
-            Command::DeadLetters(asker, dead_letters) => self.admin().dead_letters(*asker, dead_letters)?,
-            Command::QueueList(asker, list) => self.admin().queue_list(*asker, list),
-            Command::Audit(asker, audit) => self.admin().audit(*asker, audit),
-            Command::SchemaGet(asker, get) => self.admin().schema_get(*asker, get),
-            Command::SchemaList(asker, list) => self.admin().schema_list(*asker, list),
-            _ => unreachable!("connections send nothing else as a request for a large reply"),
-        }
+        self.operate(request.asker, &request.operation)?;
         let bytes = self.replies[before..].iter().map(Reply::bytes).sum();
         self.large_replies.made(bytes);
         request.bytes = bytes as u64;

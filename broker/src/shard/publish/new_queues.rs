@@ -9,6 +9,7 @@ use qwerq_proto::{ErrorCode, name, wire};
 use rustc_hash::FxHashSet;
 
 use crate::policies::contract_required;
+use crate::session::Operation;
 use crate::shard::admin::audit::RECORD_BYTES_MAX;
 use crate::shard::admin::queues::check_format;
 use crate::shard::lookup::check_name;
@@ -89,7 +90,10 @@ impl Shard {
                 let name = publish.publish.queue.clone();
                 Some((self.state.create_queue(&name, self.parts.config.queue_defaults.clone()), name))
             }
-            Command::QueueCreate(_, create) => self.admin().plan_create(create).ok().flatten().map(|body| (body, create.name.clone())),
+            Command::Operation(_, operation) => match &**operation {
+                Operation::QueueCreate(create) => self.admin().plan_create(create).ok().flatten().map(|body| (body, create.name.clone())),
+                _ => None,
+            },
             _ => None,
         };
         match wanted {

@@ -300,6 +300,7 @@ mod tests {
     use qwerq_proto::{Opcode, wire};
 
     use super::*;
+    use crate::session::Operation;
     use crate::shard::tests::{CLIENT, Stepped};
 
     fn message() -> wire::PublishItem {
@@ -380,7 +381,7 @@ mod tests {
 
         let mut stepped = Stepped::start(data.path());
         find(&mut stepped.shard);
-        stepped.send(Command::QueuePurge(CLIENT, "orders".to_owned()));
+        stepped.send(Command::operation(CLIENT, Operation::QueuePurge(wire::QueueName { name: "orders".to_owned() })));
         stepped.turn();
         stepped.checkpoint();
         assert!(stepped.shard.store.kept_segments().expect("a store").is_empty());

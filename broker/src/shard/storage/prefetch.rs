@@ -128,6 +128,7 @@ mod tests {
     use qwerq_proto::{Opcode, wire};
 
     use super::*;
+    use crate::session::Operation;
     use crate::shard::tests::{CLIENT, Stepped};
 
     fn message(bytes: usize) -> wire::PublishItem {
@@ -163,7 +164,8 @@ mod tests {
         let data = tempfile::tempdir().expect("a folder");
         let mut stepped = Stepped::start(data.path());
         let options = wire::QueueOptions { mode: Some("stream".to_owned()), ..wire::QueueOptions::default() };
-        stepped.send(Command::QueueCreate(CLIENT, wire::QueueCreate { name: "old".to_owned(), options: Some(options) }.into()));
+        stepped
+            .send(Command::operation(CLIENT, Operation::QueueCreate(wire::QueueCreate { name: "old".to_owned(), options: Some(options) })));
         let credit = |stepped: &Stepped, prefetch| {
             for subscription in 1..=3 {
                 stepped.send(Command::Credit(CLIENT.session, wire::Credit { subscription, prefetch, prefetch_bytes: 0 }));

@@ -11,6 +11,7 @@ use super::*;
 use crate::files::DiskFiles;
 use crate::files::rng::Rng;
 use crate::files::sim::{Failure, SimFiles};
+use crate::session::Operation;
 use crate::shard::tests::{CLIENT, Stepped};
 
 /// Longer than a test takes.
@@ -133,11 +134,11 @@ async fn a_read_waits_for_the_publishes_of_its_own_connection_only() {
     });
     let mut syncs = Syncs::of(&mut stepped.shard);
     stepped.publish(1, "orders", item("x"));
-    stepped.send(Command::QueueInfo(CLIENT, "orders".to_owned()));
-    stepped.send(Command::QueueInfo(other, "orders".to_owned()));
+    stepped.send(Command::operation(CLIENT, Operation::QueueInfo(wire::QueueName { name: "orders".to_owned() })));
+    stepped.send(Command::operation(other, Operation::QueueInfo(wire::QueueName { name: "orders".to_owned() })));
     stepped.turn();
     assert!(stepped.is_silent() && outbox.waiting_bytes() > 0);
-    stepped.send(Command::QueueInfo(CLIENT, "orders".to_owned()));
+    stepped.send(Command::operation(CLIENT, Operation::QueueInfo(wire::QueueName { name: "orders".to_owned() })));
     stepped.turn();
     assert!(stepped.is_silent(), "its publish was asked for before that");
     syncs.run(0);

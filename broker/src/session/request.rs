@@ -1,0 +1,150 @@
+//! The requests as types, made of the table in `proto/src/opcode/table.rs`: the message, the claim and the audit name of each.
+//!
+//! This module does not know what a request does. `net/requests.rs` matches every [`Request`], and the shard matches every [`Operation`],
+//! so a row without a handler does not compile.
+
+use bytes::Bytes;
+use prost::{DecodeError, Message};
+use qwerq_proto::{Opcode, wire};
+
+use crate::token::Right;
+
+use super::{Claim, Need};
+
+/// The payload of a request, which is not decoded yet. A PUBLISH must take its memory first.
+#[derive(Debug)]
+pub struct Encoded<M> {
+    /// The bytes.
+    pub payload: Bytes,
+    /// Reads them.
+    pub decode: fn(Bytes) -> Result<M, DecodeError>,
+    /// What the message asks of a token.
+    pub claim: fn(&M) -> Claim<'_>,
+}
+
+/// The claim of a message, by the facts of its row.
+macro_rules! claim {
+    ($message:ident, $need:ident $(($right:ident))? $(, queue: $queue:ident)? $(, also: $also:ident)?) => {{
+        let _ = $message;
+        let claim = Claim { need: Need::$need $((Right::$right))?, queue: "", besides: None, subscription: None };
+        $(let claim = Claim { queue: &$message.$queue, ..claim };)?
+        $(let claim = $also($message, claim);)?
+        claim
+    }};
+}
+
+macro_rules! requests {
+    (
+        requests {$(
+            $request:ident = $_value:literal, $text:literal, $_sender:ident, $message:ident $(-> $_reply:ident)?
+            { needs: $need:ident $(($right:ident))? $(, queue: $queue:ident)? $(, also: $also:ident)? $(, audit: $action:literal)? };
+        )*}
+        operations {$(
+            $operation:ident = $_op_value:literal, $op_text:literal, client, $op_message:ident -> $_op_reply:ident {
+                needs: $op_need:ident $(($op_right:ident))? $(, queue: $op_queue:ident)? $(, also: $op_also:ident)?
+                $(, audit: $op_action:literal)? $(, large: $large:literal)?
+            };
+        )*}
+        replies { $($reply:ident = $_reply_value:literal, $_reply_text:literal, broker, $_reply_message:ident;)* }
+    ) => {
+        /// What a client has sent.
+        #[derive(Debug)]
+        pub enum Request {
+            $(#[doc = $text] $request(Encoded<wire::$message>),)*
+            /// Any other request.
+            Operation(Encoded<Box<Operation>>),
+        }
+
+        impl Request {
+            /// The request in a frame; `None`: only the broker sends this opcode.
+            #[must_use]
+            #[inline]
+            pub fn of(opcode: Opcode, payload: Bytes) -> Option<Request> {
+                Some(match opcode {
+                    $(Opcode::$request => Request::$request(Encoded {
+                        payload,
+                        decode: wire::$message::decode,
+                        claim: |message| claim!(message, $need $(($right))? $(, queue: $queue)? $(, also: $also)?),
+                    }),)*
+                    $(Opcode::$operation => Request::Operation(Encoded {
+                        payload,
+                        decode: |payload| Ok(Box::new(Operation::$operation(wire::$op_message::decode(payload)?))),
+                        claim: |operation| operation.claim(),
+                    }),)*
+                    $(Opcode::$reply)|* => return None,
+                })
+            }
+        }
+
+        /// A request that the shard gets as it is.
+        #[derive(Debug)]
+        pub enum Operation {
+            $(#[doc = $op_text] $operation(wire::$op_message),)*
+        }
+
+        impl Operation {
+            fn claim(&self) -> Claim<'_> {
+                match self {
+                    $(Operation::$operation(message) => {
+                        claim!(message, $op_need $(($op_right))? $(, queue: $op_queue)? $(, also: $op_also)?)
+                    })*
+                }
+            }
+
+            /// Its name in the audit trail, if it has one.
+            pub(crate) fn audit_name(&self) -> Option<&'static str> {
+                match self {
+                    $($(Operation::$operation(_) => Some($op_action),)?)*
+                    _ => None,
+                }
+            }
+
+            /// Whether it must wait until there is memory for its reply.
+            pub(crate) fn has_large_reply(&self) -> bool {
+                match self {
+                    $($(Operation::$operation(_) => $large,)?)*
+                    _ => false,
+                }
+            }
+        }
+
+        /// A request that the audit trail records.
+        #[derive(Debug, Clone, Copy)]
+        pub enum Action {
+            $($(#[doc = concat!("`", $action, "`")] $request,)?)*
+            $($(#[doc = concat!("`", $op_action, "`")] $operation,)?)*
+        }
+
+        impl Action {
+            /// Its name in the audit trail.
+            #[must_use]
+            pub fn name(self) -> &'static str {
+                match self {
+                    $($(Action::$request => $action,)?)*
+                    $($(Action::$operation => $op_action,)?)*
+                }
+            }
+        }
+    };
+}
+
+qwerq_proto::opcode_table!(requests);
+
+impl Operation {
+    /// The queue that it is about; empty: none.
+    pub(crate) fn queue(&self) -> &str {
+        self.claim().queue
+    }
+}
+
+/// A responder needs `serve` instead of `consume`. A refusal names the subscription.
+fn subscription<'a>(consume: &'a wire::Consume, claim: Claim<'a>) -> Claim<'a> {
+    let need = if consume.role() == wire::Role::Serve { Need::Right(Right::Serve) } else { claim.need };
+    Claim { need, subscription: Some(consume.subscription), ..claim }
+}
+
+/// A redrive is about the queue of its dead letters. It needs `publish` for another queue that it sends them to.
+fn redrive<'a>(redrive: &'a wire::Redrive, claim: Claim<'a>) -> Claim<'a> {
+    let queue = redrive.letters.as_ref().map_or("", |letters| &letters.queue);
+    Claim { queue, besides: (!redrive.to.is_empty()).then_some((Right::Publish, &redrive.to)), ..claim }
+}

@@ -1,0 +1,42 @@
+//! The handler of each operation: a request that the shard gets as it is.
+//!
+//! The connection has decoded the request and checked its right, by its row in `proto/src/opcode/table.rs`. Read on in `admin/`.
+
+use crate::session::{Asker, Operation};
+
+use super::{Fault, Shard};
+
+impl Shard {
+    /// Carries out an operation and replies. An operation with a large reply may run again, so it must change nothing.
+    pub(super) fn operate(&mut self, asker: Asker, operation: &Operation) -> Result<(), Fault> {
+        // No `_` arm: a new row of the table must get a handler.
+        match operation {
+            Operation::QueueCreate(create) => self.admin().queue_create(asker, create)?,
+            Operation::QueueUpdate(update) => self.admin().queue_update(asker, update)?,
+            Operation::QueueDelete(queue) => self.admin().queue_delete(asker, &queue.name)?,
+            Operation::QueueInfo(queue) => self.admin().queue_info(asker, &queue.name),
+            Operation::QueuePurge(queue) => self.admin().queue_purge(asker, &queue.name)?,
+            Operation::QueueList(list) => self.admin().queue_list(asker, list),
+            Operation::GroupCreate(group) => self.admin().group_create(asker, group)?,
+            Operation::GroupDelete(group) => self.admin().group_delete(asker, group)?,
+            Operation::Seek(group) => self.admin().seek(asker, group)?,
+            Operation::CommitOffset(commit) => self.admin().commit_offset(asker, commit)?,
+            Operation::SchemaGet(get) => self.admin().schema_get(asker, get),
+            Operation::SchemaList(list) => self.admin().schema_list(asker, list),
+            Operation::SchemaRetire(select) => self.admin().schema_retire(asker, select)?,
+            Operation::SchemaClients(queue) => self.admin().schema_clients(asker, &queue.name),
+            Operation::SchemaDelete(queue) => self.admin().schema_delete(asker, &queue.name)?,
+            Operation::Peek(peek) => self.peek(asker, peek)?,
+            Operation::Explain(explain) => self.admin().explain(asker, explain.clone())?,
+            Operation::DeadLetters(dead_letters) => self.admin().dead_letters(asker, dead_letters)?,
+            Operation::Redrive(redrive) => self.admin().redrive(asker, redrive)?,
+            Operation::DeadLettersPurge(dead_letters) => self.admin().dead_letters_purge(asker, dead_letters)?,
+            Operation::Audit(audit) => self.admin().audit(asker, audit),
+            Operation::TokenCreate(create) => self.admin().token_create(asker, create)?,
+            Operation::TokenRotate(rotate) => self.admin().token_rotate(asker, rotate)?,
+            Operation::TokenRevoke(revoke) => self.admin().token_revoke(asker, revoke)?,
+            Operation::TokenList(_) => self.admin().token_list(asker),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,112 @@
+//! The one table of the protocol: a row declares an opcode, and for a request also its reply, its right and its name in the audit trail.
+//!
+//! The table does not know what a request does. Macros read it: `opcode.rs` makes [`Opcode`](super::Opcode) of it, and the broker's
+//! `session/request.rs` makes the decoding, the check of rights and the audit names. `cargo xtask bless` writes docs/protocol.md and the
+//! opcodes of the other clients.
+//!
+//! A row is `Variant = number, "NAME", sender, Message -> Reply { facts };`. `Message` is a type of wire.proto, and `Reply` is another row.
+//! A number is never reused. The facts of a request stand in this order:
+//!
+//! | fact | meaning |
+//! |---|---|
+//! | `needs` | what the token must allow: a variant of the broker's `Need` |
+//! | `queue` | the field that names the queue; without it the request is about no queue |
+//! | `also` | a function of the broker's `session/request.rs` for rights that depend on other fields |
+//! | `audit` | the action in the audit trail; without it the trail does not record that the shard refused the request |
+//! | `large` | operations only: the reply may be large, so the request waits until there is memory for it |
+
+/// Gives the table to the macro `$reader`. It is for the crates of this workspace, and may change in any version.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! opcode_table {
+    ($reader:ident) => {
+        $reader! {
+            // The task of the connection works on these itself, or makes a command of their own of them. CLUSTER_CHANGE has an audit
+            // name for each kind of change, in the broker's `net/cluster.rs`.
+            requests {
+                Publish = 0x01, "PUBLISH", client, Publish -> PublishAck { needs: Right(Publish), queue: queue };
+                Consume = 0x03, "CONSUME", client, Consume -> ConsumeAck { needs: Right(Consume), queue: queue, also: subscription };
+                Ack = 0x05, "ACK", client, Settle -> Settled { needs: Nothing };
+                Nack = 0x06, "NACK", client, Settle -> Settled { needs: Nothing };
+                ExtendVisibility = 0x08, "EXTEND_VISIBILITY", client, Settle -> ExtendVisibilityAck { needs: Nothing };
+                Heartbeat = 0x0a, "HEARTBEAT", both, Heartbeat { needs: Nothing };
+                Unsubscribe = 0x0b, "UNSUBSCRIBE", client, Unsubscribe -> SubscriptionEnded { needs: Nothing };
+                SchemaRegister = 0x10, "SCHEMA_REGISTER", client, SchemaRegister -> SchemaResponse
+                    { needs: Right(Contract), queue: queue, audit: "contract.register" };
+                Call = 0x20, "CALL", both, Call -> CallResponse { needs: Right(Call), queue: queue };
+                CallResponse = 0x21, "CALL_RESPONSE", both, CallResponse { needs: Nothing };
+                Hello = 0x40, "HELLO", client, Hello -> HelloAck { needs: Nothing };
+                Credit = 0x58, "CREDIT", client, Credit { needs: Nothing };
+                Release = 0x59, "RELEASE", client, Settle -> Settled { needs: Nothing };
+                Reject = 0x5a, "REJECT", client, Settle -> Settled { needs: Nothing };
+                Fetch = 0x5b, "FETCH", client, Fetch -> Fetched { needs: Right(Consume), queue: queue };
+                Cancel = 0x5d, "CANCEL", client, Cancel { needs: Nothing };
+                SchemaActivate = 0x70, "SCHEMA_ACTIVATE", client, SchemaSelect -> SchemaResponse
+                    { needs: Right(Contract), queue: queue, audit: "contract.activate" };
+                ClusterStatus = 0x78, "CLUSTER_STATUS", client, ClusterStatus -> ClusterStatusResponse { needs: Nothing };
+                ClusterChange = 0x7a, "CLUSTER_CHANGE", client, ClusterChange -> Done { needs: Right(Admin) };
+            }
+            // The shard gets these requests as they are. Most new requests belong here.
+            operations {
+                SchemaGet = 0x11, "SCHEMA_GET", client, SchemaGet -> SchemaResponse { needs: Any, queue: queue, large: true };
+                SchemaList = 0x30, "SCHEMA_LIST", client, SchemaList -> SchemaListResponse { needs: Known, queue: queue, large: true };
+                QueueList = 0x32, "QUEUE_LIST", client, QueueList -> QueueListResponse { needs: Seen(Look), large: true };
+                Seek = 0x50, "SEEK", client, GroupRequest -> Done { needs: Right(Manage), queue: queue, audit: "group.seek" };
+                CommitOffset = 0x51, "COMMIT_OFFSET", client, CommitOffset -> Done { needs: Right(Consume), queue: queue };
+                QueueCreate = 0x60, "QUEUE_CREATE", client, QueueCreate -> QueueInfoResponse
+                    { needs: Right(Manage), queue: name, audit: "queue.create" };
+                QueueUpdate = 0x61, "QUEUE_UPDATE", client, QueueUpdate -> QueueInfoResponse
+                    { needs: Right(Manage), queue: name, audit: "queue.update" };
+                QueueDelete = 0x62, "QUEUE_DELETE", client, QueueName -> Done { needs: Right(Manage), queue: name, audit: "queue.delete" };
+                QueueInfo = 0x63, "QUEUE_INFO", client, QueueName -> QueueInfoResponse { needs: Right(Look), queue: name };
+                QueuePurge = 0x65, "QUEUE_PURGE", client, QueueName -> QueuePurged
+                    { needs: Right(Manage), queue: name, audit: "queue.purge" };
+                GroupCreate = 0x67, "GROUP_CREATE", client, GroupRequest -> Done { needs: Right(Manage), queue: queue };
+                GroupDelete = 0x68, "GROUP_DELETE", client, GroupRequest -> Done
+                    { needs: Right(Manage), queue: queue, audit: "group.delete" };
+                Peek = 0x69, "PEEK", client, Peek -> Fetched { needs: Right(Look), queue: queue, large: true };
+                Explain = 0x6a, "EXPLAIN", client, Explain -> Explained { needs: Right(Look), queue: queue };
+                DeadLetters = 0x6c, "DEAD_LETTERS", client, DeadLetters -> Fetched { needs: Right(Look), queue: queue, large: true };
+                Redrive = 0x6d, "REDRIVE", client, Redrive -> Redriven { needs: Right(Manage), also: redrive, audit: "dlq.redrive" };
+                DeadLettersPurge = 0x6f, "DEAD_LETTERS_PURGE", client, DeadLetters -> QueuePurged
+                    { needs: Right(Manage), queue: queue, audit: "dlq.purge" };
+                SchemaRetire = 0x71, "SCHEMA_RETIRE", client, SchemaSelect -> SchemaResponse
+                    { needs: Right(Contract), queue: queue, audit: "contract.retire" };
+                SchemaDelete = 0x72, "SCHEMA_DELETE", client, QueueName -> Done
+                    { needs: Right(Contract), queue: name, audit: "contract.delete" };
+                SchemaClients = 0x73, "SCHEMA_CLIENTS", client, QueueName -> SchemaClientsResponse { needs: Right(Look), queue: name };
+                Audit = 0x75, "AUDIT", client, Audit -> AuditRecords { needs: Right(Admin), large: true };
+                TokenCreate = 0x80, "TOKEN_CREATE", client, TokenCreate -> Done { needs: Right(Admin), audit: "token.create" };
+                TokenRotate = 0x81, "TOKEN_ROTATE", client, TokenRotate -> Done { needs: Right(Admin), audit: "token.rotate" };
+                TokenRevoke = 0x82, "TOKEN_REVOKE", client, TokenRevoke -> Done { needs: Right(Admin), audit: "token.revoke" };
+                TokenList = 0x83, "TOKEN_LIST", client, TokenList -> TokenListResponse { needs: Right(Admin) };
+            }
+            // Only the broker sends these.
+            replies {
+                PublishAck = 0x02, "PUBLISH_ACK", broker, PublishAck;
+                Message = 0x04, "MESSAGE", broker, Deliver;
+                Error = 0x07, "ERROR", broker, Error;
+                ExtendVisibilityAck = 0x09, "EXTEND_VISIBILITY_ACK", broker, Settled;
+                ConsumeAck = 0x0c, "CONSUME_ACK", broker, ConsumeAck;
+                Settled = 0x0d, "SETTLED", broker, Settled;
+                Done = 0x0e, "DONE", broker, Done;
+                SchemaResponse = 0x12, "SCHEMA_RESPONSE", broker, SchemaResponse;
+                SchemaChanged = 0x13, "SCHEMA_CHANGED", broker, SchemaChanged;
+                SchemaListResponse = 0x31, "SCHEMA_LIST_RESPONSE", broker, SchemaListResponse;
+                QueueListResponse = 0x33, "QUEUE_LIST_RESPONSE", broker, QueueListResponse;
+                HelloAck = 0x41, "HELLO_ACK", broker, HelloAck;
+                Fetched = 0x5c, "FETCHED", broker, Fetched;
+                SubscriptionEnded = 0x5e, "SUBSCRIPTION_ENDED", broker, SubscriptionEnded;
+                GoAway = 0x5f, "GOAWAY", broker, GoAway;
+                QueueInfoResponse = 0x64, "QUEUE_INFO_RESPONSE", broker, QueueInfo;
+                QueuePurged = 0x66, "QUEUE_PURGED", broker, Purged;
+                Explained = 0x6b, "EXPLAINED", broker, Explained;
+                Redriven = 0x6e, "REDRIVEN", broker, Redriven;
+                SchemaClientsResponse = 0x74, "SCHEMA_CLIENTS_RESPONSE", broker, SchemaClients;
+                AuditRecords = 0x76, "AUDIT_RECORDS", broker, AuditRecords;
+                ClusterStatusResponse = 0x79, "CLUSTER_STATUS_RESPONSE", broker, ClusterStatusResponse;
+                TokenListResponse = 0x84, "TOKEN_LIST_RESPONSE", broker, TokenListResponse;
+            }
+        }
+    };
+}
