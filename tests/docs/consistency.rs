@@ -124,10 +124,11 @@ fn anchor_of(heading: &str) -> String {
 #[test]
 fn what_is_handed_out_is_optimised_in_every_crate() {
     let manifest = fs::read_to_string(root().join("Cargo.toml")).expect("it is there");
-    let entries: Vec<_> = manifest.split("[profile.release.package.").skip(1).filter_map(|entry| entry.split_once("]\n")).collect();
-    assert!(!entries.is_empty(), "the release profile names crates");
-    for (name, rest) in entries {
-        let optimised = format!("[profile.dist.package.{name}]\nopt-level = 3");
-        assert!(!rest.starts_with("opt-level = 0") || manifest.contains(&optimised), "the profile dist does not optimise {name}");
+    let manifest: toml::Table = manifest.parse().expect("it is TOML");
+    let packages = |profile: &str| manifest["profile"][profile]["package"].as_table().expect("the profile names crates");
+    let level = |settings: &toml::Value| settings.get("opt-level").and_then(toml::Value::as_integer);
+    for (name, settings) in packages("release") {
+        let in_dist = packages("dist").get(name).and_then(level).or(level(settings));
+        assert!(in_dist.is_none_or(|level| level == 3), "the profile dist does not optimise {name}");
     }
 }

@@ -15,6 +15,7 @@ use crate::step::{in_ci, is_installed, root, target_dir};
 const CLIENTS: &[&str] = &[
     "fastapi==0.168.3",
     "flit_core==4.2.0",
+    "httpx==0.28.1",
     "mypy==2.5.0",
     "opentelemetry-sdk==1.46.2",
     "protobuf==7.36.2",

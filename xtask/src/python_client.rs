@@ -22,6 +22,5 @@ pub(crate) fn checks() -> [Step; 4] {
 
 /// Its tests.
 pub(crate) fn tests() -> Step {
-    let arguments = ["-m", "pytest", "--quiet", "-p", "closing_line"];
-    step("python client", "python", &arguments).env("PYTHONPATH", root().join(RUNTIME).join("tests"))
+    step("python client", "pytest", &["--quiet"])
 }

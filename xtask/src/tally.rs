@@ -1,5 +1,5 @@
 //! Counts tests from what test runners print: the closing lines of `cargo test` and of `node --test` in its TAP and spec forms, and the line
-//! that `go test -v` has for each test. pytest gets a closing line like cargo's from `sdk-templates/python/runtime/tests/closing_line.py`.
+//! that `go test -v` has for each test. pytest gets a closing line like cargo's from its `conftest.py`.
 
 /// Tests that passed, failed and were skipped.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

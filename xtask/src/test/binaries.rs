@@ -74,7 +74,8 @@ struct Profile {
     test: bool,
 }
 
-/// Builds the targets that these arguments of cargo choose, and lists their tests. Those of `tests/` come first, because they take longest.
+/// Builds the targets that these arguments of cargo choose, and lists their tests. The binaries take turns in the list. So tests that
+/// wait run beside tests that compute, and no long test begins last.
 ///
 /// # Errors
 /// When the build fails, a test binary has no tests, or a file has tests that no binary runs.
@@ -83,7 +84,7 @@ pub(super) fn build(targets: &[&str]) -> Result<Vec<Test>> {
     let messages = Step::cargo("build", &arguments).stdout()?;
     let artifacts = messages.lines().filter_map(|line| serde_json::from_str::<Artifact>(line).ok());
     let mut artifacts: Vec<Artifact> = artifacts.filter(|artifact| artifact.profile.test).collect();
-    artifacts.sort_by_key(|artifact| (artifact.manifest_path.components().count(), artifact.target.src_path.clone()));
+    artifacts.sort_by_key(|artifact| artifact.target.src_path.clone());
     let libraries = libraries()?;
     let (mut tests, mut roots) = (Vec::new(), Vec::new());
     for Artifact { package_id, manifest_path, target, executable, .. } in artifacts {
@@ -93,11 +94,12 @@ pub(super) fn build(targets: &[&str]) -> Result<Vec<Test>> {
         let listed = binary.step(&binary.name, &["--list", "--format", "terse"]).stdout()?;
         let paths: Vec<String> = listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect();
         ensure!(!paths.is_empty(), "{} has no tests: add one, or set `test = false` for its target", target.src_path.display());
-        tests.extend(paths.iter().map(|path| Test { binary: Arc::clone(&binary), path: path.clone() }));
+        tests.extend(paths.iter().map(|path| Test { binary: Arc::clone(&binary), path: path.clone() }).enumerate());
         roots.push((target.src_path, paths));
     }
     sources::check(&roots)?;
-    Ok(tests)
+    tests.sort_by_key(|(place, _)| *place);
+    Ok(tests.into_iter().map(|(_, test)| test).collect())
 }
 
 /// The name in `path+file:///broker#qwerq-broker@0.1.0`. Cargo leaves it out if the folder has that name: `path+file:///xtask#0.1.0`.

@@ -24,13 +24,16 @@ pub(super) enum Slow {
     Packages,
     /// It reads the public schemas.
     Corpus,
-    /// It compares with another tool, which only the full form installs.
+    /// Another tool judges what we make, or makes the same for a comparison.
     Comparison,
 }
 
 /// The beginnings of the names of slow tests. A name is that of the test binary, its modules and its function.
 const SLOW: &[(Slow, &[&str])] = &[
-    (Slow::Load, &["cli::bench::", "delivery::crowds::", "delivery::calls::ten_thousand_calls"]),
+    (
+        Slow::Load,
+        &["cli::bench::", "cluster::soak::", "delivery::calls::ten_thousand_calls", "delivery::crowds::", "durability::any_damage::"],
+    ),
     (
         Slow::Cargo,
         &[
@@ -40,6 +43,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "codegen::build_script::",
             "codegen::compile::",
             "docs::examples::the_pipeline_",
+            "docs::pages::a_stream_is_read_again",
             "xtask::step::tests::every_test_that_a_command_names",
         ],
     ),
@@ -51,17 +55,22 @@ const SLOW: &[(Slow, &[&str])] = &[
     (
         Slow::Comparison,
         &[
+            "codegen::go::gofmt_leaves_the_output",
+            "codegen::go::words_of_all_languages",
             "codegen::go::messages_have_the_text_of_protoc_gen_go",
             "codegen::python::modules_have_the_names_and_descriptors_of_protocs",
             "codegen::python::mypy_and_pyright_",
             "codegen::python::outputs_with_different_versions",
             "codegen::python::programs_run_with_the_oldest_and_the_newest_protobuf",
+            "codegen::python::words_of_all_languages",
+            "codegen::typescript::emitted_trees_compile_at_the_strictest",
             "codegen::typescript::message_code_has_the_text_of_protoc_gen_es",
             "codegen::typescript::the_faster_protoc_gen_es",
             "codegen::verdicts::the_verdicts_of_protoc_are_current",
             "contract_rules::json::generated_messages_are_the_same_json_as_pythons",
             "contract_rules::json::the_edges_of_each_type_are_pythons",
             "contracts::text::the_text_of_a_contract_",
+            "contracts::text::what_text_cannot_say",
             "docs::compose::",
             "docs::consistency::prometheus_takes_the_configuration",
             "http::metrics::alerts_fire_",

@@ -7,13 +7,16 @@ use std::thread;
 use super::report::Report;
 use crate::step::Step;
 
-/// Runs as many steps at a time as the machine has cores, and reports each when it ends.
+/// Steps at a time for each core. Tests of real brokers wait for timers and syncs about half of their time.
+const STEPS_PER_CORE: usize = 2;
+
+/// Runs the steps, and reports each when it ends.
 pub(super) fn run(steps: Vec<Step>, report: &mut Report) {
     let waiting = Mutex::new(steps.into_iter());
     let next = || waiting.lock().expect("taking a step does not panic").next();
     let (sender, ended) = channel();
     thread::scope(|scope| {
-        for sender in vec![sender; thread::available_parallelism().map_or(1, usize::from)] {
+        for sender in vec![sender; STEPS_PER_CORE * thread::available_parallelism().map_or(1, usize::from)] {
             scope.spawn(move || std::iter::from_fn(next).try_for_each(|step| sender.send(step.run_tests())));
         }
         ended.into_iter().for_each(|ran| report.add(ran));

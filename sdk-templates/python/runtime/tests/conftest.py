@@ -26,3 +26,12 @@ def run() -> Iterator[Callable[[Coroutine[Any, Any, Any]], Any]]:
 
     yield running
     assert not unhandled
+
+
+def pytest_terminal_summary(terminalreporter: Any) -> None:
+    """A closing line as `cargo test` has it, which `cargo xtask test` counts."""
+    counted = {name: len(terminalreporter.stats.get(name, ())) for name in ("passed", "failed", "error", "skipped")}
+    for report in terminalreporter.stats.get("skipped", ()):
+        terminalreporter.write_line(report.longrepr[2])
+    failed = counted["failed"] + counted["error"]
+    terminalreporter.write_line(f"test result: {counted['passed']} passed; {failed} failed; {counted['skipped']} ignored")

@@ -266,7 +266,7 @@ async fn a_subscription_that_ends_with_an_error_ends_the_app_and_is_named() {
     gate.open.add_permits(1);
     assert_eq!(goodbye(&mut peer).await, [(Opcode::Ack, vec![1], String::new())]);
     let error = app.ended().await.unwrap_err();
-    assert_eq!(error.to_string(), "worker app::copy of queue copies: queue-not-found (1003): queue copies was deleted");
+    assert_eq!(error.to_string(), "worker client::app::copy of queue copies: queue-not-found (1003): queue copies was deleted");
 }
 
 #[tokio::test(start_paused = true)]
@@ -279,7 +279,7 @@ async fn a_worker_that_cannot_subscribe_keeps_the_app_from_starting() {
     peer.error(id, ErrorCode::ContractRequired.with("strict")).await;
     goodbye(&mut peer).await;
     let error = app.ended().await.unwrap_err();
-    assert!(matches!(error, AppError::Worker { worker: "app::copy", queue: "copies", .. }), "{error}");
+    assert!(matches!(error, AppError::Worker { worker: "client::app::copy", queue: "copies", .. }), "{error}");
 }
 
 #[tokio::test]
@@ -291,7 +291,7 @@ async fn an_app_that_cannot_work_says_so_and_consumes_nothing() {
         ),
         (
             |client| App::new(client).worker(bill),
-            "worker app::bill cannot run: there is no State<app::Gate>; give the app one with `.state(..)`",
+            "worker client::app::bill cannot run: there is no State<client::app::Gate>; give the app one with `.state(..)`",
         ),
         (
             |client| App::new(client).state(1_u8).state(2_u8).worker(copy),
@@ -339,7 +339,7 @@ async fn a_client_that_gives_up_ends_the_app() {
     peer.consume_ack().await;
     drop((peer, broker));
     let error = app.ended().await.unwrap_err();
-    assert!(matches!(error, AppError::Worker { worker: "app::bill", queue: "orders.created", .. }), "{error}");
+    assert!(matches!(error, AppError::Worker { worker: "client::app::bill", queue: "orders.created", .. }), "{error}");
 }
 
 #[qwerq::service("pricing", schema = "tests/contracts")]

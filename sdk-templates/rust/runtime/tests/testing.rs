@@ -219,7 +219,7 @@ fn the_attribute_is_what_the_worker_does() {
 
     let driven = testing::worker(all_of_it);
     let worker = driven.worker();
-    assert_eq!((worker.queue(), worker.name()), ("orders.created", "testing::all_of_it"));
+    assert_eq!((worker.queue(), worker.name()), ("orders.created", "client::testing::all_of_it"));
     let options = worker.options();
     assert_eq!((options.group.as_str(), options.concurrency, options.prefetch), ("billing", 8, 100));
     assert_eq!(options.visibility_timeout, Some(Duration::from_secs(300)));
