@@ -50,16 +50,22 @@ fn golden_trees_are_current() {
 /// The runtime speaks the protocol in messages that this compiler emitted.
 #[test]
 fn the_runtimes_wire_messages_are_current() {
+    // Pages load wire_pb.ts, so what no client says or reads stays out.
+    const READ_BY_HAND: [&str; 4] = ["SchemaChanged", "PublishAck", "PublishResult", "Deliver"];
+    compare_wire("wire_pb.ts", |name| {
+        !name.starts_with("Cluster") && !name.starts_with("Token") && !name.starts_with("Audit") && !READ_BY_HAND.contains(&name)
+    });
+    // The broker of `testing` writes the messages that clients read by hand.
+    compare_wire("wire_broker_pb.ts", |name| ["PublishAck", "PublishResult", "Error", "Deliver", "Delivered", "Header"].contains(&name));
+}
+
+/// Compares a file of the runtime with the code for some messages of wire.proto.
+fn compare_wire(file: &str, is_wanted: impl Fn(&str) -> bool) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let folder = qwerq_codegen::folder::read(&root.join("proto/proto"), &[]).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
     let mut set = prost_types::FileDescriptorSet::decode(folder.types.descriptor_set.clone()).expect("a descriptor set");
     let wire = set.file.last_mut().expect("wire.proto");
-    // Pages load what is here, so what no client says or reads stays out.
-    const READ_BY_HAND: [&str; 4] = ["SchemaChanged", "PublishAck", "PublishResult", "Deliver"];
-    let is_spoken = |name: &str| {
-        !name.starts_with("Cluster") && !name.starts_with("Token") && !name.starts_with("Audit") && !READ_BY_HAND.contains(&name)
-    };
-    wire.message_type.retain(|message| is_spoken(message.name()));
+    wire.message_type.retain(|message| is_wanted(message.name()));
     // A comment is found by its message's place in the file, which has changed. wire.proto has the comments.
     wire.source_code_info = None;
     // Enums are numbers there.
@@ -73,12 +79,12 @@ fn the_runtimes_wire_messages_are_current() {
     let output = generate(&es::request(&TypeScriptOptions::default(), types)).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
     let [wire] = output.files.as_slice() else { panic!("one file") };
     let text = with_descriptor(&wire.text, &short);
-    let path = root.join("sdk-templates/typescript/runtime/src/wire_pb.ts");
+    let path = root.join("sdk-templates/typescript/runtime/src").join(file);
     if std::env::var_os("QWERQ_BLESS").is_some() {
         std::fs::write(&path, &text).expect("the runtime's folder is writable");
     }
-    let there = std::fs::read_to_string(&path).expect("wire_pb.ts");
-    assert_eq!(there, text, "run `cargo xtask bless`");
+    let there = std::fs::read_to_string(&path).expect(file);
+    assert_eq!(there, text, "{file} is stale: run `cargo xtask bless`");
 }
 
 /// A file's text with the short form of its descriptor instead of the usual one.

@@ -1,5 +1,6 @@
 //! Frames, and the files and pages that are made of the protocol. Each file says what it tests.
 
+mod clients;
 mod frames;
 mod generated;
 mod protocol_page;

@@ -10,11 +10,12 @@ use crate::test::cargo_test;
 use crate::{python, typescript};
 
 /// What is made of what comes before it: sources that are made of the protocol are compiled into the compiler, whose binary makes the rest.
-const STEPS: [(&str, &[&str]); 6] = [
+const STEPS: [(&str, &[&str]); 7] = [
     ("the protocol", &["--test", "protocol"]),
     ("the protocol for clients", &["--lib", "--test", "codegen", "--", "runtimes_wire"]),
     ("what the compiler makes", &["--lib", "--test", "codegen", "--", "current", "snapshot"]),
     ("the reference of the command line", &["--lib", "--", "commands::tests::"]),
+    ("the table of rights", &["--test", "http", "rights::every_request"]),
     ("examples", &["--test", "gen", "committed::"]),
     ("what the compiler of Rust says", &["--test", "client", "ui::"]),
 ];

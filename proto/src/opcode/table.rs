@@ -21,8 +21,8 @@
 macro_rules! opcode_table {
     ($reader:ident) => {
         $reader! {
-            // The task of the connection works on these itself, or makes a command of their own of them. CLUSTER_CHANGE has an audit
-            // name for each kind of change, in the broker's `net/cluster.rs`.
+            // Each of these has its own handler in the broker's `net/requests.rs`. CLUSTER_CHANGE has an audit name for each kind of
+            // change, in `net/cluster.rs`.
             requests {
                 Publish = 0x01, "PUBLISH", client, Publish -> PublishAck { needs: Right(Publish), queue: queue };
                 Consume = 0x03, "CONSUME", client, Consume -> ConsumeAck { needs: Right(Consume), queue: queue, also: subscription };

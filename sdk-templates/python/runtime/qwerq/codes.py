@@ -1,3 +1,4 @@
+# Made from the crate qwerq-proto by `cargo xtask bless`.
 """The broker's error codes and their numbers. Each has a page, docs/errors/CODE.md."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Made from the crate qwerq-proto by `cargo xtask bless`.
 """Opcodes, one byte each: what a frame asks or says. docs/protocol.md has the table; a number is never reused."""
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
+# Made from the crate qwerq-proto by `cargo xtask bless`.
 """The messages of the protocol. Those that come by the thousand are read and written by `publish`, `lease` and `delivery_decoder`.
 
-They are plain classes and not generated ones, so that the runtime needs no protobuf library and registers nothing in one. The fields of a class
+They are plain classes and not protoc's, so that the runtime needs no protobuf library and registers nothing in one. The fields of a class
 stand in the order of their numbers, from 1; docs/protocol.md says what they mean. `codec` reads the types. What is None is not sent.
 """
 

@@ -2,67 +2,12 @@
 // connection comes back by itself (DisconnectedError), or somebody repairs something (FaultError, ProtocolError, ConnectError).
 // Codes are the broker's; each has a page docs/errors/<code>.md.
 
+import type { BrokerErrorCode } from "./codes.js";
 import type { Published } from "./publish.js";
 import type { Error as WireError } from "./wire_pb.js";
 
 /** The broker's codes, as far as this version knows them, and those that only a client has. */
-export type ErrorCode =
-  | "invalid-argument"
-  | "invalid-name"
-  | "queue-not-found"
-  | "queue-exists"
-  | "group-not-found"
-  | "group-required"
-  | "queue-full"
-  | "message-too-large"
-  | "dedup-full"
-  | "reserved-queue"
-  | "invalid-header"
-  | "stale-lease"
-  | "unknown-subscription"
-  | "subscription-exists"
-  | "unsupported"
-  | "unauthorized"
-  | "atomic-refused"
-  | "wrong-mode"
-  | "group-exists"
-  | "origin-refused"
-  | "tls-required"
-  | "forbidden"
-  | "token-not-found"
-  | "token-exists"
-  | "schema-violation"
-  | "contract-required"
-  | "schema-not-found"
-  | "schema-invalid"
-  | "schema-incompatible"
-  | "contract-unknown"
-  | "version-retired"
-  | "type-not-found"
-  | "reply-type-missing"
-  | "overloaded"
-  | "not-leader"
-  | "timeout"
-  | "no-responders"
-  | "responder-lost"
-  | "storage-full"
-  | "draining"
-  | "cancelled"
-  | "starting"
-  | "frame-too-large"
-  | "malformed-frame"
-  | "malformed-message"
-  | "hello-required"
-  | "hello-timeout"
-  | "version-unsupported"
-  | "unnegotiated-flag"
-  | "heartbeat-lost"
-  | "correlation-required"
-  | "internal"
-  | "disconnected"
-  | "connect-failed"
-  | "closed"
-  | "undecodable";
+export type ErrorCode = BrokerErrorCode | "disconnected" | "connect-failed" | "closed" | "undecodable";
 
 /** Any failure of this client. */
 export abstract class QwerqError extends Error {

@@ -16,7 +16,7 @@ import { parseId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import { SERVE } from "./responder.js";
 import type { Dial, Transport, TransportEvents } from "./transport.js";
-import { DeliverSchema, PublishAckSchema } from "./wire_broker.js";
+import { DeliverSchema, PublishAckSchema } from "./wire_broker_pb.js";
 import {
   type Call,
   CallResponseSchema,

@@ -11,7 +11,7 @@ import { Leases, encodeNote } from "../src/lease.js";
 import { parseId } from "../src/message_id.js";
 import * as Opcode from "../src/opcode.js";
 import { decodePublishAck, encodeItem, encodePublish } from "../src/publish.js";
-import { DeliverSchema, PublishAckSchema } from "../src/wire_broker.js";
+import { DeliverSchema, PublishAckSchema } from "../src/wire_broker_pb.js";
 import { FetchedSchema, PublishSchema, SettleSchema, type Delivered } from "../src/wire_pb.js";
 import { test } from "./support/patience.js";
 import { leaseId } from "./support/scene.js";

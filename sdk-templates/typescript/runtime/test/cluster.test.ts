@@ -8,7 +8,7 @@ import { encodeFrame } from "../src/frame.js";
 import * as Opcode from "../src/opcode.js";
 import { RetryKeys } from "../src/retry_key.js";
 import { Route, addressesOf, leaderAddress } from "../src/addresses.js";
-import { DeliverSchema, PublishAckSchema } from "../src/wire_broker.js";
+import { DeliverSchema, PublishAckSchema } from "../src/wire_broker_pb.js";
 import {
   CallSchema,
   ConsumeAckSchema,

@@ -8,7 +8,7 @@ import type { TestContext } from "node:test";
 import { DecodeError, RefusedError, makeQueue } from "../src/index.js";
 import * as Opcode from "../src/opcode.js";
 import { TAIL } from "../src/subscription.js";
-import { DeliverSchema } from "../src/wire_broker.js";
+import { DeliverSchema } from "../src/wire_broker_pb.js";
 import {
   CancelSchema,
   CommitOffsetSchema,

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 
 import { AbortedError, BatchError, ClosedError, DisconnectedError, type Queue, RefusedError, makeQueue } from "../src/index.js";
 import * as Opcode from "../src/opcode.js";
-import { PublishAckSchema } from "../src/wire_broker.js";
+import { PublishAckSchema } from "../src/wire_broker_pb.js";
 import { CreditSchema, ErrorSchema, HeaderSchema, PublishSchema } from "../src/wire_pb.js";
 import { test } from "./support/patience.js";
 import { scene } from "./support/scene.js";

@@ -9,7 +9,7 @@ import { test } from "node:test";
 import { QwerqError } from "../src/errors.js";
 import { FrameDecoder, encodeFrame } from "../src/frame.js";
 import * as Opcode from "../src/opcode.js";
-import * as ofBrokers from "../src/wire_broker.js";
+import * as ofBrokers from "../src/wire_broker_pb.js";
 import * as wire from "../src/wire_pb.js";
 import { decodeSuccessors } from "../src/successors.js";
 import { opcodeName } from "./support/opcode_name.js";
@@ -59,9 +59,9 @@ test("the_opcode_table_agrees", () => {
 test("every_error_code_of_the_broker_is_in_the_type", () => {
   const index = readFileSync(new URL("../../../../../docs/errors/README.md", import.meta.url), "utf8");
   const rows = [...index.matchAll(/^\| \d{4} \| \[([a-z-]+)\]/gm)].map((row) => row[1]);
-  const source = readFileSync(new URL("../../src/errors.ts", import.meta.url), "utf8");
+  const source = readFileSync(new URL("../../src/codes.ts", import.meta.url), "utf8");
   const codes = [...source.matchAll(/^  \| "([a-z-]+)"/gm)].map((line) => line[1]);
-  assert.deepEqual(codes, [...rows, "disconnected", "connect-failed", "closed", "undecodable"]);
+  assert.deepEqual(codes, rows);
 });
 
 test("every_vector_reads_and_writes_as_it_says", () => {

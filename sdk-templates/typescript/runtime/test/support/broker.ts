@@ -7,7 +7,7 @@ import { createServer, type AddressInfo, type Server, type Socket } from "node:n
 
 import { FrameDecoder, type Frame, encodeFrame } from "../../src/frame.js";
 import * as Opcode from "../../src/opcode.js";
-import { PublishAckSchema } from "../../src/wire_broker.js";
+import { PublishAckSchema } from "../../src/wire_broker_pb.js";
 import { HelloAckSchema, HelloSchema, type Hello, PublishSchema, type Publish } from "../../src/wire_pb.js";
 import { opcodeName } from "./opcode_name.js";
 import { patiently } from "./patience.js";

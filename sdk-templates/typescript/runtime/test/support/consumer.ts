@@ -1,7 +1,7 @@
 // What a scripted broker says to a consumer.
 
 import * as Opcode from "../../src/opcode.js";
-import { DeliverSchema } from "../../src/wire_broker.js";
+import { DeliverSchema } from "../../src/wire_broker_pb.js";
 import { type Consume, ConsumeAckSchema, ConsumeSchema } from "../../src/wire_pb.js";
 import type { Peer } from "./broker.js";
 import { leaseId } from "./scene.js";

@@ -1,0 +1,170 @@
+//! The opcodes and error codes of the TypeScript and Python clients, and Python's messages. `cargo xtask bless` rewrites them.
+//!
+//! TypeScript's messages and Go's files need the compiler, so tests of `codegen` write them.
+
+use std::path::Path;
+
+use prost_reflect::{Cardinality, DescriptorPool, FieldDescriptor, Kind};
+use qwerq_proto::{ErrorCode, Opcode};
+
+use crate::support;
+
+const MADE: &str = "Made from the crate qwerq-proto by `cargo xtask bless`.";
+
+/// The messages that the Python client uses. A message stands before those that have a list of it.
+const PYTHON_MESSAGES: &str = "Hello HelloAck Header Error PublishItem Publish PublishResult PublishAck StartAt Reads Consume ConsumeAck \
+    Credit Settle RefusedLease Settled Fetch Unsubscribe SubscriptionEnded Done GoAway Call CallResponse Cancel QueueOptions QueueCreate \
+    QueueName QueueInfo Purged GroupRequest CommitOffset Peek DeadLetters Redrive Redriven ClusterMember ClusterStatusResponse";
+
+/// The last field that the Python client reads of these messages. It skips the others.
+const PYTHON_LAST_FIELDS: [(&str, u32); 3] = [("QueueInfo", 10), ("ClusterMember", 3), ("ClusterStatusResponse", 12)];
+
+#[test]
+fn the_typescript_runtimes_opcodes_and_codes_are_current() {
+    compare("typescript/runtime/src/opcode.ts", &typescript_opcodes());
+    compare("typescript/runtime/src/codes.ts", &typescript_codes());
+}
+
+#[test]
+fn the_python_runtimes_opcodes_codes_and_messages_are_current() {
+    compare("python/runtime/qwerq/opcode.py", &python_opcodes());
+    compare("python/runtime/qwerq/codes.py", &python_codes());
+    compare("python/runtime/qwerq/wire.py", &python_messages(&support::pool()));
+}
+
+fn compare(file: &str, fresh: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sdk-templates").join(file);
+    if std::env::var_os("QWERQ_BLESS").is_some() {
+        std::fs::write(&path, fresh).expect("the runtime's folder is writable");
+    }
+    assert!(std::fs::read_to_string(&path).unwrap_or_default() == fresh, "sdk-templates/{file} is stale: run `cargo xtask bless`");
+}
+
+fn lines<T>(items: impl IntoIterator<Item = T>, line: impl Fn(T) -> String) -> String {
+    items.into_iter().map(|item| line(item) + "\n").collect()
+}
+
+fn typescript_opcodes() -> String {
+    let constants = lines(Opcode::ALL, |opcode| format!("export const {opcode:?} = {:#04x};", *opcode as u8));
+    format!(
+        "// {MADE}
+//
+// The numbers of all frames: `import * as Opcode`. What each one carries and what answers it is in docs/protocol.md.
+//
+// One constant each, so that bundlers put the number where it is used and leave the others out.
+
+{constants}"
+    )
+}
+
+fn typescript_codes() -> String {
+    let names = lines(ErrorCode::ALL, |code| format!("  | {:?}", code.name()));
+    format!(
+        "// {MADE}
+
+/** The broker's error codes. Each has a page, docs/errors/CODE.md. */
+export type BrokerErrorCode =
+{};
+",
+        names.trim_end()
+    )
+}
+
+fn python_opcodes() -> String {
+    let constants = lines(Opcode::ALL, |opcode| format!("{} = {:#04X}", opcode.name(), *opcode as u8));
+    format!(
+        r#"# {MADE}
+"""Opcodes, one byte each: what a frame asks or says. docs/protocol.md has the table; a number is never reused."""
+
+from __future__ import annotations
+
+{constants}
+_NAMES = {{number: name for name, number in list(globals().items()) if name.isupper() and isinstance(number, int)}}
+
+
+def name_of(opcode: int) -> str:
+    """What the protocol calls it."""
+    return _NAMES.get(opcode, f"opcode {{opcode:#04x}}")
+"#
+    )
+}
+
+fn python_codes() -> String {
+    let numbers = lines(ErrorCode::ALL, |code| format!("    {:?}: {},", code.name(), *code as u32));
+    format!(
+        r#"# {MADE}
+"""The broker's error codes and their numbers. Each has a page, docs/errors/CODE.md."""
+
+from __future__ import annotations
+
+__all__ = ["NUMBERS"]
+
+NUMBERS = {{
+{numbers}}}
+"#
+    )
+}
+
+fn python_messages(pool: &DescriptorPool) -> String {
+    let mut names: Vec<&str> = PYTHON_MESSAGES.split_whitespace().collect();
+    let classes: String = names.iter().map(|name| python_class(pool, name)).collect();
+    names.sort_unstable();
+    let names = lines(names, |name| format!("    {name:?},"));
+    let roles = pool.get_enum_by_name("qwerq.v1.Role").expect("wire.proto has roles");
+    let roles = lines(roles.values(), |role| format!("{} = {}", role.name(), role.number()));
+    format!(
+        r#"# {MADE}
+"""The messages of the protocol. Those that come by the thousand are read and written by `publish`, `lease` and `delivery_decoder`.
+
+They are plain classes and not protoc's, so that the runtime needs no protobuf library and registers nothing in one. The fields of a class
+stand in the order of their numbers, from 1; docs/protocol.md says what they mean. `codec` reads the types. What is None is not sent.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+__all__ = [
+{names}]
+
+{roles}{classes}"#
+    )
+}
+
+fn python_class(pool: &DescriptorPool, name: &str) -> String {
+    let message = pool.get_message_by_name(&format!("qwerq.v1.{name}")).unwrap_or_else(|| panic!("wire.proto has no message {name}"));
+    let last = PYTHON_LAST_FIELDS.iter().find(|(of, _)| *of == name).map_or(u32::MAX, |(_, last)| *last);
+    let mut fields: Vec<FieldDescriptor> = message.fields().filter(|field| field.number() <= last).collect();
+    fields.sort_by_key(FieldDescriptor::number);
+    assert!(fields.iter().zip(1..).all(|(field, number)| field.number() == number), "codec.py cannot read {name}: its numbers have a gap");
+    let body = lines(&fields, |field| format!("    {}: {}", field.name(), python_type_and_default(field)));
+    format!("\n\n@dataclass\nclass {name}:\n{}", if fields.is_empty() { "    pass\n" } else { &body })
+}
+
+fn python_type_and_default(field: &FieldDescriptor) -> String {
+    if field.is_map() {
+        return "dict[str, str] = field(default_factory=dict[str, str])".to_owned();
+    }
+    let (kind, name) = (field.kind(), field.full_name());
+    let is_repeated = field.cardinality() == Cardinality::Repeated;
+    let (element, default) = match &kind {
+        Kind::Message(message) => {
+            assert!(PYTHON_MESSAGES.split_whitespace().any(|known| known == message.name()), "PYTHON_MESSAGES lacks the type of {name}");
+            (message.name(), "None")
+        }
+        Kind::String => ("str", "\"\""),
+        Kind::Bytes => ("bytes", "b\"\""),
+        _ if is_repeated => panic!("codec.py cannot read {name}: it is packed"),
+        Kind::Bool => ("bool", "False"),
+        Kind::Enum(values) if values.name() == "Role" => ("int", "ROLE_CONSUME"),
+        Kind::Uint32 | Kind::Uint64 | Kind::Enum(_) => ("int", "0"),
+        _ => panic!("codec.py cannot read {name}: it is of the type {kind:?}"),
+    };
+    if is_repeated {
+        format!("list[{element}] = field(default_factory=list[{element}])")
+    } else if field.supports_presence() {
+        format!("{element} | None = None")
+    } else {
+        format!("{element} = {default}")
+    }
+}
