@@ -16,13 +16,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience is how long a test waits for something that does not come.
-const patience = time.Minute
+// waitTimeout is how long a test waits for something that does not come.
+const waitTimeout = time.Minute
 
 // watch ends a test that waits for anything but a frame, which [peer.next] says. What it is stands in the stack of the test's goroutine.
 func watch(t *testing.T) {
 	name := t.Name()
-	timer := time.AfterFunc(2*patience, func() {
+	timer := time.AfterFunc(2*waitTimeout, func() {
 		debug.SetTraceback("all")
 		panic(name + " waits in vain: see where its goroutine stands")
 	})
@@ -104,7 +104,7 @@ func (p *peer) next() frame {
 
 func (p *peer) nextUntil(what string) frame {
 	p.t.Helper()
-	p.conn.SetReadDeadline(time.Now().Add(patience))
+	p.conn.SetReadDeadline(time.Now().Add(waitTimeout))
 	for {
 		f, err := readFrame(p.reader, maxFrameBytesDefault)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -138,7 +138,7 @@ func (p *peer) send(op opcode, id uint32, message any) {
 
 func (p *peer) expectGone() {
 	p.t.Helper()
-	p.conn.SetReadDeadline(time.Now().Add(patience))
+	p.conn.SetReadDeadline(time.Now().Add(waitTimeout))
 	f, err := readFrame(p.reader, maxFrameBytesDefault)
 	for err == nil && f.op == opClusterStatus {
 		f, err = readFrame(p.reader, maxFrameBytesDefault)

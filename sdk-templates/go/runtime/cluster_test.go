@@ -396,7 +396,7 @@ func (p *peer) inCluster(nodes ...*scripted) {
 	for i, node := range nodes {
 		status.Members = append(status.Members, &wireClusterMember{ID: uint64(i + 1), ClientAddress: node.address()})
 	}
-	p.conn.SetReadDeadline(time.Now().Add(patience))
+	p.conn.SetReadDeadline(time.Now().Add(waitTimeout))
 	f, err := readFrame(p.reader, maxFrameBytesDefault)
 	if err != nil || f.op != opClusterStatus {
 		p.t.Fatalf("%s instead of the question who is in the cluster (%v)", f.op, err)

@@ -19,7 +19,7 @@ import (
 const (
 	heartbeatDefault = 10 * time.Second
 	// How long the first connection waits for a cluster that has no leader.
-	electionPatience = 10 * time.Second
+	electionTimeout = 10 * time.Second
 	// How long to wait when a node that knows no leader does not say.
 	electionPause = 250 * time.Millisecond
 	// The longest wait between two rounds through a cluster that is there and has no leader.
@@ -65,7 +65,7 @@ func (c *Client) connectPatiently(ctx context.Context) (*link, error) {
 		limit := c.settings.wait
 		if electing, ok := electingFor(err); ok {
 			pause = electing + rand.N(electing+1)
-			limit = max(limit, electionPatience)
+			limit = max(limit, electionTimeout)
 		}
 		if time.Since(began)+pause > limit {
 			return nil, err

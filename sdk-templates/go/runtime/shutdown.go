@@ -16,7 +16,7 @@ const (
 	// How long running work may take after a stop, unless WithGrace says otherwise.
 	graceDefault = 25 * time.Second
 	// How long a closing client waits for a broker that answers nothing.
-	confirmationPatience = 5 * time.Second
+	closeTimeout = 5 * time.Second
 	// How often a stop looks for messages that the program has forgotten: the collector finds them, and nobody would settle them.
 	collectEvery = time.Second
 	// Why a message is given back that nobody has settled.
@@ -156,7 +156,7 @@ func (c *Client) leave(ctx context.Context) error {
 	c.stopReconnecting()
 	answers := c.answers
 	c.mu.Unlock()
-	silence := time.NewTimer(confirmationPatience)
+	silence := time.NewTimer(closeTimeout)
 	defer silence.Stop()
 	for {
 		select {
@@ -180,7 +180,7 @@ func (c *Client) leave(ctx context.Context) error {
 			}
 			return c.unconfirmed
 		}
-		silence.Reset(confirmationPatience)
+		silence.Reset(closeTimeout)
 	}
 }
 

@@ -27,7 +27,7 @@ import (
 const (
 	repository = "../../.."
 	// How long a step waits for what does not come.
-	stepPatience = time.Minute
+	stepTimeout = time.Minute
 )
 
 func TestSuite(t *testing.T) {
@@ -253,7 +253,7 @@ func (p *player) run(s *step) (any, error) {
 	} else if err := json.Unmarshal(s.rest, &o); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), stepPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
 	if o.TimeoutMs != 0 {
 		ctx, cancel = context.WithTimeout(ctx, milliseconds(o.TimeoutMs))

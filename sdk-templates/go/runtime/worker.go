@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// returnPatience is how long a function may take to return when its context has ended.
-const returnPatience = 5 * time.Second
+// returnTimeout is how long a function may take to return when its context has ended.
+const returnTimeout = 5 * time.Second
 
 var errLate = errors.New("has not returned, though its context has ended")
 
@@ -83,7 +83,7 @@ func (c *Client) runInTime(ctx context.Context, run func(context.Context) error)
 		// Close has given them their time.
 		grace = 0
 	}
-	late := time.NewTimer(max(grace, grace+returnPatience)) // The sum of a grace period without an end is negative.
+	late := time.NewTimer(max(grace, grace+returnTimeout)) // The sum of a grace period without an end is negative.
 	defer late.Stop()
 	select {
 	case err := <-ended:

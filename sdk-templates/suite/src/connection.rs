@@ -63,8 +63,8 @@ impl Connection {
     ///
     /// # Errors
     /// When what came is no frame of the protocol.
-    pub(crate) fn next(&self, patience: Duration) -> Result<Next> {
-        match self.frames.recv_timeout(patience) {
+    pub(crate) fn next(&self, timeout: Duration) -> Result<Next> {
+        match self.frames.recv_timeout(timeout) {
             Ok(frame) => Ok(Next::Frame(frame?)),
             Err(RecvTimeoutError::Disconnected) => Ok(Next::Gone),
             Err(RecvTimeoutError::Timeout) => Ok(Next::Silence),

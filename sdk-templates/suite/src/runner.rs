@@ -32,11 +32,11 @@ impl Runner {
     ///
     /// # Errors
     /// When another one comes, or none.
-    pub(crate) fn told(&self, word: &str, patience: Duration) -> Result<()> {
-        match self.0.recv_timeout(patience) {
+    pub(crate) fn told(&self, word: &str, timeout: Duration) -> Result<()> {
+        match self.0.recv_timeout(timeout) {
             Ok(said) => ensure!(said == word, "the client's side told `{said}`"),
             Err(RecvTimeoutError::Disconnected) => bail!("the client's steps have ended"),
-            Err(RecvTimeoutError::Timeout) => bail!("the client's side told nothing for {} s", patience.as_secs()),
+            Err(RecvTimeoutError::Timeout) => bail!("the client's side told nothing for {} s", timeout.as_secs()),
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ use crate::runner::Runner;
 use crate::{message, reply};
 
 /// How long a step waits for what does not come.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often it looks for new connections, after the last step, and whether the client's steps have ended.
 const LOOK: Duration = Duration::from_millis(20);
@@ -94,14 +94,14 @@ impl Script {
             Step::Offline { offline } => self.offline(&offline, first),
             Step::Publishes { publishes, refuse } => self.publishes(&publishes, &refuse),
             Step::Tell { tell } => self.runner.tell(&tell),
-            Step::Told { told } => self.runner.told(&told, PATIENCE),
+            Step::Told { told } => self.runner.told(&told, STEP_TIMEOUT),
         }
     }
 
     fn take_connection(&mut self) -> Result<()> {
         let mut waiting = [PollFd::new(&self.listener, PollFlags::IN)];
-        let patience = Timespec { tv_sec: i64::try_from(PATIENCE.as_secs())?, tv_nsec: 0 };
-        ensure!(poll(&mut waiting, Some(&patience))? > 0, "nobody connected for {} s", PATIENCE.as_secs());
+        let timeout = Timespec { tv_sec: i64::try_from(STEP_TIMEOUT.as_secs())?, tv_nsec: 0 };
+        ensure!(poll(&mut waiting, Some(&timeout))? > 0, "nobody connected for {} s", STEP_TIMEOUT.as_secs());
         let (stream, _) = self.listener.accept()?;
         self.leases.lose();
         self.connection = Some(Connection::new(stream)?);
@@ -128,12 +128,12 @@ impl Script {
     }
 
     /// The next frame that says something new. Renewals of leases may come at any time.
-    fn next(&mut self, patience: Duration) -> Result<Next> {
-        self.next_with_renewals(patience, false)
+    fn next(&mut self, timeout: Duration) -> Result<Next> {
+        self.next_with_renewals(timeout, false)
     }
 
-    fn next_with_renewals(&mut self, patience: Duration, renewals: bool) -> Result<Next> {
-        let until = Instant::now() + patience;
+    fn next_with_renewals(&mut self, timeout: Duration, renewals: bool) -> Result<Next> {
+        let until = Instant::now() + timeout;
         loop {
             let connection = self.connection.as_ref().context("there is no connection")?;
             let next = connection.next(until.saturating_duration_since(Instant::now()))?;
@@ -176,10 +176,10 @@ impl Script {
     }
 
     fn frame(&mut self, renewals: bool) -> Result<Received> {
-        match self.next_with_renewals(PATIENCE, renewals)? {
+        match self.next_with_renewals(STEP_TIMEOUT, renewals)? {
             Next::Frame(frame) => Ok(frame),
             Next::Gone => bail!("the client closed the connection"),
-            Next::Silence => bail!("the client said nothing for {} s", PATIENCE.as_secs()),
+            Next::Silence => bail!("the client said nothing for {} s", STEP_TIMEOUT.as_secs()),
         }
     }
 
@@ -239,10 +239,10 @@ impl Script {
     fn settles(&mut self, ends: &Map<String, Value>) -> Result<()> {
         while let Some(open) = ends.keys().find(|id| self.leases.end(id).is_none()) {
             let open = open.clone();
-            match self.next(PATIENCE)? {
+            match self.next(STEP_TIMEOUT)? {
                 Next::Frame(frame) => self.reply(&frame)?,
                 Next::Gone => {}
-                Next::Silence => bail!("the client neither settled `{open}` nor closed the connection for {} s", PATIENCE.as_secs()),
+                Next::Silence => bail!("the client neither settled `{open}` nor closed the connection for {} s", STEP_TIMEOUT.as_secs()),
             }
         }
         for (id, wanted) in ends {
@@ -288,11 +288,11 @@ impl Script {
     /// Reads until the client closes the connection.
     fn gone(&mut self, answers: bool) -> Result<()> {
         loop {
-            match self.next(PATIENCE)? {
+            match self.next(STEP_TIMEOUT)? {
                 Next::Frame(frame) if answers => self.reply(&frame)?,
                 Next::Frame(_) => {}
                 Next::Gone => break,
-                Next::Silence => bail!("the client did not close the connection for {} s", PATIENCE.as_secs()),
+                Next::Silence => bail!("the client did not close the connection for {} s", STEP_TIMEOUT.as_secs()),
             }
         }
         self.connection = None;
@@ -319,7 +319,7 @@ impl Script {
         }
         match offline {
             Offline::ForMs(time) => std::thread::sleep(Duration::from_millis(*time)),
-            Offline::Until(word) => self.runner.told(word, PATIENCE)?,
+            Offline::Until(word) => self.runner.told(word, STEP_TIMEOUT)?,
         }
         self.listener = listen(next)?;
         Ok(())

@@ -118,8 +118,8 @@ type Published struct {
 // Decode reads the message into body.
 func (p Published) Decode(body proto.Message) error { return proto.Unmarshal(p.Payload, body) }
 
-// patience is how long a test waits for a handler that nobody has started.
-const patience = time.Minute
+// handlerTimeout is how long a test waits for a handler that nobody has started.
+const handlerTimeout = time.Minute
 
 // NewBroker starts a broker that ends with the test.
 func NewBroker(t testing.TB) *Broker {
@@ -193,7 +193,7 @@ func (b *Broker) Published(queue string) []Published {
 
 // consumerOf waits for a consumer of the queue; nil: there is none.
 func (b *Broker) consumerOf(queue, group string) *consumer {
-	over := time.NewTimer(patience)
+	over := time.NewTimer(handlerTimeout)
 	defer over.Stop()
 	for {
 		b.mu.Lock()

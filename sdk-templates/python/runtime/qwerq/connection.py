@@ -21,7 +21,7 @@ from .shutdown import within
 
 __all__ = ["Connection"]
 
-ELECTION_PATIENCE = 10.0
+ELECTION_TIMEOUT = 10.0
 """How many seconds the first connection waits for a cluster that has no leader."""
 
 ELECTION_PAUSE_MAX = 0.5
@@ -30,7 +30,7 @@ ELECTION_PAUSE_MAX = 0.5
 LOOK_AGAIN = 0.25
 """How often another leader is looked for while the one that led does not answer."""
 
-CLOSE_PATIENCE = 5.0
+CLOSE_TIMEOUT = 5.0
 """How many seconds a closing client waits for a broker that does not answer."""
 
 FIRST_PAUSE_MAX = 1.0
@@ -111,8 +111,8 @@ class Connection:
                 break
             except ConnectError as error:
                 # A broker that says no is believed; that is another error.
-                patience = self._wait if error.electing is None else max(self._wait, ELECTION_PATIENCE)
-                left = began + patience - monotonic()
+                timeout = self._wait if error.electing is None else max(self._wait, ELECTION_TIMEOUT)
+                left = began + timeout - monotonic()
                 if left <= 0:
                     raise
                 await asyncio.sleep(min((error.electing or pause) * (1 + random.random()), left))
@@ -265,7 +265,7 @@ class Connection:
         for request in [request for request in waiting if request.opcode == opcode.FETCH]:
             self._cancel(request)
             request.fail(ClosedError())
-        return self.session is None or await self.session.all_parted(CLOSE_PATIENCE)
+        return self.session is None or await self.session.all_parted(CLOSE_TIMEOUT)
 
     async def _leave(self, since: float) -> None:
         """Nothing runs any more, or for too long."""
@@ -285,7 +285,7 @@ class Connection:
         self.wake()
         while not self._ended.is_set():
             answered = max(since, self.session.answered_at if self.session is not None else 0.0)
-            left = answered + CLOSE_PATIENCE - monotonic()
+            left = answered + CLOSE_TIMEOUT - monotonic()
             if left > 0:
                 await within(self._ended, left)
                 continue

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 REPOSITORY = Path(__file__).parents[4]
-PATIENCE = 60.0
+WAIT_TIMEOUT = 60.0
 """How many seconds a test waits for what does not come."""
 
 
@@ -24,7 +24,7 @@ async def until(what: str, happened: Callable[[], object]) -> None:
     """Waits until it has happened."""
     began = monotonic()
     while not happened():
-        assert monotonic() < began + PATIENCE, f"it never happened: {what}"
+        assert monotonic() < began + WAIT_TIMEOUT, f"it never happened: {what}"
         await asyncio.sleep(0.002)
 
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support import PATIENCE, REPOSITORY, program, until
+from support import REPOSITORY, WAIT_TIMEOUT, program, until
 
 import qwerq
 from qwerq.subscription import Subscription
@@ -40,14 +40,14 @@ async def play(suite: str, path: Path) -> None:
     try:
         for place, step in enumerate(json.loads(path.read_text())["client"], 1):
             try:
-                await asyncio.wait_for(player.play(step), PATIENCE)
+                await asyncio.wait_for(player.play(step), WAIT_TIMEOUT)
             except BaseException as error:
                 error.args = (f"step {place} of the client, {json.dumps(step)}: {error!r}",)
                 failure = error
                 break
         if player.client is not None and not player.is_closed:
             # The broker of the case may be gone.
-            await asyncio.wait([asyncio.ensure_future(closing(player.client))], timeout=1 if failure else PATIENCE)
+            await asyncio.wait([asyncio.ensure_future(closing(player.client))], timeout=1 if failure else WAIT_TIMEOUT)
     finally:
         broker.stdin.close()
         if failure is not None:

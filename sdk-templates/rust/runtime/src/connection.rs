@@ -37,7 +37,7 @@ const READS_MAX: usize = 8;
 const HEARTBEAT_DEFAULT: Duration = Duration::from_secs(10);
 
 /// How long the first connection waits for a cluster that has no leader.
-const ELECTION_PATIENCE: Duration = Duration::from_secs(10);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The shortest and the longest wait between two attempts to reach a broker that is not there yet.
 const ABSENT_PAUSE_FIRST: Duration = Duration::from_millis(25);
@@ -73,7 +73,7 @@ struct Link {
 /// Connects for the first time and leaves the task running.
 pub(crate) async fn start(shared: Arc<Shared>) -> Result<(), Error> {
     let until = Instant::now() + shared.settings.wait;
-    let election_until = until.max(Instant::now() + ELECTION_PATIENCE);
+    let election_until = until.max(Instant::now() + ELECTION_TIMEOUT);
     let mut absent_pause = ABSENT_PAUSE_FIRST;
     let mut is_told = false;
     let link = loop {

@@ -13,7 +13,7 @@ import { Running } from "./shutdown.js";
 import { type Agreed, type Exit, Session } from "./session.js";
 
 /** How long the first connection waits for a cluster that has no leader. */
-const ELECTION_PATIENCE_MS = 10_000;
+const ELECTION_TIMEOUT_MS = 10_000;
 
 /** The longest wait between two rounds through a cluster that is there and has no leader. */
 const ELECTION_PAUSE_MS_MAX = 500;
@@ -22,7 +22,7 @@ const ELECTION_PAUSE_MS_MAX = 500;
 const LOOK_AGAIN_MS = 250;
 
 /** How long a closing client waits for a broker that does not answer. */
-const CLOSE_PATIENCE_MS = 5_000;
+const CLOSE_TIMEOUT_MS = 5_000;
 
 /** The longest wait between two attempts to make the first connection. */
 const FIRST_PAUSE_MS_MAX = 1_000;
@@ -101,9 +101,9 @@ export class Connection {
           throw error;
         }
         const { waitMs } = this.#options;
-        const patienceMs = error instanceof Electing ? Math.max(ELECTION_PATIENCE_MS, waitMs) : waitMs;
+        const timeoutMs = error instanceof Electing ? Math.max(ELECTION_TIMEOUT_MS, waitMs) : waitMs;
         const pauseMs = error instanceof Electing ? error.pauseMs : Math.min(50 * 2 ** attempt, FIRST_PAUSE_MS_MAX);
-        const leftMs = began + patienceMs - performance.now();
+        const leftMs = began + timeoutMs - performance.now();
         if (leftMs <= 0) {
           throw error;
         }
@@ -211,7 +211,7 @@ export class Connection {
     const timer = setTimeout(() => {
       session.whenEnded(() => {});
       act(began);
-    }, CLOSE_PATIENCE_MS);
+    }, CLOSE_TIMEOUT_MS);
     session.whenEnded(() => {
       clearTimeout(timer);
       act();
@@ -248,7 +248,7 @@ export class Connection {
   /** Ends the client when the broker has answered nothing for a while. */
   #leaveInTime(since: number): void {
     const answered = Math.max(since, this.#session?.answeredAt ?? 0);
-    const leftMs = answered + CLOSE_PATIENCE_MS - performance.now();
+    const leftMs = answered + CLOSE_TIMEOUT_MS - performance.now();
     if (leftMs > 0) {
       this.#closeTimer = setTimeout(() => this.#leaveInTime(answered), leftMs);
     } else {
