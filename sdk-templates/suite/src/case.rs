@@ -73,6 +73,9 @@ pub(crate) enum Step {
     Told {
         told: String,
     },
+    Unblock {
+        unblock: String,
+    },
 }
 
 /// Takes a connection and answers its HELLO.

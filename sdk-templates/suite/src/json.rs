@@ -108,7 +108,7 @@ fn text(bytes: &[u8], length: usize) -> String {
 }
 
 /// Whether `found` has all that `wanted` asks for. A wanted null is a field that is not set; a list must be as long; a number may be wanted
-/// as `{"at_least": N}`.
+/// as `{"at_least": N}`, and a text as `{"contains": [PART, ..]}`.
 pub(crate) fn agrees(wanted: &Value, found: Option<&Value>) -> bool {
     match (wanted, found) {
         (Value::Null, None) => true,
@@ -116,6 +116,10 @@ pub(crate) fn agrees(wanted: &Value, found: Option<&Value>) -> bool {
         (Value::Object(wanted), Some(Value::Number(found))) => {
             wanted.get("at_least").and_then(Value::as_u64).is_some_and(|least| found.as_u64() >= Some(least))
         }
+        (Value::Object(wanted), Some(Value::String(found))) => wanted
+            .get("contains")
+            .and_then(Value::as_array)
+            .is_some_and(|parts| parts.iter().try_fold(found.as_str(), |rest, part| Some(rest.split_once(part.as_str()?)?.1)).is_some()),
         (Value::Array(wanted), Some(Value::Array(found))) => {
             wanted.len() == found.len() && wanted.iter().zip(found).all(|(wanted, found)| agrees(wanted, Some(found)))
         }
@@ -155,6 +159,8 @@ mod tests {
             (json!({"items": [{"delay_ms": null}]}), false),
             (json!({"items": []}), false),
             (json!({"queue": "other"}), false),
+            (json!({"queue": {"contains": ["or", "ers"]}}), true),
+            (json!({"queue": {"contains": ["ers", "or"]}}), false),
             (json!({"items": [{"delay_ms": {"at_least": 0}}]}), true),
             (json!({"items": [{"delay_ms": {"at_least": 1}}]}), false),
         ] {

@@ -46,3 +46,12 @@ impl Runner {
         matches!(self.0.try_recv(), Err(TryRecvError::Disconnected))
     }
 }
+
+/// Lets the handler of that payload go on. It blocks its thread, so its runner cannot read a word. It waits for a file instead.
+///
+/// # Errors
+/// When the file cannot be created.
+pub(crate) fn unblock(payload: &str) -> Result<()> {
+    std::fs::File::create(std::env::temp_dir().join(format!("qwerq-suite-{}-{payload}", std::process::id())))?;
+    Ok(())
+}

@@ -14,7 +14,7 @@ use crate::case::{Accept, Expect, Offline, Step};
 use crate::connection::{Connection, Next, Received};
 use crate::json::agrees;
 use crate::lease::Leases;
-use crate::runner::Runner;
+use crate::runner::{self, Runner};
 use crate::{message, reply};
 
 /// How long a step waits for what does not come.
@@ -94,6 +94,7 @@ impl Script {
             Step::Offline { offline } => self.offline(&offline, first),
             Step::Publishes { publishes, refuse } => self.publishes(&publishes, &refuse),
             Step::Tell { tell } => self.runner.tell(&tell),
+            Step::Unblock { unblock } => runner::unblock(&unblock),
             Step::Told { told } => self.runner.told(&told, STEP_TIMEOUT),
         }
     }
