@@ -333,6 +333,16 @@ pub struct Settle {
     /// EXTEND_VISIBILITY: how long the lease lasts from now. 0: as long as at first.
     #[prost(uint64, tag = "5")]
     pub visibility_timeout_ms: u64,
+    /// EXTEND_VISIBILITY: these messages wait in the client, and no handler has begun them. The broker may ask for them with RECALL.
+    #[prost(bool, tag = "6")]
+    pub waiting: bool,
+}
+/// RECALL: the broker asks for messages that wait in the client, because another consumer is idle.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Recall {
+    /// The client releases those of these leases whose messages still wait. It ignores the others.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub lease_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// SETTLED and EXTEND_VISIBILITY_ACK: the reply to a `Settle` with `confirm`.
 #[derive(Clone, PartialEq, ::prost::Message)]

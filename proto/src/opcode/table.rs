@@ -95,6 +95,7 @@ macro_rules! opcode_table {
                 SchemaListResponse = 0x31, "SCHEMA_LIST_RESPONSE", broker, SchemaListResponse;
                 QueueListResponse = 0x33, "QUEUE_LIST_RESPONSE", broker, QueueListResponse;
                 HelloAck = 0x41, "HELLO_ACK", broker, HelloAck;
+                Recall = 0x57, "RECALL", broker, Recall;
                 Fetched = 0x5c, "FETCHED", broker, Fetched;
                 SubscriptionEnded = 0x5e, "SUBSCRIPTION_ENDED", broker, SubscriptionEnded;
                 GoAway = 0x5f, "GOAWAY", broker, GoAway;

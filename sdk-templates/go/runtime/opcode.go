@@ -33,6 +33,7 @@ const (
 	opHelloAck              opcode = 0x41
 	opSeek                  opcode = 0x50
 	opCommitOffset          opcode = 0x51
+	opRecall                opcode = 0x57
 	opCredit                opcode = 0x58
 	opRelease               opcode = 0x59
 	opReject                opcode = 0x5a
@@ -103,6 +104,7 @@ var opcodeNames = map[opcode]string{
 	opHelloAck:              "HELLO_ACK",
 	opSeek:                  "SEEK",
 	opCommitOffset:          "COMMIT_OFFSET",
+	opRecall:                "RECALL",
 	opCredit:                "CREDIT",
 	opRelease:               "RELEASE",
 	opReject:                "REJECT",

@@ -138,6 +138,11 @@ type wireSettle struct {
 	DelayMS             *uint64  `wire:"3,delay_ms"`
 	Reason              string   `wire:"4,reason"`
 	VisibilityTimeoutMS uint64   `wire:"5,visibility_timeout_ms"`
+	Waiting             bool     `wire:"6,waiting"`
+}
+
+type wireRecall struct {
+	LeaseIDs [][]byte `wire:"1,lease_ids"`
 }
 
 type wireSettled struct {

@@ -49,6 +49,7 @@ var messageOf = map[string]any{
 	"QUEUE_PURGE":             wireQueueName{},
 	"QUEUE_PURGED":            wirePurged{},
 	"QUEUE_UPDATE":            wireQueueUpdate{},
+	"RECALL":                  wireRecall{},
 	"REDRIVE":                 wireRedrive{},
 	"REDRIVEN":                wireRedriven{},
 	"REJECT":                  wireSettle{},

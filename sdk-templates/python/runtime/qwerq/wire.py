@@ -41,6 +41,7 @@ __all__ = [
     "Reads",
     "Redrive",
     "Redriven",
+    "Recall",
     "RefusedLease",
     "Settle",
     "Settled",
@@ -181,6 +182,12 @@ class Settle:
     delay_ms: int | None = None
     reason: str = ""
     visibility_timeout_ms: int = 0
+    waiting: bool = False
+
+
+@dataclass
+class Recall:
+    lease_ids: list[bytes] = field(default_factory=list[bytes])
 
 
 @dataclass
