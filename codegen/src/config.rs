@@ -65,7 +65,7 @@ pub struct OutputConfig {
     /// Go, Python and TypeScript: by queue the fields that its consumers read, such as `lines.article`. Of other queues they read everything.
     #[serde(default)]
     pub subset: BTreeMap<String, Vec<String>>,
-    /// Go and TypeScript: where the client's runtime is.
+    /// Go, Python and TypeScript: where the client's runtime is.
     pub runtime: Option<Runtime>,
     /// Go: what is part of the output beside the runtime.
     #[serde(default)]

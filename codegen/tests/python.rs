@@ -217,6 +217,6 @@ fn the_runtime_can_be_a_package() {
     assert!(output.files.iter().all(|file| !file.path.starts_with("qwerq")));
     for name in ["__init__.py", "sync.py"] {
         let file = output.files.iter().find(|file| file.path == Path::new(name)).expect(name);
-        assert!(file.text.contains("\nimport qwerq\n"), "{}", file.text);
+        assert!(file.text.contains("\nimport qwerq as qwerq\n"), "{}", file.text);
     }
 }

@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 from typing import Annotated
 from uuid import uuid4
 
-from fastapi import Depends, FastAPI, Request
+from fastapi import Depends, FastAPI, HTTPException, Request
 from pydantic import BaseModel
 
-from queues import Queues
+from queues import Queues, qwerq
 from queues.shop.v1.order_pb2 import Line, Order
 
 
@@ -43,6 +43,10 @@ class NewOrder(BaseModel):
 async def take_order(new: NewOrder, queues: Annotated[Queues, Depends(connected)]) -> dict[str, str]:
     lines = [Line(article=line.article, quantity=line.quantity) for line in new.lines]
     order = Order(id=str(uuid4()), customer=new.customer, lines=lines, total_cents=new.total_cents)
-    # Returns when the order is durable; orders of one customer are billed one after the other.
-    await queues.orders.publish(order, ordering_key=order.customer)
-    return {"id": order.id}
+    try:
+        # Returns when the order is durable; orders of one customer are billed one after the other.
+        # With the key the client sends it again after a lost connection. Without the timeout it would wait until the broker is back.
+        published = await queues.orders.publish(order, ordering_key=order.customer, idempotency_key=order.id, timeout=5)
+    except qwerq.UnconfirmedError as error:
+        raise HTTPException(503, "the order was not confirmed") from error
+    return {"id": order.id, "message_id": str(published.id)}

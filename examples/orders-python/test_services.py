@@ -35,7 +35,7 @@ def test_an_order_is_published() -> None:
                 response = await client.post("/orders", json=new)
             [sent] = broker.published
             published = sent.body(Order)
-            assert (response.status_code, response.json()) == (201, {"id": published.id})
+            assert (response.status_code, response.json()["id"]) == (201, published.id)
             assert (sent.queue, sent.ordering_key, published.lines[0].article) == ("orders", "ada", "tea")
 
     asyncio.run(order())

@@ -70,6 +70,30 @@ fn a_broker_without_contracts_gives_an_untyped_client() {
 }
 
 #[test]
+fn an_output_with_the_runtime_as_a_package_has_the_right_types() {
+    // An ignore that is not needed is an error, so the last lines also prove that the type of a reply is checked.
+    const PROGRAM: &str = "from queues import PRICING_GET_QUOTE, qwerq, sync
+from queues.shop.v1.pricing_pb2 import Quote, QuoteRequest
+
+depth: int = sync.connect().client.admin.queue_info('orders').depth
+answer = qwerq.Worker().call_handler(PRICING_GET_QUOTE)
+async def right(request: qwerq.Request[QuoteRequest]) -> Quote: return Quote()
+async def wrong(request: qwerq.Request[QuoteRequest]) -> QuoteRequest: return request.body
+answer(right)
+answer(wrong)  # type: ignore[arg-type]
+";
+    let Some(python) = interpreter() else { return };
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let arguments = ["gen", "--lang", "python", "--runtime", "package", "--out", "queues"];
+    let generated = broker_with_examples("orders").command(&arguments).current_dir(folder.path()).finish();
+    assert!(generated.status.success(), "{generated:?}");
+    let settings = concat!("[mypy]\nmypy_path = ", env!("CARGO_MANIFEST_DIR"), "/sdk-templates/python/runtime\n");
+    fs::write(folder.path().join("mypy.ini"), settings).expect("writable");
+    fs::write(folder.path().join("program.py"), PROGRAM).expect("writable");
+    check_types(&python, folder.path());
+}
+
+#[test]
 fn the_commands_of_the_page_run_and_its_code_has_the_right_types() {
     // What the text calls by name; the first block is the module `worker`.
     const GIVEN: &str = "import functools
@@ -85,6 +109,10 @@ from worker import worker
 
 class settings:
     QWERQ_ADDRESS = 'localhost:9876'
+
+class transaction:
+    @staticmethod
+    def on_commit(act: Callable[[], object]) -> None: ...
 
 async def page(
     q: queues.Queues,

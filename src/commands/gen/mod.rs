@@ -90,7 +90,7 @@ struct RunArgs {
     /// Go: import path of --out [default: from the go.mod in or above that folder]
     #[arg(long, value_name = "PATH")]
     go_module: Option<String>,
-    /// Go, TypeScript: where the client's runtime is: copy: in the output; package: in a package that the program depends on
+    /// Go, Python, TypeScript: where the client's runtime is: copy: in the output; package: in a package that the program depends on
     #[arg(long, value_enum, value_name = "WHERE", requires = "lang")]
     runtime: Option<RuntimeName>,
     /// Go: what to add to the runtime: otel for hooks with OpenTelemetry traces and metrics

@@ -36,7 +36,8 @@ pub(super) fn views(
     let constants = queues.iter().map(|queue| queue.constant.as_str()).collect::<Vec<_>>().join(", ");
     let runtime_import = match runtime {
         Runtime::Copy => "from . import qwerq",
-        Runtime::Package => "import qwerq",
+        // With `as`, type checkers let programs import it from the output.
+        Runtime::Package => "import qwerq as qwerq",
     };
     let sync = SyncFile { runtime_import, constants, queues: queues.clone() };
     let imports = clients.modules.into_values().collect();

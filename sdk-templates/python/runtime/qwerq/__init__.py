@@ -38,7 +38,7 @@ from .queues import Queues
 from .responder import Request, Responder
 from .service import Service
 from .subscription import ConsumeOptions, Offset, Subscription
-from .sync import SyncClient, SyncQueue, SyncQueues, SyncService
+from .sync import SyncAdmin, SyncClient, SyncQueue, SyncQueues, SyncService
 from .version import VERSION as __version__
 from .version import require_runtime
 from .worker import CallHandler, CallHandlers, Worker, call_handler
@@ -87,6 +87,7 @@ __all__ = [
     "Service",
     "StoredMessage",
     "Subscription",
+    "SyncAdmin",
     "SyncClient",
     "SyncQueue",
     "SyncQueues",

@@ -4,25 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import logging
 from collections.abc import Awaitable, Callable, Sequence
-from concurrent.futures import Executor
-from contextvars import copy_context
 from functools import partial
-from time import monotonic
 from typing import Any, TypeVar
 
 from .delivery import Message
 from .errors import DecodeError
-from .failure import Reject, Retry, reason_of, say_of
+from .event_loop import running_loop
+from .failure import Reject, Retry, say_of
 from .hooks import Attempt, Hooks
-from .lease import HELD
+from .lease import ACK
+from .report import warn
+from .signals import exit_at_once, exit_code
+from .threads import Threads, in_thread
 
-__all__ = ["attempt", "attempt_batch", "awaited", "checked_handler", "ends_task", "fields"]
+__all__ = ["attempt", "attempt_batch", "awaited", "checked_handler", "describe", "ends_task", "fields", "log_failure", "raise_if_fatal"]
 
 F = TypeVar("F", bound=Callable[..., Any])
-
-log = logging.getLogger("qwerq")
 
 
 def checked_handler(function: F) -> F:
@@ -35,13 +33,13 @@ def checked_handler(function: F) -> F:
     return function
 
 
-def awaited(function: Callable[[Any], Any], executor: Executor | None = None) -> Callable[[Any], Awaitable[Any]]:
+def awaited(function: Callable[[Any], Any], threads: Threads | None = None) -> Callable[[Any], Awaitable[Any]]:
     """A handler that can be awaited. A plain function runs in a thread, so that it may block."""
     checked_handler(function)
     is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
 
     async def call(argument: Any) -> Any:
-        result = await (function(argument) if is_async else _in_thread(executor, function, argument))
+        result = await (function(argument) if is_async else in_thread(threads, function, argument))
         if result is None:
             return None
         # What is wrapped, such as by functools.partial or a decorator, may turn out to be a coroutine.
@@ -54,40 +52,31 @@ def awaited(function: Callable[[Any], Any], executor: Executor | None = None) ->
     return call
 
 
-async def _in_thread(executor: Executor | None, function: Callable[[Any], Any], argument: Any) -> Any:
-    context = copy_context()
-    result, error = await asyncio.get_running_loop().run_in_executor(executor, lambda: context.run(_result, function, argument))
-    if error is None:
-        return result
-    try:
-        raise error
-    finally:
-        del error  # its trace refers to this call
-
-
-def _result(function: Callable[[Any], Any], argument: Any) -> tuple[Any, BaseException | None]:
-    """What a function returns or raises. As a value an error reaches the event loop unchanged; futures do not take each, such as StopIteration."""
-    try:
-        return function(argument), None
-    except BaseException as error:
-        return None, error
-
-
-async def attempt(hooks: Sequence[Hooks], group: str, messages: Sequence[Message[Any]], call: Callable[[], Awaitable[Any]]) -> None:
+async def attempt(
+    hooks: Sequence[Hooks], group: str, messages: Sequence[Message[Any]], call: Callable[[Any], Awaitable[Any]], argument: object
+) -> None:
     """Calls a handler, and settles its messages by how that ends. Those that the handler has settled by itself are left alone."""
     try:
-        await _with_hooks(hooks, group, messages, call)
-        _warn_of_late(messages)
+        if hooks:
+            await _with_hooks(hooks, group, messages, partial(call, argument))
+        else:
+            for message in messages:
+                _ = message.body  # what does not decode, no handler gets
+            await call(argument)
     except BaseException as error:
+        if isinstance(error, SystemExit) and running_loop() is None:
+            exit_at_once(exit_code(error))  # a child that the handler has forked
         say = say_of(error)
+        # Whoever has settled the messages and cancelled the handler has said why.
+        if not isinstance(error, asyncio.CancelledError) or any(message.is_held for message in messages):
+            # What a handler says on purpose needs no stack.
+            log_failure(group, messages, say.reason, None if isinstance(error, (Reject, Retry, DecodeError)) else error)
         for message in messages:
             message._settle(say)
-        if ends_task(error):
-            raise
-        _log(group, messages, error)
+        raise_if_fatal(error)
     else:
         for message in messages:
-            message.ack()
+            message._settle(ACK)
 
 
 async def attempt_batch(
@@ -100,12 +89,12 @@ async def attempt_batch(
             _ = message.body
             good.append(message)
         except DecodeError:
-            await attempt(hooks, group, (message,), _never)
+            await attempt(hooks, group, (message,), _never, None)
     if good:
-        await attempt(hooks, group, good, lambda: call(good))
+        await attempt(hooks, group, good, call, list(good))
 
 
-async def _never() -> None:
+async def _never(_: object) -> None:
     """For messages that do not decode."""
 
 
@@ -116,42 +105,37 @@ async def _with_hooks(hooks: Sequence[Hooks], group: str, messages: Sequence[Mes
         await call()
 
     next: Callable[[], Awaitable[None]] = handle
-    if hooks:
-        around = Attempt(messages[0].queue, group, messages)
-        for hook in reversed(hooks):
-            next = partial(hook.handle, around, next)
+    around = Attempt(messages[0].queue, group, messages)
+    for hook in reversed(hooks):
+        next = partial(hook.handle, around, next)
     await next()
-
-
-def _warn_of_late(messages: Sequence[Message[Any]]) -> None:
-    """The broker delivers again what is acknowledged too late, and nobody would know why."""
-    now = monotonic()
-    late = [message for message in messages if message._lease is not None and message._lease.state == HELD and message._lease.look_at(now)]
-    if late:
-        log.warning(
-            "queue %s: message %s, attempt %s: handled, but its lease had run out, so it is delivered again. Renewals stopped because the event "
-            "loop was blocked or the message took longer than `max_lease`. Make a handler that blocks a plain `def`: it runs in a thread",
-            late[0].queue,
-            late[0].id,
-            late[0].attempt,
-        )
 
 
 def ends_task(error: BaseException) -> bool:
     """Whether it was this task that was cancelled, and not something that the handler waited for. Python 3.10 does not tell."""
-    if isinstance(error, asyncio.CancelledError):
-        cancelling = getattr(asyncio.current_task(), "cancelling", None)
-        return cancelling is None or cancelling() > 0
-    return not isinstance(error, Exception)
+    if not isinstance(error, asyncio.CancelledError):
+        return False
+    cancelling = getattr(asyncio.current_task(), "cancelling", None)
+    return cancelling is None or cancelling() > 0
 
 
-def _log(group: str, messages: Sequence[Message[Any]], error: BaseException) -> None:
+def raise_if_fatal(error: BaseException) -> None:
+    """Raises the error of a handler again if it must end the task or the program. A handler's `sys.exit` never ends the program with 0."""
+    if isinstance(error, SystemExit) and exit_code(error) == 0:
+        raise SystemExit(1) from error
+    if isinstance(error, (SystemExit, KeyboardInterrupt)) or ends_task(error):
+        raise error
+
+
+def describe(messages: Sequence[Message[Any]]) -> str:
+    """What the log calls the messages of an attempt."""
     first = messages[0]
-    what = f"message {first.id}, attempt {first.attempt}" if len(messages) == 1 else f"{len(messages)} messages"
-    # What a handler says on purpose needs no trace.
-    trace = None if isinstance(error, (Reject, Retry, DecodeError)) else error
-    reason = reason_of(error)
-    log.warning("queue %s: %s: not handled: %s", first.queue, what, reason, exc_info=trace, extra=fields(group, messages, error=reason))
+    return f"message {first.id}, attempt {first.attempt}" if len(messages) == 1 else f"{len(messages)} messages from {first.id} on"
+
+
+def log_failure(group: str, messages: Sequence[Message[Any]], reason: str, error: BaseException | None) -> None:
+    """Logs a failed attempt, with the stack of the error."""
+    warn(f"{describe(messages)}: not handled: {reason}", queue=messages[0].queue, error=error, extra=fields(group, messages, error=reason))
 
 
 def fields(group: str, messages: Sequence[Message[Any]], **others: object) -> dict[str, object]:

@@ -16,6 +16,7 @@ from .connection import Connection
 from .contract import CallContract, Contract, MessageType
 from .durations import Duration, seconds
 from .errors import ClosedError, QwerqError
+from .event_loop import call_soon
 from .failure import limited
 from .hooks import Hooks
 from .identity import presentable, program, token_of_environment
@@ -25,7 +26,7 @@ from .publisher import Publisher
 from .queue import Queue
 from .request import Work
 from .service import Service
-from .signals import close_on_signals
+from .signals import stop_on_signals
 from .tls import Tls
 from .version import VERSION
 
@@ -185,7 +186,12 @@ class Client:
 
         Another signal ends the program at once; two SIGTERM within a second are one.
         """
-        return close_on_signals(self.close)
+        return stop_on_signals(self._begin_close)
+
+    def _begin_close(self) -> None:
+        """`close` without waiting. Any thread and a signal handler may call this."""
+        self._connection.halt()
+        call_soon(self._loop, self._connection.begin_close)
 
     async def close(self) -> None:
         """Takes no further messages and calls, and gives those back that nobody had taken.

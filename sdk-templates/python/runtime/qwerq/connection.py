@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import random
 from collections.abc import Sequence
 from time import monotonic
@@ -12,9 +11,10 @@ from . import opcode
 from .backoff import Backoff, Reconnect
 from .codec import encode
 from .connect import Greeting, Link, connect_any, connect_one
-from .errors import ClosedError, ConnectError, DisconnectedError, QwerqError
+from .errors import ClosedError, ConnectError, DisconnectedError, FaultError, QwerqError
 from .frame import FRAME_BYTES_DEFAULT
 from .publish_sent import resolve_all
+from .report import flush, log, printable, warn
 from .request import Receiver, Request, Work
 from .session import Exit, Session
 from .shutdown import within
@@ -36,10 +36,11 @@ CLOSE_TIMEOUT = 5.0
 FIRST_PAUSE_MAX = 1.0
 """The longest wait between two attempts to make the first connection."""
 
+SLOW_PUBLISH = 5.0
+"""The log tells of publishes that have had no answer for so many seconds."""
+
 FRAME_OVERHEAD = 64 << 10
 """What a frame needs beside payload and headers of a message: see max_message_bytes in docs/protocol.md."""
-
-log = logging.getLogger("qwerq")
 
 
 class Connection:
@@ -69,6 +70,7 @@ class Connection:
         self._closing: asyncio.Task[None] | None = None
         self._ended = asyncio.Event()
         self._is_unconfirmed = False
+        self._is_watching_publishes = False
 
     @property
     def session(self) -> Session | None:
@@ -87,6 +89,31 @@ class Connection:
         """There is work."""
         if self._session is not None:
             self._session.wake()
+
+    def wake_to_publish(self) -> None:
+        """There is something to publish."""
+        self.wake()
+        if not self._is_watching_publishes:
+            self._is_watching_publishes = True
+            self._watch_publishes(-1, 0.0)
+
+    def _watch_publishes(self, answers: int, since: float) -> None:
+        """Runs a few times in `SLOW_PUBLISH` while publishes wait. The broker's answers have been so many since that time."""
+        if self.work.window.is_empty:
+            self._is_watching_publishes = False
+            return
+        now = monotonic()
+        if answers != self.work.publish_answers:
+            since = now
+        elif now - since >= SLOW_PUBLISH:
+            why = "there is no connection" if self.session is None else f"{self.session.address} does not answer"
+            warn(f"a publish has waited {now - since:.0f} s for a broker: {why}")
+        self._loop.call_later(SLOW_PUBLISH / 5, self._watch_publishes, self.work.publish_answers, since)
+
+    def halt(self) -> None:
+        """No further handler begins, and no loop gets a message. Any thread and a signal handler may call this; `close` must follow."""
+        for receiver in list(self.work.receivers.values()):
+            receiver.halt()
 
     def check_loop(self) -> None:
         """Refuses another event loop than that of the client, where nobody would ever be told of a result."""
@@ -115,6 +142,7 @@ class Connection:
                 left = began + timeout - monotonic()
                 if left <= 0:
                     raise
+                warn(f"waiting for a broker: {error}")
                 await asyncio.sleep(min((error.electing or pause) * (1 + random.random()), left))
                 pause = min(pause * 2, FIRST_PAUSE_MAX)
         self.take_over(link)
@@ -165,8 +193,11 @@ class Connection:
                 self._backoff.lasted(monotonic() - session.began)
                 session = self._begin(await self._reconnect(leader))
         except QwerqError as error:
-            log.error("the client gives up: %s", error)
+            log.error("the client gives up: %s", printable(str(error)))
             self._end(error)
+        except Exception as error:
+            log.exception("the client gives up: it has failed")
+            self._end(FaultError("internal", f"the client has failed: {error!r}"))
         except BaseException:
             # The event loop is ending.
             if self.session is not None:
@@ -190,7 +221,7 @@ class Connection:
             self._is_unconfirmed = self._is_unconfirmed or session.is_unconfirmed
             if not self.work.has_any():
                 return None
-        log.warning("the connection to %s is lost: %s", session.address, how.why)
+        warn(f"the connection to {session.address} is lost: {how.why}")
         # Whoever led last is the likeliest to lead again.
         return how.leader or successor or session.address
 
@@ -229,7 +260,7 @@ class Connection:
             try:
                 link = await connect_any(leader, self._addresses, self._greeting)
             except ConnectError as error:
-                log.info("could not connect: %s", error)
+                warn(f"waiting for a broker: {error}")
                 last = error
                 continue
             self._backoff.connected()
@@ -243,9 +274,29 @@ class Connection:
         What runs may publish and call to its end. Raises DisconnectedError when something may not have arrived.
         """
         self.check_loop()
+        await asyncio.shield(self.begin_close())
+
+    def begin_close(self) -> asyncio.Task[None]:
+        """`close` without waiting."""
         if self._closing is None:
             self._closing = asyncio.get_running_loop().create_task(self._close(), name="qwerq close")
-        await asyncio.shield(self._closing)
+            # Whoever waits for it hears what went wrong.
+            self._closing.add_done_callback(lambda task: task.cancelled() or task.exception())
+        return self._closing
+
+    async def settle_all(self) -> None:
+        """The program ends without `close`: gives back what it has not settled, and has all settlements confirmed.
+
+        The connection stays open, since other functions that run at exit may publish.
+        """
+        is_heard = await self._stop_taking()
+        session = self.session
+        if session is not None:
+            session.leases.give_back()
+            session.catch_up()
+            if session.is_unconfirmed and not (is_heard and await session.confirm(CLOSE_PATIENCE)):
+                warn("the program ends, and the broker has not confirmed its last acks; their messages may be delivered again")
+        flush()
 
     async def _close(self) -> None:
         if self._ended.is_set():
@@ -326,3 +377,4 @@ class Connection:
         work.receivers.clear()
         self._is_unconfirmed = self._is_unconfirmed or is_unsent
         self._ended.set()
+        flush()

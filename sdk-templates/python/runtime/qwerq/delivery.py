@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from threading import get_ident
+from time import monotonic
 from typing import Any, Generic, TypeVar
 
 from . import opcode, varint
@@ -14,6 +15,7 @@ from .event_loop import DONE, call_soon, confirmed
 from .failure import limited
 from .lease import ACK, HELD, LOST, RELEASE, Lease, Say
 from .message_id import MessageId
+from .report import warn
 
 __all__ = ["Decode", "Message", "Source", "StoredMessage", "raw"]
 
@@ -172,9 +174,11 @@ class Message(StoredMessage[T]):
             return
         leases = lease.grant.leases
         if leases.thread != get_ident():
-            call_soon(leases.loop, leases.settle, lease, say)
-        else:
-            leases.settle(lease, say)
+            call_soon(leases.loop, self._settle, say)
+            return
+        if (monotonic() > lease.ends_at if lease.state == HELD else lease.state == LOST) and say is not RELEASE:
+            warn(f"message {self.id}, attempt {self.attempt}: settled too late, so it is delivered again: {lease.why_lost()}", queue=self.queue)
+        leases.settle(lease, say)
 
     def _settle_confirmed(self, say: Say) -> Awaitable[None]:
         lease = self._lease

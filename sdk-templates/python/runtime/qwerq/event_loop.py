@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Generator
-from concurrent.futures import CancelledError
-from typing import Any, TypeVar
+from collections.abc import Awaitable, Callable, Generator
+from typing import TypeVar
 
 from .errors import ClosedError
+from .green import Wakeup, new_wakeup
 
-__all__ = ["DONE", "call_soon", "confirmed", "result_of"]
+__all__ = ["DONE", "call_soon", "confirmed", "release_callers", "result_of", "running_loop"]
 
 T = TypeVar("T")
 
@@ -32,42 +32,69 @@ def call_soon(loop: asyncio.AbstractEventLoop, act: Callable[..., object], *argu
         pass  # it has ended, and with it all that belongs to it
 
 
-def result_of(loop: asyncio.AbstractEventLoop, coroutine: Coroutine[Any, Any, T]) -> T:
-    """Runs a coroutine in the event loop, which belongs to another thread, and waits for its result."""
-    if _running_loop() is loop:
-        coroutine.close()
+# The threads that wait in `result_of`, and for which event loop.
+_callers: dict[Wakeup, asyncio.AbstractEventLoop] = {}
+
+
+def result_of(loop: asyncio.AbstractEventLoop, act: Callable[[], Awaitable[T]]) -> T:
+    """Runs something in the event loop, which belongs to another thread, and waits for its result.
+
+    It takes no lock that another call takes, so a signal handler may call it too.
+    """
+    if running_loop() is loop:
         raise RuntimeError("the event loop of the client cannot wait for itself; hooks of a blocking client run there")
+    wakeup = new_wakeup()
+    tasks: list[asyncio.Task[T]] = []
+
+    async def acting() -> T:
+        return await act()
+
+    def begin() -> None:
+        tasks.append(loop.create_task(acting()))
+        tasks[0].add_done_callback(end)
+
+    def end(task: asyncio.Task[T]) -> None:
+        if not task.cancelled():
+            task.exception()  # the caller may be gone
+        wakeup.send()
+
+    _callers[wakeup] = loop
     try:
-        future = asyncio.run_coroutine_threadsafe(coroutine, loop)
-    except RuntimeError:
-        # Another thread has closed the client meanwhile.
-        coroutine.close()
-        raise ClosedError() from None
-    try:
-        return future.result()
-    except CancelledError:
-        raise ClosedError() from None
+        call_soon(loop, begin)
+        if not loop.is_closed():
+            wakeup.wait()
     except BaseException:
         # Such as Ctrl-C: nobody waits any more.
-        future.cancel()
+        call_soon(loop, lambda: [task.cancel() for task in tasks])
         raise
+    finally:
+        del _callers[wakeup]
+        wakeup.close()
+    if not tasks or not tasks[0].done() or tasks[0].cancelled():
+        # Another thread has closed the client meanwhile.
+        raise ClosedError()
+    return tasks.pop().result()
+
+
+def release_callers(loop: asyncio.AbstractEventLoop) -> None:
+    """Wakes the threads that wait for an event loop that is closed now."""
+    for wakeup, awaited in _callers.copy().items():
+        if awaited is loop:
+            wakeup.send()
 
 
 def confirmed(loop: asyncio.AbstractEventLoop, act: Callable[[], Awaitable[None]]) -> Awaitable[None]:
     """Does something in the event loop, and gives what can be awaited there. Elsewhere it is done when this returns."""
-    if _running_loop() is loop:
+    if running_loop() is loop:
         return act()
     if not loop.is_running() and not loop.is_closed():
         raise RuntimeError("the event loop of the client does not run")
-
-    async def acting() -> None:
-        await act()
-
-    result_of(loop, acting())
+    result_of(loop, act)
     return DONE
 
 
-def _running_loop() -> asyncio.AbstractEventLoop | None:
+def running_loop() -> asyncio.AbstractEventLoop | None:
+    """The event loop that runs in this thread."""
     try:
         return asyncio.get_running_loop()
     except RuntimeError:

@@ -12,7 +12,7 @@ from .errors import DecodeError, QwerqError
 from .lease import ACK, Say
 from .wire import Error
 
-__all__ = ["INTERNAL", "Reject", "Retry", "limited", "reason_of", "say_of", "wire_error"]
+__all__ = ["CANCELLED", "INTERNAL", "Reject", "Retry", "limited", "reason_of", "say_of", "wire_error"]
 
 REASON_BYTES_MAX = 4096
 """As much as the broker keeps of a reason."""
@@ -22,6 +22,8 @@ CAUSES_MAX = 16
 
 INTERNAL = 4001
 """The number of the code `internal`."""
+
+CANCELLED = "the handler was cancelled before it was done"
 
 GROUPS_MAX = 3
 """Groups of errors within each other are read so far."""
@@ -53,10 +55,10 @@ def say_of(error: BaseException | None) -> Say:
     if isinstance(error, (Reject, DecodeError)):
         return Say(opcode.REJECT, reason_of(error))
     if isinstance(error, Retry):
-        return Say(opcode.NACK, reason_of(error), delay_ms=_delay_of(error))
+        return Say(opcode.NACK, reason_of(error, with_types=True), delay_ms=_delay_of(error))
     if isinstance(error, asyncio.CancelledError):
-        return Say(opcode.NACK, "the handler was cancelled before it was done")
-    return Say(opcode.NACK, reason_of(error))
+        return Say(opcode.NACK, CANCELLED)
+    return Say(opcode.NACK, reason_of(error, with_types=True))
 
 
 def _delay_of(error: Retry) -> int | None:
@@ -66,14 +68,14 @@ def _delay_of(error: Retry) -> int | None:
         return None
 
 
-def reason_of(error: BaseException) -> str:
-    """The text of an error, with those of its causes: `the charge failed: connection refused`."""
+def reason_of(error: BaseException, *, with_types: bool = False) -> str:
+    """The text of an error, with those of its causes: `the charge failed: ConnectionError: refused`."""
     said: list[str] = []
     for cause in _chain(error):
-        text = _text(cause)
+        text = _text(cause, with_types=False)
         # Many errors repeat the text of their cause.
         if text and not any(text in before for before in said):
-            said.append(text)
+            said.append(_text(cause, with_types))
     return limited(": ".join(said) or type(error).__name__)
 
 
@@ -86,20 +88,21 @@ def _chain(error: BaseException) -> Iterator[BaseException]:
         cause = cause.__cause__ or (None if cause.__suppress_context__ else cause.__context__)
 
 
-def _text(error: BaseException, depth: int = 0) -> str:
+def _text(error: BaseException, with_types: bool, depth: int = 0) -> str:
     try:
         text = str(error)
         several: object = getattr(error, "exceptions", ())
     except Exception:  # a user's __str__
         return type(error).__name__
-    if isinstance(error, KeyError):
-        return f"KeyError: {text}"
+    is_own = isinstance(error, (Reject, Retry, QwerqError))
+    if isinstance(error, KeyError) or (with_types and text and not is_own and type(error) is not Exception):
+        text = f"{type(error).__name__}: {text}"
     # A group of errors, by Python or by a package. Other errors may have something else under that name.
     listed = cast(Sequence[object], several)[:CAUSES_MAX] if isinstance(several, (list, tuple)) else ()
     members = [one for one in listed if isinstance(one, BaseException)]
     if members and depth < GROUPS_MAX:
-        return f"{text}: " + "; ".join(_text(one, depth + 1) for one in members)
-    return text or ("" if isinstance(error, (Reject, Retry, QwerqError)) else type(error).__name__)
+        return f"{text}: " + "; ".join(_text(one, with_types, depth + 1) for one in members)
+    return text or ("" if is_own else type(error).__name__)
 
 
 def wire_error(error: BaseException) -> Error:

@@ -1,19 +1,32 @@
-"""Runs a handler over a subscription: so many messages at once, each settled by how its call ends."""
+"""Runs a handler over a subscription: so many messages at once, each in a clean task and within its time.
+
+A task for each message would halve the rate of quick handlers. So a task takes the next message too if the handler has left no trace in it: it has
+not changed the context, cancelled the task or kept a reference to it. Otherwise a new task takes its place.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import sys
+from asyncio import Future, Task
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial
+from contextvars import copy_context
+from math import inf
 from time import monotonic
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
+from weakref import getweakrefcount
 
-from .attempt import attempt, attempt_batch, awaited
+from . import opcode
+from .abandoned import STUCK_AFTER, Abandoned
+from .attempt import attempt, attempt_batch, awaited, describe, log_failure
 from .delivery import Message
 from .errors import ClosedError
+from .failure import CANCELLED
 from .hooks import Hooks
+from .lease import MAX_LEASE_OVER, SETTLED, Say
+from .report import warn
 from .subscription import Opened, Subscription
+from .threads import Threads
 
 if TYPE_CHECKING:
     from .connection import Connection
@@ -22,6 +35,14 @@ __all__ = ["Batching", "Handling"]
 
 THREADS_MAX = 1024
 
+ABANDONED_SPARE = 64
+"""While `concurrency` and so many more handlers are abandoned, no further one begins."""
+
+WATCH_PAUSE = 0.01
+"""The shortest time between two checks of all running handlers, in seconds."""
+
+_strong_references: Callable[[object], int] = getattr(sys, "getrefcount", lambda _: 0)
+
 
 class Batching:
     """How a handler of batches gets them: when there are so many messages, or so many seconds after the first."""
@@ -29,6 +50,8 @@ class Batching:
     def __init__(self, size: int, wait: float) -> None:
         self.size = size
         self.wait = wait
+        # One batch is filled at a time.
+        self.filling = asyncio.Lock()
 
 
 class Handling:
@@ -42,22 +65,33 @@ class Handling:
         hooks: Sequence[Hooks],
         concurrency: int,
         batching: Batching | None = None,
+        timeout: float | None = None,
     ) -> None:
-        """For `Client.handle`."""
+        """For `Queue.handle`."""
         self._connection = connection
         self._subscription = subscription
-        self._executor = ThreadPoolExecutor(min(concurrency, THREADS_MAX), thread_name_prefix=f"qwerq {subscription.queue}")
-        self._call = awaited(handler, self._executor)
+        self._loop = asyncio.get_running_loop()
+        self._name = f"qwerq {subscription.queue}"
+        self._threads = Threads(self._name, min(concurrency, THREADS_MAX), self._abandon_thread, are_daemons=timeout is not None)
+        self._call = awaited(handler, self._threads)
         self._hooks = [hook for hook in hooks if type(hook).handle is not Hooks.handle]
         self._batching = batching
-        self._is_cut = False
+        self._timeout = inf if timeout is None else timeout
+        self._concurrency = concurrency
+        # What each handler finds in its context variables.
+        self._context = copy_context()
         # A worker sets it when all of its subscriptions are open.
         self.may_begin = asyncio.Event()
         self.may_begin.set()
-        self._concurrency = concurrency
-        self._tasks: list[asyncio.Task[None]] = []
+        # Each task, with the messages of its handler and the time when that began.
+        self._tasks: dict[Task[None], tuple[Sequence[Message[Any]], float] | None] = {}
         # How many of them wait for messages.
         self._waiting = 0
+        self._abandoned = Abandoned(subscription.queue)
+        self._watch: asyncio.TimerHandle | None = None
+        self._watch_at = inf
+        self._ended = asyncio.Event()
+        self._error: Exception | None = None
         self._begin()
 
     async def ready(self) -> Opened:
@@ -66,66 +100,184 @@ class Handling:
 
     async def wait(self) -> None:
         """Waits until the handler has ended: it was stopped, or the subscription ended with an error, which this raises."""
-        results: list[BaseException | None] = []
-        while len(results) < len(self._tasks):
-            # Whoever gets a message may begin another one.
-            results = await asyncio.gather(*self._tasks, return_exceptions=True)
-        self._executor.shutdown(wait=False)
-        for result in results:
-            if isinstance(result, Exception) and not isinstance(result, ClosedError):
-                raise result
-        if not self._is_cut and not self._connection.work.running.is_stopping and asyncio.CancelledError in map(type, results):
-            raise asyncio.CancelledError("a handler was cancelled from outside")
+        try:
+            await self._ended.wait()
+        except asyncio.CancelledError:
+            self._cut()
+            raise
+        if self._error is not None:
+            raise self._error
 
     async def stop(self) -> None:
         """Takes nothing further, and waits until what runs is done: 25 s at most (`grace`), then it is cancelled, which costs an attempt."""
         self._subscription.leave()
         self.may_begin.set()
-        _, running = await asyncio.wait(self._tasks, timeout=self._connection.grace)
-        self._is_cut = True
-        for task in running:
-            task.cancel()
+        if self._tasks:
+            await asyncio.wait(self._tasks, timeout=self._connection.grace)
+        if cancelled := self._cut():
+            # They may still need what the caller closes next.
+            await asyncio.wait(cancelled, timeout=STUCK_AFTER)
         await self.wait()
 
+    def halt(self) -> None:
+        """No further handler begins. Any thread and a signal handler may call this; `stop` must follow."""
+        self._subscription.halt()
+
+    def _cut(self) -> list[Task[None]]:
+        """Ends the subscription, and cancels the handlers that run."""
+        self._subscription.leave()
+        self.may_begin.set()
+        busy = [(task, work[0]) for task, work in self._tasks.items() if work is not None]
+        for task, messages in busy:
+            self._abandon(task, messages, CANCELLED)
+        return [task for task, _ in busy]
+
+    # Tasks.
+
     def _begin(self) -> None:
-        """Has one more task wait for messages."""
-        task = asyncio.get_running_loop().create_task(self._work(), name=f"qwerq {self._subscription.queue} {len(self._tasks)}")
-        self._tasks.append(task)
+        """Has one more task wait for messages. It does not come from the task factory, which may start it before it is listed."""
+        task = self._context.run(lambda: Task(self._work(), loop=self._loop, name=self._name))
+        self._tasks[task] = None
         self._connection.handlers.add(task)
-        task.add_done_callback(self._connection.handlers.discard)
+        task.add_done_callback(self._failed)
+
+    def _replace(self, task: Task[None]) -> None:
+        """The task takes no further message. Another one does, unless there will be none."""
+        if task not in self._tasks:
+            return
+        del self._tasks[task]
+        self._connection.handlers.discard(task)
+        if not self._subscription.is_exhausted:
+            self._begin()
+        elif not self._tasks:
+            if self._watch is not None:
+                self._watch.cancel()
+            self._threads.close()
+            self._ended.set()
+
+    def _failed(self, task: Task[None]) -> None:
+        """The task was cancelled, or the subscription has ended with an error."""
+        error = None if task.cancelled() else task.exception()
+        if isinstance(error, Exception) and not isinstance(error, ClosedError):
+            self._error = self._error or error
+            self._subscription.leave()
+        self._replace(task)
 
     async def _work(self) -> None:
-        await self.may_begin.wait()
+        task = cast("Task[None]", asyncio.current_task())
+        references = _strong_references(task) + getweakrefcount(task)
+        await self._wait_for_room()
+        subscription, batching, tasks = self._subscription, self._batching, self._tasks
         while True:
             self._waiting += 1
-            message = await self._subscription.next()
-            self._waiting -= 1
-            if message is None:
-                return
-            if self._waiting == 0 and len(self._tasks) < self._concurrency:
-                self._begin()
-            if self._batching is None:
-                await attempt(self._hooks, self._subscription.group, (message,), partial(self._call, message))
-            else:
-                await attempt_batch(self._hooks, self._subscription.group, await self._batch(message, self._batching), self._call)
-            # The next one is waited for without holding on to this one.
-            del message
-
-    async def _batch(self, first: Message[Any], batching: Batching) -> list[Message[Any]]:
-        """What comes within the time, up to the size."""
-        messages = [first]
-        until = monotonic() + batching.wait
-        while len(messages) < batching.size:
-            message = self._subscription.take()
-            if message is not None:
-                messages.append(message)
-                continue
-            left = until - monotonic()
-            if left <= 0:
+            try:
+                if batching is None:
+                    message = subscription.take_in_turn() or await subscription.next()
+                    messages: Sequence[Message[Any]] = () if message is None else (message,)
+                    del message
+                else:
+                    messages = await self._batch(batching)
+            finally:
+                self._waiting -= 1
+            if not messages:
                 break
-            if not await self._subscription.more(left):
-                # Nobody has begun with them.
-                for message in messages:
-                    message.release()
+            if self._waiting == 0 and len(tasks) < self._concurrency:
+                self._begin()
+            now, lease = monotonic(), messages[0]._lease
+            tasks[task] = messages, now
+            if now + self._timeout < self._watch_at or (lease is not None and lease.grant.renewed_until < self._watch_at):
+                self._watch_until(min(now + self._timeout, inf if lease is None else lease.grant.renewed_until))
+            if batching is None:
+                await attempt(self._hooks, subscription.group, messages, self._call, messages[0])
+            else:
+                await attempt_batch(self._hooks, subscription.group, messages, self._call)
+            # The next ones are waited for without holding on to these.
+            del messages
+            if task not in tasks or _strong_references(task) + getweakrefcount(task) != references or self._has_trace(task):
+                break
+            tasks[task] = None
+        task.remove_done_callback(self._failed)
+        self._replace(task)
+
+    def _has_trace(self, task: Any) -> bool:
+        """Whether the task was cancelled, or its context has changed. Python 3.10 has no `cancelling`, and tells only of a pending cancellation."""
+        if task.cancelling() if sys.version_info >= (3, 11) else task._must_cancel:
+            return True
+        try:
+            return copy_context() != self._context
+        except Exception:  # a value that cannot be compared
+            return True
+
+    async def _wait_for_room(self) -> None:
+        await self.may_begin.wait()
+        abandoned = self._abandoned.running
+        while len(abandoned) >= self._concurrency + ABANDONED_SPARE and not self._subscription.is_over:
+            ended, _ = await asyncio.wait(abandoned, timeout=1, return_when=asyncio.FIRST_COMPLETED)
+            if not ended:
+                warn(f"{len(abandoned)} handlers are stuck, so no further one begins until one of them ends", queue=self._subscription.queue)
+
+    async def _batch(self, batching: Batching) -> list[Message[Any]]:
+        """What comes within the time, up to the size. Empty: the subscription has ended."""
+        subscription = self._subscription
+        async with batching.filling:
+            first = await subscription.next()
+            if first is None:
                 return []
-        return messages
+            messages = [first]
+            until = monotonic() + batching.wait
+            is_open = False
+            try:
+                while len(messages) < batching.size:
+                    if (message := subscription.take()) is not None:
+                        messages.append(message)
+                    elif (left := until - monotonic()) <= 0 or not await subscription.more(left):
+                        break
+                is_open = not subscription.is_over
+            finally:
+                if not is_open:
+                    # Nobody has begun with them.
+                    for message in messages:
+                        message.release()
+            return messages if is_open else []
+
+    # Time limits.
+
+    def _watch_until(self, at: float) -> None:
+        """One timer serves all handlers. It is set to the earliest limit."""
+        if self._watch is not None:
+            self._watch.cancel()
+        self._watch_at = at
+        self._watch = self._loop.call_later(max(at - monotonic(), WATCH_PAUSE), self._enforce_limits)
+
+    def _enforce_limits(self) -> None:
+        now, soonest = monotonic(), inf
+        self._watch, self._watch_at = None, inf
+        for task, work in list(self._tasks.items()):
+            if work is None:
+                continue
+            messages, began = work
+            leases = [message._lease for message in messages if message._lease is not None and message._lease.state != SETTLED]
+            last_moment = min([lease.last_moment() for lease in leases], default=inf)
+            if now >= began + self._timeout:
+                self._abandon(task, messages, f"the handler did not finish within its timeout of {self._timeout:g} s")
+            elif now >= last_moment:
+                self._abandon(task, messages, MAX_LEASE_OVER)
+            else:
+                soonest = min(soonest, began + self._timeout, last_moment)
+        if soonest < inf:
+            self._watch_until(soonest)
+
+    def _abandon(self, task: Task[None], messages: Sequence[Message[Any]], reason: str) -> None:
+        """Fails the attempt, and goes on without waiting for the handler."""
+        log_failure(self._subscription.group, messages, reason, None)
+        say = Say(opcode.NACK, reason)
+        for message in messages:
+            message._settle(say)
+        task.cancel(reason)
+        self._abandoned.add(task, describe(messages))
+        self._replace(task)
+
+    def _abandon_thread(self, call: Future[Any], argument: Any) -> None:
+        self._abandoned.add(call, describe(argument if self._batching else (argument,)))
+        if not self._ended.is_set():
+            self._threads.replace()

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from asyncio import Future, get_running_loop
 from collections.abc import Callable, Iterable, Sequence
+from math import inf
 from threading import get_ident
 from time import monotonic
 from typing import NamedTuple
@@ -19,7 +20,7 @@ from .errors import DisconnectedError, QwerqError, stale_lease
 from .shutdown import Running
 from .varint import write
 
-__all__ = ["ACK", "RELEASE", "Grant", "Lease", "Leases", "Note", "Say"]
+__all__ = ["ACK", "MAX_LEASE_OVER", "RELEASE", "Grant", "Lease", "Leases", "Note", "Say"]
 
 NOTE_LEASES_MAX = 4096
 """Leases of one frame at most."""
@@ -32,6 +33,11 @@ LEASE_MAX = 12 * 60 * 60.0
 
 LEASE_ID_BYTES = 24
 
+LAST_WORD = 0.25
+"""A lease that is not renewed any more is settled up to so many seconds before its end, so that the broker still takes it."""
+
+MAX_LEASE_OVER = "the lease ran out after max_lease"
+
 
 class Say(NamedTuple):
     """What is said about leases: the opcode that says it, and its details."""
@@ -40,6 +46,8 @@ class Say(NamedTuple):
     reason: str = ""
     delay_ms: int | None = None
     length_ms: int = 0
+    waiting: bool = False
+    """Of a renewal: the program has not taken the messages, so the broker may recall them."""
 
 
 ACK = Say(opcode.ACK)
@@ -57,7 +65,7 @@ DROPPED = 3
 class Grant:
     """What the leases of one frame have in common."""
 
-    __slots__ = ("at", "detached", "leases", "length", "source")
+    __slots__ = ("at", "detached", "leases", "length", "renewed_until", "source")
 
     def __init__(self, leases: Leases, source: int | object, length: float, detached: bool) -> None:
         self.leases = leases
@@ -67,6 +75,7 @@ class Grant:
         # In seconds. A detached one outlives the connection and ends by its time.
         self.length = length
         self.detached = detached
+        self.renewed_until = self.at + leases.max_lease
 
 
 class Lease:
@@ -81,19 +90,32 @@ class Lease:
     """How long it is from one renewal to the next, if not as at first."""
     renewed_at: float | None = None
 
-    has_run_out: bool = False
-    """No renewal left in time, since the event loop stood still."""
+    lost_because: str = ""
+    """Why it is LOST."""
 
-    def __init__(self, id: bytes, grant: Grant) -> None:
+    def __init__(self, id: bytes, grant: Grant, ends_at: float) -> None:
         self.id = id
         self.grant = grant
+        # When it runs out, or has run out, without a renewal.
+        self.ends_at = ends_at
 
-    def look_at(self, now: float) -> bool:
-        """Says whether the lease has run out before it was renewed."""
-        length = self.grant.length if self.length is None else self.length
-        if length > 0 and now - (self.grant.at if self.renewed_at is None else self.renewed_at) > length:
-            self.has_run_out = True
-        return self.has_run_out
+    def renew(self, now: float, length: float) -> None:
+        """A renewal is about to leave. It does not help a lease that has run out."""
+        self.renewed_at = now
+        if now <= self.ends_at and not self.grant.detached:
+            self.ends_at = now + length
+
+    def last_moment(self) -> float:
+        """When its holder must give it up, as far as is known now: after `max_lease`, shortly before it runs out."""
+        return max(self.grant.renewed_until, self.ends_at - min(LAST_WORD, (self.length or self.grant.length) / RENEW_PART))
+
+    def why_lost(self) -> str:
+        """Why the lease ended before it was settled."""
+        if self.lost_because:
+            return self.lost_because
+        if self.ends_at >= self.grant.renewed_until:
+            return MAX_LEASE_OVER
+        return "its lease had run out, because the event loop was blocked. Make a handler that blocks a plain `def`: it runs in a thread"
 
 
 class Note:
@@ -123,6 +145,8 @@ class Note:
             rest += b"\x22" + write(len(reason)) + reason
         if self.say.length_ms:
             rest += b"\x28" + write(self.say.length_ms)
+        if self.say.waiting:
+            rest += b"\x30\x01"
         return b"\x0a\x18".join(out) + rest
 
     def agree(self) -> None:
@@ -148,24 +172,30 @@ class Leases:
         self.thread = get_ident()
         self._held: dict[bytes, Lease] = {}
         self._running = running
-        self._max_lease = max_lease
+        self.max_lease = max_lease
         self._changed = changed
         self._notes: list[Note] = []
         # Notes without an answer that take further leases.
         self._open: dict[Say, Note] = {}
-        self._is_closed = False
+        self._closed_because = ""
         self.sweep_due: float | None = None
 
     def __len__(self) -> int:
         return len(self._held)
 
+    @property
+    def has_notes(self) -> bool:
+        """Something is to be said."""
+        return bool(self._notes)
+
     def hold(self, ids: Iterable[bytes], source: int | object, length: float, detached: bool = False) -> list[Lease]:
         """Takes down leases that have just arrived together. Detached ones are not renewed."""
         grant = Grant(self, source, length, detached)
-        leases = [Lease(id, grant) for id in ids]
-        if self._is_closed:
+        ends_at = inf if detached or length <= 0 else grant.at + length
+        leases = [Lease(id, grant, ends_at) for id in ids]
+        if self._closed_because:
             for lease in leases:
-                lease.state = LOST
+                self._lose(lease, self._closed_because)
             return leases
         for lease in leases:
             self._held[lease.id] = lease
@@ -230,9 +260,10 @@ class Leases:
         if lease.state != HELD:
             raise stale_lease()
         lease.length = min(length, LEASE_MAX) or lease.grant.length
-        lease.renewed_at = monotonic()
+        now = monotonic()
+        lease.renew(now, lease.length)
         if not lease.grant.detached:
-            self._expect_sweep(lease.renewed_at + lease.length / RENEW_PART)
+            self._expect_sweep(now + lease.length / RENEW_PART)
         return self.say_confirmed(Say(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(lease.length)), lease.id)
 
     def say_confirmed(self, say: Say, id: bytes) -> Future[None]:
@@ -264,21 +295,29 @@ class Leases:
         if self.sweep_due is None or now < self.sweep_due:
             return
         self.sweep_due = None
-        for lease in self._held.values():
+        for lease in list(self._held.values()):
             grant = lease.grant
             length = grant.length if lease.length is None else lease.length
-            if grant.detached or length <= 0 or now - grant.at >= self._max_lease:
+            if grant.detached or length <= 0:
                 continue
-            if now - (grant.at if lease.renewed_at is None else lease.renewed_at) >= length / RENEW_PART:
-                lease.look_at(now)
-                lease.renewed_at = now
-                self._write(Say(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(length)), lease.id)
-            self._expect_sweep(now + length / RENEW_PART)
+            if now < grant.renewed_until:
+                if now - (grant.at if lease.renewed_at is None else lease.renewed_at) >= length / RENEW_PART:
+                    lease.renew(now, length)
+                    self._write(Say(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(length), waiting=not lease.is_taken), lease.id)
+                self._expect_sweep(now + length / RENEW_PART)
+            elif not lease.is_taken and now < lease.last_moment():
+                self._expect_sweep(lease.last_moment())
+            elif not lease.is_taken:
+                self.release([lease.id])
 
     def lose(self, subscription: int) -> None:
         """The broker has taken back the leases of a subscription."""
         for lease in [lease for lease in self._held.values() if lease.grant.source == subscription]:
-            self._remove(lease, LOST)
+            self._lose(lease, "its lease ended with its subscription")
+
+    def recall(self, ids: Iterable[bytes]) -> None:
+        """Another consumer is idle: gives back those of the messages that the program has not taken."""
+        self.release([id for id in dict.fromkeys(ids) if id in self._held and not self._held[id].is_taken])
 
     def give_back(self, subscription: int | None = None, *, counts: bool = True) -> None:
         """Gives back what the program does not settle any more: of one subscription, or everything that is not detached.
@@ -295,29 +334,31 @@ class Leases:
             if not isinstance(source, int):
                 fetches.add(source)
             self.stop_awaiting(lease)
-            self._remove(lease, LOST)
+            self._lose(lease, "its lease ended when the subscription or the connection was closed")
             self._write(UNSETTLED if has_failed else RELEASE, lease.id)
 
     def give_back_untaken(self, subscription: int) -> None:
         """Gives back uncounted what the program has not got."""
-        for lease in [lease for lease in self._held.values() if lease.grant.source == subscription and not lease.is_taken]:
-            self._remove(lease, LOST)
-            self._write(RELEASE, lease.id)
+        self.release([lease.id for lease in self._held.values() if lease.grant.source == subscription and not lease.is_taken])
 
     def release(self, ids: Iterable[bytes]) -> None:
         """Gives messages back that nobody has looked at."""
         for id in ids:
-            self._held.pop(id, None)
+            if id in self._held:
+                self._remove(self._held[id], LOST)
             self._write(RELEASE, id)
 
-    def close(self) -> None:
+    def close(self, why: object) -> None:
         """The connection is gone, and all leases with it."""
-        self._is_closed = True
-        for lease in self._held.values():
-            lease.state = LOST
-        self._held.clear()
+        self._closed_because = f"its lease was lost with the connection: {why or 'the client is closed'}"
+        for lease in list(self._held.values()):
+            self._lose(lease, self._closed_because)
         for note in self.take_notes():
             note.fail(DisconnectedError(False))
+
+    def _lose(self, lease: Lease, why: str) -> None:
+        lease.lost_because = why
+        self._remove(lease, LOST)
 
     def _remove(self, lease: Lease, state: int) -> None:
         lease.state = state

@@ -5,7 +5,8 @@ Needs the package opentelemetry-api, and nothing else in this package does. With
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Generator
+from contextlib import contextmanager
 from importlib import import_module
 from time import monotonic
 from typing import Any
@@ -19,6 +20,9 @@ __all__ = ["OpenTelemetry"]
 
 SYSTEM = "qwerq"
 
+BUCKETS = (0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0)
+"""The bounds in seconds that the semantic conventions for messaging advise."""
+
 
 class OpenTelemetry(Hooks):
     """`connect(address, hooks=[OpenTelemetry()])`."""
@@ -26,13 +30,15 @@ class OpenTelemetry(Hooks):
     def __init__(self, *, tracer_provider: Any = None, meter_provider: Any = None) -> None:
         """Without providers those that the program has set."""
         self._trace = import_module("opentelemetry.trace")
-        # The broker reads W3C trace context, whatever the program has set for others.
-        self._propagator = import_module("opentelemetry.trace.propagation.tracecontext").TraceContextTextMapPropagator()
+        self._context = import_module("opentelemetry.context")
+        # The program's propagators carry baggage too. The broker reads W3C trace context, so that is written whatever the program has set.
+        w3c = import_module("opentelemetry.trace.propagation.tracecontext").TraceContextTextMapPropagator()
+        self._propagators = (w3c, import_module("opentelemetry.propagate"))
         metrics = import_module("opentelemetry.metrics")
         self._tracer = self._trace.get_tracer("qwerq", VERSION, tracer_provider)
         meter = metrics.get_meter("qwerq", VERSION, meter_provider)
-        self._publish_seconds = meter.create_histogram("messaging.client.operation.duration", "s", "How long publishes took.")
-        self._handle_seconds = meter.create_histogram("messaging.process.duration", "s", "How long calls of handlers took.")
+        self._publish_seconds = _histogram(meter, "messaging.client.operation.duration", "How long publishes took.")
+        self._handle_seconds = _histogram(meter, "messaging.process.duration", "How long calls of handlers took.")
         self._sent = meter.create_counter("messaging.client.sent.messages", "{message}", "Messages that were published.")
         self._consumed = meter.create_counter("messaging.client.consumed.messages", "{message}", "Messages that handlers were called with.")
 
@@ -40,7 +46,9 @@ class OpenTelemetry(Hooks):
         """See `Hooks`."""
         attributes = _attributes(publishing.queue, "send")
         span = self._tracer.start_span(f"send {publishing.queue}", kind=self._trace.SpanKind.PRODUCER, attributes=attributes)
-        self._propagator.inject(publishing.headers, self._trace.set_span_in_context(span))
+        context = self._trace.set_span_in_context(span)
+        for propagator in self._propagators:
+            propagator.inject(publishing.headers, context)
         began = monotonic()
 
         def done(result: Published | QwerqError) -> None:
@@ -56,7 +64,7 @@ class OpenTelemetry(Hooks):
     async def handle(self, attempt: Attempt, next: Callable[[], Awaitable[None]]) -> None:
         """See `Hooks`."""
         attributes = {**_attributes(attempt.queue, "process"), "messaging.consumer.group.name": attempt.group}
-        contexts = [self._propagator.extract(dict(message.headers)) for message in attempt.messages]
+        contexts = [self._extract(dict(message.headers)) for message in attempt.messages]
         about: dict[str, Any] = {}
         parent: Any = None
         links: list[Any] = []
@@ -69,15 +77,17 @@ class OpenTelemetry(Hooks):
             links = [self._trace.Link(span) for span in spans if span.is_valid]
         began = monotonic()
         error: BaseException | None = None
-        with self._tracer.start_as_current_span(
-            f"process {attempt.queue}",
-            context=parent,
-            kind=self._trace.SpanKind.CONSUMER,
-            attributes={**attributes, **about},
-            links=links,
-            record_exception=False,
-            set_status_on_exception=False,
-        ) as span:
+        with (
+            self._attached(parent),
+            self._tracer.start_as_current_span(
+                f"process {attempt.queue}",
+                kind=self._trace.SpanKind.CONSUMER,
+                attributes={**attributes, **about},
+                links=links,
+                record_exception=False,
+                set_status_on_exception=False,
+            ) as span,
+        ):
             try:
                 await next()
             except BaseException as raised:
@@ -89,6 +99,21 @@ class OpenTelemetry(Hooks):
                 self._handle_seconds.record(monotonic() - began, measured)
                 self._consumed.add(len(attempt.messages), measured)
 
+    def _extract(self, headers: dict[str, str]) -> Any:
+        context = self._context.Context()
+        for propagator in self._propagators:
+            context = propagator.extract(headers, context)
+        return context
+
+    @contextmanager
+    def _attached(self, context: Any) -> Generator[None]:
+        """Makes the publisher's context the current one, with its baggage."""
+        token = self._context.attach(self._context.get_current() if context is None else context)
+        try:
+            yield
+        finally:
+            self._context.detach(token)
+
     def _failed(self, span: Any, error: BaseException | None) -> dict[str, str]:
         if error is None:
             return {}
@@ -96,6 +121,13 @@ class OpenTelemetry(Hooks):
         span.set_attribute("error.type", kind)
         span.set_status(self._trace.Status(self._trace.StatusCode.ERROR, str(error)))
         return {"error.type": kind}
+
+
+def _histogram(meter: Any, name: str, description: str) -> Any:
+    try:
+        return meter.create_histogram(name, "s", description, explicit_bucket_boundaries_advisory=BUCKETS)
+    except TypeError:  # older versions of opentelemetry-api take no advice
+        return meter.create_histogram(name, "s", description)
 
 
 def _attributes(queue: str, operation: str) -> dict[str, str]:

@@ -94,7 +94,7 @@ class Published:
         return self._ack.contract_unknown
 
     def __repr__(self) -> str:
-        return f"Published(id={str(self.id)!r}, seq={self.seq}, durability={self.durability!r}, duplicate={self.duplicate})"
+        return f"Published(id={self.id!r}, seq={self.seq}, durability={self.durability!r}, duplicate={self.duplicate})"
 
 
 def _bytes_field(tag: int, value: bytes) -> bytes:

@@ -152,6 +152,8 @@ class PublishQueue:
         self._tail = b"\x22" + write(len(contract)) + contract if contract else b""
         # It stands in the list of those that have work.
         self.is_listed = False
+        # The log has said that the broker does not know the contract.
+        self.is_warned = False
         self._entries: list[Receipt] = []
         self._taken = 0
         # What goes out as it is, before the entries: atomic batches, and those that come back.

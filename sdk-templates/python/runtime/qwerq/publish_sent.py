@@ -11,6 +11,7 @@ from .errors import DisconnectedError, ProtocolError, QwerqError, UnavailableErr
 from .frame import Frame
 from .publish import Published, decode_publish_ack
 from .publish_batch import GONE, SENT, WAITING, Batch, PublishQueue, Receipt
+from .report import warn
 from .request import OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Work, expect
 from .retry_key import RETRY_BUDGET
 
@@ -44,6 +45,11 @@ class SentPublish:
             self.lost(session)
             session.depose(deposed.details)
             return
+        first = next((result for result in results if isinstance(result, Published)), None)
+        if first is not None and first.contract_unknown and not self.queue.is_warned:
+            self.queue.is_warned = True
+            text = "the broker does not know the contract that this code was generated from, and validates against its active version"
+            warn(f"{text}; register the contract, or generate the code again", queue=self.queue.name)
         again: list[Receipt] = []
         pause = 0.0
         if self.batch.refusals < OVERLOADED_RETRIES_MAX and not self.batch.atomic:
@@ -79,6 +85,7 @@ class SentPublish:
             session.batches.append((self.queue, kept))
 
     def _leave(self, session: Session) -> None:
+        session.work.publish_answers += 1
         session.publishing -= 1
         session.publishing_bytes -= self.batch.size
 

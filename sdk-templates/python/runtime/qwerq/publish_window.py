@@ -21,6 +21,11 @@ class Window:
         self._line: deque[tuple[int, int, Future[None]]] = deque()
         self._closed: QwerqError | None = None
 
+    @property
+    def is_empty(self) -> bool:
+        """No publish waits for an answer."""
+        return self._messages == 0
+
     def cost(self, size: int) -> int:
         """What a payload takes: one that is larger than the whole window takes all of it."""
         return size if size < self.bytes_max else self.bytes_max

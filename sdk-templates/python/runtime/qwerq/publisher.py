@@ -6,7 +6,6 @@ What waits to be sent is in `publish_batch`, how it is written in `publish`.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -16,6 +15,7 @@ from .errors import BatchError, ClosedError, QwerqError, UnconfirmedError, inval
 from .hooks import Done, Hooks, Publishing
 from .publish import Published, PublishOptions, encode_item
 from .publish_batch import SENT, WAITING, PublishQueue, Receipt
+from .report import warn
 
 if TYPE_CHECKING:
     from .connection import Connection
@@ -31,8 +31,6 @@ Outgoing = tuple[bytes, PublishOptions]
 Result = Published | QwerqError
 
 M = TypeVar("M")
-
-log = logging.getLogger("qwerq")
 
 
 class Publisher:
@@ -82,7 +80,7 @@ class Publisher:
         queue.push(receipt)
         if not queue.is_listed:
             self._work.list(queue)
-            self._connection.wake()
+            self._connection.wake_to_publish()
         return receipt
 
     async def publish_batch(self, queue: str, contract: bytes, messages: Iterable[Outgoing | QwerqError], timeout: Duration | None) -> list[Result]:
@@ -157,7 +155,7 @@ class Publisher:
             raise
         line.push_atomic(receipts)
         self._work.list(line)
-        self._connection.wake()
+        self._connection.wake_to_publish()
         try:
             results = [await receipt.outcome() for receipt in receipts]
         except asyncio.CancelledError:
@@ -261,8 +259,8 @@ class _Around:
         while self._dones:
             try:
                 self._dones.pop()(result)
-            except Exception:
-                log.exception("a hook failed after a publish to %s", self._publishing.queue)
+            except Exception as error:
+                warn(f"a hook failed after a publish to {self._publishing.queue}", error=error)
 
 
 def _known(error: BaseException) -> QwerqError:

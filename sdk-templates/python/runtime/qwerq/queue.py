@@ -117,28 +117,33 @@ class Queue(Generic[T]):
         options = self._with_reads(options)
         return Subscription(self._client._connection, self._client._next_number(), self._source(options.get("reads")), self._fingerprint, options)
 
-    def handle(
-        self,
-        handler: Callable[[Message[T]], Any],
-        **options: Unpack[ConsumeOptions],
-    ) -> Handling:
+    def handle(self, handler: Callable[[Message[T]], Any], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]) -> Handling:
         """Gives each message to a function, `concurrency` at once, and settles it by how that ends; see `Worker.handler`."""
-        return self._handle(handler, options, None)
+        return self._handle(handler, options, None, timeout)
 
     def handle_batches(
-        self, handler: Callable[[list[Message[T]]], Any], *, size: int = 100, wait: Duration = 1.0, **options: Unpack[ConsumeOptions]
+        self,
+        handler: Callable[[list[Message[T]]], Any],
+        *,
+        size: int = 100,
+        wait: Duration = 1.0,
+        timeout: Duration | None = None,
+        **options: Unpack[ConsumeOptions],
     ) -> Handling:
         """As `handle`, with up to `size` messages at once, or those that came within `wait` after the first."""
         if size < 1:
             raise invalid(f"a batch cannot have {size} messages")
         options.setdefault("prefetch", min(65_536, 2 * size * (options.get("concurrency") or 1)))
-        return self._handle(handler, options, Batching(size, seconds(wait)))
+        return self._handle(handler, options, Batching(size, seconds(wait)), timeout)
 
-    def _handle(self, handler: Callable[[Any], Any], options: ConsumeOptions, batching: Batching | None) -> Handling:
+    def _handle(self, handler: Callable[[Any], Any], options: ConsumeOptions, batching: Batching | None, timeout: Duration | None) -> Handling:
         checked_handler(handler)
+        limit = None if timeout is None else seconds(timeout)
+        if limit == 0:
+            raise invalid("the timeout of a handler cannot be 0; None sets no limit")
         concurrency = options.get("concurrency") or 1
         subscription = self.consume(**options)
-        return Handling(self._client._connection, subscription, handler, self._client._hooks, concurrency, batching)
+        return Handling(self._client._connection, subscription, handler, self._client._hooks, concurrency, batching, limit)
 
     async def fetch(
         self,

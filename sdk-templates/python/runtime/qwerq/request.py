@@ -59,11 +59,17 @@ class Receiver(Protocol):
     def called(self, session: Session, call: Call) -> None:
         """A call has arrived."""
 
+    def recalled(self) -> None:
+        """Messages that waited have gone back to the broker."""
+
     def lost(self) -> None:
         """The connection is gone, and with it all leases."""
 
     def ended(self, error: QwerqError | None) -> None:
         """It is over: with an error, or because it was closed."""
+
+    def halt(self) -> None:
+        """`stop_taking` will follow, and no message is handed out until then. Any thread and a signal handler may call this."""
 
     def stop_taking(self) -> None:
         """The client closes: nothing more is taken."""
@@ -82,6 +88,8 @@ class Work:
         # The client is closing, and nothing runs any more: nothing new comes.
         self.is_closing = False
         self.retry_keys = RetryKeys()
+        # How many PUBLISH frames the broker has answered.
+        self.publish_answers = 0
 
     def has_any(self) -> bool:
         """Something waits to be sent."""

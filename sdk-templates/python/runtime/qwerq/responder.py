@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from asyncio import Future
 from collections import deque
 from collections.abc import Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
-from .attempt import awaited, ends_task
+from .abandoned import Abandoned
+from .attempt import awaited, ends_task, raise_if_fatal
 from .codec import utf8
 from .delivery import Decode
 from .errors import ClosedError, DecodeError, QwerqError
 from .failure import INTERNAL, wire_error
-from .subscription import PREFETCH_MAX, checked
+from .report import warn
+from .subscription import PREFETCH_MAX, TURN, checked
+from .threads import Threads
 from .wire import ROLE_SERVE, Call, CallResponse, Consume, ConsumeAck, Error, Header
 
 if TYPE_CHECKING:
@@ -29,7 +31,7 @@ T = TypeVar("T")
 
 CONCURRENCY_DEFAULT = 32
 
-log = logging.getLogger("qwerq")
+TOO_LATE = Error(2003, "timeout", "the caller has stopped waiting")
 
 
 class Request(Generic[T]):
@@ -84,8 +86,11 @@ class Responder:
         self._decode = decode
         self._encode = encode
         self._message_type = message_type
-        self._executor = ThreadPoolExecutor(self._concurrency, thread_name_prefix=f"qwerq {queue}")
-        self._call = awaited(handler, self._executor)
+        self._abandoned = Abandoned(queue)
+        self._threads = Threads(f"qwerq {queue}", self._concurrency, lambda thread, _: self._abandoned.add(thread, "a call"))
+        self._call = awaited(handler, self._threads)
+        # What each handler finds in its context variables.
+        self._context = copy_context()
         # Calls that wait until another one is over, and those that are being answered.
         self._line: deque[tuple[Session, Call, float]] = deque()
         self._running: set[asyncio.Task[None]] = set()
@@ -109,7 +114,7 @@ class Responder:
         await asyncio.shield(self._ended)
         while self._running:
             await asyncio.wait(self._running)
-        self._executor.shutdown(wait=False)
+        self._threads.close()
 
     async def stop(self) -> None:
         """Stops serving. Calls that a handler works on are still answered, 25 s at most (`grace`); others go to other responders."""
@@ -165,6 +170,9 @@ class Responder:
         else:
             self._line.append((session, call, until))
 
+    def recalled(self) -> None:
+        """A responder gets no messages."""
+
     def lost(self) -> None:
         """See `request.Receiver`. Its callers have been told."""
         self._line.clear()
@@ -180,12 +188,15 @@ class Responder:
             else:
                 self._ended.set_exception(error)
 
+    def halt(self) -> None:
+        """See `request.Receiver`. Calls are answered until the broker has heard of the stop."""
+
     def stop_taking(self) -> None:
         """See `request.Receiver`."""
         self.leave()
 
     def _begin(self, session: Session, call: Call, until: float) -> None:
-        task = asyncio.get_running_loop().create_task(self._answer(session, call, until), name=f"qwerq {self.queue}")
+        task = self._context.run(lambda: asyncio.Task(self._answer(session, call, until), name=f"qwerq {self.queue}"))
         self._running.add(task)
         self._connection.handlers.add(task)
         self._connection.work.running.begin()
@@ -201,44 +212,47 @@ class Responder:
         self._connection.work.running.end()
 
     async def _answer(self, session: Session, call: Call, until: float) -> None:
+        """The handler runs in this task, and its reply is noted before another task runs."""
+        if monotonic() >= session.pumped_at + TURN:
+            # The handlers before this one may have blocked the event loop.
+            session.catch_up()
+        task = cast("asyncio.Task[None]", asyncio.current_task())
+        is_late = False
+
+        def give_up() -> None:
+            nonlocal is_late
+            is_late = True
+            task.cancel()
+            self._abandoned.add(task, "a call")
+
+        deadline = task.get_loop().call_later(until - monotonic(), give_up)
         try:
-            response = await self._reply(call, until)
-        except asyncio.CancelledError as error:
-            if ends_task(error):
-                session.respond(CallResponse(call_id=call.call_id, error=Error(2005, "responder-lost", "the responder stopped before it replied")))
-                raise
-            response = self._failed(call, error)
-        except Exception as error:
-            response = self._failed(call, error)
-        session.respond(response)
+            session.respond(await self._reply(call, until))
+        except BaseException as error:
+            if is_late and isinstance(error, asyncio.CancelledError):
+                answer = TOO_LATE
+            elif ends_task(error):
+                answer = Error(2005, "responder-lost", "the responder stopped before it replied")
+            else:
+                answer = wire_error(error)
+            if answer.code == INTERNAL:
+                warn(f"a call failed: {answer.message}", queue=self.queue, error=error, extra={"queue": self.queue})
+            session.respond(CallResponse(call_id=call.call_id, error=answer))
+            raise_if_fatal(error)
+        finally:
+            deadline.cancel()
 
     async def _reply(self, call: Call, until: float) -> CallResponse:
         headers = {header.name: header.value for header in call.headers}
         request = Request(call.queue or self.queue, self._body(call), headers, call.schema_version, until)
-        try:
-            reply, error = await asyncio.wait_for(self._result(request), until - monotonic())
-        except asyncio.TimeoutError:
-            return CallResponse(call_id=call.call_id, error=Error(2003, "timeout", "the caller has stopped waiting"))
-        if error is not None:
-            raise error
+        if monotonic() >= until:
+            return CallResponse(call_id=call.call_id, error=TOO_LATE)
+        reply = await self._call(request)
         try:
             return CallResponse(call_id=call.call_id, payload=self._encode(reply), headers=headers_of(request.reply_headers))
         except QwerqError as refusal:
             # The reply is wrong, not the request.
             raise TypeError(refusal.message) from None
-
-    async def _result(self, request: Request[Any]) -> tuple[Any, Exception | None]:
-        """What the handler returns or raises, as a value: a TimeoutError of its own is not that of the caller."""
-        try:
-            return await self._call(request), None
-        except Exception as error:
-            return None, error
-
-    def _failed(self, call: Call, error: BaseException) -> CallResponse:
-        answer = wire_error(error)
-        if answer.code == INTERNAL:
-            log.warning("queue %s: a call failed: %s", self.queue, answer.message, exc_info=error, extra={"queue": self.queue})
-        return CallResponse(call_id=call.call_id, error=answer)
 
     def _body(self, call: Call) -> Any:
         try:

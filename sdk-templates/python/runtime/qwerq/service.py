@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
 from . import opcode
@@ -76,7 +76,7 @@ class Service(Generic[I, O]):
 
     call = __call__
 
-    def serve(self, handler: Callable[[Request[I]], Any], *, concurrency: int | None = None) -> Responder:
+    def serve(self, handler: Callable[[Request[I]], O | Awaitable[O]], *, concurrency: int | None = None) -> Responder:
         """Answers calls with what a function returns, up to 32 (`concurrency`) at once.
 
         A CallError that it raises reaches the caller as it is, any other error as `internal` with its text.

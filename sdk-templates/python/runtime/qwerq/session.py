@@ -21,6 +21,7 @@ from .frame import Frame, encode_frame
 from .lease import ACK, Leases, Note
 from .publish_batch import BATCH_BYTES_MAX, Batch, PublishQueue
 from .publish_sent import SentPublish, in_time, put_back, resolve_all
+from .report import warn
 from .request import Receiver, Request, Sent, Work, expect
 from .responder import give_back
 from .shutdown import within
@@ -32,6 +33,7 @@ from .wire import (
     ConsumeAck,
     Credit,
     GoAway,
+    Recall,
     Settled,
     SubscriptionEnded,
     Unsubscribe,
@@ -108,6 +110,8 @@ class Session(asyncio.Protocol):
         # When the broker last answered something.
         self.answered_at = monotonic()
         self.began = self.answered_at
+        # When all that there was to say was last written.
+        self.pumped_at = self.answered_at
         # Done when the session has ended, and when its socket is closed.
         self.ended: Future[Exit] = asyncio.get_running_loop().create_future()
         self.gone = asyncio.Event()
@@ -192,6 +196,12 @@ class Session(asyncio.Protocol):
             self._is_scheduled = True
             self._loop.call_soon(self._pump)
 
+    def catch_up(self) -> None:
+        """Writes acks, renewals and the heartbeat now, without a turn of the event loop: a handler is about to begin, and it may block."""
+        if not self.is_over:
+            self._say_what_is_due(monotonic())
+            self._write()
+
     def open(self, receiver: Receiver) -> None:
         """Opens a subscription."""
         self._send(opcode.CONSUME, encode(receiver.consume()), _SentConsume(receiver))
@@ -240,6 +250,15 @@ class Session(asyncio.Protocol):
         self._later.append((monotonic() + seconds, act))
         self.wake()
 
+    async def confirm(self, limit: float) -> bool:
+        """Waits so many seconds at most until the broker has heard all that was said, and says whether it has."""
+        heard: Future[None] = self._loop.create_future()
+        heard.add_done_callback(lambda heard: heard.exception())
+        self._say(Note(ACK, [heard]))
+        self.wake()
+        await asyncio.wait([heard], timeout=limit)
+        return heard.done() and heard.exception() is None
+
     def successors(self) -> list[str]:
         """Who may lead instead, while this node does not answer. It is asked when it has said nothing for a while."""
         is_expected = self._drain_until is None and (self._sent or self.work.receivers)
@@ -264,8 +283,12 @@ class Session(asyncio.Protocol):
 
     def _pump(self) -> None:
         self._is_scheduled = False
+        self._write()
+
+    def _write(self) -> None:
         if self.is_over:
             return
+        self.pumped_at = monotonic()
         for note in self.leases.take_notes():
             self._say(note)
         if self.work.requests:
@@ -372,7 +395,9 @@ class Session(asyncio.Protocol):
             data = self._out[0] if len(self._out) == 1 else b"".join(self._out)
             self._out.clear()
             self._out_bytes = 0
-            self._said_at = monotonic()
+            now = monotonic()
+            self._warn_if_blocked(now)
+            self._said_at = now
             self._transport.write(data)
 
     # Reading.
@@ -391,6 +416,10 @@ class Session(asyncio.Protocol):
             self._on_error(id, decode(WireError, frame.payload))
         elif code == opcode.CALL:
             self._on_call(decode(Call, frame.payload))
+        elif code == opcode.RECALL:
+            self.leases.recall(decode(Recall, frame.payload).lease_ids)
+            for receiver in self.work.receivers.values():
+                receiver.recalled()
         elif code == opcode.GOAWAY:
             away = decode(GoAway, frame.payload)
             if self._drain_until is None:
@@ -490,35 +519,48 @@ class Session(asyncio.Protocol):
             self._timer = self._loop.call_later(max(0.0, due - monotonic()), self._tick)
 
     def _tick(self) -> None:
+        now = monotonic()
         self._timer = None
         self._timer_at = float("inf")
-        now = monotonic()
         if now >= self._heard_at + self.agreed.silence:
             self.lose(TimeoutError(f"the broker was silent for {self.agreed.silence:g} s"))
             return
-        self.leases.sweep(now)
         due = [act for at, act in self._later if at <= now]
         self._later = [(at, act) for at, act in self._later if at > now]
         for act in due:
             act()
+        self._say_what_is_due(now)
+        self._pump()
+
+    def _warn_if_blocked(self, now: float) -> None:
+        """A heartbeat is due after half of the silence that the broker allows."""
+        quiet = now - self._said_at
+        if quiet >= self.agreed.silence * 0.75:
+            warn(
+                f"the event loop was blocked, and no heartbeat left for {quiet:.1f} s. After {self.agreed.silence:g} s the broker closes the "
+                "connection and delivers its messages again. Make a handler that blocks a plain `def`: it runs in a thread"
+            )
+
+    def _say_what_is_due(self, now: float) -> None:
+        self.leases.sweep(now)
         if now >= self._said_at + self.agreed.heartbeat and not self._out_bytes:
             if self._is_blocked:
                 # A transport that takes nothing is not helped by more.
                 self._said_at = now
             else:
                 self._put(encode_frame(opcode.HEARTBEAT, None, b""))
-        self._pump()
 
     # The end.
 
     def _finish(self, how: Exit, close: Callable[[], None]) -> None:
         if self.is_over:
             return
+        self._warn_if_blocked(monotonic())
         self.ended.set_result(how)
         if self._timer is not None:
             self._timer.cancel()
         close()
-        self.leases.close()
+        self.leases.close(how.why)
         sent = list(self._sent.values())
         self._sent.clear()
         for one in sent:

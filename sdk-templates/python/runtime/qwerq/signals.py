@@ -1,83 +1,133 @@
-"""Stopping a program by a signal."""
+"""Stopping a program by a signal.
+
+The handlers are Python's own and not those of an event loop. They run even while the event loop is blocked, and they leave alone what the program
+has given to `loop.add_signal_handler`. A forked child gets back the handlers that were there before.
+"""
 
 from __future__ import annotations
 
-import asyncio
+import inspect
 import os
 import signal
 import sys
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from time import monotonic
 from types import FrameType
+from typing import Any, NoReturn
 
-__all__ = ["Signals", "close_on_signals"]
+from .event_loop import running_loop
+
+__all__ = ["exit_at_once", "exit_code", "is_in_signal_handler", "stop_on_signals"]
 
 SAME_SIGNAL = 1.0
 """A SIGTERM so many seconds after the first signal is the same one: timeout(1) and some shells send it twice."""
 
 STOPPING = (signal.SIGTERM, signal.SIGINT)
 
+_listeners: list[_Listener] = []
+_forking = threading.local()
 
-class Signals:
-    """Calls `stop` at the first signal, and `again` at another one."""
 
-    def __init__(self, stop: Callable[[], object], again: Callable[[int], object]) -> None:
+def stop_on_signals(stop: Callable[[], object]) -> Callable[[], None]:
+    """Calls `stop` at the first signal, between any two instructions of the main thread. Another signal ends the program at once.
+
+    What it returns takes the signals back.
+    """
+    if threading.current_thread() is not threading.main_thread():
+        raise RuntimeError("only the main thread gets signals; have it call `close` of the client")
+    return _Listener(stop).forget
+
+
+class _Listener:
+    """The handler of SIGTERM and SIGINT."""
+
+    def __init__(self, stop: Callable[[], object]) -> None:
         self._stop = stop
-        self._again = again
         self._first: float | None = None
+        self._loop = running_loop()
+        self._before = {number: signal.getsignal(number) for number in STOPPING}
+        self._waking: list[int] = []
+        for number, before in self._before.items():
+            # Any thread may receive a signal. With a handler of its own the event loop wakes up then, so that the main thread runs ours.
+            if self._loop is not None and os.name == "posix" and before in (signal.SIG_DFL, signal.default_int_handler):
+                self._loop.add_signal_handler(number, lambda: None)
+                self._waking.append(number)
+            signal.signal(number, self)
+        _listeners.append(self)
 
-    def heard(self, number: int) -> None:
-        """A signal has come."""
+    def __call__(self, number: int, _: FrameType | None) -> None:
         now = monotonic()
         if self._first is None:
             self._first = now
             self._stop()
         elif number != signal.SIGTERM or now - self._first >= SAME_SIGNAL:
-            self._again(number)
+            exit_at_once(128 + number)
 
-    def listen(self) -> Callable[[], None]:
-        """Listens in the running event loop. What it gives stops that."""
-        loop = asyncio.get_running_loop()
-        if threading.current_thread() is not threading.main_thread():
-            raise RuntimeError("only the main thread gets signals; have it call `close` of the client")
-        before = [signal.getsignal(number) for number in STOPPING]
-        for number in STOPPING:
-            try:
-                loop.add_signal_handler(number, self.heard, int(number))
-            except NotImplementedError:  # Windows
-
-                def heard(number: int, _: FrameType | None) -> None:
-                    loop.call_soon_threadsafe(self.heard, number)
-
-                signal.signal(number, heard)
-
-        def forget() -> None:
-            for number, handler in zip(STOPPING, before):
-                try:
-                    loop.remove_signal_handler(number)
-                except (NotImplementedError, RuntimeError):
-                    pass
-                signal.signal(number, handler if handler is not None else signal.SIG_DFL)
-
-        return forget
+    def forget(self, *, is_child: bool = False) -> None:
+        """Puts back the handlers from before, unless the program has set others since."""
+        if self in _listeners:
+            _listeners.remove(self)
+        for number, before in self._before.items():
+            if _handler_of(number) is self:
+                if self._loop is not None and number in self._waking and not is_child:
+                    self._loop.remove_signal_handler(number)
+                signal.signal(number, signal.SIG_DFL if before is None else before)
 
 
-def exit_at_once(number: int) -> None:
+def _handler_of(number: int) -> object:
+    return signal.getsignal(number)
+
+
+def _before_fork() -> None:
+    """Python would drop a signal that reaches the child before it has its own handlers, so signals wait until then."""
+    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOPPING) if _listeners else None
+
+
+def _after_fork() -> None:
+    if (mask := getattr(_forking, "mask", None)) is not None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
+def _in_child() -> None:
+    """The event loop of the parent would take the child's signals for its own, and the child would ignore them."""
+    for listener in _listeners[::-1]:
+        if listener._loop is not None:
+            signal.set_wakeup_fd(-1)
+        listener.forget(is_child=True)
+    for number in STOPPING:
+        if getattr(_handler_of(number), "__module__", None) == "asyncio.unix_events":
+            signal.set_wakeup_fd(-1)
+            signal.signal(number, signal.default_int_handler if number == signal.SIGINT else signal.SIG_DFL)
+    _after_fork()
+
+
+if sys.platform != "win32":
+    os.register_at_fork(before=_before_fork, after_in_parent=_after_fork, after_in_child=_in_child)
+
+
+def is_in_signal_handler() -> bool:
+    """Whether a signal handler is among the callers. Python passes it the frame that it has interrupted, which is the next one on the stack."""
+    frame = inspect.currentframe()
+    while frame is not None and frame.f_back is not None:
+        given = inspect.getargvalues(frame)
+        rest: Any = given.locals.get(given.varargs or "")
+        arguments = [given.locals.get(name) for name in given.args] + [*(rest if type(rest) is tuple else ())]
+        frame = frame.f_back
+        if any(argument is frame for argument in arguments):
+            return True
+    return False
+
+
+def exit_code(asked: SystemExit) -> int:
+    """The status with which Python would end."""
+    return asked.code if isinstance(asked.code, int) else int(asked.code is not None)
+
+
+def exit_at_once(code: int) -> NoReturn:
     """Ends the program, whatever threads still run."""
-    sys.stdout.flush()
-    sys.stderr.flush()
-    os._exit(128 + number)
-
-
-def close_on_signals(close: Callable[[], Awaitable[None]]) -> Callable[[], None]:
-    """Closes at the first signal."""
-    closing: set[asyncio.Future[None]] = set()
-
-    def stop() -> None:
-        task = asyncio.ensure_future(close())
-        closing.add(task)
-        # Whoever closes as well hears what went wrong.
-        task.add_done_callback(lambda task: task.cancelled() or task.exception())
-
-    return Signals(stop, exit_at_once).listen()
+    try:
+        sys.stdout.flush()
+        sys.stderr.flush()
+    finally:
+        os._exit(code)

@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 import sys
 from asyncio import Future
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from itertools import groupby
+from operator import attrgetter
+from time import monotonic
 from types import TracebackType
 from typing import TYPE_CHECKING, Generic, Literal, TypedDict, TypeVar
 
@@ -24,7 +27,7 @@ if TYPE_CHECKING:
     from .connection import Connection
     from .session import Session
 
-__all__ = ["ConsumeOptions", "Offset", "Opened", "StartAt", "Subscription", "checked", "wire_start_at"]
+__all__ = ["TURN", "ConsumeOptions", "Offset", "Opened", "StartAt", "Subscription", "checked", "wire_start_at"]
 
 T = TypeVar("T")
 
@@ -34,8 +37,14 @@ PREFETCH_BYTES_DEFAULT = 16 << 20
 PREFETCH_MAX = 65_536
 """The most that the broker grants."""
 
-BREATHE_AFTER = 64
-"""After so many messages that were there already a loop lets others run: acknowledgements leave, and further messages arrive."""
+TURN = 0.001
+"""After so many seconds the event loop gets a turn before the next message: acks and renewals leave, and further messages arrive."""
+
+CAREFUL_COUNT = 32
+"""For so many messages after the start and after a redelivery, each ack is written before the next message is taken.
+
+One of them may crash the program, and then those before it must not come again.
+"""
 
 
 @dataclass(frozen=True)
@@ -135,7 +144,7 @@ class Subscription(Generic[T]):
         self._prefetch_bytes = PREFETCH_BYTES_DEFAULT if size is None else size
         self._start_at = wire_start_at(options.get("start_at"))
         self._items: deque[Message[T]] = deque()
-        self._takers: deque[Future[None]] = deque()
+        self._takers: OrderedDict[Future[None], None] = OrderedDict()
         self._is_over = False
         self._error: QwerqError | None = None
         self._ready: Future[Opened] = asyncio.get_running_loop().create_future()
@@ -146,7 +155,10 @@ class Subscription(Generic[T]):
         self._position: int | None = None
         self._taken = 0
         self._taken_bytes = 0
-        self._since_pause = 0
+        self._turn_due = 0.0
+        self._has_turned = False
+        self._careful = CAREFUL_COUNT
+        self._is_halted = False
         closed = connection.closed or (ClosedError() if connection.work.running.is_stopping else None)
         if closed is not None:
             self._end(closed)
@@ -165,36 +177,66 @@ class Subscription(Generic[T]):
     def __aiter__(self) -> _Loop[T]:
         return _Loop(self)
 
+    @property
+    def is_over(self) -> bool:
+        """No further messages arrive."""
+        return self._is_over
+
+    @property
+    def is_exhausted(self) -> bool:
+        """`next` has nothing more to return or to raise."""
+        return self._is_over and self._error is None and not self._items
+
     async def next(self) -> Message[T] | None:
         """The next message; None when the subscription has ended. Raises once what ended it, if that was an error."""
-        if self._since_pause >= BREATHE_AFTER:
-            self._since_pause = 0
-            await asyncio.sleep(0)
-        message = self.take()
-        while message is None:
+        if self._items and monotonic() >= self._turn_due:
+            if not self._has_turned:
+                # The event loop puts what its sockets and timers have behind this task, so that runs during the second pause.
+                await asyncio.sleep(0)
+                await asyncio.sleep(0)
+            self._begin_turn()
+            # A handler that waits gives the event loop its turn by itself.
+            self._has_turned = False
+            asyncio.get_running_loop().call_soon(setattr, self, "_has_turned", True)
+        while (message := self.take()) is None:
             if self._is_over:
+                self._items.clear()
                 error, self._error = self._error, None
                 if error is not None:
                     raise error
                 return None
             self._connection.check_loop()
-            self._grant_more(about_to_wait=True)
-            self._since_pause = 0
-            taker: Future[None] = asyncio.get_running_loop().create_future()
-            self._takers.append(taker)
+            taker = self._new_taker()
             try:
                 await taker
             except asyncio.CancelledError:
                 if not taker.cancelled():
                     self._wake_takers(1)  # what it was woken for is for another one
+                self._takers.pop(taker, None)
                 raise
-            message = self.take()
+            self._begin_turn()
         return message
+
+    def _begin_turn(self) -> None:
+        """Other handlers may have blocked the event loop since this task became ready."""
+        now = monotonic()
+        self._turn_due = now + TURN
+        session = self._connection.session
+        if session is not None and now >= session.pumped_at + TURN:
+            session.catch_up()
+
+    def take_in_turn(self) -> Message[T] | None:
+        """A message that is there already, unless it is the event loop's turn."""
+        return self.take() if monotonic() < self._turn_due else None
 
     def take(self) -> Message[T] | None:
         """A message that is there already."""
         items = self._items
-        while items:
+        while items and not self._is_halted:
+            if self._careful or items[0].attempt > 1:
+                self._write_acks(items[0])
+                if not items:
+                    break
             message = items.popleft()
             lease = message._lease
             if lease is None:
@@ -205,20 +247,30 @@ class Subscription(Generic[T]):
                 lease.grant.leases.take(lease)
             else:
                 continue
-            self._since_pause += 1
             return message
         return None
 
+    def _write_acks(self, following: Message[T]) -> None:
+        self._careful = CAREFUL_COUNT if following.attempt > 1 else self._careful - 1
+        session = self._connection.session
+        if session is not None and session.leases.has_notes:
+            session.catch_up()
+
     async def more(self, limit: float) -> bool:
         """Waits so many seconds at most until further messages are there; False: it has ended."""
-        if not self._items and not self._is_over:
-            self._grant_more(about_to_wait=True)
-            taker: Future[None] = asyncio.get_running_loop().create_future()
-            self._takers.append(taker)
-            await asyncio.wait([taker], timeout=limit)
-            if not taker.done():
-                self._takers.remove(taker)
+        if (self._is_halted or not self._items) and not self._is_over:
+            taker = self._new_taker()
+            try:
+                await asyncio.wait([taker], timeout=limit)
+            finally:
+                self._takers.pop(taker, None)
         return not self._is_over
+
+    def _new_taker(self) -> Future[None]:
+        self._grant_more(about_to_wait=True)
+        taker: Future[None] = asyncio.get_running_loop().create_future()
+        self._takers[taker] = None
+        return taker
 
     async def drain(self) -> None:
         """Ends the subscription. Messages that were handed out keep their leases until they are settled; the others go back uncounted."""
@@ -318,9 +370,10 @@ class Subscription(Generic[T]):
             read_message(message, data, at, end)
             arrived.append(message)
         if arrived and arrived[0]._lease_id:
-            leases = session.leases.hold([message._lease_id for message in arrived], self.number, arrived[0]._lease_ms / 1000)
-            for message, lease in zip(arrived, leases):
-                message._lease = lease
+            for length_ms, alike in groupby(arrived, attrgetter("_lease_ms")):
+                part = list(alike)
+                for message, lease in zip(part, session.leases.hold([one._lease_id for one in part], self.number, length_ms / 1000)):
+                    message._lease = lease
         elif arrived:
             self._position = arrived[-1].seq + 1
         self._items.extend(arrived)
@@ -328,6 +381,12 @@ class Subscription(Generic[T]):
 
     def called(self, session: Session, call: Call) -> None:
         """Nobody calls a consumer."""
+
+    def recalled(self) -> None:
+        """See `request.Receiver`."""
+        held = [message for message in self._items if not message.is_stale]
+        self._items.clear()
+        self._items.extend(held)
 
     def lost(self) -> None:
         """See `request.Receiver`. What a reader without leases has is still its own."""
@@ -338,13 +397,17 @@ class Subscription(Generic[T]):
         """See `request.Receiver`."""
         self._end(error)
 
+    def halt(self) -> None:
+        """See `request.Receiver`."""
+        self._is_halted = True
+
     def stop_taking(self) -> None:
         """See `request.Receiver`."""
         self.leave()
 
     def _wake_takers(self, count: int) -> None:
         while count > 0 and self._takers:
-            taker = self._takers.popleft()
+            taker, _ = self._takers.popitem(last=False)
             if not taker.done():
                 taker.set_result(None)
                 count -= 1
@@ -372,7 +435,7 @@ class _Loop(Generic[T]):
         return self
 
     async def __anext__(self) -> Message[T]:
-        message = await self._subscription.next()
+        message = self._subscription.take_in_turn() or await self._subscription.next()
         if message is None:
             raise StopAsyncIteration
         self._lease = message._lease

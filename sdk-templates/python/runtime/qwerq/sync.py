@@ -5,35 +5,39 @@ It is the other client in a thread of its own, so all that is said there holds h
 
 from __future__ import annotations
 
-import asyncio
 import os
-import threading
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
+import weakref
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from functools import wraps
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
-from .client import Client, ConnectOptions, connect
+from .admin import Admin
+from .background import Background
+from .client import Client, ConnectOptions
 from .contract import CallContract, Contract, MessageType
 from .dead_letters import DeadLetter, DeadLetterFilter, Redriven
 from .delivery import Message
 from .durations import Duration
 from .errors import ClosedError, QwerqError
-from .event_loop import call_soon, result_of
+from .event_loop import call_soon
 from .publish import Published, PublishOptions
 from .queue import BatchItem, Queue
 from .service import CALL_TIMEOUT, Service
-from .subscription import ConsumeOptions
+from .signals import is_in_signal_handler, stop_on_signals
+from .subscription import ConsumeOptions, StartAt
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-__all__ = ["SyncClient", "SyncQueue", "SyncQueues", "SyncService"]
+__all__ = ["SyncAdmin", "SyncClient", "SyncQueue", "SyncQueues", "SyncService"]
 
 M = TypeVar("M", bound=MessageType)
 R = TypeVar("R", bound=MessageType)
 T = TypeVar("T")
 I = TypeVar("I")  # noqa: E741
 O = TypeVar("O")  # noqa: E741
+P = ParamSpec("P")
 Q = TypeVar("Q", bound="SyncQueues")
 
 
@@ -42,43 +46,47 @@ class SyncClient:
 
     def __init__(self, address: str | Iterable[str] = "localhost:9876", **options: Unpack[ConnectOptions]) -> None:
         """Connects. Raises what `qwerq.connect` raises."""
-        self._address = address
+        self._address = address if isinstance(address, str) else list(address)
         self._options = options
-        self._lock = threading.Lock()
+        # By process id. After a fork the thread and the connection are the parent's, and the child must neither use nor free them.
+        self._backgrounds: dict[int, Background] = {}
         self._is_closed = False
-        self._start()
-
-    def _start(self) -> None:
-        self._process = os.getpid()
-        self._loop = asyncio.new_event_loop()
-        # A program that ends without closing its client ends all the same.
-        threading.Thread(target=_live, args=(self._loop,), name="qwerq", daemon=True).start()
         try:
-            self._client = result_of(self._loop, self._connect())
+            self._background().run(_nothing)
         except BaseException:
-            self._end()
+            _drop(self._backgrounds)
             raise
+        weakref.finalize(self, _drop, self._backgrounds).atexit = False
 
-    async def _connect(self) -> Client:
-        return await connect(self._address, **self._options)
-
-    def _end(self) -> None:
-        self._loop.call_soon_threadsafe(self._loop.stop)
+    def _background(self) -> Background:
+        """That of this process. Threads that come together after a fork each start one, and all keep the first."""
+        process = os.getpid()
+        background = self._backgrounds.get(process)
+        if background is None:
+            if self._is_closed:
+                raise ClosedError()
+            started = Background(self._address, self._options)
+            background = self._backgrounds.setdefault(process, started)
+            if background is not started:
+                started.drop()
+        return background
 
     def run(self, act: Callable[[Client], Awaitable[T]]) -> T:
         """Runs something on the other client, and waits for its result."""
-        if self._is_closed:
-            raise ClosedError()
-        if self._process != os.getpid():
-            # A server has forked since (gunicorn, Celery): the thread and the connection are the parent's.
-            with self._lock:
-                if self._process != os.getpid():
-                    self._start()
+        return self._background().run(act)
 
-        async def running() -> T:
-            return await act(self._client)
+    @property
+    def state(self) -> str:
+        """See `Client.state`."""
+        background = self._backgrounds.get(os.getpid())
+        if background is not None and background.client is not None:
+            return background.client.state
+        return "closed" if self._is_closed else "reconnecting"
 
-        return result_of(self._loop, running())
+    @property
+    def admin(self) -> SyncAdmin:
+        """Queues, groups and positions."""
+        return SyncAdmin(self)
 
     @overload
     def queue(self, queue: str) -> SyncQueue[bytes]: ...
@@ -96,15 +104,26 @@ class SyncClient:
         """See `Client.service`."""
         return SyncService(self, queue)
 
-    def close(self) -> None:
-        """See `Client.close`."""
-        if self._is_closed or self._process != os.getpid():
-            return
+    def close_on_signals(self) -> Callable[[], None]:
+        """See `Client.close_on_signals`."""
+        return stop_on_signals(self._begin_close)
+
+    def _begin_close(self) -> Background | None:
         self._is_closed = True
-        try:
-            result_of(self._loop, self._client.close())
-        finally:
-            self._end()
+        background = self._backgrounds.get(os.getpid())
+        if background is not None:
+            background.begin_close()
+        return background
+
+    def close(self) -> None:
+        """See `Client.close`.
+
+        A signal handler has interrupted the code that would settle a message. There this does not wait while one is unsettled; the end of the
+        `with` block or of the program does.
+        """
+        background = self._begin_close()
+        if background is not None and not (background.is_busy and is_in_signal_handler()):
+            background.wait_until_closed()
 
     def __enter__(self) -> SyncClient:
         return self
@@ -113,21 +132,40 @@ class SyncClient:
         self.close()
 
 
-def _live(loop: asyncio.AbstractEventLoop) -> None:
-    """The thread of a client."""
-    try:
-        loop.run_forever()
-        loop.run_until_complete(_cancel_others())
-    finally:
-        loop.close()
+async def _nothing(_: Client) -> None:
+    """For a call that only connects."""
 
 
-async def _cancel_others() -> None:
-    """Tells the threads that came when the client was closing."""
-    others = asyncio.all_tasks() - {asyncio.current_task()}
-    for task in others:
-        task.cancel()
-    await asyncio.gather(*others, return_exceptions=True)
+def _drop(backgrounds: dict[int, Background]) -> None:
+    """Nothing refers to the client any more."""
+    background = backgrounds.get(os.getpid())
+    if background is not None:
+        background.drop()
+
+
+def _blocking(method: Callable[Concatenate[Admin, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[SyncAdmin, P], T]:
+    @wraps(method)
+    def call(self: SyncAdmin, /, *arguments: P.args, **named: P.kwargs) -> T:
+        return self._client.run(lambda client: method(client.admin, *arguments, **named))
+
+    return call
+
+
+class SyncAdmin:
+    """The methods of `Admin`. Each waits for its result."""
+
+    def __init__(self, client: SyncClient) -> None:
+        """For `SyncClient.admin`."""
+        self._client = client
+
+    create_queue = _blocking(Admin.create_queue)
+    delete_queue = _blocking(Admin.delete_queue)
+    purge_queue = _blocking(Admin.purge_queue)
+    queue_info = _blocking(Admin.queue_info)
+    create_group = _blocking(Admin.create_group)
+    seek = _blocking(Admin.seek)
+    ack_through = _blocking(Admin.ack_through)
+    peek = _blocking(Admin.peek)
 
 
 class SyncQueue(Generic[T]):
@@ -143,20 +181,20 @@ class SyncQueue(Generic[T]):
 
     def publish(self, message: T, *, timeout: Duration | None = None, **options: Unpack[PublishOptions]) -> Published:
         """Publishes one message and returns when it is durable."""
-        return self._client.run(lambda client: self._on(client).publish(message, timeout=timeout, **options))
+        return self._client._background().run(lambda client: self._on(client).publish(message, timeout=timeout, **options), timeout)
 
     def publish_all(self, messages: Iterable[BatchItem[T]], *, timeout: Duration | None = None, **options: Unpack[PublishOptions]) -> list[Published]:
         """Publishes many and returns when all are durable. Raises BatchError when some are refused."""
         # What makes the messages may block, so it runs here.
         messages = list(messages)
-        return self._client.run(lambda client: self._on(client).publish_all(messages, timeout=timeout, **options))
+        return self._client._background().run(lambda client: self._on(client).publish_all(messages, timeout=timeout, **options), timeout)
 
     def publish_batch(
         self, messages: Iterable[BatchItem[T]], *, timeout: Duration | None = None, **options: Unpack[PublishOptions]
     ) -> list[Published | QwerqError]:
         """Publishes many and gives one result for each."""
         messages = list(messages)
-        return self._client.run(lambda client: self._on(client).publish_batch(messages, timeout=timeout, **options))
+        return self._client._background().run(lambda client: self._on(client).publish_batch(messages, timeout=timeout, **options), timeout)
 
     def publish_atomic(self, messages: Iterable[BatchItem[T]], **options: Unpack[PublishOptions]) -> list[Published]:
         """Publishes all or none."""
@@ -173,20 +211,34 @@ class SyncQueue(Generic[T]):
             return aiter_of(self._on(client).consume(**options))
 
         # One reference, which is given up in the client's own thread, as everything that the loop refers to.
-        loop = [self._client.run(begin)]
+        background = self._client._background()
+        loop = [background.run(begin)]
         try:
-            while True:
-                message = self._client.run(lambda _: following(loop[0]))
-                if message is None:
-                    return
+            while (message := background.run(lambda _: following(loop[0]))) is not None:
                 yield message
                 del message
+        except ClosedError:
+            pass  # it was closed while the program had the last message
         finally:
-            call_soon(self._client._client._loop, loop.clear)
+            if self._client._backgrounds.get(os.getpid()) is background:
+                call_soon(background.loop, loop.clear)
 
-    def fetch(self, limit: int = 1, *, wait: Duration = 0, group: str | None = None, visibility_timeout: Duration | None = None) -> list[Message[T]]:
+    def fetch(
+        self,
+        limit: int = 1,
+        *,
+        wait: Duration = 0,
+        group: str | None = None,
+        visibility_timeout: Duration | None = None,
+        start_at: StartAt | None = None,
+        reads: Sequence[str] | None = None,
+    ) -> list[Message[T]]:
         """Pulls up to `limit` messages, waiting so long for the first one."""
-        return self._client.run(lambda client: self._on(client).fetch(limit, wait=wait, group=group, visibility_timeout=visibility_timeout))
+        return self._client.run(
+            lambda client: self._on(client).fetch(
+                limit, wait=wait, group=group, visibility_timeout=visibility_timeout, start_at=start_at, reads=reads
+            )
+        )
 
     def dead_letters(self, **chosen: Unpack[DeadLetterFilter]) -> list[DeadLetter[T]]:
         """The queue's dead letters, oldest first."""
@@ -228,7 +280,7 @@ class SyncService(Generic[I, O]):
 
     def __call__(self, request: I, *, timeout: Duration = CALL_TIMEOUT, headers: Mapping[str, str] | None = None) -> O:
         """Asks whoever serves the queue and returns the reply. See `Service`."""
-        return self._client.run(lambda client: self._on(client)(request, timeout=timeout, headers=headers))
+        return self._client._background().run(lambda client: self._on(client)(request, timeout=timeout, headers=headers), timeout)
 
     call = __call__
 

@@ -66,7 +66,7 @@ async def handle(
     """Gives a handler one message. `about` is what `message` takes: `attempt=3`, `headers={..}`."""
     made = _message(body, kind, **about)
     call = awaited(handler)
-    [outcome] = await _settled([made], lambda: run_attempt(hooks, "test", [made], lambda: call(made)))
+    [outcome] = await _settled([made], lambda: run_attempt(hooks, "test", [made], call, made))
     return outcome
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from functools import partial
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar, overload
 
 from .attempt import checked_handler
 from .client import Client, ConnectOptions, connect
@@ -17,8 +17,9 @@ from .delivery import Message
 from .durations import Duration
 from .event_loop import call_soon
 from .handling import Handling
+from .report import warn
 from .responder import Request, Responder
-from .signals import Signals, exit_at_once
+from .signals import stop_on_signals
 from .subscription import ConsumeOptions
 
 if TYPE_CHECKING:
@@ -29,6 +30,8 @@ __all__ = ["CallHandler", "CallHandlers", "Worker", "call_handler"]
 M = TypeVar("M", bound=MessageType)
 R = TypeVar("R", bound=MessageType)
 T = TypeVar("T")
+I = TypeVar("I")  # noqa: E741
+O = TypeVar("O")  # noqa: E741
 
 WAIT = 30.0
 """How many seconds a worker waits for its broker when it starts: both may start in any order."""
@@ -45,9 +48,20 @@ CallHandlers = Sequence[CallHandler]
 """What answers the calls of a whole service."""
 
 
-def call_handler(queue: CallContract[M, R], function: Callable[[Request[M]], Any]) -> CallHandler:
+def call_handler(queue: CallContract[M, R], function: Callable[[Request[M]], R | Awaitable[R]]) -> CallHandler:
     """For generated code."""
     return CallHandler(queue, function)
+
+
+class _Answering(Protocol[I, O]):
+    """A decorator for a function that replies to `I` with `O`. The function keeps its type."""
+
+    @overload
+    def __call__(self, function: Callable[[Request[I]], Coroutine[Any, Any, O]], /) -> Callable[[Request[I]], Coroutine[Any, Any, O]]: ...
+    @overload
+    def __call__(self, function: Callable[[Request[I]], Awaitable[O]], /) -> Callable[[Request[I]], Awaitable[O]]: ...
+    @overload
+    def __call__(self, function: Callable[[Request[I]], O], /) -> Callable[[Request[I]], O]: ...
 
 
 class Worker:
@@ -101,10 +115,14 @@ class Worker:
         return self._is_stopping
 
     @overload
-    def handler(self, queue: str, **options: Unpack[ConsumeOptions]) -> Callable[[Callable[[Message[bytes]], T]], Callable[[Message[bytes]], T]]: ...
+    def handler(
+        self, queue: str, *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]
+    ) -> Callable[[Callable[[Message[bytes]], T]], Callable[[Message[bytes]], T]]: ...
     @overload
-    def handler(self, queue: Contract[M], **options: Unpack[ConsumeOptions]) -> Callable[[Callable[[Message[M]], T]], Callable[[Message[M]], T]]: ...
-    def handler(self, queue: str | Contract[Any], **options: Unpack[ConsumeOptions]) -> Callable[[Any], Any]:
+    def handler(
+        self, queue: Contract[M], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]
+    ) -> Callable[[Callable[[Message[M]], T]], Callable[[Message[M]], T]]: ...
+    def handler(self, queue: str | Contract[Any], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]) -> Callable[[Any], Any]:
         """Gives each message of a queue to the function, `concurrency` (1) at once, and settles it by how that ends.
 
         | the function | the message |
@@ -113,6 +131,7 @@ class Worker:
         | raises `Reject` | goes to the dead letters at once |
         | raises `Retry(after=60)` | comes again after a minute |
         | raises anything else | comes again after the queue's `retry_backoff`, until its `max_deliveries` |
+        | runs for longer than `timeout` | the same; the function is cancelled |
         | is not called, since the payload does not decode | goes to the dead letters at once |
 
         An `async def` runs in the event loop, a plain function in a thread. The function stays as it is, so that it can be called and tested.
@@ -120,21 +139,21 @@ class Worker:
 
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
             checked_handler(function)
-            self._begins.append(lambda client: client.queue(queue).handle(function, **options))
+            self._begins.append(lambda client: client.queue(queue).handle(function, timeout=timeout, **options))
             return function
 
         return register
 
     @overload
     def batch_handler(
-        self, queue: str, *, size: int = 100, wait: Duration = 1.0, **options: Unpack[ConsumeOptions]
+        self, queue: str, *, size: int = 100, wait: Duration = 1.0, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]
     ) -> Callable[[Callable[[list[Message[bytes]]], T]], Callable[[list[Message[bytes]]], T]]: ...
     @overload
     def batch_handler(
-        self, queue: Contract[M], *, size: int = 100, wait: Duration = 1.0, **options: Unpack[ConsumeOptions]
+        self, queue: Contract[M], *, size: int = 100, wait: Duration = 1.0, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]
     ) -> Callable[[Callable[[list[Message[M]]], T]], Callable[[list[Message[M]]], T]]: ...
     def batch_handler(
-        self, queue: str | Contract[Any], *, size: int = 100, wait: Duration = 1.0, **options: Unpack[ConsumeOptions]
+        self, queue: str | Contract[Any], *, size: int = 100, wait: Duration = 1.0, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]
     ) -> Callable[[Any], Any]:
         """As `handler`, with a list of up to `size` messages, or of those that came within `wait` after the first.
 
@@ -143,20 +162,16 @@ class Worker:
 
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
             checked_handler(function)
-            self._begins.append(lambda client: client.queue(queue).handle_batches(function, size=size, wait=wait, **options))
+            self._begins.append(lambda client: client.queue(queue).handle_batches(function, size=size, wait=wait, timeout=timeout, **options))
             return function
 
         return register
 
     @overload
-    def call_handler(
-        self, queue: str, *, concurrency: int | None = None
-    ) -> Callable[[Callable[[Request[bytes]], T]], Callable[[Request[bytes]], T]]: ...
+    def call_handler(self, queue: str, *, concurrency: int | None = None) -> _Answering[bytes, bytes]: ...
     @overload
-    def call_handler(
-        self, queue: CallContract[M, R], *, concurrency: int | None = None
-    ) -> Callable[[Callable[[Request[M]], T]], Callable[[Request[M]], T]]: ...
-    def call_handler(self, queue: str | CallContract[Any, Any], *, concurrency: int | None = None) -> Callable[[Any], Any]:
+    def call_handler(self, queue: CallContract[M, R], *, concurrency: int | None = None) -> _Answering[M, R]: ...
+    def call_handler(self, queue: str | CallContract[Any, Any], *, concurrency: int | None = None) -> Any:
         """Answers the calls of a queue with what the function returns, up to 32 (`concurrency`) at once."""
 
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
@@ -182,7 +197,7 @@ class Worker:
         if threading.current_thread() is not threading.main_thread():
             await self.serve()
             return
-        forget = Signals(self.stop, exit_at_once).listen()
+        forget = stop_on_signals(self.stop)
         try:
             await self.serve()
         finally:
@@ -191,8 +206,10 @@ class Worker:
     def stop(self) -> None:
         """Tells the worker to stop. May be called from any thread. One that does not run yet ends as soon as it is to run."""
         self._is_told = self._is_stopping = True
-        if self._run is not None:
-            call_soon(self._run.loop, self._run.stop)
+        if (run := self._run) is not None:
+            for part in run.parts:
+                part.halt()
+            call_soon(run.loop, run.stop)
 
     async def serve(self) -> None:
         """Runs until `stop` is called, in an event loop that is there already; signals are the program's. Then it can be called again."""
@@ -211,9 +228,9 @@ class Worker:
 
     async def _serve(self, run: _Run) -> None:
         async with AsyncExitStack() as stack:
-            parts = await self._open(stack)
+            run.parts = await self._open(stack)
             run.is_open = True
-            await self._work(parts, run.stopping)
+            await self._work(run.parts, run.stopping)
 
     async def _open(self, stack: AsyncExitStack) -> list[Handling | Responder]:
         """Connects, and opens every subscription; nothing is handled before all are open."""
@@ -255,6 +272,8 @@ class Worker:
         for result in await asyncio.gather(*waits, return_exceptions=True):
             if isinstance(result, Exception):
                 raise result
+        if not self._is_told:
+            warn("the worker ends, because its client or one of its subscriptions was closed")
 
 
 class _Run:
@@ -265,6 +284,7 @@ class _Run:
         self.stopping = asyncio.Event()
         # Every subscription is open, and handlers run.
         self.is_open = False
+        self.parts: Sequence[Handling | Responder] = ()
         self._task = asyncio.ensure_future(serve(self))
 
     def stop(self) -> None:

@@ -7,6 +7,7 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from pathlib import Path
@@ -64,3 +65,9 @@ def broker(folder: Path, steps: list[dict[str, Any]]) -> Generator[Playing]:
         yield address
         playing.stdin.close()
         assert playing.wait() == 0
+
+
+def script(text: str, address: str) -> subprocess.CompletedProcess[str]:
+    """Runs a program that imports `qwerq` to its end. Its argument is the address."""
+    command = [sys.executable, "-c", text, address]
+    return subprocess.run(command, cwd=Path(__file__).parents[1], capture_output=True, text=True, timeout=120)

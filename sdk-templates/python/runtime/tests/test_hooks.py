@@ -158,7 +158,7 @@ def test_the_log_has_a_line_for_each_publish_and_each_attempt(run: Run, caplog: 
     said = [(record.levelname, record.message) for record in caplog.records if record.name == "qwerq"]
     assert [level for level, _ in said] == ["DEBUG", "WARNING", "DEBUG", "WARNING"]
     assert said[1][1] == "queue full: publish failed: queue-full: no room"
-    assert said[3][1].endswith("attempt 3: not handled: cannot")
+    assert said[3][1].endswith("attempt 3: not handled: ValueError: cannot")
     assert vars(caplog.records[-1])["attempt"] == 3
 
 
@@ -190,3 +190,26 @@ def test_a_handler_joins_the_publishers_trace(run: Run) -> None:
     assert {span.context.trace_id for span in (send, request, process)} == {request.context.trace_id}
     assert process.parent.span_id == send.context.span_id
     assert process.attributes["error.type"] == "Reject"
+
+
+def test_baggage_reaches_the_handler_and_times_have_fine_buckets(run: Run) -> None:
+    baggage = pytest.importorskip("opentelemetry.baggage")
+    context = pytest.importorskip("opentelemetry.context")
+    reader = pytest.importorskip("opentelemetry.sdk.metrics.export").InMemoryMetricReader()
+    from qwerq.otel import OpenTelemetry
+
+    hook = OpenTelemetry(meter_provider=pytest.importorskip("opentelemetry.sdk.metrics").MeterProvider([reader]))
+    tenants: list[object] = []
+
+    async def main() -> None:
+        async with testing.StandIn(hooks=[hook]) as broker:
+            broker.client.queue("notes").handle(lambda _: tenants.append(baggage.get_baggage("tenant")))
+            context.attach(baggage.set_baggage("tenant", "ada"))
+            await broker.client.queue("notes").publish(b"x")
+            await broker.deliver("notes", b"x", headers=broker.published[0].headers)
+            await broker.deliver("notes", b"x")
+
+    run(main())
+    assert tenants == ["ada", None]
+    metrics = reader.get_metrics_data().resource_metrics[0].scope_metrics[0].metrics
+    assert [metric.data.data_points[0].explicit_bounds[0] for metric in metrics if metric.unit == "s"] == [0.005, 0.005]

@@ -11,6 +11,8 @@ from asyncio.subprocess import PIPE, Process
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
+from tempfile import gettempdir
+from time import monotonic, sleep
 from typing import Any
 
 import pytest
@@ -83,6 +85,10 @@ def name_of(error: BaseException) -> str:
     return error.code if isinstance(error, qwerq.QwerqError) else repr(error)
 
 
+class Panic(BaseException):
+    """As a Rust extension raises it."""
+
+
 class Player:
     """The client's side of one case."""
 
@@ -130,6 +136,7 @@ class Player:
             wait=o.get("wait_ms", 0) / 1000,
             grace=o.get("grace_ms", 25_000) / 1000,
             name=o.get("name"),
+            max_lease=o.get("max_lease_ms", 3_600_000) / 1000,
         )
 
     async def do_publish(self, o: dict[str, Any], _: dict[str, Any]) -> None:
@@ -182,7 +189,8 @@ class Player:
         async def handler(message: qwerq.Message[bytes]) -> None:
             await self.handle(message.payload.decode())
 
-        handling = self.connected().queue(o["queue"]).handle(handler, concurrency=o.get("concurrency"))
+        timeout = o["timeout_ms"] / 1000 if "timeout_ms" in o else None
+        handling = self.connected().queue(o["queue"]).handle(handler, concurrency=o.get("concurrency"), timeout=timeout)
         self.stops[step["as"]] = handling.stop
 
     async def do_serve(self, o: dict[str, Any], step: dict[str, Any]) -> None:
@@ -200,6 +208,20 @@ class Player:
             await self.finish[payload].wait()
         if payload.startswith("fail"):
             raise RuntimeError("no invoice") from RuntimeError("no customer")
+        if payload.startswith("panic"):
+            raise Panic
+        self.block(payload)
+
+    def block(self, payload: str) -> None:
+        """Holds up the event loop, if the payload says so."""
+        if payload.startswith("busy"):
+            sleep(0.02)
+        if payload.startswith("block"):
+            file, began = Path(gettempdir(), f"qwerq-suite-{self.broker.pid}-{payload}"), monotonic()
+            while not file.exists():
+                assert monotonic() < began + 30, "the broker's side has not unblocked the handler"
+                sleep(0.001)
+            file.unlink()
 
     async def do_begun(self, payload: str, _: dict[str, Any]) -> None:
         await self.begun[payload].wait()

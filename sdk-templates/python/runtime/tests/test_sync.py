@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support import broker
+from support import broker, script
 
 import qwerq
 from qwerq.sync import SyncClient
@@ -123,3 +123,94 @@ def test_nobody_there_is_told_at_once() -> None:
         own.bind(("127.0.0.1", 0))
         with pytest.raises(qwerq.ConnectError, match="is it running"):
             SyncClient(f"127.0.0.1:{own.getsockname()[1]}")
+
+
+def test_a_child_whose_first_connection_fails_tries_again(tmp_path: Path) -> None:
+    text = """
+import os, sys, qwerq
+from concurrent.futures import ThreadPoolExecutor
+client = qwerq.SyncClient(sys.argv[1])
+if os.fork() == 0:
+    try:
+        client.queue("notes").publish(b"refused")
+    except qwerq.RefusedError:
+        list(ThreadPoolExecutor(8).map(client.queue("notes").publish, [b"x"] * 8))
+        os._exit(0)
+    os._exit(1)
+assert os.wait()[1] == 0
+"""
+    refusal = {"accept": {"refuse": {"code": 1016, "name": "unauthorized"}}}
+    with broker(tmp_path, [{"accept": {}}, refusal, {"accept": {}}, {"publishes": [{"payload": "x"}] * 8}]) as address:
+        ended = script(text, address)
+        assert ended.returncode == 0, ended.stderr
+
+
+ENDS = {
+    "no close": "work(qwerq.SyncClient(sys.argv[1]), lambda: True)",
+    "child of a pool": """
+child = multiprocessing.get_context("fork").Process(target=lambda: work(qwerq.SyncClient(sys.argv[1]), lambda: True))
+child.start()
+child.join()
+""",
+    "close in a signal handler": """
+with qwerq.SyncClient(sys.argv[1], grace=3600) as client:
+    signal.signal(signal.SIGTERM, lambda *_: client.close())
+    work(client, lambda: signal.raise_signal(signal.SIGTERM))
+""",
+    "close_on_signals": """
+client = qwerq.SyncClient(sys.argv[1], grace=3600)
+client.close_on_signals()
+work(client, lambda: signal.raise_signal(signal.SIGTERM))
+""",
+}
+
+
+@pytest.mark.parametrize("end", ENDS)
+def test_the_last_ack_arrives_however_the_program_ends(tmp_path: Path, end: str) -> None:
+    text = """
+import multiprocessing, signal, sys, qwerq
+kept = []
+def work(client, is_last):
+    kept.append(client)
+    for message in client.queue("notes").consume():
+        leaves = is_last()
+        client.queue("copies").publish(message.payload)
+        message.ack()
+        if leaves:
+            break
+"""
+    steps: list[dict[str, Any]] = [
+        {"accept": {}},
+        {"expect": "CONSUME"},
+        {"answer": "CONSUME_ACK"},
+        {"deliver": [{"payload": "a"}, {"payload": "b"}]},
+        {"settles": {"a": "acked", "b": "released"}},
+    ]
+    with broker(tmp_path, steps) as address:
+        ended = script(text + ENDS[end], address)
+        assert ended.returncode == 0, ended.stderr
+
+
+def test_a_dropped_client_closes_after_its_last_message(tmp_path: Path) -> None:
+    steps: list[dict[str, Any]] = [
+        {"accept": {}},
+        {"expect": "CONSUME"},
+        {"answer": "CONSUME_ACK"},
+        {"deliver": [{"payload": "a"}]},
+        {"settles": {"a": "acked"}},
+        {"gone": {}},
+    ]
+    with broker(tmp_path, steps) as address:
+        before = set(threading.enumerate())
+        message = next(SyncClient(address, grace=0).queue("notes").consume())
+        [thread] = set(threading.enumerate()) - before
+        message.ack_confirmed()
+        thread.join()
+
+
+def test_it_has_the_admin_and_the_state_of_the_other_client(tmp_path: Path) -> None:
+    steps: list[dict[str, Any]] = [{"accept": {}}, {"expect": "QUEUE_PURGE"}, {"answer": "QUEUE_PURGED", "with": {"messages": 3}}]
+    with broker(tmp_path, steps) as address:
+        with SyncClient(address) as client:
+            assert (client.admin.purge_queue("notes"), client.state) == (3, "connected")
+        assert client.state == "closed"

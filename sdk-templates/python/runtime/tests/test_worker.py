@@ -51,7 +51,7 @@ def test_a_handlers_end_settles_its_message(run: Run, handler: Callable[[qwerq.M
             (Note("good"), testing.Outcome("acked")),
             (Note("reject"), testing.Outcome("rejected", "no use")),
             (Note("later"), testing.Outcome("retried", "busy", 60.0)),
-            (Note("fail"), testing.Outcome("retried", "the charge failed: refused")),
+            (Note("fail"), testing.Outcome("retried", "RuntimeError: the charge failed: ConnectionError: refused")),
         ]:
             assert await testing.handle(handler, body) == outcome
         broken = await testing.handle(handler, BROKEN, kind=Note)
@@ -76,6 +76,14 @@ class Silent(qwerq.Retry):
         """Calls no other constructor."""
 
 
+class Panic(BaseException):
+    """As a Rust extension raises it."""
+
+
+def nested(depth: int) -> str:
+    return "Endless: group" + (f": {nested(depth - 1)}; {nested(depth - 1)}" if depth else "")
+
+
 def changed(after: Any) -> qwerq.Retry:
     error = qwerq.Retry("busy")
     error.after = after
@@ -83,15 +91,17 @@ def changed(after: Any) -> qwerq.Retry:
 
 
 ODD_ERRORS: list[tuple[Callable[[], BaseException], testing.Outcome]] = [
-    (lambda: StopIteration(), testing.Outcome("retried", "coroutine raised StopIteration")),
-    (lambda: StopAsyncIteration("end"), testing.Outcome("retried", "end")),
+    (lambda: StopIteration(), testing.Outcome("retried", "RuntimeError: coroutine raised StopIteration")),
+    (lambda: StopAsyncIteration("end"), testing.Outcome("retried", "StopAsyncIteration: end")),
     (lambda: qwerq.Retry("due", after=-0.5), testing.Outcome("retried", "due", 0.0)),
     (lambda: qwerq.Retry("due", after=timedelta(seconds=-5)), testing.Outcome("retried", "due", 0.0)),
-    (lambda: qwerq.Retry("due", after="60"), testing.Outcome("retried", "a length of time is seconds or a timedelta, not str")),  # type: ignore[arg-type]
+    (lambda: qwerq.Retry("due", after="60"), testing.Outcome("retried", "TypeError: a length of time is seconds or a timedelta, not str")),  # type: ignore[arg-type]
     (lambda: changed("60"), testing.Outcome("retried", "busy")),
     (lambda: Silent(), testing.Outcome("retried", "Silent")),
-    (lambda: Odd("odd"), testing.Outcome("retried", "odd")),
-    (lambda: Endless("group"), testing.Outcome("retried", "group: " + "; ".join(["group: " + "; ".join(["group: group; group"] * 2)] * 2))),
+    (lambda: Odd("odd"), testing.Outcome("retried", "Odd: odd")),
+    (lambda: Endless("group"), testing.Outcome("retried", nested(3))),
+    (lambda: Panic("out of bounds"), testing.Outcome("retried", "Panic: out of bounds")),
+    (lambda: GeneratorExit("odd"), testing.Outcome("retried", "GeneratorExit: odd")),
 ]
 
 
@@ -204,7 +214,7 @@ def test_a_client_says_that_it_belongs_to_another_event_loop(run: Run) -> None:
                 ):
                     with pytest.raises(RuntimeError, match="belongs to another event loop"):
                         await asking()
-                for opening in (notes.consume, lambda: notes.handle(print), lambda: broker.client.service("notes").serve(print)):
+                for opening in (notes.consume, lambda: notes.handle(print), lambda: broker.client.service("notes").serve(lambda _: b"")):
                     with pytest.raises(RuntimeError, match="belongs to another event loop"):
                         opening()
 

@@ -1,0 +1,167 @@
+"""What a blocking client has in one process: a thread, its event loop, and the client in it. Owns when they begin and end."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import os
+import sys
+from collections.abc import Awaitable, Callable, Iterable
+from typing import TypeVar
+
+from .client import Client, ConnectOptions, connect
+from .durations import Duration, seconds
+from .errors import ClosedError, ConnectError
+from .event_loop import call_soon, release_callers, result_of
+from .green import new_wakeup, start_thread
+
+__all__ = ["Background"]
+
+T = TypeVar("T")
+
+# Those whose thread runs, with their process id.
+_alive: dict[Background, int] = {}
+# The processes that have told their pool what to do when they end.
+_finalized: set[int] = set()
+
+
+class Background:
+    """The thread of a blocking client. It connects at the first call, and at the next one again if that has failed."""
+
+    loop: asyncio.AbstractEventLoop
+
+    def __init__(self, address: str | Iterable[str], options: ConnectOptions) -> None:
+        self.client: Client | None = None
+        self._connect = connect(address, **options)
+        self._connecting: asyncio.Task[None] | None = None
+        self._ending: asyncio.Task[None] | None = None
+        self._error: Exception | None = None
+        started = new_wakeup()
+        start_thread(lambda: self._live(started.send))
+        try:
+            started.wait()
+        finally:
+            started.close()
+        if self._error is not None:
+            raise self._error
+        _settle_when_pool_process_ends()
+
+    @property
+    def is_busy(self) -> bool:
+        """The program has messages that it has not settled."""
+        return self.client is not None and self.client._connection.work.running.count > 0
+
+    def run(self, act: Callable[[Client], Awaitable[T]], timeout: Duration | None = None) -> T:
+        """Runs something on the client, and waits for its result. `timeout` limits the wait for the first connection."""
+
+        async def connect_first() -> T:
+            return await act(await self._connected(timeout))
+
+        return result_of(self.loop, lambda: connect_first() if self.client is None else act(self.client))
+
+    def begin_close(self) -> None:
+        """Closes the client and ends the thread, without waiting. A signal handler may call this."""
+        if self.client is not None:
+            self.client._begin_close()
+        call_soon(self.loop, self._end, False)
+
+    def wait_until_closed(self) -> None:
+        """Waits for what `begin_close` has begun. Raises once what `Client.close` has raised."""
+        try:
+            result_of(self.loop, self.loop.create_future)
+        except ClosedError:
+            pass  # the only way in which that wait ends
+        error, self._error = self._error, None
+        if error is not None:
+            raise error
+
+    def drop(self) -> None:
+        """As `begin_close`, but only when the program has settled or dropped all its messages."""
+        call_soon(self.loop, self._end, True)
+
+    # All further methods run in the thread.
+
+    def _live(self, started: Callable[[], None]) -> None:
+        try:
+            self.loop = loop = asyncio.new_event_loop()
+            _alive[self] = os.getpid()
+        except Exception as error:  # such as too many open files
+            self._error = error
+            return
+        finally:
+            started()
+        try:
+            loop.run_forever()
+            loop.run_until_complete(_cancel_others())
+        finally:
+            del _alive[self]
+            loop.close()
+            release_callers(loop)
+
+    async def _connected(self, timeout: Duration | None) -> Client:
+        """All callers share one attempt to connect."""
+        if self._ending is not None:
+            raise ClosedError()
+        if self._connecting is None or self._connecting.done():
+            self._connecting = asyncio.ensure_future(self._open())
+            self._connecting.add_done_callback(lambda task: task.cancelled() or task.exception())
+        connecting = self._connecting
+        await asyncio.wait([connecting], timeout=None if timeout is None else seconds(timeout))
+        if connecting.done():
+            connecting.result()
+        if self.client is None:
+            raise ConnectError(["no connection within the timeout of the call"])
+        return self.client
+
+    async def _open(self) -> None:
+        self.client = await self._connect
+
+    def _end(self, is_dropped: bool) -> None:
+        if self._ending is None:
+            self._ending = asyncio.ensure_future(self._close(is_dropped))
+
+    async def _close(self, is_dropped: bool) -> None:
+        try:
+            if self.client is not None:
+                if is_dropped:
+                    await self.client._connection.work.running.finished()
+                await self.client.close()
+        except Exception as error:
+            self._error = error
+        self.loop.stop()
+
+    async def _settle_all(self) -> None:
+        if self.client is None:
+            return
+        if self.client._connection.closed is None:
+            await self.client._connection.settle_all()
+        elif self._ending is not None:
+            await self._ending
+
+
+async def _cancel_others() -> None:
+    """Tells the threads that came when the client was closing."""
+    others = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in others:
+        task.cancel()
+    await asyncio.gather(*others, return_exceptions=True)
+
+
+@atexit.register
+def _settle_at_exit() -> None:
+    """Acks do not wait, and the threads that write them end with the program."""
+    for background, process in _alive.copy().items():
+        if process == os.getpid():
+            try:
+                result_of(background.loop, background._settle_all)
+            except ClosedError:
+                pass  # it has closed meanwhile
+
+
+def _settle_when_pool_process_ends() -> None:
+    """The children of `multiprocessing` and of Celery's fork of it end without `atexit`."""
+    if os.getpid() not in _finalized:
+        _finalized.add(os.getpid())
+        for name in ("multiprocessing.util", "billiard.util"):
+            if name in sys.modules:
+                sys.modules[name].Finalize(None, _settle_at_exit, exitpriority=0)

@@ -1,0 +1,94 @@
+"""Warnings of the logger `qwerq`. Repeats are folded, and text from outside cannot look like a line of its own.
+
+Each event loop folds its own lines, so nothing here needs a lock.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+import textwrap
+from collections.abc import Mapping
+from dataclasses import dataclass
+from weakref import WeakKeyDictionary
+
+from .event_loop import running_loop
+
+__all__ = ["flush", "log", "printable", "warn"]
+
+FOLD_INTERVAL = 10.0
+"""For so many seconds the repeats of a line are only counted."""
+
+FOLDED_MAX = 256
+"""So many different lines are told apart. Further ones count as repeats of one line."""
+
+log = logging.getLogger("qwerq")
+
+# Ids, counts and times: words with a digit.
+_NUMBERS = re.compile(r"\b[^\W\d]*\d[\w.-]*")
+
+
+@dataclass
+class _Repeats:
+    last: str
+    count: int = 0
+
+
+_folded: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[object, _Repeats]] = WeakKeyDictionary()
+
+
+def warn(text: str, *, queue: str = "", error: BaseException | None = None, extra: Mapping[str, object] | None = None) -> None:
+    """Logs a line, with the stack of the error. A line about the same queue that differs only in its ids and numbers is a repeat."""
+    line = printable(f"queue {queue}: {text}" if queue else text)
+    loop = running_loop()
+    if loop is not None:
+        table = _folded.setdefault(loop, {})
+        key: object = (queue, _NUMBERS.sub("", text))
+        if key not in table and len(table) >= FOLDED_MAX:
+            key = None
+        repeats = table.get(key)
+        if repeats is not None:
+            repeats.last = line
+            repeats.count += 1
+            return
+        table[key] = _Repeats(line)
+        loop.call_later(FOLD_INTERVAL, _end_interval, table, key)
+    log.warning("%s", line, exc_info=error, extra=extra)
+
+
+def flush() -> None:
+    """Logs the counts that are not logged yet: the event loop may end soon."""
+    loop = running_loop()
+    for repeats in _folded.get(loop, {}).values() if loop is not None else ():
+        _log_count(repeats)
+
+
+def printable(text: str) -> str:
+    """The text in one line, with escapes for control characters."""
+    return text if text.isprintable() else "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
+
+
+def _end_interval(table: dict[object, _Repeats], key: object) -> None:
+    if table[key].count:
+        _log_count(table[key])
+        asyncio.get_running_loop().call_later(FOLD_INTERVAL, _end_interval, table, key)
+    else:
+        del table[key]
+
+
+def _log_count(repeats: _Repeats) -> None:
+    if repeats.count:
+        log.warning("%d more like this: %s", repeats.count, repeats.last)
+        repeats.count = 0
+
+
+def _indent_stack(record: logging.LogRecord) -> bool:
+    """A stack quotes the text of its error, which may have several lines."""
+    if record.exc_info and not record.exc_text:
+        lines = logging.Formatter().formatException(record.exc_info).split("\n")
+        record.exc_text = textwrap.indent("\n".join(map(printable, lines)), "  ")
+    return True
+
+
+log.addFilter(_indent_stack)

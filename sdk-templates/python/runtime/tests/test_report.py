@@ -1,0 +1,102 @@
+"""What a client logs without hooks."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable, Coroutine
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support import broker as playing_broker
+from support import until
+
+import qwerq
+from qwerq import connection, report, testing
+
+Run = Callable[[Coroutine[Any, Any, Any]], Any]
+
+
+def test_repeats_are_folded_and_no_text_forges_a_line(run: Run, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(report, "FOLD_INTERVAL", 3600)
+
+    async def handler(message: qwerq.Message[bytes]) -> None:
+        raise ValueError(message.body.decode())
+
+    async def main() -> None:
+        async with testing.StandIn() as broker:
+            broker.client.queue("notes").handle(handler)
+            for text in [*(f"no order o-{number}" for number in range(50)), "odd\nERROR forged\x1b[0m"]:
+                await broker.deliver("notes", text.encode())
+
+    run(main())
+    first, odd, count = caplog.messages
+    assert first.endswith("ValueError: no order o-0") and "raise ValueError(message.body.decode())" in caplog.text
+    assert odd.endswith(r"odd\nERROR forged\x1b[0m") and "\nERROR" not in caplog.text and "\x1b" not in caplog.text
+    assert count.startswith("49 more like this: queue notes: ") and count.endswith("o-49")
+
+
+def test_different_lines_are_bounded_too(run: Run, caplog: pytest.LogCaptureFixture) -> None:
+    async def main() -> None:
+        for length in range(2 * report.FOLDED_MAX):
+            report.warn("x" * length)
+
+    run(main())
+    assert len(caplog.messages) == report.FOLDED_MAX + 1
+
+
+def test_a_client_says_why_it_waits_for_its_first_connection(run: Run, caplog: pytest.LogCaptureFixture) -> None:
+    async def main(port: int) -> None:
+        connecting = asyncio.ensure_future(qwerq.connect(f"127.0.0.1:{port}", wait=3600))
+        await until(
+            "the client says why", lambda: f"waiting for a broker: connect-failed: cannot reach a broker (tried: 127.0.0.1:{port}" in caplog.text
+        )
+        connecting.cancel()
+
+    # The port is this test's, and nothing listens there.
+    with socket.socket() as own:
+        own.bind(("127.0.0.1", 0))
+        run(main(own.getsockname()[1]))
+
+
+def test_a_slow_publish_and_an_unknown_contract_are_logged(
+    run: Run, tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(connection, "SLOW_PUBLISH", 0.05)
+    steps: list[dict[str, Any]] = [
+        {"accept": {}},
+        {"expect": "PUBLISH"},
+        {"told": "go"},
+        {"answer": "PUBLISH_ACK", "with": {"contract_unknown": True}},
+    ]
+
+    async def main(address: Any) -> None:
+        async with qwerq.connect(address) as client:
+            receipt = await client.queue("notes").submit(b"x")
+            await until("the wait is logged", lambda: f"s for a broker: {address} does not answer" in caplog.text)
+            print("go", file=address.process.stdin, flush=True)
+            await receipt
+
+    with playing_broker(tmp_path, steps) as address:
+        run(main(address))
+    assert "queue notes: the broker does not know the contract" in caplog.text
+
+
+def test_a_blocked_event_loop_and_the_lease_that_it_costs_are_logged(run: Run, caplog: pytest.LogCaptureFixture) -> None:
+    async def main() -> None:
+        async with testing.StandIn() as broker:
+            session = broker.client._connection.session
+            assert session is not None
+            delivered = asyncio.ensure_future(broker.deliver("notes", b"x"))
+            message = await broker.client.queue("notes").consume().next()
+            assert message is not None
+            # As if the program had computed for longer than the broker waits for a heartbeat.
+            session._said_at -= session.agreed.silence
+            session.lose("the broker closed the connection")
+            message.ack()
+            delivered.cancel()
+
+    run(main())
+    assert "the event loop was blocked, and no heartbeat left" in caplog.text
+    assert "delivered again: its lease was lost with the connection: the broker closed the connection" in caplog.text
