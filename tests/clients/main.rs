@@ -14,6 +14,8 @@ mod go_module;
 mod macros;
 // Python: the generated client, and its types under mypy.
 mod python;
+// Python: Django and FastAPI in their web servers.
+mod python_web;
 // Rust: pulling, leases, readers, groups, dead letters.
 mod rust;
 // Rust: the crate that programs depend on.

@@ -21,6 +21,7 @@ const PYTHON: Need = Need { name: "Python packages", form: Form::Short, install:
 const TYPESCRIPT: Need = Need { name: "TypeScript packages", form: Form::Short, install: typescript::install };
 const BROWSER: Need = Need { name: "browser packages", form: Form::Short, install: browser::install };
 const COMPARISONS: Need = Need { name: "Python packages for comparisons", form: Form::Full, install: python::install_for_comparisons };
+const WEB_SERVERS: Need = Need { name: "Python web servers", form: Form::Full, install: python::install_web_servers };
 const PYRIGHT: Need = Need { name: "pyright", form: Form::Full, install: pyright::install };
 const CORPUS: Need = Need { name: "corpus", form: Form::Full, install: corpus::run };
 const ASYNCAPI: Need = Need { name: "AsyncAPI packages", form: Form::Full, install: asyncapi::install };
@@ -67,7 +68,7 @@ pub(crate) const AREAS: &[Area] = &[
     Area {
         name: "clients",
         crates: &["qwerq", "qwerq-macros", "qwerq-suite"],
-        needs: &[PYTHON, TYPESCRIPT],
+        needs: &[PYTHON, WEB_SERVERS, TYPESCRIPT],
         others: &[typescript::tests, go::tests, go::otel_tests, python_client::tests],
         ..NOTHING
     },

@@ -26,6 +26,9 @@ const CLIENTS: &[&str] = &[
 /// `buf` (compatibility, editions), protoc, and schemathesis (REST).
 const COMPARISONS: &[&str] = &["buf-bin==1.75.0", "grpcio-tools==1.85.1", "schemathesis==4.32.5"];
 
+/// The web servers and the framework in which the full form runs the client.
+const WEB_SERVERS: &[&str] = &["django==5.2.20", "gevent==26.9.0", "gunicorn==27.0.1", "packaging==26.4", "uvicorn==0.58.0"];
+
 /// What packs the binary as a wheel.
 const WHEELS: &[&str] = &["wheel==0.48.0"];
 
@@ -59,6 +62,11 @@ pub(crate) fn install_for_checks() -> Result<()> {
 /// The same for `cargo xtask release`.
 pub(crate) fn install_for_wheels() -> Result<()> {
     install("wheels", WHEELS)
+}
+
+/// The same for the tests of the client in web servers.
+pub(crate) fn install_web_servers() -> Result<()> {
+    install("web-servers", WEB_SERVERS)
 }
 
 /// The same for the full form.

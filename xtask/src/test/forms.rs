@@ -26,6 +26,8 @@ pub(super) enum Slow {
     Corpus,
     /// Another tool judges what we make, or makes the same for a comparison.
     Comparison,
+    /// It runs a client in a web server, which only the full form installs.
+    WebServer,
 }
 
 /// The beginnings of the names of slow tests. A name is that of the test binary, its modules and its function.
@@ -48,6 +50,7 @@ const SLOW: &[(Slow, &[&str])] = &[
         ],
     ),
     (Slow::Packages, &["clients::go_module::", "clients::rust_crate::", "clients::typescript::the_packed_runtime_"]),
+    (Slow::WebServer, &["clients::python_web::"]),
     (
         Slow::Corpus,
         &["codegen::corpus::", "contract_rules::buf::", "contracts::corpus::", "contracts::real_schemas::contracts_that_nobody"],
