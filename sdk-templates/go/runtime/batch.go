@@ -71,6 +71,9 @@ func (s *Subscription) nextBatch(ctx context.Context, size int, wait time.Durati
 		batch = s.takeMore(append(batch, d), size)
 	}
 	s.together(batch)
+	for _, d := range batch {
+		d.awaitTurn(ctx)
+	}
 	return batch, nil
 }
 

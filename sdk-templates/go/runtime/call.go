@@ -166,6 +166,7 @@ func Together(ctx context.Context, functions ...func(context.Context) error) err
 func (s *Subscription) nextCall() (*incomingCall, bool) {
 	for len(s.calls) > 0 {
 		call := s.calls[0]
+		s.calls[0] = nil
 		s.calls = s.calls[1:]
 		if time.Now().Before(call.deadline) {
 			return call, true
@@ -195,10 +196,15 @@ func (i *incomingCall) forget(c *Client) {
 func (i *incomingCall) serve(ctx context.Context, c *Client, queue string, handler func(context.Context, *Request) (Reply, error)) {
 	ctx, cancel := context.WithDeadline(ctx, i.deadline)
 	defer cancel()
+	stuck := time.AfterFunc(time.Until(i.deadline)+returnPatience, func() {
+		c.log.say(line{event: "a handler is stuck", queue: queue, why: "it still runs 5 s after its call has ended", isError: true})
+	})
+	defer stuck.Stop()
 	answered := false
 	defer func() {
 		// Only a panic or runtime.Goexit leaves the caller without an answer.
 		if !answered {
+			c.log.say(failure(line{queue: queue, why: errGoexit.Error()}, errGoexit))
 			i.reply(c, &wireCallResponse{Error: toWireError(Fail(ErrInternal, "the responder failed without a reply"))})
 		}
 	}()
@@ -206,7 +212,11 @@ func (i *incomingCall) serve(ctx context.Context, c *Client, queue string, handl
 	reply, err := handler(ctx, request)
 	answered = true
 	if err = readable(err); err != nil {
-		i.reply(c, &wireCallResponse{Error: toWireError(err)})
+		said := toWireError(err)
+		if Code(said.Code) == ErrInternal {
+			c.log.say(failure(line{queue: queue, why: withType(err)}, err))
+		}
+		i.reply(c, &wireCallResponse{Error: said})
 		return
 	}
 	i.reply(c, &wireCallResponse{Payload: reply.Payload, Headers: toWireHeaders(reply.Headers)})

@@ -8,6 +8,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 )
 
 // Client is a connection to a broker. It may be used by any number of goroutines. Close it.
@@ -15,6 +16,7 @@ type Client struct {
 	settings settings
 	window   *window
 	work     *work
+	log      *logger
 	// Rings when there is work for the session.
 	wakeUp chan struct{}
 	// Ends dialling when a closing client needs no further connection, and everything when Close has no more time.
@@ -39,8 +41,10 @@ type Client struct {
 	lastLease        uint64
 	lastFetch        uint64
 	answers          uint64 // how many requests the broker has answered
-	frameRoom        int    // what one frame carries beside its overhead, in bytes, as last negotiated
-	cluster          bool   // the broker, when last heard, was a node of a cluster
+	answeredAt       time.Time
+	publishWatch     *time.Timer // nil while no publish waits
+	frameRoom        int         // what one frame carries beside its overhead, in bytes, as last negotiated
+	cluster          bool        // the broker, when last heard, was a node of a cluster
 	retryKeys        *retryKeys
 	closing          bool
 	unconfirmed      error // what a closing client could not confirm
@@ -56,9 +60,11 @@ func Dial(ctx context.Context, address string, options ...DialOption) (*Client, 
 		publishQueues: map[destination]*publishQueue{}, subscriptions: map[uint32]*Subscription{}, retryKeys: newRetryKeys(),
 	}
 	c.work = newWork(context.Background())
+	c.log = newLogger(c.settings.log)
 	c.window = newWindow(c.settings.windowMessages, c.settings.windowBytes)
 	link, err := c.connectPatiently(ctx)
 	if err != nil {
+		c.log.flush()
 		return nil, err
 	}
 	c.abortContext, c.abort = context.WithCancel(context.WithoutCancel(ctx))
@@ -114,9 +120,12 @@ func (c *Client) Err() error {
 	}
 }
 
-func (c *Client) ring() {
+func (c *Client) ring() { ring(c.wakeUp) }
+
+// ring wakes one goroutine that waits for the bell, now or later.
+func ring(bell chan struct{}) {
 	select {
-	case c.wakeUp <- struct{}{}:
+	case bell <- struct{}{}:
 	default:
 	}
 }
@@ -124,6 +133,7 @@ func (c *Client) ring() {
 // run lives as long as the client: session after session, and the waits between them.
 func (c *Client) run(s *session) {
 	defer close(c.ended)
+	defer c.log.flush()
 	defer c.abort()
 	patience := &backoff{policy: c.settings.reconnect}
 	for {
@@ -150,6 +160,9 @@ func (c *Client) run(s *session) {
 		}
 		link, err := c.reconnect(patience, leader)
 		if err != nil {
+			if err != ErrClosed {
+				c.log.say(line{event: "the client gives up connecting, and closes", why: err.Error(), isError: true})
+			}
 			c.mu.Lock()
 			c.fail(err)
 			c.mu.Unlock()
@@ -162,6 +175,9 @@ func (c *Client) run(s *session) {
 // fail: there will be no further connection; everybody is told why. Under the lock.
 func (c *Client) fail(err error) {
 	c.err = err
+	if c.publishWatch != nil {
+		c.publishWatch.Stop()
+	}
 	asked := c.closing
 	c.beginClosing()
 	unsent, maybeStored := false, false

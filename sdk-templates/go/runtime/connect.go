@@ -70,6 +70,7 @@ func (c *Client) connectPatiently(ctx context.Context) (*link, error) {
 		if time.Since(began)+pause > limit {
 			return nil, err
 		}
+		c.cannotConnect(err)
 		timer := time.NewTimer(pause)
 		select {
 		case <-timer.C:
@@ -78,6 +79,10 @@ func (c *Client) connectPatiently(ctx context.Context) (*link, error) {
 			return nil, ctx.Err()
 		}
 	}
+}
+
+func (c *Client) cannotConnect(err error) {
+	c.log.say(line{event: "cannot connect, and tries again", why: err.Error()})
 }
 
 // electingFor says that a node of a cluster answered and nobody who leads was found, so that another round makes sense, not before that.
@@ -286,11 +291,11 @@ func (c *Client) reconnect(patience *backoff, leader string) (*link, error) {
 		case c.closingContext.Err() != nil:
 			return nil, ErrClosed
 		}
-		c.settings.log.Info("qwerq: could not connect", "error", err)
 		if !errors.Is(err, ErrConnect) {
 			// Trying again would not change the broker's mind.
 			return nil, err
 		}
+		c.cannotConnect(err)
 		last = err
 	}
 }

@@ -20,6 +20,8 @@ type consumeOptions struct {
 	tail        bool
 	contract    []byte
 	reads       *wireReads
+	// Of a handler only.
+	timeout time.Duration
 	// Of a handler of batches only.
 	inBatches bool
 	batchSize int

@@ -126,7 +126,7 @@ func TestAcksOfOneMomentShareAFrame(t *testing.T) {
 	}
 }
 
-func TestLeasesAreRenewedInBatchesWhileAnybodyHoldsThem(t *testing.T) {
+func TestLeasesAreRenewedWhileAnybodyHoldsThemAndThoseThatWaitCanBeRecalled(t *testing.T) {
 	_, p, s, number := newScripted(t).subscribe()
 	p.deliver(number, 120, 1, 2, 3)
 	working := take(t, s)
@@ -135,17 +135,17 @@ func TestLeasesAreRenewedInBatchesWhileAnybodyHoldsThem(t *testing.T) {
 	}
 	p.expect(opAck, &wireSettle{})
 	// One is being worked on, one waits, one is settled.
-	for range 3 {
+	for renewals := map[byte]int{}; renewals[1] < 2 || renewals[3] < 2; {
 		var extend wireSettle
 		p.expect(opExtendVisibility, &extend)
-		ids := map[byte]bool{}
-		for _, id := range extend.LeaseIDs {
-			ids[id[0]] = true
-		}
-		if len(ids) != 2 || !ids[1] || !ids[3] || extend.VisibilityTimeoutMS != 120 || extend.Confirm {
-			t.Errorf("%+v", extend)
+		message := extend.LeaseIDs[0][0]
+		renewals[message]++
+		if len(extend.LeaseIDs) != 1 || message == 2 || extend.Waiting != (message == 3) || extend.VisibilityTimeoutMS != 120 || extend.Confirm {
+			t.Fatalf("%+v", extend)
 		}
 	}
+	p.send(opRecall, 0, &wireRecall{LeaseIDs: [][]byte{leaseID(1), leaseID(2), leaseID(3)}})
+	p.settles(opRelease, 3)
 	extending := in(func() error { return working.Extend(ctx, time.Hour) })
 	for {
 		var extend wireSettle
@@ -192,7 +192,7 @@ func TestCloseDoesNotWaitForWhatTheProgramHasForgotten(t *testing.T) {
 	}
 }
 
-func TestRenewalsEndAtTheLongestLease(t *testing.T) {
+func TestRenewalsEndAtTheLongestLeaseAndWhatStillWaitsGoesBack(t *testing.T) {
 	b := newScripted(t)
 	c, p := b.dial(WithMaxLease(0))
 	opening := in(func() error { _, err := c.Subscribe(ctx, "orders"); return err })
@@ -201,28 +201,7 @@ func TestRenewalsEndAtTheLongestLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.deliver(consume.Subscription, 6, 1)
-	asking := in(func() error { _, err := c.QueueInfo(ctx, "orders"); return err })
-	id := p.expect(opQueueInfo, &wireQueueName{})
-	for {
-		c.mu.Lock()
-		swept := c.session.sweepDue.IsZero() && len(c.session.leases) == 1
-		c.mu.Unlock()
-		if swept {
-			break
-		}
-		runtime.Gosched()
-	}
-	p.send(opQueueInfoResponse, id, &wireQueueInfo{})
-	if err := <-asking; err != nil {
-		t.Error(err)
-	}
-	stopping := in(func() error { _, err := c.QueueInfo(ctx, "orders"); return err })
-	if f := p.next(); f.op != opQueueInfo {
-		t.Errorf("%s", f.op)
-	} else {
-		p.send(opQueueInfoResponse, f.id, &wireQueueInfo{})
-	}
-	<-stopping
+	p.expect(opRelease, &wireSettle{})
 }
 
 func TestASubscriptionComesBackAndItsOldLeasesDoNot(t *testing.T) {

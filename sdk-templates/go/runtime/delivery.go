@@ -47,6 +47,7 @@ func (c *Client) newDelivery(queue string, d *wireDelivered, l *lease) *Delivery
 	}
 	copy(delivery.ID[:], d.ID)
 	if l != nil {
+		l.queue, l.message = queue, delivery.ID
 		delivery.cleanup = runtime.AddCleanup(delivery, c.abandon, l)
 	}
 	return delivery
@@ -129,6 +130,16 @@ func (d *Delivery) Extend(ctx context.Context, length time.Duration) error {
 		return nil
 	}
 	return d.client.extend(ctx, d.lease, length)
+}
+
+// awaitTurn waits until the settlements before this message are written, if that is needed.
+func (d *Delivery) awaitTurn(ctx context.Context) {
+	if d.lease != nil && d.lease.turn != nil {
+		select {
+		case <-d.lease.turn:
+		case <-ctx.Done():
+		}
+	}
 }
 
 func (d *Delivery) settle(what say) error {

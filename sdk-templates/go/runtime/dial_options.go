@@ -31,9 +31,9 @@ type settings struct {
 	maxLease       time.Duration
 	reconnect      Reconnect
 	dial           func(ctx context.Context, address string) (net.Conn, error)
-	tls            *tls.Config // nil: everybody on the way can read along
-	log            *slog.Logger
-	hooks          []Hooks // the outermost first
+	tls            *tls.Config  // nil: everybody on the way can read along
+	log            *slog.Logger // nil: the default logger
+	hooks          []Hooks      // the outermost first
 }
 
 func newSettings(address string, options []DialOption) settings {
@@ -45,7 +45,6 @@ func newSettings(address string, options []DialOption) settings {
 		grace:          graceDefault,
 		maxLease:       12 * time.Hour,
 		reconnect:      Reconnect{First: 100 * time.Millisecond, Max: 10 * time.Second},
-		log:            slog.New(slog.DiscardHandler),
 	}
 	s.addAddresses(address)
 	s.dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -108,7 +107,8 @@ func WithConnectTimeout(timeout time.Duration) DialOption {
 	return func(s *settings) { s.connectTimeout = timeout }
 }
 
-// WithMaxLease bounds how long a lease is renewed, from its delivery; then the message goes back to the queue. Default: 12 h.
+// WithMaxLease bounds how long a lease is renewed, from its delivery; when it has run out, the handler's context ends and the attempt
+// fails. Default: 12 h.
 func WithMaxLease(limit time.Duration) DialOption { return func(s *settings) { s.maxLease = limit } }
 
 // WithReconnect says what to do when the connection is lost. Default: come back for ever, first within 100 ms, later within 10 s.
@@ -119,5 +119,5 @@ func WithDialer(dial func(ctx context.Context, address string) (net.Conn, error)
 	return func(s *settings) { s.dial = dial }
 }
 
-// WithLogger gets told of lost connections and of frames that make no sense. Default: nobody is.
+// WithLogger gets a line for each thing that goes wrong, such as a handler's error or a lost connection. Default: slog.Default().
 func WithLogger(log *slog.Logger) DialOption { return func(s *settings) { s.log = log } }

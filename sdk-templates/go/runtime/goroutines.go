@@ -3,13 +3,17 @@
 package qwerq
 
 import (
+	"context"
 	"errors"
 	"sync"
 )
 
 type goroutines struct {
+	// The contexts of the places come from it.
+	ctx  context.Context
 	take func() ([]*Delivery, error)
-	work func([]*Delivery)
+	// Reports whether the goroutine still has its place.
+	work func(*place, []*Delivery) bool
 
 	all sync.WaitGroup
 	mu  sync.Mutex
@@ -18,6 +22,14 @@ type goroutines struct {
 	// How many wait for messages.
 	waiting uint32
 	ended   error
+}
+
+// place is that of one goroutine. Its handlers share a context, which costs a message nothing. A place whose context has ended gets no further message.
+type place struct {
+	ctx  context.Context
+	stop context.CancelCauseFunc
+	// Gives the place to a new goroutine.
+	leave func()
 }
 
 // run begins at most so many, and returns when taking has failed in all of them: with an error that is not ErrEnded, if there was one.
@@ -36,11 +48,15 @@ func (g *goroutines) begin() {
 	g.waiting++
 	g.all.Add(1)
 	go func() {
-		defer g.all.Done()
+		p := &place{leave: sync.OnceFunc(g.replace)}
+		p.ctx, p.stop = context.WithCancelCause(g.ctx)
 		atWork := false
 		defer func() {
 			if atWork {
-				g.replace()
+				p.stop(nil)
+				p.leave()
+			} else {
+				g.all.Done()
 			}
 		}()
 		for {
@@ -49,7 +65,9 @@ func (g *goroutines) begin() {
 				return
 			}
 			atWork = true
-			g.work(deliveries)
+			if !g.work(p, deliveries) {
+				return
+			}
 			atWork = false
 			g.mu.Lock()
 			g.waiting++
@@ -58,12 +76,13 @@ func (g *goroutines) begin() {
 	}()
 }
 
-// replace begins another one for one that its work has ended, by runtime.Goexit, which t.FailNow of a test calls.
+// replace begins another one for one whose work is abandoned, or has ended it by runtime.Goexit, which t.FailNow of a test calls.
 func (g *goroutines) replace() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.left++
 	g.begin()
+	g.all.Done()
 }
 
 // goOn is told how taking has ended. When nobody is left that waits for messages, another one begins to.

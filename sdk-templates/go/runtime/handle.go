@@ -6,14 +6,13 @@ package qwerq
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"runtime/debug"
 )
 
 // Handle gives each message of a queue to a function, at most Concurrency (1) at once, and settles it: nil acknowledges, an error made by
-// Reject rejects, one made by RetryAfter has it delivered again after that time, another nacks with its text as the reason. It runs until ctx
+// Reject rejects, one made by RetryAfter has it delivered again after that time, another nacks with its type and text as the reason. It runs until ctx
 // ends, whose error it then returns, or the subscription ends. When ctx ends Handle takes no further messages, and returns after the last call of
-// the function has. The function's own context goes on for 25 s after that (WithGrace). A Worker runs several functions, and outlives their panics.
+// the function that was not cancelled (Timeout) has. The function's own context goes on for 25 s after that (WithGrace). A Worker runs several functions, and outlives their panics.
 func (c *Client) Handle(ctx context.Context, queue string, handler func(context.Context, *Delivery) error, options ...ConsumeOption) error {
 	h := eachMessage(handler)
 	o := newConsumeOptions(options)
@@ -51,39 +50,59 @@ func (h *handling) run(ctx context.Context, s *Subscription) error {
 	graceful, cancel := s.client.handling(ctx)
 	defer cancel()
 	workers := goroutines{
-		take: func() ([]*Delivery, error) { return h.take(ctx, s) },
-		work: func(deliveries []*Delivery) { h.settle(ctx, graceful, s, deliveries) },
+		ctx: graceful,
+		take: func() ([]*Delivery, error) {
+			s.awaitRoom()
+			return h.take(ctx, s)
+		},
+		work: func(p *place, deliveries []*Delivery) bool {
+			return h.settle(ctx, graceful, &run{subscription: s, place: p, deliveries: deliveries, stop: p.stop})
+		},
 	}
 	return workers.run(s.options.concurrency)
 }
 
-// settle calls the function and says what follows. What the function has settled itself stays so.
-func (h *handling) settle(ctx, graceful context.Context, s *Subscription, deliveries []*Delivery) {
+// settle calls the function and says what follows. It reports false if the call was cancelled.
+func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
+	s := r.subscription
 	s.client.work.begin()
-	defer s.client.work.end()
-	what := say{op: opNack, reason: "the handler ended its goroutine"}
+	err := errGoexit
 	defer func() {
-		for _, d := range deliveries {
-			_ = d.settle(what)
+		if counts = r.finish(); !counts {
+			return
 		}
+		what := verdict(ctx, graceful, err)
+		r.settle(what)
+		if err != nil && what.op != opRelease {
+			s.client.log.say(failure(r.line("", what.reason), err))
+		}
+		s.client.work.end()
 	}()
-	what = verdict(ctx, graceful, h.call(graceful, s, deliveries))
+	own := r.place.ctx
+	if s.options.timeout > 0 {
+		var done func()
+		own, done = r.limit(graceful, s.options.timeout)
+		defer done()
+	}
+	for _, d := range r.deliveries {
+		if d.lease != nil {
+			d.lease.run.Store(r)
+		}
+	}
+	err = h.call(own, s, r.deliveries)
+	return
 }
 
 func (h *handling) call(ctx context.Context, s *Subscription, deliveries []*Delivery) (err error) {
 	if h.recovers {
-		defer recovered(s.client.settings.log, s.queue, &err)
+		defer recovered(&err)
 	}
 	return s.aroundHandler(ctx, deliveries, h.handle)
 }
 
-// recovered makes a panic an error, to be deferred. Where it came from is logged, to the default logger if the client has none.
-func recovered(log *slog.Logger, queue string, err *error) {
+// recovered makes a panic an error, to be deferred.
+func recovered(err *error) {
 	if what := recover(); what != nil {
-		*err = fmt.Errorf("the handler panicked: %v", what)
-		if !log.Enabled(context.Background(), slog.LevelError) {
-			log = slog.Default()
-		}
-		log.Error("qwerq: a handler panicked", "queue", queue, "panic", what, "stack", string(debug.Stack()))
+		*err = &panicked{fmt.Sprint(what), string(debug.Stack())}
 	}
 }

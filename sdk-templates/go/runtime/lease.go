@@ -4,7 +4,12 @@
 package qwerq
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,6 +21,10 @@ const (
 	renewPart = 6
 	// The broker makes no lease longer.
 	leaseMax = 12 * time.Hour
+	// The client gives up a lease at most so long before it runs out, so that the broker still hears why.
+	giveUpEarly = 100 * time.Millisecond
+	// After a shorter time without a renewal the client does not assume that a lease is lost, however short that is.
+	overdueMin = 2 * time.Second
 )
 
 type lease struct {
@@ -33,6 +42,19 @@ type lease struct {
 	length       time.Duration // how long it is from one renewal to the next
 	renew        bool
 	held         bool
+	queue        string
+	message      MessageID
+	// The call of a handler that has begun the message.
+	run atomic.Pointer[run]
+	// What whoever takes the message waits for first; nil: nothing.
+	turn chan struct{}
+}
+
+// waits reports whether the message is still in its subscription.
+func (l *lease) waits() bool { return l.subscription != 0 && !l.taken }
+
+func oldestFirst(leases map[*lease]struct{}) []*lease {
+	return slices.SortedFunc(maps.Keys(leases), func(a, b *lease) int { return cmp.Compare(a.number, b.number) })
 }
 
 // say is what is said about leases; the same thing said about several of them is one frame.
@@ -42,6 +64,7 @@ type say struct {
 	delayMS  uint64
 	lengthMS uint64
 	reason   string
+	waiting  bool // nobody has taken the messages, so the broker may recall them
 }
 
 type note struct {
@@ -56,7 +79,7 @@ func (n *note) payload() []byte {
 	for _, id := range n.leases {
 		buf = appendBytes(buf, 1, id)
 	}
-	rest := wireSettle{Confirm: n.waiters != nil, Reason: n.reason, VisibilityTimeoutMS: n.lengthMS}
+	rest := wireSettle{Confirm: n.waiters != nil, Reason: n.reason, VisibilityTimeoutMS: n.lengthMS, Waiting: n.waiting}
 	if n.hasDelay {
 		rest.DelayMS = &n.delayMS
 	}
@@ -101,16 +124,75 @@ func (s *session) sweep(now time.Time) {
 		return
 	}
 	s.sweepDue = time.Time{}
-	for l := range s.leases {
-		l.renew = l.renew && now.Sub(l.grantedAt) < s.client.settings.maxLease
-		if !l.renew {
-			continue
+	held := len(s.leases)
+	for _, l := range oldestFirst(s.leases) {
+		switch {
+		case !l.renew:
+		case now.Sub(l.grantedAt) >= s.client.settings.maxLease:
+			s.runOut(l, now)
+		default:
+			s.renew(l, now)
 		}
-		if now.Sub(l.renewedAt) >= part(l.length) {
-			l.renewedAt = now
-			s.write(say{op: opExtendVisibility, lengthMS: milliseconds(l.length)}, l.id, false)
+	}
+	if len(s.leases) < held {
+		s.client.prune()
+	}
+}
+
+func (s *session) renew(l *lease, now time.Time) {
+	since := now.Sub(l.renewedAt)
+	if since > l.length {
+		why := "the client could not renew it for %v, and it lasts %v: the process was paused, or the connection took nothing"
+		s.logLost(l, fmt.Sprintf(why, since.Round(time.Millisecond), l.length))
+		if l.waits() && since > overdueMin {
+			// The broker delivers the message again, so this copy would be handled twice.
+			s.client.release(l)
+			return
 		}
-		s.sweepBy(now.Add(part(l.length)))
+	}
+	if since >= part(l.length) {
+		l.renewedAt = now
+		s.write(say{op: opExtendVisibility, lengthMS: milliseconds(l.length), waiting: l.waits()}, l.id, false)
+	}
+	s.sweepBy(now.Add(part(l.length)))
+}
+
+// runOut: the lease is not renewed any more. At its end its handler is cancelled, and a message that still waits goes back uncounted.
+func (s *session) runOut(l *lease, now time.Time) {
+	if end := l.renewedAt.Add(l.length - min(part(l.length), giveUpEarly)); now.Before(end) {
+		s.sweepBy(end)
+		return
+	}
+	l.renew = false
+	switch r := l.run.Load(); {
+	case r != nil:
+		go r.cancel(errLeaseRanOut)
+	case l.waits():
+		s.client.release(l)
+	default:
+		s.logLost(l, errLeaseRanOut.Error())
+	}
+}
+
+// forfeit: the broker has ended the lease. A handler goes on, but no longer than the lease could have lasted.
+func (s *session) forfeit(l *lease, why string) {
+	if r := l.run.Load(); r != nil && !r.decided.Load() {
+		left := s.client.settings.maxLease - time.Since(l.grantedAt)
+		r.unlessReturned(max(left, left+l.length), func() { r.cancel(errLeaseRanOut) }) // The sum of a limit without an end is negative.
+	}
+	if l.taken {
+		s.logLost(l, why)
+	}
+	s.drop(l)
+}
+
+func (s *session) logLost(l *lease, why string) {
+	go s.client.log.say(line{event: "a lease is lost", queue: l.queue, id: l.message, why: why})
+}
+
+func (c *Client) prune() {
+	for _, s := range c.subscriptions {
+		s.prune()
 	}
 }
 
@@ -118,6 +200,7 @@ func (s *session) sweep(now time.Time) {
 func (s *session) write(what say, id []byte, confirm bool) chan error {
 	n := s.noteFor(what, confirm)
 	n.leases = append(n.leases, id)
+	s.noted++
 	if !confirm {
 		return nil
 	}
@@ -163,12 +246,28 @@ func (s *session) partWith(subscription uint32, taken bool) (said []settlement) 
 	return said
 }
 
+func setOf(ids [][]byte) map[string]bool {
+	set := make(map[string]bool, len(ids))
+	for _, id := range ids {
+		set[string(id)] = true
+	}
+	return set
+}
+
+// recall: another consumer is idle, and gets those of the messages that still wait.
+func (s *session) recall(ids [][]byte) {
+	named := setOf(ids)
+	for _, l := range oldestFirst(s.leases) {
+		if l.waits() && named[string(l.id)] {
+			s.client.release(l)
+		}
+	}
+	s.client.prune()
+}
+
 // settled: the program has settled leases by their ids.
 func (s *session) settled(ids [][]byte) {
-	named := make(map[string]bool, len(ids))
-	for _, id := range ids {
-		named[string(id)] = true
-	}
+	named := setOf(ids)
 	for l := range s.leases {
 		if named[string(l.id)] {
 			s.client.stopAwaiting(l)
@@ -181,7 +280,7 @@ func (s *session) settled(ids [][]byte) {
 func (s *session) lose(subscription uint32) {
 	for l := range s.leases {
 		if l.subscription == subscription {
-			s.drop(l)
+			s.forfeit(l, "its subscription has ended")
 		}
 	}
 }
@@ -229,6 +328,7 @@ func (c *Client) abandon(l *lease) {
 	c.stopAwaiting(l)
 	if l.held && !c.work.stopping.Load() {
 		l.session.drop(l)
+		l.session.logLost(l, "the program has dropped the message without settling it")
 	}
 }
 

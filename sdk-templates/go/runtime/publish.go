@@ -93,6 +93,7 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, e
 	receipt := l.push(item, keyed, retry, cost, c.frameRoom)
 	receipt.end = end
 	c.list(l)
+	c.watchPublishes()
 	c.ring()
 	return receipt, nil
 }
@@ -187,6 +188,7 @@ func (c *Client) handInTogether(ctx context.Context, to destination, messages []
 	l := c.publishQueueOf(to)
 	l.batches = append(l.batches, b)
 	c.list(l)
+	c.watchPublishes()
 	c.ring()
 	c.mu.Unlock()
 	return receipts, nil

@@ -1,8 +1,42 @@
-// What becomes of a publish whose caller stops waiting: one that has not left never will, and its memory is free at once.
+// Publishes that wait long. The log says so. When the caller stops waiting, one that has not left never will, and its memory is free at once.
 
 package qwerq
 
-import "context"
+import (
+	"context"
+	"time"
+)
+
+// The client logs a publish that has waited so long for a broker.
+const slowPublish = 5 * time.Second
+
+// watchPublishes starts the one timer for all publishes. Under the lock.
+func (c *Client) watchPublishes() {
+	if c.publishWatch == nil {
+		c.publishWatch = time.AfterFunc(slowPublish, c.lookAtPublishes)
+	}
+}
+
+// lookAtPublishes says so while publishes wait and no broker answers.
+func (c *Client) lookAtPublishes() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	since, busy := c.window.busySince()
+	if !busy || c.err != nil {
+		c.publishWatch = nil
+		return
+	}
+	left := slowPublish - min(time.Since(since), time.Since(c.answeredAt))
+	if left <= 0 {
+		why := "the broker does not answer"
+		if c.session == nil {
+			why = "there is no connection"
+		}
+		go c.log.say(line{event: "a publish has waited 5 s for a broker", why: why})
+		left = slowPublish
+	}
+	c.publishWatch.Reset(left)
+}
 
 // confirm waits for the result of a message. When ctx ends first the message is taken back, if it has not left.
 func (c *Client) confirm(ctx context.Context, r *Receipt) (Published, error) {

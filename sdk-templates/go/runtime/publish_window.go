@@ -5,6 +5,7 @@ package qwerq
 import (
 	"context"
 	"sync"
+	"time"
 )
 
 type window struct {
@@ -16,6 +17,7 @@ type window struct {
 	bytes    int
 	line     []*taker
 	closed   bool
+	takenAt  time.Time // when it was last empty
 }
 
 type taker struct {
@@ -36,6 +38,9 @@ func (w *window) take(ctx context.Context, messages, bytes int) error {
 		return ErrClosed
 	}
 	if len(w.line) == 0 && w.fits(messages, bytes) {
+		if w.messages == 0 {
+			w.takenAt = time.Now()
+		}
 		w.messages += messages
 		w.bytes += bytes
 		w.mu.Unlock()
@@ -69,6 +74,13 @@ func (w *window) leave(t *taker, err error) error {
 		w.admit()
 	}
 	return err
+}
+
+// busySince says since when there have been publishes without an answer all the time, if there are any.
+func (w *window) busySince() (time.Time, bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.takenAt, w.messages > 0
 }
 
 // give gives room back.

@@ -23,6 +23,8 @@ func (s *session) receive(f frame, now time.Time) error {
 		return s.onMessage(f, now)
 	case opCall:
 		return s.onCall(f, now)
+	case opRecall:
+		return s.onRecall(f)
 	case opHeartbeat, opSchemaChanged:
 		return nil
 	case opGoAway:
@@ -64,6 +66,7 @@ func (s *session) forget(id uint32) *request {
 	}
 	delete(s.sent, id)
 	s.client.answers++
+	s.client.answeredAt = s.heardAt
 	if r.kind == kindPublish {
 		s.publishing--
 		s.publishingBytes -= len(r.batch.items)
@@ -127,6 +130,10 @@ func (s *session) onPublishAck(r *request, f frame, now time.Time) error {
 			s.sent[r.id] = r // no answer at all
 			return s.depose(said)
 		}
+	}
+	if ack.ContractUnknown {
+		why := "it checks messages against the active version; register the contract, or run `qwer-q gen` again"
+		go s.client.log.say(line{event: "the broker does not know the contract of this program", queue: r.publishQueue.queue, why: why})
 	}
 	pause := time.Duration(0)
 	again := func(position int, _ *entry) bool {
@@ -275,7 +282,7 @@ func (s *session) onStatement(said *wireError) error {
 	case Code(said.Code).protocol():
 		return err
 	default:
-		s.client.settings.log.Warn("qwerq: the broker refused a frame that wants no answer", "error", err)
+		go s.client.log.say(line{event: "the broker refused a frame that wants no answer", why: err.Error()})
 	}
 	return nil
 }
@@ -294,6 +301,8 @@ func (s *session) endSubscription(number uint32, reason error) {
 	if sub := s.client.subscriptions[number]; sub != nil {
 		delete(s.client.subscriptions, number)
 		sub.end(reason)
+		why := cmp.Or(reason, errors.New("it gave no reason")).Error()
+		go s.client.log.say(line{event: "the broker has ended a subscription", queue: sub.queue, why: why})
 	}
 }
 
@@ -325,6 +334,15 @@ func (s *session) onMessage(f frame, now time.Time) error {
 	return nil
 }
 
+func (s *session) onRecall(f frame) error {
+	var recall wireRecall
+	if err := f.decode(opRecall, &recall); err != nil {
+		return err
+	}
+	s.recall(recall.LeaseIDs)
+	return nil
+}
+
 func (s *session) onCall(f frame, now time.Time) error {
 	var call wireCall
 	if err := f.decode(opCall, &call); err != nil {
@@ -348,7 +366,7 @@ func (s *session) onGoAway(f frame, now time.Time) error {
 	if err := f.decode(opGoAway, &away); err != nil {
 		return err
 	}
-	s.client.settings.log.Info("qwerq: the broker says GOAWAY", "reason", away.Reason, "leader", away.Leader)
+	go s.client.log.say(line{event: "the broker is going away", why: away.Reason})
 	if !s.draining {
 		s.draining, s.drainUntil, s.leader = true, now.Add(drainLimit), away.Leader
 	}
@@ -422,7 +440,11 @@ func (s *session) closed() { s.end() }
 func (s *session) end() {
 	s.over = true
 	for l := range s.leases {
-		s.drop(l)
+		s.forfeit(l, "its connection has ended")
+	}
+	if s.turn != nil {
+		close(s.turn)
+		s.turn = nil
 	}
 	for _, n := range s.notes {
 		n.fail(staleLease())

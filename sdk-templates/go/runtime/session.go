@@ -22,6 +22,8 @@ const (
 	resubscribePause = time.Second
 	// How long after GOAWAY what is in flight may take.
 	drainLimit = 4 * time.Second
+	// Messages may be taken for so long after a write without waiting for the next one.
+	turnEvery = time.Millisecond
 )
 
 type session struct {
@@ -44,8 +46,10 @@ type session struct {
 	leases          map[*lease]struct{}
 	calls           int // that wait for this side's answer
 	notes           []*note
-	sweepDue        time.Time // zero: nothing is to be renewed
-	unconfirmed     bool      // leases were settled without asking for a confirmation since the last one
+	noted, notedOut uint64        // things ever said about leases, and how many of them are written
+	turn            chan struct{} // closed after the next write; nil: nobody waits for that
+	sweepDue        time.Time     // zero: nothing is to be renewed
+	unconfirmed     bool          // leases were settled without asking for a confirmation since the last one
 	later           []later
 	heardAt, saidAt time.Time
 	question        uint32   // who is in the cluster
@@ -115,8 +119,8 @@ func (s *session) run() (leader string, closed bool) {
 	default:
 		err = errors.New("it does not answer, and another node leads now")
 	}
-	if err != nil {
-		s.client.settings.log.Warn("qwerq: the connection to the broker is lost", "error", err)
+	if err != nil && err != ErrClosed {
+		s.client.log.say(line{event: "the connection to the broker is lost", why: err.Error()})
 	}
 	return s.leader, closed
 }
@@ -156,14 +160,19 @@ func (s *session) transmit() (closed bool, err error) {
 		buf := s.buf
 		s.buf = spare[:0]
 		deadline := s.deadline()
+		turn, noted := s.turn, s.noted
+		s.turn = nil
 		c.mu.Unlock()
+		if err == nil && len(buf) > 0 {
+			err = s.writeAll(buf, noted, now)
+		}
+		if turn != nil {
+			close(turn)
+		}
 		if err != nil || done {
 			return closed && err == nil, err
 		}
 		if len(buf) > 0 {
-			if err := s.writeAll(buf, now); err != nil {
-				return false, err
-			}
 			spare = buf
 			continue
 		}
@@ -179,14 +188,28 @@ func (s *session) transmit() (closed bool, err error) {
 	}
 }
 
-func (s *session) writeAll(buf []byte, now time.Time) error {
+func (s *session) writeAll(buf []byte, noted uint64, now time.Time) error {
 	s.conn.SetWriteDeadline(now.Add(s.agreed.silence))
 	n, err := s.conn.Write(buf)
 	s.client.mu.Lock()
 	defer s.client.mu.Unlock()
 	s.written += uint64(n)
+	s.notedOut = noted
 	s.saidAt = time.Now()
 	return err
+}
+
+// nextTurn is what a message waits for before the program gets it: the write of the settlements before it. Else a message that ends the process
+// would take them along. nil: it need not wait. Under the client's lock.
+func (s *session) nextTurn(suspect bool) chan struct{} {
+	if s.noted == s.notedOut || !suspect && time.Since(s.saidAt) < turnEvery {
+		return nil
+	}
+	if s.turn == nil {
+		s.turn = make(chan struct{})
+		s.client.ring()
+	}
+	return s.turn
 }
 
 // done reports whether the session has come to a good end.

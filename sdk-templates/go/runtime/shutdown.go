@@ -3,9 +3,7 @@
 package qwerq
 
 import (
-	"cmp"
 	"context"
-	"maps"
 	"runtime"
 	"slices"
 	"sync/atomic"
@@ -46,10 +44,7 @@ func (w *work) begin() { w.running.Add(1) }
 
 func (w *work) end() {
 	if w.running.Add(-1) == 0 && w.stopping.Load() {
-		select {
-		case w.idle <- struct{}{}:
-		default:
-		}
+		ring(w.idle)
 	}
 }
 
@@ -242,8 +237,7 @@ func (c *Client) cancelWaiting(waits ...opcode) {
 // whoever takes many at once works on them one after the other.
 func (s *session) giveBack(counts bool) {
 	failed := map[uint64]bool{}
-	oldestFirst := func(a, b *lease) int { return cmp.Compare(a.number, b.number) }
-	for _, l := range slices.SortedFunc(maps.Keys(s.leases), oldestFirst) {
+	for _, l := range oldestFirst(s.leases) {
 		switch {
 		case l.detached:
 			continue
@@ -253,6 +247,10 @@ func (s *session) giveBack(counts bool) {
 		default:
 			s.write(say{op: opRelease}, l.id, false)
 		}
-		s.drop(l)
+		if counts {
+			s.drop(l)
+		} else {
+			s.forfeit(l, "the broker is going away")
+		}
 	}
 }

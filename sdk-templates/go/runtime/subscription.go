@@ -7,7 +7,13 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
+	"sync/atomic"
 )
+
+// So many messages wait for the settlements before them to be written, at the start of a subscription and from a redelivered message on. One of them
+// may be what ended the program the last time.
+const suspects = 32
 
 // Subscription is an open subscription of one queue. It may be used by several goroutines.
 type Subscription struct {
@@ -21,9 +27,15 @@ type Subscription struct {
 	opened  chan error
 	// Closed when it is to end.
 	leaving chan struct{}
+	// Closed when nothing will arrive any more.
+	done chan struct{}
+	// Cancelled handlers that still run, and what rings when one has returned.
+	abandoned atomic.Int64
+	returned  chan struct{}
 
 	// Guarded by the client's lock.
 	items      []*Delivery
+	suspects   int
 	calls      []*incomingCall
 	agreed     bool // the broker has said CONSUME_ACK once
 	group      string
@@ -45,7 +57,7 @@ func (c *Client) Subscribe(ctx context.Context, queue string, options ...Consume
 func (c *Client) subscribe(ctx context.Context, queue string, options *consumeOptions, serve bool) (*Subscription, error) {
 	s := &Subscription{
 		client: c, queue: queue, options: options, serve: serve, arrived: make(chan struct{}, 1), opened: make(chan error, 1),
-		leaving: make(chan struct{}),
+		leaving: make(chan struct{}), done: make(chan struct{}), returned: make(chan struct{}, 1), suspects: suspects,
 	}
 	c.mu.Lock()
 	if c.work.stopping.Load() {
@@ -125,7 +137,11 @@ func (s *Subscription) GroupExisted() bool {
 // Next waits for the next delivery. ErrEnded says that the subscription was closed; another error ended it, or is that of ctx. A lost
 // connection is not an end.
 func (s *Subscription) Next(ctx context.Context) (*Delivery, error) {
-	return next(ctx, s, s.takeNext)
+	d, err := next(ctx, s, s.takeNext)
+	if err == nil {
+		d.awaitTurn(ctx)
+	}
+	return d, err
 }
 
 // takeNext takes the next delivery that is here and whose lease has not ended. Under the client's lock.
@@ -139,6 +155,11 @@ func (s *Subscription) takeNext() (*Delivery, bool) {
 			return d, true
 		}
 		if d.lease.held {
+			if d.Attempt > 1 {
+				s.suspects = suspects
+			}
+			d.lease.turn = d.lease.session.nextTurn(s.suspects > 0)
+			s.suspects = max(s.suspects-1, 0)
 			s.client.take(d.lease)
 			return d, true
 		}
@@ -222,17 +243,18 @@ func (s *Subscription) Drain(ctx context.Context) error {
 // leave is Drain without waiting.
 func (s *Subscription) leave() { s.client.unsubscribe(s, true) }
 
-func (s *Subscription) ring() {
-	select {
-	case s.arrived <- struct{}{}:
-	default:
-	}
+func (s *Subscription) ring() { ring(s.arrived) }
+
+// prune frees the messages that have gone back before anybody took them. Under the client's lock.
+func (s *Subscription) prune() {
+	s.items = slices.DeleteFunc(s.items, func(d *Delivery) bool { return d.lease != nil && !d.lease.held })
 }
 
 // end: nothing will arrive any more. Under the client's lock.
 func (s *Subscription) end(err error) {
 	if !s.over {
 		s.over, s.err = true, err
+		close(s.done)
 	}
 	if !s.agreed {
 		s.agreed = true

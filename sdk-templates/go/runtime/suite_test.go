@@ -113,12 +113,14 @@ type options struct {
 	TimeoutMs   int `json:"timeout_ms"`
 	WaitMs      int `json:"wait_ms"`
 	GraceMs     int `json:"grace_ms"`
+	MaxLeaseMs  int `json:"max_lease_ms"`
 }
 
 // player is the client's side of one case.
 type player struct {
 	t        *testing.T
 	address  string
+	pid      int // of the broker's side
 	told     chan string
 	tell     io.WriteCloser
 	client   *qwerq.Client
@@ -155,7 +157,7 @@ func play(t *testing.T, program, path string) {
 		t.Fatal(err)
 	}
 	p := &player{
-		t: t, told: make(chan string, 64), tell: tell, streams: map[string]*qwerq.Subscription{}, messages: map[string]*qwerq.Delivery{},
+		t: t, pid: broker.Process.Pid, told: make(chan string, 64), tell: tell, streams: map[string]*qwerq.Subscription{}, messages: map[string]*qwerq.Delivery{},
 		started: map[string]chan outcome{}, stops: map[string]func() error{}, begun: map[string]chan struct{}{}, finish: map[string]chan struct{}{},
 	}
 	heard := make(chan struct{})
@@ -255,7 +257,7 @@ func (p *player) run(s *step) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
-	if o.TimeoutMs != 0 {
+	if o.TimeoutMs != 0 && s.verb != "handle" {
 		ctx, cancel = context.WithTimeout(ctx, milliseconds(o.TimeoutMs))
 		defer cancel()
 	}
@@ -331,7 +333,7 @@ func keyed(key string) []qwerq.PublishOption {
 }
 
 func reading(o *options) []qwerq.ConsumeOption {
-	var reading []qwerq.ConsumeOption
+	reading := []qwerq.ConsumeOption{qwerq.Timeout(milliseconds(o.TimeoutMs))}
 	if o.Concurrency != 0 {
 		reading = append(reading, qwerq.Concurrency(o.Concurrency))
 	}
@@ -347,6 +349,9 @@ func (p *player) connect(ctx context.Context, o *options) (err error) {
 	}
 	if o.GraceMs != 0 {
 		dialling = append(dialling, qwerq.WithGrace(milliseconds(o.GraceMs)))
+	}
+	if o.MaxLeaseMs != 0 {
+		dialling = append(dialling, qwerq.WithMaxLease(milliseconds(o.MaxLeaseMs)))
 	}
 	if o.Name != "" {
 		dialling = append(dialling, qwerq.WithName(o.Name))
@@ -400,7 +405,8 @@ func (p *player) work(s *step, o *options) error {
 	ended := make(chan error, 1)
 	go func() {
 		if s.verb == "handle" {
-			ended <- p.client.Handle(ctx, o.Queue, func(ctx context.Context, d *qwerq.Delivery) error { return p.handle(ctx, string(d.Payload)) }, reading(o)...)
+			handler := func(ctx context.Context, d *qwerq.Delivery) error { return p.handle(ctx, string(d.Payload)) }
+			ended <- (&qwerq.Worker{Handlers: []qwerq.Handler{p.client.Handler(o.Queue, handler, reading(o)...)}}).Run(ctx)
 			return
 		}
 		ended <- p.client.Serve(ctx, o.Queue, func(ctx context.Context, request *qwerq.Request) (qwerq.Reply, error) {
@@ -420,11 +426,22 @@ func (p *player) work(s *step, o *options) error {
 // handle does as a payload says.
 func (p *player) handle(ctx context.Context, payload string) error {
 	close(p.gate(p.begun, payload))
-	if strings.HasPrefix(payload, "hold") {
+	switch {
+	case strings.HasPrefix(payload, "hold"):
 		return p.wait(ctx, p.gate(p.finish, payload))
-	}
-	if strings.HasPrefix(payload, "fail") {
+	case strings.HasPrefix(payload, "fail"):
 		return fmt.Errorf("no invoice: %w", errors.New("no customer"))
+	case strings.HasPrefix(payload, "panic"):
+		panic(payload)
+	case strings.HasPrefix(payload, "busy"):
+		time.Sleep(20 * time.Millisecond)
+	case strings.HasPrefix(payload, "block"):
+		file := filepath.Join(os.TempDir(), fmt.Sprintf("qwerq-suite-%d-%s", p.pid, payload))
+		for began := time.Now(); os.Remove(file) != nil; time.Sleep(time.Millisecond) {
+			if time.Since(began) > stepPatience {
+				return errors.New("the broker's side does not unblock the handler")
+			}
+		}
 	}
 	return nil
 }

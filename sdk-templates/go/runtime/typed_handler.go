@@ -34,7 +34,7 @@ func (q *Queue[M]) BatchHandler(handler func(context.Context, []*Message[M]) err
 			return errors.Join(broken...)
 		}
 		if err := errors.Join(broken...); err != nil {
-			q.client.settings.log.Warn("qwerq: rejected messages of a batch", "queue", q.contract.Queue, "error", err)
+			q.client.log.say(line{event: "messages of a batch are rejected", queue: q.contract.Queue, why: err.Error()})
 		}
 		return handler(ctx, messages)
 	}

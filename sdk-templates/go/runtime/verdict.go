@@ -39,13 +39,47 @@ type delayed struct {
 
 func (d *delayed) Unwrap() error { return d.error }
 
+var errGoexit = errors.New("the handler ended its goroutine")
+
+type panicked struct{ with, stack string }
+
+func (p *panicked) Error() string { return "the handler panicked: " + p.with }
+
+// failure completes the line about a handler's error.
+func failure(l line, err error) line {
+	var crash *panicked
+	switch {
+	case errors.As(err, &crash):
+		l.event, l.stack, l.isError = "a handler panicked", crash.stack, true
+	case errors.As(err, new(*rejection)):
+		l.event = "a message is rejected"
+	case errors.As(err, new(*delayed)):
+		l.event = "a handler asks for a retry"
+	default:
+		l.event, l.isError = "a handler failed", true
+	}
+	return l
+}
+
+// withType is the text of an error after the first type in its chain that says something: `net.OpError: dial tcp: connection refused`.
+func withType(err error) string {
+	for cause, depth := err, 0; cause != nil && depth < 16; cause, depth = errors.Unwrap(cause), depth+1 {
+		name := strings.TrimLeft(fmt.Sprintf("%T", cause), "*")
+		if !strings.HasPrefix(name, "errors.") && !strings.HasPrefix(name, "fmt.") && !strings.HasPrefix(name, "qwerq.") {
+			return name + ": " + err.Error()
+		}
+	}
+	return err.Error()
+}
+
 // verdict is what is said about a message whose handler has returned err. ctx has ended when the program stops; graceful is the handler's own.
 func verdict(ctx, graceful context.Context, err error) say {
+	if err == nil {
+		return say{op: opAck}
+	}
 	var rejected *rejection
 	var later *delayed
 	switch {
-	case err == nil:
-		return say{op: opAck}
 	case errors.As(err, &rejected):
 		return say{op: opReject, reason: reasonOf(err.Error())}
 	case errors.As(err, &later):
@@ -54,7 +88,7 @@ func verdict(ctx, graceful context.Context, err error) say {
 		// It did not want to begin after the stop.
 		return say{op: opRelease}
 	default:
-		return say{op: opNack, reason: reasonOf(err.Error())}
+		return say{op: opNack, reason: reasonOf(withType(err))}
 	}
 }
 

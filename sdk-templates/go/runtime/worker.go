@@ -132,7 +132,7 @@ func (c *Client) handler(queue string, h *handling, o *consumeOptions) Handler {
 // CallHandler makes a handler for a Worker that answers the calls of a queue: see Serve.
 func (c *Client) CallHandler(queue string, handler func(context.Context, *Request) (Reply, error), options ...ConsumeOption) Handler {
 	recovering := func(ctx context.Context, request *Request) (reply Reply, err error) {
-		defer recovered(c.settings.log, queue, &err)
+		defer recovered(&err)
 		return handler(ctx, request)
 	}
 	return Handler{queue, func(ctx context.Context) (*Subscription, func(context.Context) error, error) {
