@@ -12,7 +12,6 @@ export interface BatchLimits {
 
 /** What can be given back as if it had not been delivered. */
 interface Releasable {
-  readonly stale: boolean;
   release(): void;
 }
 
@@ -78,11 +77,7 @@ export class Batches<M extends Releasable> {
 
   async #run(batch: readonly Waiting<M>[]): Promise<void> {
     this.#running += 1;
-    // A lost connection has ended the leases of some, which come again.
-    const held = batch.map(({ message }) => message).filter(({ stale }) => !stale);
-    if (held.length > 0) {
-      await this.#work(held);
-    }
+    await this.#work(batch.map(({ message }) => message));
     this.#running -= 1;
     batch.forEach(({ done }) => done());
     this.#begin();

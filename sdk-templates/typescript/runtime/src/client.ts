@@ -13,12 +13,14 @@ import { type ConnectionState, Connection } from "./connection.js";
 import { type Fields, encode, millis } from "./encode.js";
 import { type QwerqError, UnavailableError, fromWire } from "./errors.js";
 import type { Say } from "./lease.js";
+import type { Warner } from "./log.js";
 import * as Opcode from "./opcode.js";
 import { type Identity, programIdentity } from "./identity.js";
 import { type HeadersInit, type Published, type PublishOptions, wireHeaders } from "./publish.js";
 import { type OutMessage, Publisher, type Receipt } from "./publisher.js";
 import type { Reply, Request } from "./request.js";
 import { type CallContext, Responder, type ServeOptions } from "./responder.js";
+import { prepareScopes } from "./scope.js";
 import { addressesOf } from "./addresses.js";
 import { Loop, TIMER_MS_MAX } from "./shutdown.js";
 import type { Hooks } from "./hooks.js";
@@ -75,6 +77,8 @@ export interface ConnectOptions {
   hooks?: readonly Hooks[];
   /** Told when the connection is made, lost, and closed for good. What it throws is ignored. */
   onConnection?: (state: ConnectionState) => void;
+  /** Gets a line for each thing that goes wrong, such as a handler's error or a lost connection. Default: `console`. */
+  logger?: Warner;
   /** Opens connections otherwise: through a proxy, or in a test. */
   dial?: Dial;
   /** Ends the first attempt to connect. */
@@ -132,6 +136,7 @@ export type Settlement =
  * one does but refuses the token.
  */
 export async function connectClient(address: string | readonly string[], options: ConnectOptions = {}): Promise<Client> {
+  await prepareScopes();
   const client = new Client(addressesOf(address), options, await programIdentity());
   await client.connected(options.signal);
   return client;
@@ -166,6 +171,7 @@ export class Client implements AsyncDisposable {
         waitMs: options.waitMs ?? (options.worker === true ? WORKER_WAIT_MS : 0),
         graceMs: options.graceMs ?? 25_000,
         onConnection: options.onConnection,
+        logger: options.logger ?? console,
         dial: options.dial ?? dial,
       },
       (error) => {
@@ -284,10 +290,7 @@ export class Client implements AsyncDisposable {
     const now = performance.now();
     const arrivals = decodeFetched(reply.payload);
     return arrivals.map((arrival) => {
-      const lease =
-        arrival.leaseId.length === 0
-          ? undefined
-          : reply.leases.hold(arrival.leaseId, arrivals, arrival.leaseMs, options.detached === true, now);
+      const lease = arrival.leaseId.length === 0 ? undefined : reply.leases.hold(queue, arrival, arrivals, options.detached === true, now);
       const delivery = new Delivery(queue, arrival, decode, lease);
       if (options.detached !== true) {
         delivery.taken(this.#fetched);

@@ -5,12 +5,15 @@ import { Backoff, type ReconnectOptions } from "./backoff.js";
 import { Electing, type HelloOptions, type Link, connectAny, connectOne } from "./connect.js";
 import { optional } from "./delivery.js";
 import { ClosedError, ConnectError, DisconnectedError, ProtocolError, QwerqError, RefusedError } from "./errors.js";
+import { reasonOf } from "./failure.js";
+import { Log, type Warner } from "./log.js";
 import * as Opcode from "./opcode.js";
 import type { Receiver, Request, Work } from "./request.js";
 import { RetryKeys } from "./retry_key.js";
 import { leaderAddress } from "./addresses.js";
 import { Running } from "./shutdown.js";
 import { type Agreed, type Exit, Session } from "./session.js";
+import { Turns } from "./turns.js";
 
 /** How long the first connection waits for a cluster that has no leader. */
 const ELECTION_TIMEOUT_MS = 10_000;
@@ -38,6 +41,7 @@ export interface ConnectionOptions extends HelloOptions {
   readonly graceMs: number;
   /** Told when the connection is lost, with the reason, and when it is back. */
   readonly onConnection: ((state: ConnectionState) => void) | undefined;
+  readonly logger: Warner;
 }
 
 /** What has become of the connection. */
@@ -48,15 +52,8 @@ export type ConnectionState =
 
 /** The connection of one client, through all its sessions. */
 export class Connection {
-  readonly work: Work = {
-    requests: new Set(),
-    batchers: [],
-    receivers: new Map(),
-    running: new Running(),
-    calls: new Set(),
-    closing: false,
-    retryKeys: new RetryKeys(),
-  };
+  readonly work: Work;
+  readonly turns: Turns = new Turns(() => this.#session?.catchUp());
   readonly #options: ConnectionOptions;
   readonly #backoff: Backoff;
   /** Aborted when there will be no further connection, with the reason. */
@@ -73,6 +70,16 @@ export class Connection {
   #closeDone: ((error: QwerqError | undefined) => void) | undefined;
 
   constructor(options: ConnectionOptions, onClosed: (error: QwerqError) => void) {
+    this.work = {
+      requests: new Set(),
+      batchers: [],
+      receivers: new Map(),
+      running: new Running(),
+      calls: new Set(),
+      closing: false,
+      retryKeys: new RetryKeys(),
+      log: new Log(options.logger),
+    };
     this.#options = options;
     this.#onClosed = onClosed;
     this.#backoff = new Backoff(options.reconnect);
@@ -84,6 +91,9 @@ export class Connection {
     const forget = onAbort(signal, () => this.stop.abort(signal?.reason));
     try {
       await this.#connect(this.stop.signal);
+    } catch (error) {
+      this.work.log.flush();
+      throw error;
     } finally {
       forget();
     }
@@ -107,9 +117,14 @@ export class Connection {
         if (leftMs <= 0) {
           throw error;
         }
+        this.#cannotConnect(error);
         await sleep(Math.min(pauseMs * (1 + Math.random()), leftMs), signal);
       }
     }
+  }
+
+  #cannotConnect(error: QwerqError): void {
+    this.work.log.warn("cannot connect, and tries again", { why: error.message });
   }
 
   /** The session, while there is one. */
@@ -319,7 +334,9 @@ export class Connection {
       this.#end(new ClosedError());
       return;
     }
-    this.#tell({ state: "lost", why: exit.how === "lost" ? exit.why : new Error("the broker is going away") });
+    const why = exit.how === "lost" ? exit.why : new Error("the broker is going away");
+    this.work.log.warn("the connection to the broker is lost", { why: reasonOf(why) });
+    this.#tell({ state: "lost", why });
     void this.#reconnect(leader);
   }
 
@@ -347,8 +364,10 @@ export class Connection {
         if (error instanceof RefusedError) {
           break;
         }
+        this.#cannotConnect(last);
       }
     }
+    this.work.log.warn("the client gives up connecting, and closes", { why: last.message });
     this.#end(last);
   }
 
@@ -377,6 +396,7 @@ export class Connection {
       receiver.ended(error instanceof ClosedError ? undefined : error);
     }
     this.work.receivers.clear();
+    this.work.log.flush();
     this.#onClosed(error);
     this.#tell({ state: "closed", why: error });
     this.#closeDone?.(isUnconfirmed || unsent ? new DisconnectedError(isUnconfirmed) : undefined);

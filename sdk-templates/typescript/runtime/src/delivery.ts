@@ -3,6 +3,7 @@
 import type { Arrival } from "./delivery_decoder.js";
 import { delay } from "./encode.js";
 import { reasonOf } from "./failure.js";
+import type { Handlers, Run } from "./handlers.js";
 import type { Lease, Say } from "./lease.js";
 import { formatId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
@@ -128,9 +129,17 @@ export class Delivery<T> extends StoredMessage<T> {
   }
 
   /** @internal A handler has the message, and it is settled when that is done. */
-  inHandler(): void {
+  inHandler(handlers: Handlers): void {
     if (this.#lease !== undefined) {
       this.#lease.holder = "handler";
+      this.#lease.handlers = handlers;
+    }
+  }
+
+  /** @internal The call of the handler begins. It is cancelled when the lease runs out. */
+  begun(run: Run): void {
+    if (this.#lease?.state === "held") {
+      this.#lease.run = run;
     }
   }
 

@@ -1,4 +1,4 @@
-// What a failure is called in a dead letter, or in the answer to a call: its message and those of its causes.
+// What a failure is called in a dead letter, in the log, or in the answer to a call: its message and those of its causes.
 
 /** As much as the broker keeps of it, in bytes. */
 const REASON_BYTES_MAX = 4096;
@@ -11,22 +11,56 @@ const CAUSES_MAX = 16;
  * it. Never throws.
  */
 export function reasonOf(thrown: unknown): string {
+  return readable(thrown, false);
+}
+
+/** As `reasonOf`, with the type of each error that is no plain `Error`: `ConnectionError: refused`. */
+export function typedReasonOf(thrown: unknown): string {
+  return readable(thrown, true);
+}
+
+/** The stack of an error without its message, one call in each text. Never throws. */
+export function framesOf(thrown: unknown): string[] {
   try {
-    return limited(withCauses(thrown));
+    const stack = isError(thrown) ? (thrown.stack?.replace(thrown.message, "") ?? "") : "";
+    // V8 writes `at place`, other engines `function@place`.
+    return stack.split("\n").filter((line) => /^\s+at |@.*:\d/.test(line)).map((line) => line.trim());
+  } catch {
+    return [];
+  }
+}
+
+function readable(thrown: unknown, typed: boolean): string {
+  try {
+    return limited(withCauses(thrown, typed));
   } catch {
     // It may be an object that leads back to itself, or have a getter that throws.
     return `unreadable ${typeof thrown}`;
   }
 }
 
-function withCauses(thrown: unknown): string {
+function withCauses(thrown: unknown, typed: boolean): string {
   const texts: string[] = [];
-  for (let cause = thrown; cause !== undefined && cause !== null && texts.length < CAUSES_MAX; cause = causeOf(cause)) {
-    texts.push(textOf(cause));
+  let causes = 0;
+  for (let cause = thrown; cause !== undefined && cause !== null && causes < CAUSES_MAX; cause = causeOf(cause)) {
+    const [text, type] = [textOf(cause), typed ? typeOf(cause) : "Error"];
+    // Many errors repeat the message of their cause.
+    if (text !== "" && !texts.some((before) => before.includes(text))) {
+      texts.push(type === "Error" || text.startsWith(type) ? text : `${type}: ${text}`);
+    }
+    causes += 1;
   }
-  // Many errors repeat the message of their cause.
-  const said = texts.filter((text, at) => text !== "" && !texts.slice(0, at).some((before) => before.includes(text)));
-  return said.join(": ") || plain(thrown);
+  return texts.join(": ") || plain(thrown);
+}
+
+/** A class need not set the name of its errors. */
+function typeOf(thrown: unknown): string {
+  return (isError(thrown) && (thrown.name === "Error" ? thrown.constructor.name : thrown.name)) || "Error";
+}
+
+/** Under Jest the errors of Node's own modules are of another `Error`. */
+function isError(thrown: unknown): thrown is Error {
+  return thrown instanceof Error || Object.prototype.toString.call(thrown) === "[object Error]";
 }
 
 function limited(reason: string): string {
@@ -35,11 +69,11 @@ function limited(reason: string): string {
 }
 
 function causeOf(thrown: unknown): unknown {
-  return thrown instanceof Error ? thrown.cause : undefined;
+  return isError(thrown) ? thrown.cause : undefined;
 }
 
 function textOf(thrown: unknown): string {
-  if (!(thrown instanceof Error)) {
+  if (!isError(thrown)) {
     return plain(thrown);
   }
   const several = thrown instanceof AggregateError ? thrown.errors.slice(0, CAUSES_MAX).map(textOf) : [];

@@ -2,6 +2,8 @@
 //
 // Nothing here is of Node alone: where there are no files and no environment, as in browsers, there is less to say.
 
+import { builtin } from "./builtin.js";
+
 interface Process {
   readonly argv?: readonly string[];
   readonly env?: Readonly<Record<string, string | undefined>>;
@@ -43,9 +45,7 @@ async function identify(): Promise<Identity> {
 /** The name and version in the package.json that the file belongs to: the first one above it that has a name. */
 async function packageOf(file: string): Promise<{ name?: string; version?: string | undefined }> {
   try {
-    // Not a literal, so that bundlers for browsers leave it alone.
-    const specifier = "node:fs/promises";
-    const { readFile } = (await import(/* @vite-ignore */ /* webpackIgnore: true */ specifier)) as Files;
+    const { readFile } = await builtin<Files>("fs/promises");
     const folders = file.split(/[/\\]/).slice(0, -1);
     for (; folders.length > 0; folders.pop()) {
       const text = await readFile([...folders, "package.json"].join("/"), "utf8").catch(() => "{}");

@@ -33,7 +33,9 @@ export {
   RefusedError,
   UnavailableError,
 } from "./errors.js";
+export type { Cancellation, HandlerLimit } from "./handlers.js";
 export { type Attempt, type HookFunctions, Hooks, type Publishing } from "./hooks.js";
+export type { Warner } from "./log.js";
 export type { HeadersInit, Published, PublishOptions } from "./publish.js";
 export type { OutMessage, Receipt } from "./publisher.js";
 export { type BatchItem, type ContractInfo, Queue, makeQueue } from "./queue.js";

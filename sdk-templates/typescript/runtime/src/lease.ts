@@ -3,8 +3,12 @@
 // A lease ends with its connection, so every connection has its own `Leases`. A settlement is noted there; `session` turns the notes into
 // frames, many leases each.
 
+import type { Arrival } from "./delivery_decoder.js";
 import { encode } from "./encode.js";
 import { DisconnectedError, RefusedError, staleLease } from "./errors.js";
+import type { Handlers, Run } from "./handlers.js";
+import { type Log, seconds } from "./log.js";
+import { formatId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import type { Loop } from "./shutdown.js";
 import { SettleSchema } from "./wire_pb.js";
@@ -18,6 +22,15 @@ const RENEW_PART = 6;
 /** The longest lease that a broker gives. */
 const LEASE_MS_MAX = 12 * 60 * 60 * 1000;
 
+/** The client gives up a lease at most so long before it runs out, so that the broker still hears why. */
+const GIVE_UP_EARLY_MS = 100;
+
+/** After a shorter time without a renewal the client does not assume that a lease is lost, however short that is. */
+const OVERDUE_MS_MIN = 2_000;
+
+/** Why an attempt fails that has outlasted its renewals. */
+export const RAN_OUT = "the lease ran out after max_lease";
+
 /** `Settle.lease_ids`: the field's number times eight, plus 2. */
 const LEASE_IDS_FIELD_TAG = 0x0a;
 
@@ -27,11 +40,15 @@ export interface Say {
   readonly delayMs?: bigint | undefined;
   readonly reason?: string | undefined;
   readonly visibilityTimeoutMs?: bigint | undefined;
+  /** No handler has begun the messages, so the broker may recall them. */
+  readonly waiting?: boolean | undefined;
 }
 
 /** A hold on a message. */
 export interface Lease {
   readonly id: Uint8Array;
+  readonly queue: string;
+  readonly messageId: Uint8Array;
   readonly source: Source;
   readonly leases: Leases;
   readonly grantedAt: number;
@@ -46,6 +63,11 @@ export interface Lease {
   holder: "nobody" | "program" | "handler";
   /** The loop that has taken it and waits to be done with it. */
   loop: Loop | undefined;
+  /** The handlers that have taken it, and their call that has begun it. */
+  handlers: Handlers | undefined;
+  run: Run | undefined;
+  /** Its delivery, until the garbage collector is asked to watch that. */
+  unwatched: object | undefined;
 }
 
 /** How a lease came: by a subscription, or by a fetch, whose messages have an array in common. */
@@ -76,21 +98,27 @@ export class Leases {
   /** Those that are held by their ids, from the first time on that some are settled so. */
   #byId: Map<string, Lease> | undefined;
   readonly #maxLeaseMs: number;
+  readonly #log: Log;
   readonly #changed: () => void;
   #notes: Note[] = [];
   #sweepDue: number | undefined;
   #closed = false;
+  #hasWithdrawn = false;
 
   /** `changed` is called whenever there is something to say or to renew. */
-  constructor(maxLeaseMs: number, changed: () => void) {
+  constructor(maxLeaseMs: number, log: Log, changed: () => void) {
+    this.#log = log;
     this.#maxLeaseMs = maxLeaseMs;
     this.#changed = changed;
   }
 
   /** Takes down a lease that has just arrived. A detached one is not renewed. */
-  hold(id: Uint8Array, source: Source, lengthMs: number, detached: boolean, now: number): Lease {
+  hold(queue: string, arrival: Pick<Arrival, "id" | "leaseId" | "leaseMs">, source: Source, detached: boolean, now: number): Lease {
+    const { leaseId: id, leaseMs: lengthMs } = arrival;
     const lease: Lease = {
       id,
+      queue,
+      messageId: arrival.id,
       source,
       leases: this,
       grantedAt: now,
@@ -102,6 +130,9 @@ export class Leases {
       state: this.#closed ? "lost" : "held",
       holder: "nobody",
       loop: undefined,
+      handlers: undefined,
+      run: undefined,
+      unwatched: undefined,
     };
     if (!this.#closed) {
       this.#held.add(lease);
@@ -113,14 +144,29 @@ export class Leases {
     return lease;
   }
 
-  /** Ties a lease to the object that its holder settles it by. */
+  /** Ties a lease to the object that its holder settles it by. That is costly, so it waits for the first sweep: most are settled before. */
   watch(holder: object, lease: Lease): void {
-    forgotten.register(holder, lease, lease);
+    lease.unwatched = holder;
+    if (!lease.renew || this.#closed) {
+      beginWatching(lease);
+    }
   }
 
   /** Leases that somebody still holds. */
   get held(): number {
     return this.#held.size;
+  }
+
+  /** Whether something waits to be said. */
+  get hasNotes(): boolean {
+    return this.#notes.length > 0;
+  }
+
+  /** Whether waiting messages have gone back to the broker since the last time. */
+  takeWithdrawn(): boolean {
+    const has = this.#hasWithdrawn;
+    this.#hasWithdrawn = false;
+    return has;
   }
 
   /** When the next sweep is due; `undefined` without leases to renew. */
@@ -132,6 +178,7 @@ export class Leases {
   drop(lease: Lease): void {
     if (this.#held.has(lease)) {
       this.#remove(lease, "dropped");
+      this.#warn(lease, "the program has dropped the message without settling it");
     }
     leaveLoop(lease);
   }
@@ -205,24 +252,88 @@ export class Leases {
     }
     this.#sweepDue = undefined;
     for (const lease of this.#held) {
-      lease.renew &&= now - lease.grantedAt < this.#maxLeaseMs;
+      beginWatching(lease);
       if (!lease.renew) {
         continue;
       }
       const part = lease.lengthMs / RENEW_PART;
-      if (now - lease.renewedAt >= part) {
-        lease.renewedAt = now;
-        this.#write({ opcode: Opcode.ExtendVisibility, visibilityTimeoutMs: BigInt(lease.lengthMs) }, lease.id, undefined);
+      if (now - lease.grantedAt >= this.#maxLeaseMs) {
+        this.#runOut(lease, now);
+      } else if (isWaiting(lease) && now - lease.renewedAt > Math.max(lease.lengthMs, OVERDUE_MS_MIN)) {
+        // The broker delivers the message again, so this copy would be handled twice.
+        this.#checkRenewed(lease, now);
+        this.#withdraw(lease);
+      } else {
+        if (now - lease.renewedAt >= part) {
+          this.#checkRenewed(lease, now);
+          lease.renewedAt = now;
+          this.#write({ opcode: Opcode.ExtendVisibility, visibilityTimeoutMs: BigInt(lease.lengthMs), waiting: isWaiting(lease) }, lease.id, undefined);
+        }
+        this.#expectSweep(now + part);
       }
-      this.#expectSweep(now + part);
     }
+  }
+
+  /** The lease is not renewed any more. At its end its handler is cancelled, and a message that still waits goes back uncounted. */
+  #runOut(lease: Lease, now: number): void {
+    const end = lease.renewedAt + lease.lengthMs - Math.min(lease.lengthMs / RENEW_PART, GIVE_UP_EARLY_MS);
+    if (now < end) {
+      this.#expectSweep(end);
+    } else if (lease.run !== undefined) {
+      lease.run.cancel();
+    } else if (lease.holder === "program") {
+      lease.renew = false;
+      this.#warn(lease, RAN_OUT);
+    } else {
+      this.#withdraw(lease);
+    }
+  }
+
+  /** Another consumer is idle: it gets those of the messages that still wait. */
+  recall(ids: readonly Uint8Array[]): void {
+    const named = new Set(ids.map((id) => id.join()));
+    for (const lease of this.#held) {
+      if (isWaiting(lease) && named.has(lease.id.join())) {
+        this.#withdraw(lease);
+      }
+    }
+  }
+
+  /** Gives back a message that no handler has begun. */
+  #withdraw(lease: Lease): void {
+    this.#hasWithdrawn = true;
+    this.#remove(lease, "lost");
+    this.#write({ opcode: Opcode.Release }, lease.id, undefined);
+  }
+
+  /** Says so if the client had no turn in which to renew the lease. */
+  #checkRenewed(lease: Lease, now: number): void {
+    const { renewedAt, lengthMs, queue } = lease;
+    if (lease.renew && now - renewedAt > lengthMs) {
+      const blocked = `the event loop was blocked for up to ${seconds(now - renewedAt)}, and a lease of the queue ${queue} lasts ${seconds(lengthMs)}`;
+      const why = `${blocked}. Move long computations to a worker thread, or set a longer visibility timeout.`;
+      this.#warn(lease, renewedAt - lease.grantedAt + lengthMs / 3 >= this.#maxLeaseMs ? RAN_OUT : why);
+    }
+  }
+
+  /** The broker has ended the lease. A handler goes on, but no longer than the lease could have lasted. */
+  #lose(lease: Lease, why: string): void {
+    lease.run?.cancelIn(lease.grantedAt + this.#maxLeaseMs + lease.lengthMs - performance.now());
+    if (!lease.detached && (lease.run !== undefined || lease.holder === "program")) {
+      this.#warn(lease, why);
+    }
+    this.#remove(lease, "lost");
+  }
+
+  #warn({ queue, messageId }: Lease, why: string): void {
+    this.#log.warn("a lease is lost", { queue, id: formatId(messageId), why });
   }
 
   /** The broker has taken back the leases of a subscription. */
   loseSubscription(subscription: number): void {
     for (const lease of this.#held) {
       if (lease.source === subscription) {
-        this.#remove(lease, "lost");
+        this.#lose(lease, "its subscription has ended");
       }
     }
   }
@@ -249,7 +360,7 @@ export class Leases {
   release(): void {
     for (const lease of this.#held) {
       if (!lease.detached) {
-        this.#remove(lease, "lost");
+        this.#lose(lease, "the broker is going away");
         this.#write({ opcode: Opcode.Release }, lease.id, undefined);
       }
     }
@@ -259,9 +370,8 @@ export class Leases {
   close(): void {
     this.#closed = true;
     for (const lease of this.#held) {
-      lease.state = "lost";
+      this.#lose(lease, "its connection has ended");
     }
-    this.#held.clear();
     this.#byId = undefined;
     for (const note of this.takeNotes()) {
       failNote(note, new DisconnectedError(false));
@@ -274,12 +384,18 @@ export class Leases {
     if (lease.state !== "held") {
       return false;
     }
+    this.#checkRenewed(lease, performance.now());
     this.#remove(lease, "settled");
-    forgotten.unregister(lease);
     return true;
   }
 
   #remove(lease: Lease, state: Lease["state"]): void {
+    // The run refers to the delivery, which the collector must be able to find.
+    lease.run = undefined;
+    if (lease.loop !== undefined) {
+      beginWatching(lease);
+    }
+    lease.unwatched = undefined;
     lease.state = state;
     this.#held.delete(lease);
     this.#byId?.delete(lease.id.join());
@@ -310,6 +426,18 @@ export class Leases {
   }
 }
 
+function beginWatching(lease: Lease): void {
+  if (lease.unwatched !== undefined) {
+    forgotten.register(lease.unwatched, lease);
+    lease.unwatched = undefined;
+  }
+}
+
+/** Whether the message waits behind others: in its subscription, or for a batch that cannot begin. */
+function isWaiting({ holder, handlers, run, source }: Lease): boolean {
+  return holder === "nobody" ? typeof source === "number" : run === undefined && handlers?.isFull === true;
+}
+
 /** The loop that has taken the message is done with it. */
 export function leaveLoop(lease: Lease): void {
   lease.loop?.settled();
@@ -317,7 +445,7 @@ export function leaveLoop(lease: Lease): void {
 }
 
 function sameSay(a: Say, b: Say): boolean {
-  return a.opcode === b.opcode && a.delayMs === b.delayMs && a.reason === b.reason && a.visibilityTimeoutMs === b.visibilityTimeoutMs;
+  return a.opcode === b.opcode && a.delayMs === b.delayMs && a.reason === b.reason && a.visibilityTimeoutMs === b.visibilityTimeoutMs && a.waiting === b.waiting;
 }
 
 /** Tells all who wait for a note why it was not heard. */

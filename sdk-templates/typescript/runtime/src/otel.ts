@@ -16,6 +16,9 @@ const TRACEPARENT = /^(?!ff)[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})/
 /** The id of a trace that nobody records. */
 const NO_TRACE = /^0*$/;
 
+/** The buckets that the conventions advise for durations, in seconds. */
+const BUCKETS = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10];
+
 type Attributes = Record<string, string | number>;
 
 /** OpenTelemetry's own, which is only handed on. */
@@ -43,6 +46,7 @@ interface SpanOptions {
 interface MetricOptions {
   description: string;
   unit: string;
+  advice?: { explicitBucketBoundaries?: number[] };
 }
 
 /** As much of the package `@opentelemetry/api` as is used. */
@@ -160,11 +164,12 @@ function instruments({ metrics }: OpenTelemetry): {
   readonly processing: ReturnType<Meter["createHistogram"]>;
 } {
   const meter = metrics.getMeter("qwerq");
+  const duration = { unit: "s", advice: { explicitBucketBoundaries: BUCKETS } };
   return {
     sent: meter.createCounter("messaging.client.sent.messages", { description: "Messages that were published", unit: "{message}" }),
     consumed: meter.createCounter("messaging.client.consumed.messages", { description: "Messages that handlers were given", unit: "{message}" }),
-    sending: meter.createHistogram("messaging.client.operation.duration", { description: "From a publish to its answer", unit: "s" }),
-    processing: meter.createHistogram("messaging.process.duration", { description: "How long handlers took", unit: "s" }),
+    sending: meter.createHistogram("messaging.client.operation.duration", { description: "From a publish to its answer", ...duration }),
+    processing: meter.createHistogram("messaging.process.duration", { description: "How long handlers took", ...duration }),
   };
 }
 

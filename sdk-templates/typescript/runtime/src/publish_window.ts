@@ -18,6 +18,7 @@ export class Window {
   #bytes = 0;
   readonly #waiting = new Set<Waiter>();
   #closed: unknown;
+  #busySince = 0;
 
   constructor(messagesMax: number, bytesMax: number) {
     this.#messagesMax = Math.max(1, messagesMax);
@@ -34,6 +35,11 @@ export class Window {
     return this.#messagesMax;
   }
 
+  /** Since when there have been publishes without an answer all the time; `undefined` while there is none. */
+  get busySince(): number | undefined {
+    return this.#messages === 0 ? undefined : this.#busySince;
+  }
+
   /** Takes room if it is there and nobody waits for it. */
   tryTake(messages: number, bytes: number): boolean {
     if (this.#closed !== undefined) {
@@ -41,6 +47,9 @@ export class Window {
     }
     if (this.#waiting.size > 0 || !this.#fits(messages, bytes)) {
       return false;
+    }
+    if (this.#messages === 0) {
+      this.#busySince = performance.now();
     }
     this.#messages += messages;
     this.#bytes += bytes;

@@ -8,12 +8,16 @@ import { reasonOf } from "./failure.js";
 import { type Entry, Batcher } from "./publish_batch.js";
 import { type Item, type Published, type PublishOptions, encodeItem, hasKey, itemSize } from "./publish.js";
 import { Window } from "./publish_window.js";
+import { background } from "./shutdown.js";
 
 /** The longest idempotency key, in bytes. */
 const KEY_BYTES_MAX = 1024;
 
 /** What the place of a message can add to a key: `#` and the digits of a number. */
 const PLACE_BYTES_MAX = 17;
+
+/** The client logs a publish that has waited so long for a broker. */
+const SLOW_MS = 5_000;
 
 /** A message that was handed in; its result comes later. */
 export interface Receipt {
@@ -33,10 +37,13 @@ export class Publisher {
   readonly #window: Window;
   /** By queue, then by contract: those of generated code are one object each. */
   readonly #batchers = new Map<string, Map<Uint8Array, Batcher>>();
+  /** One timer for all publishes. */
+  #watch: ReturnType<typeof setTimeout> | undefined;
 
   constructor(connection: Connection, window: Window) {
     this.#connection = connection;
     this.#window = window;
+    onAbort(connection.stop.signal, () => clearTimeout(this.#watch));
   }
 
   /** Hands one message in and resolves as soon as the window has room for it. */
@@ -163,6 +170,22 @@ export class Publisher {
       this.#connection.work.batchers.push(batcher);
     }
     this.#connection.wake();
+    this.#watch ??= background(() => this.#look(), SLOW_MS);
+  }
+
+  /** Says so while publishes wait and no broker answers. */
+  #look(): void {
+    const { session, work } = this.#connection;
+    const since = this.#window.busySince;
+    this.#watch = undefined;
+    if (since === undefined) {
+      return;
+    }
+    const leftMs = Math.max(since, session?.answeredAt ?? 0) + SLOW_MS - performance.now();
+    if (leftMs <= 0) {
+      work.log.warn("a publish has waited 5 s for a broker", { why: session === undefined ? "there is no connection" : "the broker does not answer" });
+    }
+    this.#watch = background(() => this.#look(), leftMs > 0 ? leftMs : SLOW_MS);
   }
 
   /** An item; in a cluster one without an idempotency key gets one of the client's own. */

@@ -5,6 +5,7 @@ import type { Fields } from "./encode.js";
 import type { QwerqError } from "./errors.js";
 import type { Batcher } from "./publish_batch.js";
 import type { Leases } from "./lease.js";
+import type { Log } from "./log.js";
 import type { RetryKeys } from "./retry_key.js";
 import type { Running } from "./shutdown.js";
 import type { Call, CallResponseSchema, ConsumeAck } from "./wire_pb.js";
@@ -38,6 +39,7 @@ export interface Reply {
 /** A subscription or a responder as the connection sees it. */
 export interface Receiver {
   readonly number: number;
+  readonly queue: string;
   /** The message of its CONSUME; a reader that keeps its own position goes on there. */
   consume(): Uint8Array;
   /** The broker has agreed, for the first time or again. */
@@ -50,6 +52,8 @@ export interface Receiver {
   called(call: Call, answer: (response: Answer) => void): void;
   /** The connection is gone, and with it all leases. */
   lost(): void;
+  /** Some messages that nobody had taken have gone back to the broker. */
+  prune?(): void;
   /** It is over: with an error, or because it was closed. */
   ended(error: QwerqError | undefined): void;
   /** The client closes: nothing more is taken. */
@@ -73,4 +77,5 @@ export interface Work {
   closing: boolean;
   /** Keys for publishes without one, where they may have to be retried. */
   readonly retryKeys: RetryKeys;
+  readonly log: Log;
 }

@@ -6,9 +6,11 @@ import type { Connection } from "./connection.js";
 import { atOnce, encode } from "./encode.js";
 import { ClosedError, DecodeError, QwerqError } from "./errors.js";
 import { reasonOf } from "./failure.js";
+import { STUCK_MS } from "./handlers.js";
 import { type HeadersInit, wireHeaders } from "./publish.js";
 import type { Answer, Receiver } from "./request.js";
-import { TIMER_MS_MAX } from "./shutdown.js";
+import { type Scope, scopes } from "./scope.js";
+import { TIMER_MS_MAX, background } from "./shutdown.js";
 import { type Call, ConsumeSchema } from "./wire_pb.js";
 
 /** `ROLE_SERVE`: answers calls instead of consuming messages. */
@@ -75,6 +77,7 @@ export class Responder<I> implements AsyncDisposable {
   readonly #concurrency: number;
   readonly #decode: Decode<I>;
   readonly #handler: (request: I, context: CallContext) => Uint8Array | Promise<Uint8Array>;
+  readonly #scope: Scope = scopes();
   /** Listens to the signal no longer. */
   #forget: () => void = () => {};
   /** Calls that wait until another one is over. */
@@ -137,6 +140,7 @@ export class Responder<I> implements AsyncDisposable {
   #receiver(): Receiver {
     return {
       number: this.#number,
+      queue: this.queue,
       wasOpen: false,
       consume: () =>
         encode(ConsumeSchema, {
@@ -168,16 +172,18 @@ export class Responder<I> implements AsyncDisposable {
   }
 
   async #called({ call, answer, until }: Waiting): Promise<void> {
-    const { running, calls } = this.#connection.work;
+    const { turns, work } = this.#connection;
+    const { running, calls, log } = work;
     const waiting = new AbortController();
     calls.add(waiting);
     running.begin();
     this.#running += 1;
     this.#wanted += 1;
     const expire = (): void => waiting.abort(new Error("the caller has stopped waiting"));
-    const timer = setTimeout(expire, Math.min(until - performance.now(), TIMER_MS_MAX));
+    let timer = setTimeout(expire, Math.min(until - performance.now(), TIMER_MS_MAX));
     const isWanted = onAbort(waiting.signal, () => {
       clearTimeout(timer);
+      timer = background(() => log.warn("a handler is stuck", { queue: this.queue, why: "it still runs 5 s after its call has ended" }), STUCK_MS);
       this.#giveUpPlace();
     });
     const context: CallContext = {
@@ -191,10 +197,18 @@ export class Responder<I> implements AsyncDisposable {
     };
     const response: Answer = {};
     try {
-      response.payload = await this.#handler(this.#decode(call.payload, `the request (queue ${this.queue})`), context);
+      while (turns.due) {
+        await turns.next();
+      }
+      waiting.signal.throwIfAborted();
+      const request = this.#decode(call.payload, `the request (queue ${this.queue})`);
+      response.payload = await this.#scope(() => this.#handler(request, context));
       response.headers = wireHeaders(context.replyHeaders);
     } catch (error) {
       response.error = wireError(error);
+      if (response.error.name === "internal" && !waiting.signal.aborted) {
+        log.warn("a handler failed", { queue: this.queue, thrown: error });
+      }
     }
     calls.delete(waiting);
     answer(response);

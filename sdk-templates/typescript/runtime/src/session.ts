@@ -12,6 +12,7 @@ import { ClosedError, DisconnectedError, ProtocolError, type QwerqError, Refused
 import { type Frame, FrameDecoder, encodeFrame } from "./frame.js";
 import { BATCH_BYTES_MAX, type Batch, type Entry, type Batcher, batchOf } from "./publish_batch.js";
 import { Leases, type Note, encodeNote, failNote } from "./lease.js";
+import { seconds } from "./log.js";
 import * as Opcode from "./opcode.js";
 import { type Item, decodePublishAck, encodePublish } from "./publish.js";
 import type { Answer, Receiver, Request, Work } from "./request.js";
@@ -19,6 +20,7 @@ import { NOT_STARTED, wireError } from "./responder.js";
 import { RETRY_BUDGET_MS } from "./retry_key.js";
 import { type Successor, decodeSuccessors } from "./successors.js";
 import type { Transport } from "./transport.js";
+import { defer } from "./turns.js";
 import {
   type Call,
   CallResponseSchema,
@@ -28,6 +30,7 @@ import {
   CreditSchema,
   ErrorSchema,
   GoAwaySchema,
+  RecallSchema,
   SettleSchema,
   SettledSchema,
   SubscriptionEndedSchema,
@@ -137,7 +140,7 @@ export class Session {
     this.#decoder = decoder;
     this.#exit = exit;
     this.agreed = agreed;
-    this.leases = new Leases(maxLeaseMs, () => this.wake());
+    this.leases = new Leases(maxLeaseMs, work.log, () => this.wake());
     decoder.limit = agreed.maxFrameBytes;
     this.#heardAt = performance.now();
     this.#saidAt = this.#heardAt;
@@ -190,6 +193,14 @@ export class Session {
         this.#scheduled = false;
         this.#pump();
       });
+    }
+  }
+
+  /** Does now what is due, and writes what waits. */
+  catchUp(): void {
+    if (!this.#over) {
+      this.#keepTime(performance.now(), this.agreed.heartbeatMs);
+      this.#pump();
     }
   }
 
@@ -293,6 +304,9 @@ export class Session {
   #pump(): void {
     if (this.#over) {
       return;
+    }
+    if (this.leases.takeWithdrawn()) {
+      this.#work.receivers.forEach((receiver) => receiver.prune?.());
     }
     this.#sayNotes();
     this.#sendRequests();
@@ -459,8 +473,19 @@ export class Session {
     this.#written += this.#outBytes;
     this.#out = [];
     this.#outBytes = 0;
-    this.#saidAt = performance.now();
+    this.#saidAt = this.#checkSilence();
     this.#blocked = !this.#transport.write(bytes);
+  }
+
+  /** Says so if this side has missed its heartbeats. Gives the time. */
+  #checkSilence(): number {
+    const now = performance.now();
+    const { silenceMs } = this.agreed;
+    if (now - this.#saidAt > silenceMs) {
+      const why = `the client sent nothing for ${seconds(now - this.#saidAt)}, and the broker ends the connection and its leases after ${seconds(silenceMs)}`;
+      this.#work.log.warn("the event loop was blocked", { why: `${why}. Move long computations to a worker thread.` });
+    }
+    return now;
   }
 
   #receive(frame: Frame): void {
@@ -469,6 +494,8 @@ export class Session {
         return this.#onMessage(frame);
       case Opcode.Call:
         return this.#onCall(frame);
+      case Opcode.Recall:
+        return this.leases.recall(decode(RecallSchema, frame).leaseIds);
       case Opcode.Heartbeat:
       case Opcode.SchemaChanged:
         return;
@@ -612,6 +639,10 @@ export class Session {
       }
       return this.#depose(deposed);
     }
+    if (results.some((result) => !(result instanceof Error) && result.contractUnknown)) {
+      const why = "it checks messages against the active version. Register the contract, or run `qwer-q gen` again.";
+      this.#work.log.warn("the broker does not know the contract of this program", { queue: batcher.queue, why });
+    }
     const again = batch.refused < OVERLOADED_RETRIES_MAX && !batch.atomic;
     const overloaded: number[] = [];
     let pauseMs: number | undefined;
@@ -699,6 +730,9 @@ export class Session {
     this.leases.loseSubscription(number);
     const receiver = this.#work.receivers.get(number);
     this.#work.receivers.delete(number);
+    if (receiver !== undefined) {
+      this.#work.log.warn("the broker has ended a subscription", { queue: receiver.queue, why: reason?.message ?? "it gave no reason" });
+    }
     receiver?.ended(reason === undefined ? undefined : fromWire(reason));
   }
 
@@ -810,6 +844,9 @@ export class Session {
     }
     this.#over = true;
     clearTimeout(this.#timer);
+    if (exit.how === "lost") {
+      this.#checkSilence();
+    }
     close();
     this.leases.close();
     this.#carryOver();
@@ -929,16 +966,5 @@ function decode<D extends DescMessage>(schema: D, frame: Frame): MessageShape<D>
     return fromBinary(schema, frame.payload);
   } catch (cause) {
     throw new ProtocolError("malformed-message", `a frame with opcode ${frame.opcode} does not decode`, { cause });
-  }
-}
-
-const immediate = (globalThis as { setImmediate?: (act: () => void) => unknown }).setImmediate;
-
-/** Runs something when what is ready has run. */
-function defer(act: () => void): void {
-  if (immediate === undefined) {
-    queueMicrotask(act);
-  } else {
-    immediate(act);
   }
 }

@@ -4,6 +4,13 @@
 /** The longest that setTimeout waits; it takes more for 1 ms. */
 export const TIMER_MS_MAX = 0x7fff_ffff;
 
+/** A timer that does not keep the program alive. */
+export function background(act: () => void, ms: number): ReturnType<typeof setTimeout> {
+  const timer = setTimeout(act, Math.max(0, Math.min(ms, TIMER_MS_MAX)));
+  (timer as unknown as { unref?(): void }).unref?.();
+  return timer;
+}
+
 /** All work of one client. */
 export class Running {
   #count = 0;

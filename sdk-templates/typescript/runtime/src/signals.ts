@@ -2,6 +2,8 @@
 //
 // `timeout` and some shells send SIGTERM twice, and npm passes a Ctrl-C on to a program that the terminal has told already.
 
+import { background } from "./shutdown.js";
+
 /** A SIGTERM so soon after the first signal says the same. */
 const TERMINATE_AGAIN_MS = 1_000;
 
@@ -58,8 +60,7 @@ function heard(signal: Signal): void {
     first = { signal, at: now };
     void Promise.allSettled([...clients].map((client) => client.close())).then(() => {
       // Most programs end by themselves now.
-      const timer = setTimeout(() => process?.listenerCount(signal) === 1 && process.exit(EXIT_CODES[signal]), LEAVE_MS) as unknown as { unref?(): void };
-      timer.unref?.();
+      background(() => process?.listenerCount(signal) === 1 && process.exit(EXIT_CODES[signal]), LEAVE_MS);
     });
     return;
   }

@@ -4,8 +4,8 @@ import type { Arrival } from "./delivery_decoder.js";
 import { type Decode, Delivery, optional } from "./delivery.js";
 import type { Connection } from "./connection.js";
 import { atOnce, encode, millis } from "./encode.js";
-import { ClosedError, DecodeError, type QwerqError } from "./errors.js";
-import { reasonOf } from "./failure.js";
+import { ClosedError, type QwerqError } from "./errors.js";
+import { type Cancellation, type HandlerLimit, Handlers, checkLimit } from "./handlers.js";
 import { type Leases, type Lease, leaveLoop } from "./lease.js";
 import type { Receiver } from "./request.js";
 import { Loop } from "./shutdown.js";
@@ -18,11 +18,17 @@ export const TAIL = 2;
 const PREFETCH_DEFAULT = 32;
 const PREFETCH_BYTES_DEFAULT = 16 * 1024 * 1024;
 
+/**
+ * So many messages wait for the settlements before them to be written, at the start of a subscription and from a redelivered message on. One of
+ * them may be what ended the program the last time.
+ */
+const SUSPECTS = 32;
+
 /** Where a new group, or a reader without one, begins: at the oldest message, at the next one, at an offset, or at a time. */
 export type StartAt = "beginning" | "end" | { readonly offset: bigint | number } | { readonly time: Date };
 
 /** How to consume. */
-export interface ConsumeOptions {
+export interface ConsumeOptions extends HandlerLimit {
   /** The consumer group. Absent: `default` on a queue; no group, a reader of its own, on a stream. */
   group?: string;
   /** Unsettled messages at most. Default: 32, or `concurrency` if that is more. */
@@ -58,8 +64,8 @@ export interface Opened {
   readonly visibilityTimeoutMs: number;
 }
 
-/** Who takes a message: a handler of `forEach`, or whoever calls `next`. */
-type By = "handler" | "program";
+/** Who takes a message: handlers, or whoever calls `next`. */
+type By = Handlers | "program";
 
 interface Taker<T> {
   readonly by: By;
@@ -83,8 +89,13 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   readonly #decode: Decode<T>;
   /** Listens to the signal no longer. */
   #forget: () => void = () => {};
-  #items: Delivery<T>[] = [];
+  /** Wakes `feed`. */
+  #changed: () => void = () => {};
+  /** What nobody has taken begins at `#next`. */
+  #items: (Delivery<T> | undefined)[] = [];
   #next = 0;
+  #suspects = SUSPECTS;
+  #waitsForTurn = false;
   #takers: Taker<T>[] = [];
   #over = false;
   #error: QwerqError | undefined;
@@ -103,6 +114,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
 
   /** @internal */
   constructor(connection: Connection, number: number, queue: string, contract: Uint8Array, options: ConsumeOptions, decode: Decode<T>) {
+    checkLimit(options);
     this.queue = queue;
     this.#connection = connection;
     this.#number = number;
@@ -139,17 +151,50 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   }
 
   #pull(by: By): Promise<IteratorResult<Delivery<T>, undefined>> {
-    const delivery = this.#take(by);
-    if (delivery !== undefined) {
-      return Promise.resolve({ done: false, value: delivery });
+    const value = this.#takeNow(by);
+    if (value !== undefined) {
+      return Promise.resolve({ done: false, value });
     }
     if (this.#over) {
       const error = this.#error;
       this.#error = undefined;
       return error === undefined ? Promise.resolve({ done: true, value: undefined }) : Promise.reject(error);
     }
-    this.#grantMore(true);
-    return new Promise((resolve, reject) => this.#takers.push({ by, resolve, reject }));
+    this.#grantMore(this.#first() === undefined);
+    return new Promise((resolve, reject) => {
+      this.#takers.push({ by, resolve, reject });
+      this.#serve(false);
+    });
+  }
+
+  #takeNow(by: By): Delivery<T> | undefined {
+    const first = this.#first();
+    return first === undefined || this.#takers.length > 0 || this.#needsTurn(first) ? undefined : this.#take(first, by);
+  }
+
+  /** Gives those who wait what is here, each after the client's turn if one is needed. */
+  #serve(hadTurn: boolean): void {
+    for (let taker = this.#takers[0]; taker !== undefined && !this.#waitsForTurn; taker = this.#takers[0], hadTurn = false) {
+      const first = this.#first();
+      if (first === undefined) {
+        return;
+      }
+      if (hadTurn || !this.#needsTurn(first)) {
+        this.#takers.shift();
+        taker.resolve({ done: false, value: this.#take(first, taker.by) });
+      } else {
+        this.#waitsForTurn = true;
+        void this.#connection.turns.next().then(() => {
+          this.#waitsForTurn = false;
+          this.#serve(true);
+        });
+      }
+    }
+  }
+
+  #needsTurn(message: Delivery<T>): boolean {
+    const { turns, session } = this.#connection;
+    return !this.#over && (turns.due || ((this.#suspects > 0 || message.attempt > 1) && session?.leases.hasNotes === true));
   }
 
   /** Ends the loop: as `drain`. A client that closes waits for what the program has taken, but not for the message at which the loop ended. */
@@ -161,30 +206,45 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
 
   /**
    * Works on `concurrency` messages at once, until the subscription ends. A message is acknowledged when the handler has returned and
-   * nacked when it has thrown; one that is no message of the contract is rejected. A handler that settles by itself is left alone.
+   * nacked when it has thrown or reached `timeoutMs`; one that is no message of the contract is rejected. A handler that settles by itself is left
+   * alone.
    */
-  async forEach(handler: (message: Delivery<T>) => void | Promise<void>): Promise<void> {
+  forEach(handler: (message: Delivery<T>, cancellation: Cancellation) => void | Promise<void>): Promise<void> {
+    const handlers = this.handlers();
+    const one = (messages: readonly Delivery<T>[], run: Cancellation): void | Promise<void> => handler(messages[0] as Delivery<T>, run);
+    return this.feed(handlers, (message, done) => void handlers.run([message], one, done));
+  }
+
+  /** @internal What calls a handler of this subscription, so many times at once. */
+  handlers(concurrency: number = this.#concurrency || 1): Handlers {
+    return new Handlers(this.#connection, this.queue, concurrency, this.#options.timeoutMs);
+  }
+
+  /** @internal Hands `concurrency` messages at once to `work`, which has the handlers settle them and then calls `done`. */
+  async feed(handlers: Handlers, work: (message: Delivery<T>, done: () => void) => void): Promise<void> {
     const { running } = this.#connection.work;
     const most = this.#concurrency || 1;
     let busy = 0;
-    let oneIsDone = (): void => {};
-    const work = async (message: Delivery<T>): Promise<void> => {
-      await handle(message, handler);
+    const change = (): Promise<void> => new Promise((resolve) => (this.#changed = handlers.changed = resolve));
+    const done = (): void => {
       busy -= 1;
       running.end();
-      oneIsDone();
+      handlers.changed();
     };
-    const untilFewerThan = async (count: number): Promise<void> => {
-      while (busy >= count) {
-        await new Promise<void>((resolve) => (oneIsDone = resolve));
+    for (;;) {
+      const message = this.#takeNow(handlers) ?? (await this.#pull(handlers)).value;
+      if (message === undefined) {
+        break;
       }
-    };
-    for (let next = await this.#pull("handler"); next.done !== true; next = await this.#pull("handler")) {
       busy += 1;
-      void work(next.value);
-      await untilFewerThan(most);
+      work(message, done);
+      while (busy >= most || (handlers.isPaused && !this.#over)) {
+        await change();
+      }
     }
-    await untilFewerThan(1);
+    while (busy > 0) {
+      await change();
+    }
   }
 
   /**
@@ -233,34 +293,44 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     }
     // First, so that nothing of what is given back comes again.
     const ended = session.unsubscribe(receiver);
-    unread.forEach((delivery) => delivery.release());
+    unread.forEach((delivery) => delivery?.release());
     if (!keepLeases) {
       session.leases.giveBack(this.#number);
     }
     return ended;
   }
 
-  #take(by: By): Delivery<T> | undefined {
-    for (let item = this.#items[this.#next]; item !== undefined; item = this.#items[this.#next]) {
-      this.#next += 1;
-      if (this.#next === this.#items.length) {
-        this.#items = [];
-        this.#next = 0;
-      }
-      if (!item.stale) {
-        if (by === "handler") {
-          item.inHandler();
-          this.#connection.work.running.begin();
-        } else {
-          this.#inLoop = item.taken(this.#loop);
-        }
-        this.#taken += 1;
-        this.#takenBytes += item.payload.length;
-        this.#grantMore(false);
-        return item;
-      }
+  /** The oldest message whose lease has not ended. */
+  #first(): Delivery<T> | undefined {
+    while (this.#items[this.#next]?.stale === true) {
+      this.#shift();
     }
-    return undefined;
+    return this.#items[this.#next];
+  }
+
+  /** A backlog never lets the list become empty, so a message leaves its place at once. */
+  #shift(): void {
+    this.#items[this.#next] = undefined;
+    this.#next += 1;
+    if (this.#next * 2 >= this.#items.length) {
+      this.#items = this.#items.slice(this.#next);
+      this.#next = 0;
+    }
+  }
+
+  #take(first: Delivery<T>, by: By): Delivery<T> {
+    this.#shift();
+    this.#suspects = first.attempt > 1 ? SUSPECTS : Math.max(0, this.#suspects - 1);
+    if (by === "program") {
+      this.#inLoop = first.taken(this.#loop);
+    } else {
+      first.inHandler(by);
+      this.#connection.work.running.begin();
+    }
+    this.#taken += 1;
+    this.#takenBytes += first.payload.length;
+    this.#grantMore(false);
+    return first;
   }
 
   /**
@@ -280,12 +350,14 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   #receiver(): Receiver {
     return {
       number: this.#number,
+      queue: this.queue,
       wasOpen: false,
       consume: () => this.#consume(),
       opened: (ack) => this.#opened(ack),
       delivered: (messages, leases) => this.#delivered(messages, leases),
       called: () => {},
       lost: () => this.#lost(),
+      prune: () => this.#prune(),
       ended: (error) => this.#end(error),
       stop: () => void this.drain(),
     };
@@ -323,21 +395,16 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   #delivered(messages: readonly Arrival[], leases: Leases): void {
     const now = performance.now();
     for (const arrival of messages) {
-      const lease =
-        arrival.leaseId.length === 0
-          ? undefined
-          : leases.hold(arrival.leaseId, this.#number, arrival.leaseMs, false, now);
+      const lease = arrival.leaseId.length === 0 ? undefined : leases.hold(this.queue, arrival, this.#number, false, now);
       this.#position = arrival.seq + 1n;
       this.#items.push(new Delivery(this.queue, arrival, this.#decode, lease));
     }
-    for (let taker = this.#takers[0]; taker !== undefined; taker = this.#takers[0]) {
-      const value = this.#take(taker.by);
-      if (value === undefined) {
-        return;
-      }
-      this.#takers.shift();
-      taker.resolve({ done: false, value });
-    }
+    this.#serve(false);
+  }
+
+  #prune(): void {
+    this.#items = this.#items.filter((item) => item?.stale === false);
+    this.#next = 0;
   }
 
   /** Leases have ended; what a reader without leases has is still its own. */
@@ -354,11 +421,15 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     }
     this.#over = true;
     this.#forget();
+    this.#changed();
     this.#readyDone?.reject(error ?? new ClosedError());
     if (!this.#leaseless || error === undefined) {
       this.#items = [];
       this.#next = 0;
     }
+    // What a reader without leases has got is given out before the error.
+    this.#waitsForTurn = false;
+    this.#serve(false);
     const [first, ...others] = this.#takers.splice(0);
     if (first === undefined || error === undefined) {
       this.#error = error;
@@ -368,21 +439,6 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     }
     for (const taker of others) {
       taker.resolve({ done: true, value: undefined });
-    }
-  }
-}
-
-async function handle<T>(message: Delivery<T>, handler: (message: Delivery<T>) => void | Promise<void>): Promise<void> {
-  // What the handler has settled itself stays so.
-  try {
-    await handler(message);
-    message.ack();
-  } catch (error) {
-    const reason = reasonOf(error);
-    if (error instanceof DecodeError) {
-      message.reject(reason);
-    } else {
-      message.nack({ reason });
     }
   }
 }

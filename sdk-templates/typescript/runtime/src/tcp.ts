@@ -1,8 +1,8 @@
-// TCP by node:net and TLS by node:tls, which Node, Deno and Bun have. They are imported when they are needed, so that bundlers for browsers can
-// read this file.
+// TCP by node:net and TLS by node:tls, which Node, Deno and Bun have.
 
 import { onAbort } from "./abort.js";
 import { isTls } from "./addresses.js";
+import { builtin } from "./builtin.js";
 import type { Transport, TransportEvents } from "./transport.js";
 
 const DEFAULT_PORT = 9876;
@@ -28,7 +28,7 @@ interface Socket {
 }
 
 interface Net {
-  connect(options: { host: string; port: number; ca?: string }): Socket;
+  connect(options: { host: string; port: number; ca?: string; servername?: string }): Socket;
 }
 
 interface Files {
@@ -39,7 +39,7 @@ interface Files {
 export async function dialTcp(address: string, events: TransportEvents, signal: AbortSignal): Promise<Transport> {
   const target = parseAddress(address);
   const tls = isTls(address);
-  const socket = (await load<Net>(tls ? "tls" : "net")).connect(tls ? { ...target, ...(await authority()) } : target);
+  const socket = (await load<Net>(tls ? "tls" : "net")).connect(tls ? { ...target, ...serverName(target.host), ...(await authority()) } : target);
   return new Promise((resolve, reject) => {
     let last: unknown = new Error("the broker closed the connection");
     let open = false;
@@ -78,6 +78,11 @@ export async function dialTcp(address: string, events: TransportEvents, signal: 
   });
 }
 
+/** Proxies route by this name (SNI), and Node sends none by itself. TLS allows neither an IP address there nor a dot at the end. */
+function serverName(host: string): { servername?: string } {
+  return /^[\d.]+$|:/.test(host) ? {} : { servername: host.replace(/\.$/, "") };
+}
+
 /** Whom to trust, if the environment says so. The file is read each time, so a renewed one needs no restart. */
 async function authority(): Promise<{ ca?: string }> {
   const { process } = globalThis as { process?: { env?: Readonly<Record<string, string | undefined>> } };
@@ -110,10 +115,8 @@ function explained(error: Error & { code?: string }, host: string): Error {
 }
 
 async function load<Module>(name: string): Promise<Module> {
-  // Not a literal, so that bundlers for browsers leave it alone.
-  const specifier = `node:${name}`;
   try {
-    return (await import(/* @vite-ignore */ /* webpackIgnore: true */ specifier)) as Module;
+    return await builtin<Module>(name);
   } catch (cause) {
     throw new Error("there is no TCP here; connect to ws://host:9877", { cause });
   }

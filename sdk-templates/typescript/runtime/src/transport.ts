@@ -1,5 +1,6 @@
 // How frames reach the broker: TCP, or WebSocket where there is no TCP. Everything above sees whole frames out and bytes in.
 
+import { dialTcp } from "./tcp.js";
 import { dialWebSocket } from "./websocket.js";
 
 /** An open way to the broker. */
@@ -23,6 +24,5 @@ export interface TransportEvents {
 /** Opens a transport to an address. The signal ends the attempt. */
 export type Dial = (address: string, events: TransportEvents, signal: AbortSignal) => Promise<Transport>;
 
-/** WebSocket for `ws:` and `wss:` addresses, TCP for all others. Pages do not load what only TCP needs. */
-export const dial: Dial = async (address, events, signal) =>
-  /^wss?:/.test(address) ? dialWebSocket(address, events, signal) : (await import("./tcp.js")).dialTcp(address, events, signal);
+/** WebSocket for `ws:` and `wss:` addresses, TCP for all others. */
+export const dial: Dial = async (address, events, signal) => (/^wss?:/.test(address) ? dialWebSocket : dialTcp)(address, events, signal);

@@ -1,5 +1,5 @@
-// A worker: handlers for queues, run until the program is told to stop. Owns when things begin and end, and what a handler's result says about its
-// message. Messages come by `subscription`, batches are collected in `batches`.
+// A worker: handlers for queues, run until the program is told to stop. Owns when things begin and end. Messages come by `subscription`,
+// batches are collected in `batches`, and `handlers` settles them.
 
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 
@@ -8,15 +8,16 @@ import { type BatchLimits, Batches } from "./batches.js";
 import type { Client } from "./client.js";
 import type { Delivery } from "./delivery.js";
 import { atOnce } from "./encode.js";
-import { ClosedError, DecodeError, QwerqError, RefusedError, UnavailableError } from "./errors.js";
-import { reasonOf } from "./failure.js";
+import { ClosedError, RefusedError, UnavailableError } from "./errors.js";
+import { type Cancellation, type Handlers, type Run, checkLimit } from "./handlers.js";
 import { handleWith } from "./hooks.js";
 import type { Queue } from "./queue.js";
 import type { ServeOptions } from "./responder.js";
 import type { Service } from "./service.js";
 import { closeOnSignals } from "./signals.js";
-import { warnOfStalls } from "./stalls.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
+
+export { RejectError, RetryError } from "./handlers.js";
 
 /** How a worker consumes a queue. */
 export type HandleOptions = Omit<ConsumeOptions, "signal" | "tail">;
@@ -24,7 +25,7 @@ export type HandleOptions = Omit<ConsumeOptions, "signal" | "tail">;
 /** How a worker consumes a queue in batches; `concurrency` is how many batches are worked on at once. */
 export type BatchOptions = HandleOptions & BatchLimits;
 
-/** What a handler knows beside its message. */
+/** What a handler knows about its worker. */
 export interface WorkerContext {
   /** The consumer group. */
   readonly group: string;
@@ -32,28 +33,23 @@ export interface WorkerContext {
   readonly stopping: AbortSignal;
 }
 
-/** A handler throws it when its message is hopeless: it goes to failure handling at once, which is the dead letter queue by default. */
-export class RejectError extends QwerqError {
-  static override readonly qwerqKind: string = "RejectError";
+/** What a handler gets beside its message. */
+export interface HandlerContext extends WorkerContext, Cancellation {}
 
-  constructor(reason: string, options: { cause?: unknown } = {}) {
-    super("rejected", reason, options);
-  }
-}
+/** Makes the signal only for a handler that asks for it. */
+class Context implements HandlerContext {
+  readonly group: string;
+  readonly stopping: AbortSignal;
+  readonly #run: Run;
 
-/** A handler throws it when its message is to come again after `delayMs`, and not after the queue's `retry_backoff`. */
-export class RetryError extends QwerqError {
-  static override readonly qwerqKind: string = "RetryError";
-  /** How long to wait before the next attempt. */
-  readonly delayMs: number;
-
-  constructor(reason: string, options: { delayMs: number; cause?: unknown }) {
-    super("retry", reason, options);
-    this.delayMs = options.delayMs;
+  constructor(group: string, stopping: AbortSignal, run: Run) {
+    this.group = group;
+    this.stopping = stopping;
+    this.#run = run;
   }
 
-  override get retryable(): boolean {
-    return true;
+  get signal(): AbortSignal {
+    return this.#run.signal;
   }
 }
 
@@ -78,7 +74,8 @@ export class Worker {
   readonly #client: Client;
   readonly #stop = new AbortController();
   readonly #parts: (() => Part)[] = [];
-  /** The handlers that run, by the queues that they work for. */
+  readonly #handlers: Handlers[] = [];
+  /** The handlers of calls that run, by the queues that they work for. */
   readonly #running = new Set<{ readonly queue: string }>();
   #readyDone: { resolve(): void; reject(error: unknown): void } | undefined;
 
@@ -94,16 +91,17 @@ export class Worker {
   /** Handles the messages of a queue one by one, `concurrency` (1) at once. A queue without a contract is given by its name. */
   handle<D extends DescMessage>(
     queue: Queue<D>,
-    handler: (message: Delivery<MessageShape<D>>, context: WorkerContext) => void | Promise<void>,
+    handler: (message: Delivery<MessageShape<D>>, context: HandlerContext) => void | Promise<void>,
     options?: HandleOptions,
   ): this;
-  handle(queue: string, handler: (message: Delivery<Uint8Array>, context: WorkerContext) => void | Promise<void>, options?: HandleOptions): this;
+  handle(queue: string, handler: (message: Delivery<Uint8Array>, context: HandlerContext) => void | Promise<void>, options?: HandleOptions): this;
   handle(
     queue: Queue<DescMessage> | string,
-    handler: (message: Delivery<never>, context: WorkerContext) => void | Promise<void>,
+    handler: (message: Delivery<never>, context: HandlerContext) => void | Promise<void>,
     options: HandleOptions = {},
   ): this {
-    return this.#consume(queue, options, (attempt) => (message) => attempt([message], async (context) => handler(message as Delivery<never>, context)));
+    const one: Handling = (messages, context) => handler(messages[0] as Delivery<never>, context);
+    return this.#consume(queue, options, undefined, (attempt) => (message, done) => attempt([message], one, done));
   }
 
   /**
@@ -112,17 +110,17 @@ export class Worker {
    */
   handleBatch<D extends DescMessage>(
     queue: Queue<D>,
-    handler: (messages: readonly Delivery<MessageShape<D>>[], context: WorkerContext) => void | Promise<void>,
+    handler: (messages: readonly Delivery<MessageShape<D>>[], context: HandlerContext) => void | Promise<void>,
     options?: BatchOptions,
   ): this;
   handleBatch(
     queue: string,
-    handler: (messages: readonly Delivery<Uint8Array>[], context: WorkerContext) => void | Promise<void>,
+    handler: (messages: readonly Delivery<Uint8Array>[], context: HandlerContext) => void | Promise<void>,
     options?: BatchOptions,
   ): this;
   handleBatch(
     queue: Queue<DescMessage> | string,
-    handler: (messages: readonly Delivery<never>[], context: WorkerContext) => void | Promise<void>,
+    handler: (messages: readonly Delivery<never>[], context: HandlerContext) => void | Promise<void>,
     { messages = 100, waitMs = 1_000, concurrency = 1, ...options }: BatchOptions = {},
   ): this {
     const limits = { messages: atOnce("messages", messages) || 1, waitMs, concurrency: atOnce("concurrency", concurrency) || 1 };
@@ -132,17 +130,16 @@ export class Worker {
     const together = limits.messages * limits.concurrency;
     // While a batch is worked on, the next one gathers here.
     const consume = { prefetch: atOnce("prefetch", together * 2), ...options, concurrency: together };
-    return this.#consume(queue, consume, (attempt) => {
-      const batches = new Batches<Delivery<unknown>>(limits, (batch) =>
-        attempt(batch, async (context) => handler(batch as Delivery<never>[], context)),
-      );
+    const all: Handling = (batch, context) => handler(batch as Delivery<never>[], context);
+    return this.#consume(queue, consume, limits.concurrency, (attempt) => {
+      const batches = new Batches<Delivery<unknown>>(limits, (batch) => new Promise((done) => attempt(batch, all, done)));
       this.#stop.signal.addEventListener("abort", () => batches.giveBack());
-      return async (message) => {
+      return (message, done) => {
         if (decodes(message)) {
-          await batches.add(message);
+          void batches.add(message).then(done);
         } else {
           // Its neighbours have nothing to do with it.
-          await attempt([message], async () => {});
+          attempt([message], () => {}, done);
         }
       };
     });
@@ -155,7 +152,7 @@ export class Worker {
     options?: ServeOptions,
   ): this {
     this.#parts.push(() => {
-      const responder = service.serve((request, context) => this.#run(service.contract.queue, async () => handler(request, context)), options);
+      const responder = service.serve((request, context) => this.#run(service.contract.queue, () => handler(request, context)), options);
       return { ready: responder.ready, work: () => responder.closed };
     });
     return this;
@@ -199,7 +196,7 @@ export class Worker {
     const { ended } = this.#client;
     return new Promise((_, reject) => {
       onAbort(ended, () => {
-        const queues = [...new Set([...this.#running].map(({ queue }) => queue))];
+        const queues = [...new Set([...this.#handlers.filter(({ isBusy }) => isBusy), ...this.#running].map(({ queue }) => queue))];
         if (queues.length > 0 && ended.reason instanceof ClosedError) {
           const text = `the client has closed, and these queues have handlers that did not return in time: ${queues.join(", ")}`;
           reject(new UnavailableError("timeout", text, { number: 2003 }));
@@ -209,7 +206,7 @@ export class Worker {
   }
 
   /** Calls a handler, and knows meanwhile that it runs. */
-  async #run<T>(queue: string, handler: () => Promise<T>): Promise<T> {
+  async #run<T>(queue: string, handler: () => T | Promise<T>): Promise<T> {
     const one = { queue };
     this.#running.add(one);
     try {
@@ -219,48 +216,50 @@ export class Worker {
     }
   }
 
-  #consume(queue: Queue<DescMessage> | string, options: HandleOptions, handling: (attempt: Attempting) => (message: Delivery<unknown>) => Promise<void>): this {
+  #consume(
+    queue: Queue<DescMessage> | string,
+    options: HandleOptions,
+    batches: number | undefined,
+    handling: (attempt: Attempting) => (message: Delivery<unknown>, done: () => void) => void,
+  ): this {
+    checkLimit(options);
     this.#parts.push(() => {
       const subscription: Subscription<unknown> = typeof queue === "string" ? this.#client.consume(queue, options) : queue.consume(options);
       return {
         ready: subscription.ready,
         work: async () => {
-          const { group, visibilityTimeoutMs } = await subscription.ready;
-          if (visibilityTimeoutMs > 0) {
-            onAbort(this.#client.ended, warnOfStalls(subscription.queue, visibilityTimeoutMs));
+          const { group } = await subscription.ready;
+          if (typeof subscription.handlers !== "function") {
+            throw new TypeError("the client is of an older output than this worker; generate both with the same version of qwer-q");
           }
-          await subscription.forEach(handling((messages, handler) => this.#attempt(subscription.queue, group, messages, handler)));
+          const handlers = subscription.handlers(batches);
+          this.#handlers.push(handlers);
+          const attempt: Attempting = (messages, handler, done) =>
+            void handlers.run(messages, (held, run) => this.#call(subscription.queue, group, held, run, handler), done);
+          await subscription.feed(handlers, handling(attempt));
         },
       };
     });
     return this;
   }
 
-  /** Calls a handler, and settles what it leaves behind when it fails. */
-  async #attempt(queue: string, group: string, messages: readonly Delivery<unknown>[], handler: (context: WorkerContext) => Promise<void>): Promise<void> {
-    const call = async (): Promise<void> => {
+  /** Calls a handler with the hooks around it. */
+  #call(queue: string, group: string, messages: Messages, run: Run, handler: Handling): Promise<void> {
+    return handleWith(this.#client.hooks, { queue, group, messages }, async () => {
       // Decoded here, so that hooks hear of what is no message.
       messages.forEach((message) => message.body);
-      await handler({ group, stopping: this.#stop.signal });
-    };
-    try {
-      await this.#run(queue, () => handleWith(this.#client.hooks, { queue, group, messages }, call));
-    } catch (error) {
-      messages.forEach((message) => giveUp(message, error));
-    }
+      await handler(messages, new Context(group, this.#stop.signal, run));
+      if (run.isCancelled) {
+        // Hooks hear that the attempt has failed, though the handler has returned.
+        throw run.signal.reason;
+      }
+    });
   }
 }
 
-type Attempting = (messages: readonly Delivery<unknown>[], handler: (context: WorkerContext) => Promise<void>) => Promise<void>;
-
-function giveUp(message: Delivery<unknown>, error: unknown): void {
-  const reason = reasonOf(error);
-  if (error instanceof RejectError || error instanceof DecodeError) {
-    message.reject(reason);
-  } else {
-    message.nack(error instanceof RetryError ? { reason, delayMs: error.delayMs } : { reason });
-  }
-}
+type Messages = readonly Delivery<unknown>[];
+type Handling = (messages: Messages, context: HandlerContext) => void | Promise<void>;
+type Attempting = (messages: Messages, handler: Handling, done: () => void) => void;
 
 function decodes(message: Delivery<unknown>): boolean {
   try {

@@ -7,7 +7,8 @@ import { runInNewContext } from "node:vm";
 
 import { decodeDeliver, decodeFetched } from "../src/delivery_decoder.js";
 import { ProtocolError, QwerqError } from "../src/errors.js";
-import { Leases, encodeNote } from "../src/lease.js";
+import { type Lease, Leases, encodeNote } from "../src/lease.js";
+import { Log } from "../src/log.js";
 import { parseId } from "../src/message_id.js";
 import * as Opcode from "../src/opcode.js";
 import { decodePublishAck, encodeItem, encodePublish } from "../src/publish.js";
@@ -111,15 +112,18 @@ test("settlements_are_written_as_their_descriptors_say", () => {
 test("a_lease_that_nobody_can_settle_any_more_is_not_renewed", async () => {
   setFlagsFromString("--expose-gc");
   const collect = runInNewContext("gc") as () => void;
-  const leases = new Leases(60_000, () => {});
+  const leases = new Leases(60_000, new Log({ warn() {} }), () => {});
+  const hold = (number: number): Lease => leases.hold("q", { leaseId: leaseId(number), id: new Uint8Array(16), leaseMs: 30_000 }, 1, false, 0);
   const kept = { holder: true };
-  leases.watch(kept, leases.hold(leaseId(1), 1, 30_000, false, 0));
-  leases.watch({ holder: false }, leases.hold(leaseId(2), 1, 30_000, false, 0));
+  leases.watch(kept, hold(1));
+  leases.watch({ holder: false }, hold(2));
+  leases.sweep(5_000);
+  leases.takeNotes();
   while (leases.held > 1) {
     collect();
     await new Promise((resolve) => setImmediate(resolve));
   }
-  leases.sweep(performance.now() + 30_000);
+  leases.sweep(10_000);
   assert.deepEqual(leases.takeNotes().map((note) => note.leases.map((lease) => lease[23])), [[1]]);
   assert.ok(kept.holder);
 });

@@ -129,8 +129,16 @@ test("leases_are_renewed_in_batches_while_messages_wait_or_are_worked_on", async
   const { subscription: number } = await agree(peer);
   deliver(peer, number, [1, 2, 3], 60);
   const working = (await subscription.next()).value;
-  const { message } = await peer.expect(Opcode.ExtendVisibility, SettleSchema);
-  assert.deepEqual([numbersOf(message.leaseIds), message.confirm, message.visibilityTimeoutMs], [[1, 2, 3], false, 60n]);
+  const renewal = async (): Promise<unknown[]> => {
+    const { message } = await peer.expect(Opcode.ExtendVisibility, SettleSchema);
+    return [numbersOf(message.leaseIds), message.waiting, message.confirm, message.visibilityTimeoutMs];
+  };
+  let first = await renewal();
+  while (first[1] === true) {
+    // On a slow machine the first message has waited too.
+    first = await renewal();
+  }
+  assert.deepEqual([first, await renewal()], [[[1], false, false, 60n], [[2, 3], true, false, 60n]]);
   working?.ack();
   for (;;) {
     const frame = await peer.frames.take();

@@ -80,9 +80,9 @@ test("a_batch_links_to_all_of_its_publishers", async (t) => {
 
 test("messages_are_counted_and_measured", async () => {
   const figures: unknown[] = [];
-  const instrument = (name: string): { add(value: number): void; record(value: number): void } => ({
+  const instrument = (name: string, { advice }: api.MetricOptions): { add(value: number): void; record(value: number): void } => ({
     add: (value) => void figures.push([name, value]),
-    record: (value) => void figures.push([name, typeof value]),
+    record: (value) => void figures.push([name, typeof value, advice?.explicitBucketBoundaries?.[0]]),
   });
   const metrics = { getMeter: () => ({ createCounter: instrument, createHistogram: instrument }) };
   const broker = new TestBroker();
@@ -94,8 +94,8 @@ test("messages_are_counted_and_measured", async () => {
   await running;
   assert.deepEqual(figures, [
     ["messaging.client.sent.messages", 1],
-    ["messaging.client.operation.duration", "number"],
+    ["messaging.client.operation.duration", "number", 0.005],
     ["messaging.client.consumed.messages", 1],
-    ["messaging.process.duration", "number"],
+    ["messaging.process.duration", "number", 0.005],
   ]);
 });

@@ -3,7 +3,8 @@
 
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
-import { readFileSync, readdirSync } from "node:fs";
+import { existsSync, readFileSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
 import { test as nodeTest } from "node:test";
 import { fileURLToPath } from "node:url";
@@ -20,6 +21,7 @@ import {
   connectClient,
   makeQueue,
 } from "../src/index.js";
+import { block } from "./support/block.js";
 import { Mailbox } from "./support/broker.js";
 import { patiently } from "./support/patience.js";
 
@@ -38,6 +40,7 @@ interface Options {
   timeout_ms?: number;
   wait_ms?: number;
   grace_ms?: number;
+  max_lease_ms?: number;
 }
 
 /** One of the client's steps: a verb with what belongs to it, and what should become of it. */
@@ -254,11 +257,12 @@ class Player {
     return have(this.#client);
   }
 
-  async #connect({ wait_ms: waitMs, grace_ms: graceMs, name }: Options): Promise<void> {
+  async #connect({ wait_ms: waitMs, grace_ms: graceMs, max_lease_ms: maxLeaseMs, name }: Options): Promise<void> {
     this.#client = await connectClient(this.#address, {
       reconnect: { firstMs: 1, maxMs: 20 },
       ...(waitMs === undefined ? {} : { waitMs }),
       ...(graceMs === undefined ? {} : { graceMs }),
+      ...(maxLeaseMs === undefined ? {} : { maxLeaseMs }),
       ...(name === undefined ? {} : { clientName: name }),
     });
   }
@@ -277,7 +281,7 @@ class Player {
   #handle(name: string, options: Options): void {
     const stop = new AbortController();
     const subscription = this.#ready.consume(options.queue ?? "", { ...reading(options), signal: stop.signal });
-    const done = subscription.forEach((message) => this.#work(text(message.payload)));
+    const done = subscription.forEach((message, { signal }) => this.#work(text(message.payload), signal));
     done.catch(() => {});
     this.#stops.set(name, () => {
       stop.abort();
@@ -301,11 +305,24 @@ class Player {
   }
 
   /** What handlers do: as the payload says. */
-  async #work(payload: string, signal?: AbortSignal): Promise<void> {
+  async #work(payload: string, signal: AbortSignal): Promise<void> {
     gate(this.#begun, payload).open();
     if (payload.startsWith("hold")) {
-      const cancelled = new Promise((_, reject) => signal?.addEventListener("abort", () => reject(signal.reason), { once: true }));
+      const cancelled = new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason), { once: true }));
       await Promise.race([gate(this.#finish, payload).opened, cancelled]);
+    }
+    if (payload.startsWith("busy")) {
+      block(20);
+    }
+    if (payload.startsWith("block")) {
+      const file = `${tmpdir()}/qwerq-suite-${this.#broker.pid}-${payload}`;
+      for (const began = performance.now(); !existsSync(file); block(1)) {
+        assert.ok(performance.now() - began < 30_000, "the broker's side does not unblock the handler");
+      }
+      rmSync(file);
+    }
+    if (payload.startsWith("panic")) {
+      throw undefined;
     }
     if (payload.startsWith("fail")) {
       throw new Error("no invoice", { cause: new Error("no customer") });
@@ -336,8 +353,12 @@ function keyed(key: string | undefined): { idempotencyKey?: string } {
   return key === undefined ? {} : { idempotencyKey: key };
 }
 
-function reading({ concurrency, prefetch }: Options): ConsumeOptions {
-  return { ...(concurrency === undefined ? {} : { concurrency }), ...(prefetch === undefined ? {} : { prefetch }) };
+function reading({ concurrency, prefetch, timeout_ms: timeoutMs }: Options): ConsumeOptions {
+  return {
+    ...(concurrency === undefined ? {} : { concurrency }),
+    ...(prefetch === undefined ? {} : { prefetch }),
+    ...(timeoutMs === undefined ? {} : { timeoutMs }),
+  };
 }
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);

@@ -6,14 +6,10 @@ import type { TestContext } from "node:test";
 import { type StringValue, StringValueSchema } from "@bufbuild/protobuf/wkt";
 
 import { type Client, type ConnectOptions, type Delivery, type Queue, connectClient, makeQueue, makeService } from "../src/index.js";
-import * as Opcode from "../src/opcode.js";
 import { TestBroker } from "../src/testing.js";
-import { ConsumeAckSchema, ConsumeSchema } from "../src/wire_pb.js";
 import { RejectError, RetryError, Worker } from "../src/worker.js";
 import { Mailbox } from "./support/broker.js";
-import { deliver } from "./support/consumer.js";
 import { patiently, test } from "./support/patience.js";
-import { scene } from "./support/scene.js";
 
 interface Shop {
   readonly broker: TestBroker;
@@ -23,7 +19,7 @@ interface Shop {
 
 async function shop(t: TestContext, options: ConnectOptions = {}): Promise<Shop> {
   const broker = new TestBroker();
-  const client = await connectClient("test", { dial: broker.dial, ...options });
+  const client = await connectClient("test", { dial: broker.dial, logger: { warn() {} }, ...options });
   t.after(() => client.close());
   return { broker, client, orders: makeQueue(client, StringValueSchema, { queue: "orders", version: 0, fingerprint: "" }) };
 }
@@ -253,21 +249,6 @@ test("a_worker_answers_calls_beside_its_queues", async (t) => {
   assert.equal((await makeService(caller, StringValueSchema, StringValueSchema, contract)({ value: "a" })).value, "a!");
   await worker.stop();
   await running;
-});
-
-test("a_worker_warns_when_the_event_loop_was_blocked_for_longer_than_a_lease", async (t) => {
-  const { client, peer } = await scene(t);
-  const warnings = new Mailbox<string>();
-  t.mock.method(console, "warn", (text: string) => warnings.put(text));
-  const worker = new Worker({ client }).handle("orders", () => {
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);
-  });
-  worker.run().catch(() => {});
-  const { id, message } = await peer.expect(Opcode.Consume, ConsumeSchema);
-  peer.send(Opcode.ConsumeAck, ConsumeAckSchema, { subscription: message.subscription, group: "billing", visibilityTimeoutMs: 50n }, id);
-  await worker.ready;
-  deliver(peer, message.subscription, [1]);
-  assert.match(await warnings.take("the worker warns"), /blocked for .* the queue orders lasts 0.1 s/);
 });
 
 test("a_worker_without_handlers_does_not_run", async (t) => {

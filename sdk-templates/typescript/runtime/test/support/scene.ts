@@ -19,7 +19,7 @@ export async function scene(
 ): Promise<Scene> {
   const broker = await ScriptedBroker.listen();
   const accepted = broker.accept(ack);
-  const client = await connectClient(broker.address, { reconnect: { firstMs: 0, maxMs: 0 }, graceMs: 0, ...options });
+  const client = await connectClient(broker.address, { reconnect: { firstMs: 0, maxMs: 0 }, graceMs: 0, logger: { warn() {} }, ...options });
   const peer = await accepted;
   test.after(async () => {
     await broker.close();

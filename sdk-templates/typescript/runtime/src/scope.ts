@@ -1,0 +1,31 @@
+// Gives each call of a handler an asynchronous context of its own. What a handler puts into an AsyncLocalStorage by `enterWith` then reaches no
+// other message. Browsers have no such context.
+
+import { builtin } from "./builtin.js";
+
+interface AsyncHooks {
+  readonly AsyncResource: new (type: string) => { runInAsyncScope<T>(act: () => T): T };
+}
+
+/** Calls a function in a new context. */
+export type Scope = <T>(act: () => T) => T;
+
+let hooks: AsyncHooks | undefined;
+
+/** Loads what `scopes` needs, where it exists. */
+export async function prepareScopes(): Promise<void> {
+  if ((globalThis as { process?: { versions?: { node?: string } } }).process?.versions?.node !== undefined) {
+    hooks ??= await builtin<AsyncHooks>("async_hooks").catch(() => undefined);
+  }
+}
+
+/** Each new context begins as a copy of the one in which this function was called. */
+export function scopes(): Scope {
+  if (hooks === undefined) {
+    return (act) => act();
+  }
+  const { AsyncResource } = hooks;
+  const base = new AsyncResource("qwerq");
+  // Before Node 24, `enterWith` changes the resource that runs, so no handler runs in the base itself.
+  return (act) => base.runInAsyncScope(() => new AsyncResource("qwerq").runInAsyncScope(act));
+}
