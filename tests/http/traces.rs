@@ -59,6 +59,7 @@ fn a_traced_message_is_followed_from_publish_to_ack() {
     let id = hex(&results[0].id);
     for span in [&publish, &commit, &deliver, &ack] {
         assert_eq!(span.attributes["messaging.message.id"], id, "{span:?}");
+        assert_eq!(span.attributes["messaging.system"], "qwerq");
         assert_eq!((span.attributes["messaging.destination.name"].as_str(), span.failed), ("orders", false));
     }
     assert_eq!(deliver.attributes["qwerq.attempt"], "1");

@@ -136,7 +136,7 @@ pub(super) fn request(spans: &[Span], epoch: Epoch, instance: &str) -> Request {
 
 fn on_wire(span: &Span, epoch: Epoch) -> OtlpSpan {
     let mut attributes = vec![
-        text("messaging.system", "qwer-q"),
+        text("messaging.system", "qwerq"),
         text("messaging.operation.name", span.work.name()),
         text("messaging.destination.name", &span.queue),
     ];
