@@ -48,6 +48,8 @@ impl BrokerArgs {
     /// The same for another address than the one that was given.
     pub(crate) fn builder_for(&self, address: &str) -> ClientBuilder {
         let mut builder = Client::builder(address).name(COMMAND_LINE).version(env!("CARGO_PKG_VERSION")).reconnect(Reconnect::never());
+        // A command reports failures in its own words.
+        builder = builder.log_to_stderr(false);
         if self.broker.split(',').any(|address| address::bare(address).1) {
             builder = builder.tls();
         }

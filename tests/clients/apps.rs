@@ -158,7 +158,7 @@ async fn each_outcome_becomes_of_the_message_what_the_handler_said() {
         // Closing has the settlements confirmed.
         app.stop().await;
         let expected = [
-            ("max-deliveries", "invalid digit found in string"),
+            ("max-deliveries", "ParseIntError: invalid digit found in string"),
             ("max-deliveries", "the handler panicked: out of paper"),
             ("rejected", "no such customer"),
         ];

@@ -10,7 +10,7 @@ use crate::mistakes::Mistakes;
 use crate::name;
 use crate::suggestion;
 
-const TEXTS: &[&str] = &["group", "visibility_timeout", "start_at", "undecodable", "schema"];
+const TEXTS: &[&str] = &["group", "visibility_timeout", "timeout", "start_at", "undecodable", "schema"];
 
 const NUMBERS: &[&str] = &["concurrency", "prefetch"];
 
@@ -49,6 +49,9 @@ impl Options {
         if let Some(ms) = timeout.and_then(|ms| mistakes.keep(ms)) {
             calls.extend(quote!(.visibility_timeout_ms(#ms)));
         }
+        if let Some(ms) = arguments.text("timeout").and_then(|timeout| mistakes.keep(timeout_ms(timeout))) {
+            calls.extend(quote!(.timeout_ms(#ms)));
+        }
         let starts = [("beginning", quote!(Beginning)), ("end", quote!(End))];
         if let Some(start) = arguments.text("start_at").and_then(|start| mistakes.keep(one_of(start, &starts))) {
             calls.extend(quote!(.start_at(::qwerq::StartAt::#start)));
@@ -67,6 +70,13 @@ fn visibility_timeout_ms(text: &LitStr) -> syn::Result<u64> {
     match ms {
         1..=VISIBILITY_TIMEOUT_MS_MAX => Ok(ms),
         _ => Err(wrong("`visibility_timeout` is at least \"1ms\" and at most \"12h\"".to_owned())),
+    }
+}
+
+fn timeout_ms(text: &LitStr) -> syn::Result<u64> {
+    match duration::parse_ms(&text.value()) {
+        Ok(0) => Err(syn::Error::new(text.span(), "`timeout` is at least \"1ms\"; leave it out for no limit")),
+        ms => ms.map_err(|what| syn::Error::new(text.span(), what)),
     }
 }
 

@@ -60,7 +60,7 @@ pub(super) async fn run(launch: &Launch, load: &Load, sample: &Sample, contract:
 /// Publishes one message after the other, and kills the leader meanwhile.
 async fn gap(nodes: &mut [BrokerProcess], sample: &Sample) -> Result<Duration, Failure> {
     let seeds: Vec<_> = nodes.iter().map(BrokerProcess::address).collect();
-    let client = Client::builder(seeds.join(",").as_str()).name("qwer-q bench").connect().await?;
+    let client = Client::builder(seeds.join(",").as_str()).name("qwer-q bench").log_to_stderr(false).connect().await?;
     let publisher = client.publisher("qwerq-bench-failover");
     let (started, mut last, mut gap) = (Instant::now(), Instant::now(), Duration::ZERO);
     let mut killed = false;

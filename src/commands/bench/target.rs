@@ -30,6 +30,7 @@ impl Target {
     pub(super) async fn connect(&self, window: usize) -> Result<Client, Failure> {
         let builder = Client::builder(&*self.address)
             .name("qwer-q bench")
+            .log_to_stderr(false)
             .version(env!("CARGO_PKG_VERSION"))
             .publish_window(window)
             .reconnect(Reconnect::never());

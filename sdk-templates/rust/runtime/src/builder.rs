@@ -33,6 +33,7 @@ pub struct ClientBuilder {
     pub(crate) tls: Option<Tls>,
     pub(crate) any_node: bool,
     pub(crate) hooks: HookList,
+    pub(crate) log_to_stderr: bool,
 }
 
 /// Has the broker's token, unless the program gives one.
@@ -100,6 +101,7 @@ impl ClientBuilder {
             tls: None,
             any_node: false,
             hooks: HookList::default(),
+            log_to_stderr: true,
         };
         builder.address(address)
     }
@@ -221,7 +223,8 @@ impl ClientBuilder {
         self
     }
 
-    /// How long a lease is renewed at most, from its delivery; then the message goes back to the queue. Default: 12 h.
+    /// How long a lease is renewed at most, from its delivery; when it then runs out, the message goes back to the queue and an app
+    /// cancels its handler. Default: 12 h.
     #[must_use]
     pub fn max_lease(mut self, limit: Duration) -> ClientBuilder {
         self.max_lease = limit.min(YEAR);
@@ -247,6 +250,13 @@ impl ClientBuilder {
     #[must_use]
     pub fn hooks(mut self, hooks: impl Hooks) -> ClientBuilder {
         self.hooks.add(hooks);
+        self
+    }
+
+    /// Whether the client writes its warnings to stderr while the program has no `tracing` subscriber. Default: it does.
+    #[must_use]
+    pub fn log_to_stderr(mut self, is_on: bool) -> ClientBuilder {
+        self.log_to_stderr = is_on;
         self
     }
 

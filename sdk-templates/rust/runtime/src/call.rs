@@ -141,6 +141,9 @@ impl Responder {
 
     /// The next call. `None` when serving has ended; before that, once, the error that ended it, if any. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<Call, Error>> {
+        if !self.ready.is_empty() {
+            crate::turn::before_handler(self.shared(), 1).await;
+        }
         loop {
             while let Some(call) = self.ready.pop_front() {
                 if !call.remaining().is_zero() {
@@ -153,6 +156,10 @@ impl Responder {
                 return Some(Err(error));
             }
         }
+    }
+
+    pub(crate) fn shared(&self) -> &Arc<crate::shared::Shared> {
+        self.client.shared()
     }
 
     /// Asks for no more calls. [`Responder::next`] gives those that are on their way still, and then nothing.

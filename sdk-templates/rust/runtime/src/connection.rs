@@ -14,7 +14,7 @@ use qwerq_proto::{ErrorCode, FrameDecoder, MAX_FRAME_BYTES, MAX_FRAME_BYTES_BEFO
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep};
-use tracing::{debug, info, warn};
+use tracing::debug;
 
 use crate::addresses::Route;
 use crate::backoff::Backoff;
@@ -75,7 +75,6 @@ pub(crate) async fn start(shared: Arc<Shared>) -> Result<(), Error> {
     let until = Instant::now() + shared.settings.wait;
     let election_until = until.max(Instant::now() + ELECTION_TIMEOUT);
     let mut absent_pause = ABSENT_PAUSE_FIRST;
-    let mut is_told = false;
     let link = loop {
         let unconnected = match connect(&shared, None).await {
             Ok(link) => break link,
@@ -95,9 +94,7 @@ pub(crate) async fn start(shared: Arc<Shared>) -> Result<(), Error> {
         if Instant::now() + pause > until {
             return Err(unconnected.error);
         }
-        if !std::mem::replace(&mut is_told, true) {
-            info!(error = %unconnected.error, "waiting for the broker");
-        }
+        shared.log.warn(format_args!("waiting for the broker: {}", unconnected.error));
         tokio::time::sleep(pause).await;
     };
     spawn(shared, link);
@@ -113,6 +110,7 @@ fn spawn(shared: Arc<Shared>, link: Link) {
 
 async fn run(shared: Arc<Shared>, link: Link) {
     serve(&shared, link).await;
+    shared.log.finish();
     shared.connection.send_replace(ConnectionState::Closed);
 }
 
@@ -151,7 +149,7 @@ async fn serve(shared: &Arc<Shared>, mut link: Link) {
                 return;
             }
             Ok(Exit::Unconfirmed) => {
-                warn!("the client is closed, and the broker did not confirm everything in time");
+                shared.log.warn(format_args!("the client is closed, and the broker did not confirm everything in time"));
                 let mut resumable = connection.session.lost(Instant::now());
                 resumable.shutdown.iter_mut().for_each(Shutdown::lose);
                 resumable.fail(shared, &Error::Closed);
@@ -159,7 +157,7 @@ async fn serve(shared: &Arc<Shared>, mut link: Link) {
             }
             Ok(Exit::GoAway { leader }) => leader,
             Err(Lost(why)) => {
-                warn!(why, "the connection to the broker is lost");
+                shared.log.warn(format_args!("the connection to the broker is lost: {why}"));
                 None
             }
         };
@@ -246,7 +244,7 @@ async fn reconnect(shared: &Arc<Shared>, resumable: &mut Resumable, backoff: &mu
                 // Trying again would not change the broker's mind.
                 Err(Unconnected { error: error @ Error::Refused(_), .. }) => return Err(error),
                 Err(unconnected) => {
-                    debug!(error = %unconnected.error, "could not connect");
+                    shared.log.warn(format_args!("waiting for the broker: {}", unconnected.error));
                     last = unconnected;
                 }
             },
@@ -266,6 +264,7 @@ async fn closing(shared: &Shared, resumable: &mut Resumable) -> Closing {
     let closes_already = resumable.shutdown.is_some();
     loop {
         resumable.take_orders(shared);
+        resumable.time_publishes(shared, resumable.has_unsent_publishes(), Instant::now());
         let until = resumable.gives_up_at(shared);
         match until {
             Some(until) if until <= Instant::now() => return Closing::IsOver,
@@ -273,7 +272,7 @@ async fn closing(shared: &Shared, resumable: &mut Resumable) -> Closing {
             _ => {}
         }
         let woken = std::future::poll_fn(|cx| if shared.wake_up.was_woken(cx) { Poll::Ready(()) } else { Poll::Pending });
-        match until {
+        match until.or(resumable.publish_slow_at) {
             // Either way there is something to look at.
             Some(until) => drop(tokio::time::timeout_at(until, woken).await),
             None => woken.await,
@@ -479,11 +478,13 @@ impl Connection {
             let now = Instant::now();
             self.session.pump();
             self.write(cx, now)?;
+            self.session.time_publishes(now);
             if let Some(exit) = self.session.exit(now) {
                 return Poll::Ready(Ok(exit));
             }
             let ticked = self.tick(cx)?;
             if !more_to_read && !ticked {
+                self.session.end_turns();
                 return Poll::Pending;
             }
         }

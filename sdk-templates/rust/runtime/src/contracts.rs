@@ -166,7 +166,7 @@ impl Contracts {
             return Err(ContractsError::Different(differences));
         }
         for difference in &differences {
-            tracing::warn!("{difference}");
+            client.shared().log.warn(format_args!("{difference}"));
         }
         Ok(differences)
     }

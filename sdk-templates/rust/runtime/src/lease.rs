@@ -3,7 +3,7 @@
 //! A lease ends with its connection, so every connection has its own; when it closes, the deliveries that are still around
 //! learn that they are stale. A settlement is noted here; `session` turns the notes into frames, many leases each.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -26,6 +26,10 @@ const RENEW_PART: u32 = 6;
 /// The longest lease that a broker grants, in milliseconds: 12 hours.
 const LENGTH_MS_MAX: u64 = 12 * 60 * 60 * 1000;
 
+/// A handler is cancelled so long before its last lease ends, or a tenth of the lease if that is less. Then its nack still counts, and the dead
+/// letter has the reason.
+const NACK_LEAD: Duration = Duration::from_millis(100);
+
 /// What the dead letter of a message says that was taken and never settled.
 const UNSETTLED: &str = "the consumer closed before it settled the message";
 
@@ -46,6 +50,13 @@ pub(crate) enum Taken {
     Alone,
     /// With others.
     Together(u32),
+}
+
+/// Why a lease ran out while the client held it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RanOut {
+    AfterMaxLease,
+    BeforeRenewal,
 }
 
 #[derive(Debug)]
@@ -98,6 +109,7 @@ struct Held {
     granted_ms: u64,
     length_ms: u64,
     keep: Keep,
+    /// Sweeps look at it: they renew it, and notice when it has run out.
     renew: bool,
     stage: Stage,
 }
@@ -176,6 +188,12 @@ impl Lease {
         }
     }
 
+    /// The last moment to settle it, unless it is renewed before; `None` when it has ended already.
+    pub(crate) fn settle_by(&self) -> Option<Instant> {
+        let Slot::Held(held) = &self.leases.state.lock().slots[self.slot as usize] else { return None };
+        Some(held.ends_at() - NACK_LEAD.min(Duration::from_millis(held.length_ms / 10)))
+    }
+
     /// Settles without waiting. Says whether the lease still ran.
     pub(crate) fn settle(self, settlement: Settlement) -> bool {
         self.end(settlement, false).is_ok()
@@ -200,7 +218,7 @@ impl Lease {
         if held.renew {
             state.sweep_due = earlier(state.sweep_due, now + renew_part(held.length_ms));
         }
-        let confirmation = state.write(Say::Extend { length_ms }, self.lease, true);
+        let confirmation = state.write(Say::Extend { length_ms, waiting: false }, self.lease, true);
         self.leases.wake_up.wake();
         Ok(confirmation.expect("asked for"))
     }
@@ -293,14 +311,15 @@ impl Leases {
         self.state.lock().sweep_due
     }
 
-    /// Writes down the renewals that are due at `now`, gives up those that are too old, and forgets dropped ones that have run out.
-    pub(crate) fn sweep(&self, now: Instant) {
+    /// Writes down the renewals that are due at `now`, and forgets dropped leases that have run out. Returns the subscriptions of other leases
+    /// that have run out, and why. A message that still waits under such a lease never reaches the program.
+    pub(crate) fn sweep(&self, now: Instant) -> Vec<(Option<u32>, RanOut)> {
         let mut state = self.state.lock();
+        let mut ran_out = Vec::new();
         if state.sweep_due.is_none_or(|due| now < due) {
-            return;
+            return ran_out;
         }
-        state.sweep_due = None;
-        let mut due: Vec<(u64, LeaseId)> = Vec::new();
+        let mut due: Vec<(u64, Say, LeaseId)> = Vec::new();
         let mut over: Vec<u32> = Vec::new();
         let mut next: Option<Instant> = None;
         for (slot, held) in (0..).zip(&mut state.slots) {
@@ -312,22 +331,41 @@ impl Leases {
                 }
                 continue;
             }
-            held.renew &= now.duration_since(held.granted_at) < self.max_lease;
             if !held.renew {
+                continue;
+            }
+            let is_last = now.duration_since(held.granted_at) >= self.max_lease;
+            if held.ends_at() <= now {
+                let loss = (held.subscription, if is_last { RanOut::AfterMaxLease } else { RanOut::BeforeRenewal });
+                if !ran_out.contains(&loss) {
+                    ran_out.push(loss);
+                }
+                if held.is_waiting() {
+                    // The broker's clock may not have ended it yet.
+                    due.push((held.order, Say::Settle(Settlement::Release), held.lease));
+                    over.push(slot);
+                    continue;
+                }
+                held.renew = !is_last;
+            }
+            if is_last {
+                next = if held.renew { earlier(next, held.ends_at()) } else { next };
                 continue;
             }
             let part = renew_part(held.length_ms);
             if now.duration_since(held.renewed_at) >= part {
                 held.renewed_at = now;
-                due.push((held.length_ms, held.lease));
+                due.push((held.order, Say::Extend { length_ms: held.length_ms, waiting: held.is_waiting() }, held.lease));
             }
             next = earlier(next, now + part);
         }
         state.sweep_due = next;
-        over.into_iter().for_each(|slot| state.free(slot));
-        for (length_ms, lease) in due {
-            state.write(Say::Extend { length_ms }, lease, false);
+        over.into_iter().for_each(|slot| state.lose_slot(slot));
+        due.sort_unstable_by_key(|(order, ..)| *order);
+        for (_, say, lease) in due {
+            state.write(say, lease, false);
         }
+        ran_out
     }
 
     /// Leases are settled by their ids, past their deliveries: nothing is left to renew or to give back, whether the deliveries live or not.
@@ -338,6 +376,12 @@ impl Leases {
         let by_id = by_id.get_or_insert_with(|| (0..).zip(&*slots).filter_map(held).collect());
         let settled: Vec<u32> = leases.iter().filter_map(|lease| by_id.remove(lease)).collect();
         settled.into_iter().for_each(|slot| state.lose_slot(slot));
+    }
+
+    /// The broker wants these messages for an idle consumer. Gives back uncounted those that still wait.
+    pub(crate) fn recall(&self, leases: &[bytes::Bytes]) {
+        let leases: HashSet<&[u8]> = leases.iter().map(|lease| &lease[..]).collect();
+        self.state.lock().end_all(|held| held.is_waiting() && leases.contains(&held.lease[..]), |_| Settlement::Release);
     }
 
     /// The client closes: what the program has not asked for goes back uncounted, and what it dropped unsettled costs an attempt, now and
@@ -393,6 +437,11 @@ fn earlier(a: Option<Instant>, b: Instant) -> Option<Instant> {
 impl Held {
     fn ends_at(&self) -> Instant {
         self.renewed_at + Duration::from_millis(self.length_ms)
+    }
+
+    /// It lies in the buffer of a subscription.
+    fn is_waiting(&self) -> bool {
+        self.stage == Stage::Waiting && self.subscription.is_some()
     }
 
     /// Its delivery lives, and it ends with the connection.

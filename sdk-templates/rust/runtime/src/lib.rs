@@ -40,8 +40,9 @@
 //! - **Closing.** [`Client::close`] takes nothing more, lets the program finish what it has, and has all of it confirmed. Messages that were
 //!   taken and not settled cost an attempt, however a loop ended; those that nobody took do not.
 //!
-//! The runtime must get to run the connection's task: a handler that blocks its thread for longer than two heartbeats (20 s) on a runtime
-//! with one thread loses the connection and its leases.
+//! The connection's task gets its turn between two handlers. But one handler that blocks the last free thread of the runtime for longer than
+//! its lease loses that lease, and after two heartbeats (20 s) the connection. The client logs this and other failures by `tracing`, and on
+//! stderr if the program has no subscriber.
 //!
 //! A publish is encoded by its caller into a batch (`publish_batch`), the connection's task writes what has collected (`session`) and comes back
 //! after a lost connection (`connection`). Deliveries hold leases (`lease`) that are renewed for as long as they live. Generated code sits
@@ -71,6 +72,7 @@ mod hooks;
 mod id;
 mod identity;
 mod lease;
+mod log;
 mod macro_support;
 mod message;
 #[cfg(feature = "otel")]
@@ -99,8 +101,10 @@ mod subscription_buffer;
 pub mod testing;
 mod tls;
 mod tokens;
+mod turn;
 mod unpoisoned;
 mod wake_up;
+mod watchdog;
 mod wire_time;
 pub mod worker;
 

@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
@@ -63,7 +64,8 @@ impl<T> Outcome<T> {
             let listener = listeners.0.iter().position(|(of, _)| of == index).map(|at| listeners.0.swap_remove(at).1);
             drop(listeners);
             if let Some(listener) = listener {
-                listener(result);
+                // A hook that panics must not end the connection's task. The panic itself has been printed.
+                let _ = catch_unwind(AssertUnwindSafe(|| listener(result)));
             }
         }
         self.store(results.into_iter());

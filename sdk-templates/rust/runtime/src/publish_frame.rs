@@ -160,14 +160,14 @@ pub(crate) fn encode(out: &mut BytesMut, id: u32, publish_queue: &PublishQueue, 
 pub(crate) struct Ack {
     pub(crate) results: Vec<Result<Published, Error>>,
     pub(crate) any_error: bool,
+    pub(crate) contract_unknown: bool,
 }
 
 impl Ack {
     /// Reads the answer to a PUBLISH of `count` messages.
     pub(crate) fn decode(frame: &Frame, count: usize) -> Result<Ack, Error> {
-        let mut ack = Ack { results: Vec::with_capacity(count), any_error: false };
+        let mut ack = Ack { results: Vec::with_capacity(count), any_error: false, contract_unknown: false };
         let mut durability = Durability::Unspecified;
-        let mut contract_unknown = false;
         let mut fields = Fields::new(&frame.payload);
         while let Some(field) = fields.next()? {
             match field {
@@ -180,13 +180,13 @@ impl Ack {
                     let known = i32::try_from(value).ok().and_then(|value| Durability::try_from(value).ok());
                     durability = known.unwrap_or(Durability::Unspecified);
                 }
-                (3, Value::Varint(value)) => contract_unknown = value != 0,
+                (3, Value::Varint(value)) => ack.contract_unknown = value != 0,
                 _ => {}
             }
         }
         for published in ack.results.iter_mut().flatten() {
             published.durability = durability;
-            published.contract_unknown = contract_unknown;
+            published.contract_unknown = ack.contract_unknown;
         }
         Ok(ack)
     }

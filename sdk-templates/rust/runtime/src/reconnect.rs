@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use qwerq_proto::{Opcode, wire};
 use tokio::sync::oneshot;
@@ -16,6 +17,10 @@ use crate::retry_key::RETRY_BUDGET;
 use crate::settlement::Note;
 use crate::shared::{Command, Open, Shared};
 use crate::shutdown::{Close, Shutdown};
+use crate::watchdog::Watch;
+
+/// A publish that has waited so long for a broker is logged.
+const PUBLISH_SLOW: Duration = Duration::from_secs(5);
 
 /// What outlives a connection.
 #[derive(Debug, Default)]
@@ -27,6 +32,10 @@ pub(crate) struct Resumable {
     pub(crate) publish_queues: VecDeque<Arc<PublishQueue>>,
     /// The client closes.
     pub(crate) shutdown: Option<Shutdown>,
+    /// From the first subscription on.
+    pub(crate) watch: Option<Arc<Watch>>,
+    /// When to log that publishes wait, unless a broker answers one before.
+    pub(crate) publish_slow_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -39,9 +48,27 @@ pub(crate) struct Opened {
 }
 
 impl Resumable {
+    pub(crate) fn has_unsent_publishes(&self) -> bool {
+        self.publish_queues.iter().any(|publish_queue| !publish_queue.is_empty())
+    }
+
+    /// Keeps the time for which publishes have waited without an answer, and logs when it is long.
+    pub(crate) fn time_publishes(&mut self, shared: &Shared, are_waiting: bool, now: Instant) {
+        match self.publish_slow_at {
+            _ if !are_waiting => self.publish_slow_at = None,
+            Some(at) if now < at => {}
+            due => {
+                if due.is_some() {
+                    shared.log.warn(format_args!("a publish has waited {PUBLISH_SLOW:?} for the broker, and goes on waiting"));
+                }
+                self.publish_slow_at = Some(now + PUBLISH_SLOW);
+            }
+        }
+    }
+
     /// Whether something waits that somebody wanted done.
     fn has_unsent(&self) -> bool {
-        self.publish_queues.iter().any(|publish_queue| !publish_queue.is_empty())
+        self.has_unsent_publishes()
             || !self.requests.is_empty()
             || self.commands.iter().any(|command| matches!(command, Command::Settle(_)))
     }
@@ -92,7 +119,7 @@ impl Resumable {
                     answer(reply, Ok(()));
                 }
                 // It speaks of what ended with the connection.
-                Command::Post { opcode: Opcode::CallResponse, .. } => {}
+                Command::Post { opcode: Opcode::CallResponse, .. } | Command::Turn { .. } => {}
                 Command::Close(close) => self.close(close),
                 Command::Subscribe(_, reply) if self.shutdown.is_some() => drop(reply.send(Err(Error::Closed))),
                 Command::Subscribe(..) | Command::Post { .. } | Command::Settle(_) => self.commands.push_back(command),
@@ -124,7 +151,7 @@ impl Resumable {
                 Command::Close(close) => {
                     self.begin_closing(close, Instant::now());
                 }
-                Command::Cancel(_) | Command::Post { .. } => {}
+                Command::Cancel(_) | Command::Post { .. } | Command::Turn { .. } => {}
             }
         }
         for publish_queue in self.publish_queues {

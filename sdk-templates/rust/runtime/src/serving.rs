@@ -18,7 +18,9 @@ use crate::call::{Call, CallInfo, Responder, ServeOptions};
 use crate::contract::ContractInfo;
 use crate::error::Error;
 use crate::message::Message;
+use crate::shared::Shared;
 use crate::status::Status;
+use crate::turn;
 use crate::worker::attempt::caught;
 use crate::worker::running::finish;
 
@@ -87,7 +89,7 @@ impl Method {
 
     /// Answers one request; a panic is the responder's fault.
     pub(crate) async fn answer(&self, payload: Bytes, info: CallInfo) -> Result<Bytes, Status> {
-        let answering = Box::pin(async { (self.handler)(payload, info).await });
+        let answering = async { (self.handler)(payload, info).await };
         caught(answering).await.unwrap_or_else(|panic| {
             error!(queue = self.contract.queue, panic, "the handler of a call panicked");
             Err(Status::new(ErrorCode::Internal, "the handler panicked"))
@@ -116,7 +118,7 @@ pub(crate) async fn take_calls(
     at_once: usize,
     stop: impl Future<Output = ()>,
 ) -> (JoinSet<()>, Result<(), Error>) {
-    let mut running = JoinSet::new();
+    let (mut running, shared) = (JoinSet::new(), Arc::clone(responder.shared()));
     let mut stop = pin!(stop);
     let mut leaving = false;
     // Until then a broker that answers has agreed to the end.
@@ -132,7 +134,7 @@ pub(crate) async fn take_calls(
             () = &mut agreed, if leaving => break Ok(()),
             Some(_) = running.join_next(), if !running.is_empty() => {}
             next = responder.next(), if leaving || running.len() < at_once => match next {
-                Some(Ok(call)) if running.len() < at_once => drop(running.spawn(answer(method.clone(), call))),
+                Some(Ok(call)) if running.len() < at_once => drop(running.spawn(answer(method.clone(), call, Arc::clone(&shared), at_once))),
                 // It comes as the responder leaves, and no handler is free.
                 Some(Ok(call)) => call.turn_away(),
                 Some(Err(error)) => break Err(error),
@@ -144,7 +146,8 @@ pub(crate) async fn take_calls(
 }
 
 /// Answers one call. Its caller may have gone, or the connection; then nobody waits for what became of it.
-async fn answer(method: Method, call: Call) {
+async fn answer(method: Method, call: Call, shared: Arc<Shared>, at_once: usize) {
+    turn::before_handler(&shared, u32::try_from(at_once).unwrap_or(u32::MAX)).await;
     let _ = match method.answer(call.payload.clone(), call.info()).await {
         Ok(reply) => call.reply(Message::new(reply)),
         Err(status) => call.fail(status.code, status.message),

@@ -12,12 +12,12 @@ use bytes::{Buf, BytesMut};
 use qwerq_proto::{ErrorCode, FRAME_OVERHEAD_BYTES, Frame, Opcode, encode_frame, encode_payload_frame, wire};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tracing::{debug, warn};
+use tracing::debug;
 
 use crate::call::{self, Call};
 use crate::delivery_decoder::{self, Fetched};
 use crate::error::Error;
-use crate::lease::{Keep, Leases};
+use crate::lease::{Keep, Leases, RanOut};
 use crate::outcome::Outcome;
 use crate::publish_batch::{BATCH_BYTES_MAX, Batch, PublishQueue};
 use crate::publish_frame;
@@ -26,6 +26,7 @@ use crate::request::{Repeat, Reply, Request};
 use crate::settlement::{Note, Say, Settlement};
 use crate::shared::{AnyBuffer, Command, Shared};
 use crate::shutdown::{Close, Shutdown};
+use crate::watchdog::Watch;
 
 /// Bytes that may wait for the socket before publishes and requests are left where whoever gives them up can take them back.
 const OUT_BYTES_MAX: usize = 1024 * 1024;
@@ -84,6 +85,8 @@ pub(crate) struct Session {
     unconfirmed_ack: bool,
     /// Work that waits for a time.
     later: Vec<(Instant, Later)>,
+    /// Handlers that wait for this task, and how many bytes must be written for each. `None`: all up to the settlements that are noted.
+    turns: Vec<(Option<u64>, oneshot::Sender<()>)>,
     heard_at: Instant,
     said_at: Instant,
     /// The question who is in the cluster.
@@ -164,6 +167,7 @@ impl Session {
             unconfirmed: false,
             unconfirmed_ack: false,
             later: Vec::new(),
+            turns: Vec::new(),
             heard_at: now,
             said_at: now,
             question: None,
@@ -230,9 +234,22 @@ impl Session {
         self.obey_commands();
         self.finish_work();
         self.say_notes();
+        for (end, _) in &mut self.turns {
+            end.get_or_insert(self.queued);
+        }
         self.send_requests();
         self.publish_waiting();
         self.confirm_all();
+    }
+
+    /// Everything that was due is done: lets the handlers begin that waited for that.
+    pub(crate) fn end_turns(&mut self) {
+        self.turns.retain(|(end, _)| end.is_none_or(|end| end > self.written));
+    }
+
+    /// See [`Resumable::time_publishes`].
+    pub(crate) fn time_publishes(&mut self, now: Instant) {
+        self.resumable.time_publishes(&self.shared, self.publishing > 0, now);
     }
 
     /// Whether the session has come to its end, and how.
@@ -267,7 +284,8 @@ impl Session {
             Phase::Running => None,
         };
         let shutdown = self.resumable.shutdown.as_ref().map(|shutdown| shutdown.deadline(Instant::now()));
-        for due in self.later.iter().map(|(due, _)| *due).chain(sweep).chain(drained).chain(shutdown).chain(self.asks_at()) {
+        let others = [sweep, drained, shutdown, self.asks_at(), self.resumable.publish_slow_at];
+        for due in self.later.iter().map(|(due, _)| *due).chain(others.into_iter().flatten()) {
             deadline = deadline.min(due);
         }
         deadline
@@ -288,7 +306,9 @@ impl Session {
             // That the broker goes is no failed attempt, which it would be if the connection just ended.
             self.leases.release_all();
         }
-        self.leases.sweep(now);
+        self.sweep_leases(now);
+        self.time_publishes(now);
+        self.shared.log.flush();
         self.say_notes();
         for (_, later) in self.later.extract_if(.., |(due, _)| *due <= now).collect::<Vec<_>>() {
             match later {
@@ -314,6 +334,20 @@ impl Session {
         Ok(())
     }
 
+    /// Renews the leases that are due, and says which ones have run out.
+    fn sweep_leases(&mut self, now: Instant) {
+        for (subscription, ran_out) in self.leases.sweep(now) {
+            let buffer = subscription.and_then(|number| self.resumable.open.get(&number)).map(|opened| &opened.open.buffer);
+            buffer.inspect(|buffer| buffer.drop_stale());
+            let of_queue = buffer.map(|buffer| format!(" of queue {}", buffer.queue())).unwrap_or_default();
+            let why = match ran_out {
+                RanOut::AfterMaxLease => "after max_lease",
+                RanOut::BeforeRenewal => "before the client could renew it, because the runtime was blocked or the process stood still",
+            };
+            self.shared.log.warn(format_args!("a message{of_queue} is delivered again: the lease ran out {why}"));
+        }
+    }
+
     /// Takes a frame in.
     ///
     /// # Errors
@@ -327,6 +361,11 @@ impl Session {
         match (opcode, frame.request_id) {
             (Opcode::Message, _) => self.on_message(frame, now),
             (Opcode::Call, _) => self.on_call(frame, now),
+            (Opcode::Recall, _) => {
+                self.leases.recall(&decode::<wire::Recall>(frame)?.lease_ids);
+                self.resumable.open.values().for_each(|opened| opened.open.buffer.drop_stale());
+                Ok(())
+            }
             (Opcode::Heartbeat | Opcode::SchemaChanged, _) => Ok(()),
             (Opcode::GoAway, _) => self.on_go_away(frame, now),
             (Opcode::Error, Some(id)) => self.on_error(id, decode(frame)?, now),
@@ -343,6 +382,9 @@ impl Session {
 
     /// The connection is gone: tells everybody who cannot be helped, and hands on what the next session can still do.
     pub(crate) fn lost(mut self, now: Instant) -> Resumable {
+        if self.leases.held() > 0 {
+            self.shared.log.warn(format_args!("leases were lost with the connection; their messages are delivered again"));
+        }
         for note in self.leases.close() {
             fail_note(note, &Error::stale_lease());
         }
@@ -439,6 +481,7 @@ impl Session {
                 Command::Subscribe(..) if matches!(self.phase, Phase::Draining { .. }) => self.resumable.commands.push_back(command),
                 Command::Subscribe(_, reply) if self.is_closing() => drop(reply.send(Err(Error::Closed))),
                 Command::Subscribe(open, reply) => {
+                    self.resumable.watch.get_or_insert_with(|| Watch::begin(Arc::clone(&self.shared.log), self.agreed.silence / 2));
                     let number = open.buffer.number();
                     self.resumable.open.insert(number, Opened { open, reply: Some(reply), ending: false });
                     self.send_consume(number);
@@ -449,6 +492,7 @@ impl Session {
                     self.leases.settled_by_id(&note.leases);
                     self.say(note);
                 }
+                Command::Turn { until_written, done } => self.turns.push(((!until_written).then_some(0), done)),
                 Command::Close(close) => self.start_closing(close),
             }
         }
@@ -704,6 +748,12 @@ impl Session {
             resolve_all(&self.shared, &batch, &Error::Disconnected { maybe_stored: true });
             return Err(Error::protocol(format_args!("PUBLISH_ACK has {got} results for {wanted} messages")));
         }
+        if ack.contract_unknown {
+            self.shared.log.warn(format_args!(
+                "the broker does not know the contract of queue {} that this program was built with; register it, or run `qwer-q gen`",
+                publish_queue.queue
+            ));
+        }
         let deposed = ack.results.iter().filter_map(|result| result.as_ref().err()).find(|error| is_not_leader(error));
         if let Some(error) = deposed {
             self.depose(error);
@@ -805,7 +855,7 @@ impl Session {
                     Ok(())
                 }
                 error => {
-                    warn!(%error, "the broker refused a frame that wants no answer");
+                    self.shared.log.warn(format_args!("the broker refused a frame that wants no answer: {error}"));
                     Ok(())
                 }
             },
@@ -822,12 +872,18 @@ impl Session {
     fn end_subscription(&mut self, number: u32, reason: Option<wire::Error>) {
         self.leases.lose_subscription(number);
         if let Some(opened) = self.resumable.open.remove(&number) {
-            opened.open.buffer.end(reason.map(Error::from));
+            let error = reason.map(Error::from);
+            if let Some(error) = &error {
+                let queue = opened.open.buffer.queue();
+                self.shared.log.warn(format_args!("the broker ended the subscription to queue {queue}, and its leases: {error}"));
+            }
+            opened.open.buffer.end(error);
         }
     }
 
     fn on_message(&mut self, frame: Frame, now: Instant) -> Result<(), Error> {
         let (number, arrivals) = delivery_decoder::decode_deliver(&frame.payload)?;
+        self.shared.turns.had_one(now);
         let next_position = arrivals.last().map(|arrival| arrival.seq + 1);
         let opened = self.resumable.open.get(&number);
         let buffer = match opened.map(|opened| &opened.open.buffer) {
@@ -846,6 +902,7 @@ impl Session {
 
     fn on_call(&mut self, frame: Frame, now: Instant) -> Result<(), Error> {
         let call: wire::Call = decode(frame)?;
+        self.shared.turns.had_one(now);
         let opened = self.resumable.open.get(&call.subscription);
         let buffer = opened.map(|opened| &opened.open.buffer);
         if self.resumable.shutdown.as_ref().is_some_and(Shutdown::has_ended_work) {
@@ -901,6 +958,7 @@ impl Session {
             shutdown.answered(self.heard_at);
         }
         if let What::Publish(_, batch) = &sent.what {
+            self.resumable.publish_slow_at = None;
             self.publishing -= 1;
             self.publishing_bytes -= batch.items.len();
         }

@@ -49,7 +49,11 @@ pub enum Settlement {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Say {
     Settle(Settlement),
-    Extend { length_ms: u64 },
+    Extend {
+        length_ms: u64,
+        /// The program has not taken these messages, so the broker may recall them.
+        waiting: bool,
+    },
 }
 
 impl Say {
@@ -98,7 +102,7 @@ impl Note {
                 settle.reason.clone_from(reason);
             }
             Say::Settle(Settlement::Reject { reason }) => settle.reason.clone_from(reason),
-            Say::Extend { length_ms } => settle.visibility_timeout_ms = *length_ms,
+            Say::Extend { length_ms, waiting } => (settle.visibility_timeout_ms, settle.waiting) = (*length_ms, *waiting),
         }
         settle
     }

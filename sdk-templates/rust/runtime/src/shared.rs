@@ -15,6 +15,7 @@ use crate::client::{Reads, reads_to_wire};
 use crate::connection_state::ConnectionState;
 use crate::delivery::Delivery;
 use crate::error::Error;
+use crate::log::Log;
 use crate::publish_batch::PublishQueue;
 use crate::publish_window::Window;
 use crate::reconnect;
@@ -24,6 +25,7 @@ use crate::settlement::Note;
 use crate::shutdown::Close;
 use crate::subscription::ConsumeOptions;
 use crate::subscription_buffer::SubscriptionBuffer;
+use crate::turn::Turns;
 use crate::unpoisoned::Unpoisoned;
 use crate::wake_up::WakeUp;
 
@@ -31,6 +33,8 @@ use crate::wake_up::WakeUp;
 pub(crate) struct Shared {
     pub(crate) settings: ClientBuilder,
     pub(crate) wake_up: Arc<WakeUp>,
+    pub(crate) turns: Turns,
+    pub(crate) log: Arc<Log>,
     pub(crate) window: Window,
     inbox: Unpoisoned<Inbox>,
     publish_queues: Unpoisoned<HashMap<Destination, Arc<PublishQueue>>>,
@@ -82,6 +86,11 @@ pub(crate) enum Command {
     },
     /// Leases of no connection, such as detached ones.
     Settle(Note),
+    /// A handler waits until the task has run; see `turn`. Dropping `done` is the answer.
+    Turn {
+        until_written: bool,
+        done: oneshot::Sender<()>,
+    },
     Close(Close),
 }
 
@@ -104,6 +113,8 @@ impl Shared {
     pub(crate) fn new(settings: ClientBuilder) -> Shared {
         Shared {
             window: Window::new(settings.publish_window, settings.publish_window_bytes),
+            turns: Turns::new(tokio::runtime::Handle::current()),
+            log: Arc::new(Log::new(settings.log_to_stderr)),
             settings,
             wake_up: Arc::default(),
             inbox: Unpoisoned::default(),
@@ -236,6 +247,13 @@ impl AnyBuffer {
         }
     }
 
+    pub(crate) fn queue(&self) -> &str {
+        match self {
+            AnyBuffer::Deliveries(buffer) => &buffer.queue,
+            AnyBuffer::Calls(buffer) => &buffer.queue,
+        }
+    }
+
     /// Ends the buffer; see [`SubscriptionBuffer::end`].
     pub(crate) fn end(&self, error: Option<Error>) {
         match self {
@@ -250,6 +268,13 @@ impl AnyBuffer {
         match self {
             AnyBuffer::Deliveries(buffer) => buffer.retain(|delivery| delivery.lease_id().is_none()),
             AnyBuffer::Calls(buffer) => drop(buffer.clear()),
+        }
+    }
+
+    /// Drops the waiting messages whose leases have ended.
+    pub(crate) fn drop_stale(&self) {
+        if let AnyBuffer::Deliveries(buffer) = self {
+            buffer.retain(|delivery| !delivery.is_stale());
         }
     }
 

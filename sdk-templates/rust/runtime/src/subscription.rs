@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use qwerq_proto::wire;
+use tokio::sync::oneshot;
 
 use crate::client::{Client, Reads};
 use crate::credit::Credit;
@@ -13,6 +14,7 @@ use crate::delivery::Delivery;
 use crate::error::Error;
 use crate::lease::Taken;
 use crate::subscription_buffer::SubscriptionBuffer;
+use crate::turn;
 use crate::wire_time::{epoch_millis, millis};
 
 /// Messages that a subscription holds at most when nobody says.
@@ -171,6 +173,8 @@ pub struct Subscription {
     group_existed: bool,
     ready: VecDeque<Delivery>,
     credit: Credit,
+    /// A wait for the socket that was cancelled; the next call goes on with it.
+    written: Option<oneshot::Receiver<()>>,
     /// Unsubscribed, or ended by the broker.
     over: bool,
 }
@@ -190,6 +194,7 @@ impl Subscription {
             group_existed: false,
             ready: VecDeque::new(),
             credit: Credit::new(options.prefetch_or_default(), options.prefetch_bytes),
+            written: None,
             over: false,
         };
         match client.open_consume(buffer, options, reads).await {
@@ -227,17 +232,39 @@ impl Subscription {
     /// is not an end. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<Delivery, Error>> {
         loop {
-            while let Some(mut delivery) = self.ready.pop_front() {
-                if delivery.take(Taken::Alone) {
-                    self.credit.take(&delivery);
-                    self.replenish(false);
-                    return Some(Ok(delivery));
-                }
-            }
             if let Err(error) = self.refill().await? {
                 return Some(Err(error));
             }
+            turn::before_handler(self.client.shared(), 1).await;
+            let mut delivery = self.pop().await;
+            if delivery.take(Taken::Alone) {
+                return Some(Ok(delivery));
+            }
         }
+    }
+
+    /// As [`Subscription::next`], but the message still counts as waiting. A worker takes it when its handler begins.
+    pub(crate) async fn next_waiting(&mut self) -> Option<Result<Delivery, Error>> {
+        match self.refill().await? {
+            Ok(()) => Some(Ok(self.pop().await)),
+            Err(error) => Some(Err(error)),
+        }
+    }
+
+    async fn pop(&mut self) -> Delivery {
+        if self.ready.front().is_some_and(|delivery| delivery.attempt > 1) {
+            self.settlements_written().await;
+        }
+        let delivery = self.ready.pop_front().expect("the caller has refilled");
+        self.credit.take(&delivery);
+        self.replenish(false);
+        delivery
+    }
+
+    /// A redelivered message may be one that crashes the process. What was settled before it must not be lost with it.
+    async fn settlements_written(&mut self) {
+        let _ = self.written.get_or_insert_with(|| turn::ask(self.client.shared(), true)).await;
+        self.written = None;
     }
 
     /// Appends all deliveries that are there, waiting for the first; returns how many. `None` and errors as with
@@ -248,19 +275,26 @@ impl Subscription {
         let before = into.len();
         let taken = Taken::Together(self.client.next_batch());
         loop {
+            if let Err(error) = self.refill().await? {
+                return Some(Err(error));
+            }
+            if self.ready.iter().any(|delivery| delivery.attempt > 1) {
+                self.settlements_written().await;
+            }
             into.extend(self.ready.drain(..).filter_map(|mut delivery| delivery.take(taken).then_some(delivery)));
             if into.len() > before {
                 into[before..].iter().for_each(|delivery| self.credit.take(delivery));
                 self.replenish(false);
                 return Some(Ok(into.len() - before));
             }
-            if let Err(error) = self.refill().await? {
-                return Some(Err(error));
-            }
         }
     }
 
+    /// Waits until a delivery is ready.
     async fn refill(&mut self) -> Option<Result<(), Error>> {
+        if !self.ready.is_empty() {
+            return Some(Ok(()));
+        }
         self.replenish(true);
         let refilled = std::future::poll_fn(|cx| self.buffer.poll_take(&mut self.ready, cx)).await;
         self.over |= !matches!(refilled, Some(Ok(())));

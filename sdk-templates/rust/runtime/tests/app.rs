@@ -197,8 +197,10 @@ async fn as_many_are_handled_at_once_as_the_attribute_says_and_their_leases_are_
     send(&mut peer, number, &[(1, "wait"), (2, "wait"), (3, "wait")]).await;
     gate.entered(2).await;
     // Those that are handled, and the one that waits for a place.
-    let (_, renewed) = peer.expect::<wire::Settle>(Opcode::ExtendVisibility).await;
-    assert_eq!(seqs(&renewed), [1, 2, 3]);
+    for (leases, waiting) in [(vec![1, 2], false), (vec![3], true)] {
+        let (_, renewed) = peer.expect::<wire::Settle>(Opcode::ExtendVisibility).await;
+        assert_eq!((seqs(&renewed), renewed.waiting), (leases, waiting));
+    }
     assert_eq!(gate.entered.available_permits(), 0, "the third has not begun");
     gate.open.add_permits(1);
     gate.entered(1).await;

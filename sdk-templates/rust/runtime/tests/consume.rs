@@ -126,8 +126,10 @@ async fn leases_are_renewed_in_time_until_they_are_settled_or_dropped() {
     drop(dropped);
     for _ in 0..3 {
         let renewed_at = began.elapsed();
-        let (id, extend) = peer.expect::<wire::Settle>(Opcode::ExtendVisibility).await;
-        assert_eq!((id, seqs(&extend), extend.visibility_timeout_ms), (None, vec![0, 3], 30_000));
+        for (seq, waiting) in [(0, false), (3, true)] {
+            let (id, extend) = peer.expect::<wire::Settle>(Opcode::ExtendVisibility).await;
+            assert_eq!((id, seqs(&extend), extend.visibility_timeout_ms, extend.waiting), (None, vec![seq], 30_000, waiting));
+        }
         assert!(began.elapsed() - renewed_at <= Duration::from_secs(10));
     }
     assert!(began.elapsed() > Duration::from_secs(10));

@@ -8,7 +8,9 @@ mod cluster;
 mod connection;
 mod consume;
 mod dead_letters;
+mod handlers;
 mod hooks;
+mod log;
 mod macros;
 #[cfg(feature = "otel")]
 mod otel;

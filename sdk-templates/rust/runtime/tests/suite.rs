@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use qwerq::prost::bytes::{Buf, BufMut};
 use qwerq::prost::encoding::{DecodeContext, WireType};
@@ -117,7 +117,7 @@ impl Player {
             messages: RefCell::default(),
             started: RefCell::default(),
             running: RefCell::default(),
-            gates: Gates::default(),
+            gates: Gates { gates: Arc::default(), broker: broker.id() },
         }
     }
 
@@ -215,12 +215,15 @@ impl Player {
 
     async fn connect(&self, options: &Value) -> Result<(), String> {
         let often = Reconnect { first: Duration::from_millis(1), max: Duration::from_millis(20), attempts: None };
-        let mut builder = Client::builder(&self.address).reconnect(often);
+        let mut builder = Client::builder(&self.address).reconnect(often).log_to_stderr(false);
         if let Some(wait) = options.get("wait_ms") {
             builder = builder.wait(milliseconds(wait));
         }
         if let Some(grace) = options.get("grace_ms") {
             builder = builder.grace(milliseconds(grace));
+        }
+        if let Some(limit) = options.get("max_lease_ms") {
+            builder = builder.max_lease(milliseconds(limit));
         }
         if let Some(name) = options.get("name") {
             builder = builder.name(text(name));
@@ -290,7 +293,10 @@ impl Player {
         assert_eq!(what["queue"], "orders", "the attribute of the handler names it");
         let wanted = reading(what);
         let options = |options| ConsumeOptions { concurrency: wanted.concurrency, prefetch: wanted.prefetch, ..options };
-        let app = App::new(self.client()).state(self.gates.clone()).worker_with(obey, options);
+        let mut app = App::new(self.client()).state(self.gates.clone()).worker_with(obey, options);
+        if let Some(timeout) = what.get("timeout_ms") {
+            app = app.timeout(milliseconds(timeout));
+        }
         async move { app.run_until(async { drop(stop.await) }).await.map_err(|error: AppError| error.to_string()) }
     }
 
@@ -310,12 +316,16 @@ impl Player {
 }
 
 /// Where handlers say that they have begun, and wait until they may finish.
-#[derive(Debug, Clone, Default)]
-struct Gates(Arc<Mutex<HashMap<String, Arc<Semaphore>>>>);
+#[derive(Debug, Clone)]
+struct Gates {
+    gates: Arc<Mutex<HashMap<String, Arc<Semaphore>>>>,
+    /// The process id of the program that plays the broker.
+    broker: u32,
+}
 
 impl Gates {
     fn gate(&self, kind: &str, payload: &str) -> Arc<Semaphore> {
-        Arc::clone(self.0.lock().unwrap().entry(format!("{kind} {payload}")).or_insert_with(|| Arc::new(Semaphore::new(0))))
+        Arc::clone(self.gates.lock().unwrap().entry(format!("{kind} {payload}")).or_insert_with(|| Arc::new(Semaphore::new(0))))
     }
 
     fn open(&self, kind: &str, payload: &str) {
@@ -331,6 +341,17 @@ impl Gates {
         self.open("begun", payload);
         if payload.starts_with("fail") {
             return Err(NoInvoice(NoCustomer));
+        }
+        assert!(!payload.starts_with("panic"), "as the case says");
+        if payload.starts_with("busy") {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        if payload.starts_with("block") {
+            let (file, began) = (std::env::temp_dir().join(format!("qwerq-suite-{}-{payload}", self.broker)), Instant::now());
+            while std::fs::remove_file(&file).is_err() {
+                assert!(began.elapsed() < WAIT_TIMEOUT / 2, "nobody unblocks the handler");
+                std::thread::sleep(Duration::from_millis(1));
+            }
         }
         if payload.starts_with("hold") {
             self.pass("finish", payload).await;

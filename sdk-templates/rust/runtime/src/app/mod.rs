@@ -16,6 +16,7 @@ use crate::error::Error;
 use crate::serving::{self, Method, Serve};
 use crate::signals::Signals;
 use crate::subscription::ConsumeOptions;
+use crate::wire_time::millis;
 use crate::worker::running::Running;
 use crate::worker::state::States;
 use crate::worker::{Consumer, ConsumerFn, Worker};
@@ -56,6 +57,7 @@ pub struct App {
     workers: Vec<Worker>,
     methods: Vec<(Method, ServeOptions)>,
     grace: Option<Duration>,
+    timeout: Option<Duration>,
     ready: Option<Box<dyn FnOnce() + Send>>,
 }
 
@@ -75,7 +77,7 @@ impl App {
     /// An app on that connection, which it closes when it ends. Handlers that publish may hold clones of the client; what outlives the app
     /// needs one of its own.
     pub fn new(client: Client) -> App {
-        App { client, states: States::default(), workers: Vec::new(), methods: Vec::new(), grace: None, ready: None }
+        App { client, states: States::default(), workers: Vec::new(), methods: Vec::new(), grace: None, timeout: None, ready: None }
     }
 
     /// The app's connection.
@@ -126,6 +128,13 @@ impl App {
     /// callers of unfinished calls are told. Default: as long as it takes, or until a second signal.
     pub fn grace(mut self, grace: Duration) -> App {
         self.grace = Some(grace);
+        self
+    }
+
+    /// How long a handler may run, for the workers whose attribute has no `timeout`. At the limit the handler's future is dropped, the attempt
+    /// fails, and the worker takes the next message. Default: no limit.
+    pub fn timeout(mut self, timeout: Duration) -> App {
+        self.timeout = Some(timeout);
         self
     }
 
@@ -223,7 +232,10 @@ impl App {
     async fn open(self, stop: &Stop) -> Result<Vec<Part>, AppError> {
         let states = Arc::new(self.states);
         let mut parts: Vec<Part> = Vec::new();
-        for worker in self.workers {
+        for mut worker in self.workers {
+            if let Some(timeout) = worker.timeout.or(self.timeout) {
+                worker = worker.timeout_ms(millis(timeout));
+            }
             let (name, queue) = (worker.name, worker.queue);
             let failed = move |source: Error| AppError::Worker { worker: name, queue, source };
             let running = Running::open(&self.client, worker, Arc::clone(&states)).await.map_err(failed)?;

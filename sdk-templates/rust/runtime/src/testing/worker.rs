@@ -7,6 +7,7 @@ use crate::hooks::HookList;
 use crate::settlement::Settlement;
 use crate::testing::Parcel;
 use crate::worker::attempt::{self, End};
+use crate::worker::failure::Failure;
 use crate::worker::{Consumer, States, Worker};
 
 /// Attempts that a queue makes when nobody says; the broker's default.
@@ -30,7 +31,8 @@ pub struct TestWorker {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Handled {
-    /// What the broker would be told: ack, nack with its delay and reason, or reject with its reason.
+    /// What the broker would be told: ack, nack with its delay and reason, or reject with its reason. An app also puts the
+    /// type of an error in front of the reason.
     pub settlement: Settlement,
     /// The handler panicked; the text is in the reason.
     pub panicked: bool,
@@ -106,7 +108,8 @@ impl TestWorker {
             group => group,
         };
         let ctx = parcel.open(self.worker.queue, group, Arc::clone(&self.states), self.stop.clone());
-        let (end, settlement) = attempt::run(&self.worker, &HookList::default(), &ctx).await;
+        let (end, result) = attempt::run(&self.worker, &HookList::default(), &ctx).await;
+        let settlement = result.map_or_else(Failure::into_settlement, |()| Settlement::Ack);
         Handled { settlement, panicked: end == End::Panicked, undecodable: end == End::Undecodable }
     }
 

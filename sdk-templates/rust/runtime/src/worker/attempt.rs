@@ -4,14 +4,15 @@
 use std::any::Any;
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
-use tracing::{debug, warn};
-
 use crate::hooks::{HandlerFuture, HookList, Next};
 use crate::settlement::Settlement;
+use crate::shared::Shared;
+use crate::turn;
 use crate::worker::ctx::Ctx;
 use crate::worker::failure::Failure;
 use crate::worker::{OnUndecodable, Worker};
@@ -42,11 +43,18 @@ pub(crate) enum End {
 }
 
 /// Runs an attempt to its end with the hooks around it, without telling the broker.
-pub(crate) async fn run(worker: &Worker, hooks: &HookList, ctx: &Ctx) -> (End, Settlement) {
+pub(crate) async fn run(worker: &Worker, hooks: &HookList, ctx: &Ctx) -> (End, Result<(), Failure>) {
     let undecodable = AtomicBool::new(false);
     let handler = || -> HandlerFuture<'_> {
         Box::pin(async {
-            match (worker.handle)(ctx.clone()).await {
+            ctx.cancellation().map_or(Ok(()), Err)?;
+            // Inside of the hooks, so that they see the failure.
+            let outcome = tokio::select! {
+                biased;
+                outcome = (worker.handle)(ctx.clone()) => outcome,
+                failure = ctx.cancelled() => Outcome::Failed(failure),
+            };
+            match outcome {
                 Outcome::Done => Ok(()),
                 Outcome::Failed(failure) => Err(failure),
                 Outcome::Undecodable(error) => {
@@ -57,14 +65,12 @@ pub(crate) async fn run(worker: &Worker, hooks: &HookList, ctx: &Ctx) -> (End, S
         })
     };
     let attempt = Next { hooks: hooks.as_slice(), ctx, handler: &handler };
-    let (end, failure) = match caught(attempt.run()).await {
-        Ok(Ok(())) => return (End::Done, Settlement::Ack),
-        Ok(Err(failure)) if undecodable.load(Ordering::Relaxed) => (End::Undecodable, failure),
-        Ok(Err(failure)) => (End::Failed, failure),
-        Err(text) => (End::Panicked, Failure::retry(format!("the handler panicked: {text}"))),
-    };
-    warn!(worker = worker.name, queue = ctx.queue(), seq = ctx.seq(), attempt = ctx.attempt(), reason = failure.reason(), "not handled");
-    (end, failure.into_settlement())
+    match caught(async { attempt.run().await }).await {
+        Ok(Ok(())) => (End::Done, Ok(())),
+        Ok(failed) if undecodable.load(Ordering::Relaxed) => (End::Undecodable, failed),
+        Ok(failed) => (End::Failed, failed),
+        Err(text) => (End::Panicked, Err(Failure::retry(format!("the handler panicked: {text}")))),
+    }
 }
 
 fn not_decoded(worker: &Worker, error: &prost::DecodeError) -> Failure {
@@ -78,19 +84,26 @@ fn not_decoded(worker: &Worker, error: &prost::DecodeError) -> Failure {
     }
 }
 
-/// Runs an attempt and settles the message. When the future is dropped before that, the attempt counts as failed.
-pub(crate) async fn settle(worker: &Worker, hooks: &HookList, ctx: Ctx) {
-    let unfinished = Unfinished(&ctx);
-    let (_, settlement) = run(worker, hooks, &ctx).await;
-    tell(&ctx, settlement);
-    drop(unfinished);
-}
-
-fn tell(ctx: &Ctx, settlement: Settlement) {
-    if ctx.settle(settlement) == Some(false) {
-        // Whoever handles messages at least once is prepared for that.
-        debug!(queue = ctx.queue(), seq = ctx.seq(), "the lease had ended; the message is delivered again");
+/// Runs an attempt and settles the message. When the future is dropped after the handler has begun, the attempt counts as failed.
+pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
+    turn::before_handler(&shared, worker.at_once()).await;
+    // A signal may have come in that turn.
+    if ctx.is_stopping() || !ctx.begin() {
+        ctx.settle(Settlement::Release);
+        return;
     }
+    let unfinished = Unfinished(&ctx);
+    match run(&worker, &shared.settings.hooks, &ctx).await.1.map_err(Failure::with_error_type) {
+        Ok(()) => {
+            ctx.settle(Settlement::Ack);
+        }
+        Err(failure) => {
+            if ctx.settle(failure.clone().into_settlement()) {
+                shared.log.failed(worker.name, &ctx, failure.reason());
+            }
+        }
+    }
+    std::mem::forget(unfinished);
 }
 
 /// Gives a message back whose handler was cut short.
@@ -98,12 +111,13 @@ struct Unfinished<'c>(&'c Ctx);
 
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
-        tell(self.0, Failure::retry("the service stopped before the handler was done").into_settlement());
+        self.0.settle(Failure::retry("the service stopped before the handler was done").into_settlement());
     }
 }
 
 /// Awaits a future; a panic is an error with its text.
-pub(crate) async fn caught<T>(mut future: Pin<Box<dyn Future<Output = T> + Send + '_>>) -> Result<T, String> {
+pub(crate) async fn caught<T>(future: impl Future<Output = T>) -> Result<T, String> {
+    let mut future = pin!(future);
     poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx))) {
         Ok(poll) => poll.map(Ok),
         Err(panic) => Poll::Ready(Err(text(&*panic))),

@@ -2,17 +2,19 @@
 //! what the handler returns; see `attempt`.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::app::stop::Stop;
 use crate::delivery::Delivery;
 use crate::error::Error;
 use crate::id::MessageId;
-use crate::lease::Lease;
+use crate::lease::{Lease, Taken};
 use crate::message::Headers;
 use crate::settlement::Settlement;
 use crate::unpoisoned::Unpoisoned;
@@ -33,6 +35,11 @@ struct Attempt {
     /// Taken when the message is settled.
     lease: Unpoisoned<Option<Lease>>,
     until: Option<Instant>,
+    begun_at: OnceLock<Instant>,
+    is_settled: AtomicBool,
+    /// Why the handler was cancelled.
+    cancelled: OnceLock<String>,
+    cancellation: Notify,
     states: Arc<States>,
     stop: Stop,
 }
@@ -41,7 +48,19 @@ impl Ctx {
     pub(crate) fn new(mut delivery: Delivery, group: Arc<str>, states: Arc<States>, stop: Stop) -> Ctx {
         let lease = delivery.take_lease();
         let until = lease.as_ref().map(Lease::renewed_until);
-        Ctx { attempt: Arc::new(Attempt { delivery, group, lease: Unpoisoned::new(lease), until, states, stop }) }
+        let attempt = Attempt {
+            delivery,
+            group,
+            lease: Unpoisoned::new(lease),
+            until,
+            begun_at: OnceLock::new(),
+            is_settled: AtomicBool::new(false),
+            cancelled: OnceLock::new(),
+            cancellation: Notify::new(),
+            states,
+            stop,
+        };
+        Ctx { attempt: Arc::new(attempt) }
     }
 
     /// The queue that the message came from.
@@ -121,7 +140,7 @@ impl Ctx {
     /// handler whose work is not safe to do twice at once may want to look before it goes on.
     #[must_use]
     pub fn is_stale(&self) -> bool {
-        self.attempt.lease.lock().as_ref().is_some_and(Lease::is_lost)
+        self.attempt.cancelled.get().is_some() || self.attempt.lease.lock().as_ref().is_some_and(Lease::is_lost)
     }
 
     /// Makes the lease end `length` from now, and every renewal as long. Only for hints to the broker: the lease is renewed by itself.
@@ -151,10 +170,65 @@ impl Ctx {
         &self.attempt.states
     }
 
-    /// Says what becomes of the message; later words are not heard. Returns whether the lease still ran, if these are the first.
-    pub(crate) fn settle(&self, settlement: Settlement) -> Option<bool> {
+    /// The handler is about to begin. Says whether it may: the lease may have ended while the message waited.
+    pub(crate) fn begin(&self) -> bool {
+        let is_held = self.attempt.lease.lock().as_mut().is_none_or(|lease| lease.take(Taken::Alone));
+        is_held && self.attempt.begun_at.set(Instant::now()).is_ok()
+    }
+
+    pub(crate) fn begun_at(&self) -> Option<Instant> {
+        self.attempt.begun_at.get().copied()
+    }
+
+    /// When renewals end; `None` without a lease.
+    pub(crate) fn renewed_until(&self) -> Option<Instant> {
+        self.attempt.until
+    }
+
+    /// When the lease runs out after `max_lease`. While it is still renewed, this is the time to ask again.
+    pub(crate) fn last_lease_ends_at(&self, now: Instant) -> Option<Instant> {
+        let until = self.attempt.until?;
+        let settle_by = || self.attempt.lease.lock().as_ref().and_then(Lease::settle_by);
+        Some(if now < until { until } else { settle_by().unwrap_or(until) })
+    }
+
+    /// Fails the attempt and tells its handler. Returns false if the attempt had ended before.
+    pub(crate) fn cancel(&self, reason: &str) -> bool {
+        let is_first = self.settle(Failure::retry(reason).into_settlement());
+        if is_first {
+            self.attempt.cancelled.get_or_init(|| reason.to_owned());
+            self.attempt.cancellation.notify_waiters();
+        }
+        is_first
+    }
+
+    /// Why the handler was cancelled, if it was.
+    pub(crate) fn cancellation(&self) -> Option<Failure> {
+        self.attempt.cancelled.get().map(Failure::retry)
+    }
+
+    /// Waits until the handler is cancelled.
+    pub(crate) async fn cancelled(&self) -> Failure {
+        loop {
+            let cancellation = self.attempt.cancellation.notified();
+            match self.cancellation() {
+                Some(failure) => return failure,
+                None => cancellation.await,
+            }
+        }
+    }
+
+    /// Says what becomes of the message. Only the first call counts, and returns true.
+    pub(crate) fn settle(&self, settlement: Settlement) -> bool {
+        if self.attempt.is_settled.swap(true, Ordering::AcqRel) {
+            return false;
+        }
         let lease = self.attempt.lease.lock().take();
-        lease.map(|lease| lease.settle(settlement))
+        if let Some(lease) = lease {
+            // If the lease has ended, the connection's task has logged why.
+            lease.settle(settlement);
+        }
+        true
     }
 }
 

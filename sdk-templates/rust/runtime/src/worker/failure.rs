@@ -29,11 +29,20 @@ const REASON_BYTES_MAX: usize = 4096;
 /// assert_eq!(bill("0"), Err(Failure::reject("nothing to bill")));
 /// assert_eq!(bill("much"), Err(Failure::retry("invalid digit found in string")));
 /// ```
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Eq)]
 #[must_use = "a failure says nothing until it is returned"]
 pub struct Failure {
     reason: String,
     then: Then,
+    /// The path of the type of the error that it was made from.
+    error_type: Option<&'static str>,
+}
+
+impl PartialEq for Failure {
+    /// The type of the error does not count, so that a test can name the failure that it expects.
+    fn eq(&self, other: &Failure) -> bool {
+        (&self.reason, &self.then) == (&other.reason, &other.then)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,23 +54,31 @@ enum Then {
 impl Failure {
     /// The message comes again after the queue's `retry_backoff`, until its `max_deliveries`.
     pub fn retry(reason: impl Into<String>) -> Failure {
-        Failure { reason: reason.into(), then: Then::Retry { after: None } }
+        Failure { reason: reason.into(), then: Then::Retry { after: None }, error_type: None }
     }
 
     /// The message comes again after `delay`, until the queue's `max_deliveries`.
     pub fn retry_after(delay: Duration, reason: impl Into<String>) -> Failure {
-        Failure { reason: reason.into(), then: Then::Retry { after: Some(delay) } }
+        Failure { reason: reason.into(), then: Then::Retry { after: Some(delay) }, error_type: None }
     }
 
     /// The message is hopeless: to failure handling at once, which is the dead letter queue unless the queue says otherwise.
     pub fn reject(reason: impl Into<String>) -> Failure {
-        Failure { reason: reason.into(), then: Then::Reject }
+        Failure { reason: reason.into(), then: Then::Reject, error_type: None }
     }
 
     /// One sentence for whoever looks at the dead letter.
     #[must_use]
     pub fn reason(&self) -> &str {
         &self.reason
+    }
+
+    /// Puts the type of its error in front of the reason: `ParseIntError: invalid digit found in string`.
+    pub(crate) fn with_error_type(mut self) -> Failure {
+        if let Some(path) = self.error_type.take() {
+            self.reason = format!("{}: {}", short_name(path), self.reason);
+        }
+        self
     }
 
     pub(crate) fn into_settlement(mut self) -> Settlement {
@@ -85,7 +102,16 @@ impl fmt::Display for Failure {
 impl<E: std::error::Error> From<E> for Failure {
     /// The reason has the error's text and those of its causes.
     fn from(error: E) -> Failure {
-        Failure::retry(with_causes(&error))
+        Failure { error_type: Some(std::any::type_name::<E>()), ..Failure::retry(with_causes(&error)) }
+    }
+}
+
+/// A type's name without its path and its parameters. Many types are called `Error`; these keep their module, as in `io::Error`.
+fn short_name(path: &str) -> String {
+    let mut parts = path.split('<').next().unwrap_or(path).rsplit("::");
+    match (parts.next().unwrap_or(path), parts.find(|module| !module.starts_with("error"))) {
+        ("Error", Some(module)) => format!("{module}::Error"),
+        (name, _) => name.to_owned(),
     }
 }
 
@@ -159,6 +185,14 @@ mod tests {
         assert_eq!(Failure::from(Billing::Telling(number())).reason(), expected);
         let outer = Billing::Outer(Box::new(Billing::Silent(number())));
         assert_eq!(Failure::from(outer).reason(), format!("the order failed: {expected}"));
+    }
+
+    #[test]
+    fn the_type_of_an_error_is_named_as_programs_write_it() {
+        let named = |failure: Failure| failure.with_error_type().reason;
+        assert_eq!(named(std::io::Error::other("refused").into()), "io::Error: refused");
+        assert_eq!(named(std::sync::mpsc::SendError(fmt::Error).into()), "SendError: sending on a closed channel");
+        assert_eq!(named(Failure::retry("later")), "later");
     }
 
     #[test]

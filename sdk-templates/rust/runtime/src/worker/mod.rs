@@ -1,7 +1,7 @@
 //! A worker: a handler and how its queue is consumed. `#[qwerq::consumer]` describes it, [`App`](crate::App) runs it, and
 //! [`testing`](crate::testing) drives it without a broker.
 //!
-//! One attempt is `attempt`, many at once are `running`; neither knows how a message was encoded. What handlers are given is `ctx`,
+//! One attempt is `attempt`, many at once are `handlers`, and `running` feeds them; neither knows how a message was encoded. What handlers are given is `ctx`,
 //! `state` and `body`, what they say is `failure`.
 
 use std::fmt;
@@ -9,11 +9,13 @@ use std::time::Duration;
 
 use crate::contract::ContractInfo;
 use crate::subscription::{ConsumeOptions, PREFETCH_MAX, StartAt};
+use crate::wire_time::YEAR;
 
 pub(crate) mod attempt;
 pub(crate) mod body;
 pub(crate) mod ctx;
 pub(crate) mod failure;
+mod handlers;
 pub(crate) mod handling;
 pub(crate) mod running;
 pub(crate) mod state;
@@ -42,6 +44,8 @@ pub struct Worker {
     pub(crate) queue: &'static str,
     pub(crate) contract: Option<ContractInfo>,
     pub(crate) options: ConsumeOptions,
+    /// How long a handler may run: at least 1 ms, at most a year.
+    pub(crate) timeout: Option<Duration>,
     pub(crate) on_undecodable: OnUndecodable,
     pub(crate) check: fn(&States) -> Result<(), MissingState>,
     pub(crate) handle: fn(Ctx) -> Attempting,
@@ -58,7 +62,7 @@ impl Worker {
         handle: fn(Ctx) -> Attempting,
     ) -> Worker {
         let options = ConsumeOptions::default();
-        Worker { name, queue, contract: None, options, on_undecodable: OnUndecodable::default(), check, handle }
+        Worker { name, queue, contract: None, options, timeout: None, on_undecodable: OnUndecodable::default(), check, handle }
     }
 
     #[doc(hidden)]
@@ -99,6 +103,13 @@ impl Worker {
 
     #[doc(hidden)]
     #[must_use]
+    pub fn timeout_ms(mut self, ms: u64) -> Worker {
+        self.timeout = Some(Duration::from_millis(ms.max(1)).min(YEAR));
+        self
+    }
+
+    #[doc(hidden)]
+    #[must_use]
     pub fn start_at(mut self, start: StartAt) -> Worker {
         self.options.start_at = Some(start);
         self
@@ -130,13 +141,13 @@ impl Worker {
     }
 
     /// Handlers that run at once.
-    pub(crate) fn at_once(&self) -> usize {
-        self.options.concurrency.max(1) as usize
+    pub(crate) fn at_once(&self) -> u32 {
+        self.options.concurrency.clamp(1, PREFETCH_MAX)
     }
 
     /// The options as the broker is told them: with less than one message for each handler some would never have work.
     pub(crate) fn consume_options(&self) -> ConsumeOptions {
-        let concurrency = self.options.concurrency.clamp(1, PREFETCH_MAX);
+        let concurrency = self.at_once();
         let prefetch = self.options.prefetch_or_default().max(concurrency);
         ConsumeOptions { concurrency, prefetch, ..self.options.clone() }
     }

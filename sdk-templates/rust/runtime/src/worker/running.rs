@@ -10,11 +10,12 @@ use tokio::task::JoinSet;
 use crate::app::stop::Stop;
 use crate::client::Client;
 use crate::error::Error;
-use crate::hooks::HookList;
+use crate::shared::Shared;
 use crate::subscription::Subscription;
+use crate::worker::Worker;
 use crate::worker::ctx::Ctx;
+use crate::worker::handlers::Handlers;
 use crate::worker::state::States;
-use crate::worker::{Worker, attempt};
 
 /// How long handlers that are cut short have to notice.
 const CUT_SHORT: Duration = Duration::from_secs(1);
@@ -23,7 +24,7 @@ const CUT_SHORT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Running {
     worker: Arc<Worker>,
-    hooks: Arc<HookList>,
+    shared: Arc<Shared>,
     subscription: Subscription,
     group: Arc<str>,
     states: Arc<States>,
@@ -35,34 +36,41 @@ impl Running {
         let subscription =
             client.consume_reading(worker.queue, worker.consume_options(), worker.contract.and_then(|contract| contract.reads)).await?;
         let group = subscription.group().into();
-        let hooks = Arc::new(client.hooks().clone());
-        Ok(Running { worker: Arc::new(worker), hooks, subscription, group, states })
+        Ok(Running { worker: Arc::new(worker), shared: Arc::clone(client.shared()), subscription, group, states })
     }
 
     /// Works until `stop`, or until the subscription ends; an error is what ended it.
     pub(crate) async fn run(mut self, stop: Stop) -> Result<(), Error> {
-        let mut handlers = JoinSet::new();
+        let mut handlers = Handlers::new(Arc::clone(&self.worker), Arc::clone(&self.shared));
         let ended = self.take(&mut handlers, &stop).await;
         // Not `Subscription::drain`, which would wait for a broker that may be away: closing the client waits for what can be waited for.
         drop(self.subscription);
-        finish(handlers, &stop).await;
+        let mut abandoned = pin!(stop.abandoned());
+        while !handlers.is_idle() {
+            tokio::select! {
+                biased;
+                () = handlers.supervise() => {}
+                () = &mut abandoned => break,
+            }
+        }
+        let mut tasks = handlers.into_tasks();
+        if stop.is_abandoned() {
+            tasks.abort_all();
+        }
+        wait_briefly(tasks).await;
         ended
     }
 
-    async fn take(&mut self, handlers: &mut JoinSet<()>, stop: &Stop) -> Result<(), Error> {
+    async fn take(&mut self, handlers: &mut Handlers, stop: &Stop) -> Result<(), Error> {
         let mut stopping = pin!(stop.stopping());
         loop {
+            let has_room = handlers.has_room();
             tokio::select! {
                 biased;
                 () = &mut stopping => return Ok(()),
-                // Panics were caught, so there is nothing to look at.
-                Some(_) = handlers.join_next(), if !handlers.is_empty() => {}
-                next = self.subscription.next(), if handlers.len() < self.worker.at_once() => match next {
-                    Some(delivery) => {
-                        let ctx = Ctx::new(delivery?, Arc::clone(&self.group), Arc::clone(&self.states), stop.clone());
-                        let (worker, hooks) = (Arc::clone(&self.worker), Arc::clone(&self.hooks));
-                        handlers.spawn(async move { attempt::settle(&worker, &hooks, ctx).await });
-                    }
+                () = handlers.supervise() => {}
+                next = self.subscription.next_waiting(), if has_room => match next {
+                    Some(delivery) => handlers.start(Ctx::new(delivery?, Arc::clone(&self.group), Arc::clone(&self.states), stop.clone())),
                     None => return Ok(()),
                 },
             }
@@ -82,13 +90,13 @@ pub(crate) async fn finish(mut running: JoinSet<()>, stop: &Stop) {
             },
             () = &mut abandoned => {
                 running.abort_all();
-                // Whoever blocks its thread cannot be cut short, so nobody waits for it for long.
-                let cut_short = async { while running.join_next().await.is_some() {} };
-                if tokio::time::timeout(CUT_SHORT, cut_short).await.is_err() {
-                    running.detach_all();
-                }
-                return;
+                return wait_briefly(running).await;
             }
         }
     }
+}
+
+/// Waits for tasks that were cancelled. One that blocks its thread does not notice that, so the wait is short.
+async fn wait_briefly(mut cancelled: JoinSet<()>) {
+    let _ = tokio::time::timeout(CUT_SHORT, async { while cancelled.join_next().await.is_some() {} }).await;
 }

@@ -3,6 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 #![allow(dead_code, reason = "each test binary uses its own part of this")]
 
+pub(crate) mod log;
+
 use std::io::Write;
 #[cfg(unix)]
 use std::process::Command;
@@ -66,6 +68,7 @@ pub(crate) fn broker() -> (Dial, Broker) {
 
 /// The same with streams that hold so many bytes.
 pub(crate) fn broker_with(stream_bytes: usize) -> (Dial, Broker) {
+    log::listen();
     let (arrive, arriving) = mpsc::unbounded_channel();
     let arrive = Arc::new(arrive);
     let dial = Dial::new(move |address: String| {

@@ -1,0 +1,124 @@
+//! What the client says when something goes wrong: a `tracing` event, and a line on stderr if the program has no subscriber.
+//!
+//! A line is written at once. Its repeats are counted, and the count is written at most every 10 s. Callers pass no payload and no token.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::io::Write;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tracing::subscriber::NoSubscriber;
+
+use crate::unpoisoned::Unpoisoned;
+use crate::worker::ctx::Ctx;
+
+/// How long the repeats of a line are counted.
+const FOLD: Duration = Duration::from_secs(10);
+
+/// Different lines within that time. Further ones are counted together.
+const LINES_MAX: usize = 128;
+
+/// The same for failed attempts. Their texts can all differ, and they must leave room for other lines.
+const FAILURES_MAX: usize = 64;
+
+/// Stands for the lines that found no room.
+const LEFT_OUT: &str = "there are too many different warnings; some are left out";
+
+/// The longest line in bytes, before control characters are escaped.
+const LINE_BYTES_MAX: usize = 4096;
+
+#[derive(Debug)]
+pub(crate) struct Log {
+    to_stderr: bool,
+    lines: Unpoisoned<HashMap<String, Repeats>>,
+}
+
+#[derive(Debug)]
+struct Repeats {
+    since: Instant,
+    count: u64,
+}
+
+impl Log {
+    pub(crate) fn new(to_stderr: bool) -> Log {
+        Log { to_stderr, lines: Unpoisoned::default() }
+    }
+
+    pub(crate) fn warn(&self, text: fmt::Arguments<'_>) {
+        if let Some(line) = self.unless_repeated(text, LINES_MAX) {
+            self.write(&line, None);
+        }
+    }
+
+    /// An attempt has failed. The same reason for another message is a repeat.
+    pub(crate) fn failed(&self, worker: &str, ctx: &Ctx, reason: &str) {
+        let text = format_args!("handler {worker} of queue {} failed: {reason}", ctx.queue());
+        if let Some(line) = self.unless_repeated(text, FAILURES_MAX) {
+            self.write(&line, Some(ctx));
+        }
+    }
+
+    /// Writes the counts that are due, and forgets the lines that were not repeated.
+    pub(crate) fn flush(&self) {
+        self.flush_older_than(FOLD);
+    }
+
+    /// Writes all counts, because the client ends.
+    pub(crate) fn finish(&self) {
+        self.flush_older_than(Duration::ZERO);
+    }
+
+    fn flush_older_than(&self, age: Duration) {
+        let (now, mut counts) = (Instant::now(), Vec::new());
+        self.lines.lock().retain(|line, repeats| {
+            if now.duration_since(repeats.since) < age {
+                return true;
+            }
+            let count = std::mem::replace(repeats, Repeats { since: now, count: 0 }).count;
+            if count > 0 {
+                counts.push(format!("{line} ({count} more)"));
+            }
+            count > 0
+        });
+        // Not under the lock: a subscriber may use the client.
+        counts.iter().for_each(|line| self.write(line, None));
+    }
+
+    fn unless_repeated(&self, text: fmt::Arguments<'_>, lines_max: usize) -> Option<String> {
+        self.flush();
+        let mut line = one_line(&text.to_string());
+        let mut lines = self.lines.lock();
+        if lines.len() >= lines_max && !lines.contains_key(&line) {
+            LEFT_OUT.clone_into(&mut line);
+        }
+        if let Some(repeats) = lines.get_mut(&line) {
+            repeats.count += 1;
+            return None;
+        }
+        lines.insert(line.clone(), Repeats { since: Instant::now(), count: 0 });
+        Some(line)
+    }
+
+    fn write(&self, line: &str, ctx: Option<&Ctx>) {
+        let id = ctx.map(|ctx| tracing::field::display(ctx.id()));
+        tracing::warn!(queue = ctx.map(Ctx::queue), id, seq = ctx.map(Ctx::seq), attempt = ctx.map(Ctx::attempt), "{line}");
+        if self.to_stderr && tracing::dispatcher::get_default(|dispatch| dispatch.is::<NoSubscriber>()) {
+            let message = ctx.map(|ctx| format!(" (message {}, attempt {})", ctx.id(), ctx.attempt())).unwrap_or_default();
+            // `eprintln` would panic when nobody reads stderr any more.
+            let _ = std::io::stderr().write_all(format!("qwerq: {line}{message}\n").as_bytes());
+        }
+    }
+}
+
+/// Escapes line ends and other control characters, so that text from outside cannot forge a line.
+fn one_line(text: &str) -> String {
+    let mut line = String::new();
+    for letter in text[..text.floor_char_boundary(LINE_BYTES_MAX)].chars() {
+        match letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}') {
+            true => line.extend(letter.escape_default()),
+            false => line.push(letter),
+        }
+    }
+    line
+}

@@ -1,0 +1,139 @@
+//! The handlers of a worker that run, one task each, and their time limits: the worker's `timeout`, and the end of the last lease.
+//!
+//! The limits are kept here and not in the tasks, because a handler that blocks its thread cannot look at a timer. One timer serves all.
+
+use std::collections::HashMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::{AbortHandle, Id, JoinSet};
+use tokio::time::{Instant, Sleep};
+
+use crate::shared::Shared;
+use crate::wire_time::YEAR;
+use crate::worker::ctx::Ctx;
+use crate::worker::{Worker, attempt};
+
+/// A handler that still runs so long after its cancellation is stuck.
+const STUCK_AFTER: Duration = Duration::from_secs(5);
+
+/// When to look again at a handler that still waits for the connection's turn.
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
+
+pub(crate) struct Handlers {
+    worker: Arc<Worker>,
+    shared: Arc<Shared>,
+    tasks: JoinSet<()>,
+    /// The handlers that take a place of `concurrency`.
+    running: HashMap<Id, Handler>,
+    /// The handlers that were cancelled and have not ended, and when each counts as stuck.
+    cancelled: HashMap<Id, (Handler, Instant)>,
+    /// No limit is reached before it.
+    timer: Pin<Box<Sleep>>,
+}
+
+struct Handler {
+    ctx: Ctx,
+    task: AbortHandle,
+}
+
+impl Handlers {
+    pub(crate) fn new(worker: Arc<Worker>, shared: Arc<Shared>) -> Handlers {
+        let timer = Box::pin(tokio::time::sleep(YEAR));
+        Handlers { worker, shared, tasks: JoinSet::new(), running: HashMap::new(), cancelled: HashMap::new(), timer }
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.running.len() < self.worker.at_once() as usize
+    }
+
+    /// Whether all handlers have ended or were cancelled.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.running.is_empty()
+    }
+
+    pub(crate) fn start(&mut self, ctx: Ctx) {
+        let timeout = self.worker.timeout.map(|timeout| Instant::now() + timeout);
+        for limit in timeout.into_iter().chain(ctx.renewed_until()) {
+            self.wake_by(limit);
+        }
+        let task = self.tasks.spawn(attempt::settle(Arc::clone(&self.worker), Arc::clone(&self.shared), ctx.clone()));
+        self.running.insert(task.id(), Handler { ctx, task });
+    }
+
+    /// Waits until a handler has ended or the timer is due, and acts on that. Cancel safe.
+    pub(crate) async fn supervise(&mut self) {
+        tokio::select! {
+            biased;
+            Some(ended) = self.tasks.join_next_with_id() => {
+                // The task has caught the handler's panic, and has settled its message.
+                let id = ended.map_or_else(|error| error.id(), |(id, ())| id);
+                if self.running.remove(&id).is_none() {
+                    self.cancelled.remove(&id);
+                }
+                if !self.timer.is_elapsed() {
+                    return;
+                }
+            }
+            () = &mut self.timer => {}
+        }
+        let now = Instant::now();
+        self.timer.as_mut().reset(now + YEAR);
+        self.cancel_late(now);
+        self.report_stuck(now);
+    }
+
+    /// The tasks that have not ended.
+    pub(crate) fn into_tasks(self) -> JoinSet<()> {
+        self.tasks
+    }
+
+    fn wake_by(&mut self, time: Instant) {
+        if time < self.timer.deadline() {
+            self.timer.as_mut().reset(time);
+        }
+    }
+
+    fn cancel_late(&mut self, now: Instant) {
+        let (worker, mut next) = (&self.worker, now + YEAR);
+        let late = self.running.extract_if(|_, Handler { ctx, .. }| {
+            let Some(begun_at) = ctx.begun_at() else {
+                next = next.min(now + LOOK_AGAIN);
+                return false;
+            };
+            let timeout_at = worker.timeout.map(|timeout| begun_at + timeout);
+            let lease_ends_at = ctx.last_lease_ends_at(now);
+            let reason = match worker.timeout {
+                Some(timeout) if timeout_at.is_some_and(|at| at <= now) => {
+                    format!("the handler did not finish within its timeout of {timeout:?}")
+                }
+                _ if lease_ends_at.is_some_and(|at| at <= now) => "the lease ran out after max_lease".to_owned(),
+                _ => {
+                    next = timeout_at.into_iter().chain(lease_ends_at).fold(next, Instant::min);
+                    return false;
+                }
+            };
+            if ctx.cancel(&reason) {
+                self.shared.log.failed(worker.name, ctx, &reason);
+            }
+            true
+        });
+        self.cancelled.extend(late.map(|(id, handler)| (id, (handler, now + STUCK_AFTER))));
+        self.wake_by(next);
+    }
+
+    fn report_stuck(&mut self, now: Instant) {
+        for (_, (Handler { ctx, task }, _)) in self.cancelled.extract_if(|_, (_, stuck_at)| *stuck_at <= now) {
+            let (name, queue, id) = (self.worker.name, ctx.queue(), ctx.id());
+            self.shared.log.warn(format_args!(
+                "handler {name} of queue {queue} is stuck with message {id}: it still runs {STUCK_AFTER:?} after it was cancelled"
+            ));
+            // This ends a hook that hangs. Nothing ends a handler that blocks its thread.
+            task.abort();
+        }
+        if let Some(next) = self.cancelled.values().map(|(_, stuck_at)| *stuck_at).min() {
+            self.wake_by(next);
+        }
+    }
+}
