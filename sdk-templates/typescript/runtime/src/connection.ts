@@ -13,6 +13,7 @@ import { RetryKeys } from "./retry_key.js";
 import { leaderAddress } from "./addresses.js";
 import { Running } from "./shutdown.js";
 import { type Agreed, type Exit, Session } from "./session.js";
+import { atExit } from "./signals.js";
 import { Turns } from "./turns.js";
 
 /** How long the first connection waits for a cluster that has no leader. */
@@ -91,6 +92,9 @@ export class Connection {
     const forget = onAbort(signal, () => this.stop.abort(signal?.reason));
     try {
       await this.#connect(this.stop.signal);
+      if (!this.stop.signal.aborted) {
+        onAbort(this.stop.signal, atExit(() => this.#exits()));
+      }
     } catch (error) {
       this.work.log.flush();
       throw error;
@@ -121,6 +125,16 @@ export class Connection {
         await sleep(Math.min(pauseMs * (1 + Math.random()), leftMs), signal);
       }
     }
+  }
+
+  /** The process ends without `close`. What has been settled is still written. */
+  #exits(): void {
+    const { running, log } = this.work;
+    this.#session?.catchUp();
+    if (running.count > 0) {
+      log.warn("the process exits while it works", { why: `${running.count} messages or calls are not finished` });
+    }
+    log.flush();
   }
 
   #cannotConnect(error: QwerqError): void {

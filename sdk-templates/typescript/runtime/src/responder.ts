@@ -180,7 +180,7 @@ export class Responder<I> implements AsyncDisposable {
     this.#running += 1;
     this.#wanted += 1;
     const expire = (): void => waiting.abort(new Error("the caller has stopped waiting"));
-    let timer = setTimeout(expire, Math.min(until - performance.now(), TIMER_MS_MAX));
+    let timer: ReturnType<typeof setTimeout> | undefined;
     const isWanted = onAbort(waiting.signal, () => {
       clearTimeout(timer);
       timer = background(() => log.warn("a handler is stuck", { queue: this.queue, why: "it still runs 5 s after its call has ended" }), STUCK_MS);
@@ -201,6 +201,7 @@ export class Responder<I> implements AsyncDisposable {
         await turns.next();
       }
       waiting.signal.throwIfAborted();
+      timer = setTimeout(expire, Math.max(0, Math.min(until - performance.now(), TIMER_MS_MAX)));
       const request = this.#decode(call.payload, `the request (queue ${this.queue})`);
       response.payload = await this.#scope(() => this.#handler(request, context));
       response.headers = wireHeaders(context.replyHeaders);

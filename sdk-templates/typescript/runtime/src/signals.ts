@@ -1,4 +1,5 @@
-// SIGTERM and Ctrl-C for workers: the first one closes the clients, which lets handlers finish; the next one ends the program at once.
+// SIGTERM and Ctrl-C for workers: the first one closes the clients, which lets handlers finish; the next one ends the program at once. Also
+// what clients do when the process exits.
 //
 // `timeout` and some shells send SIGTERM twice, and npm passes a Ctrl-C on to a program that the terminal has told already.
 
@@ -19,8 +20,8 @@ const EXIT_CODES = { SIGTERM: 143, SIGINT: 130 } as const;
 /** As much of Node's process as is used, so that no project needs its types. */
 interface Process {
   readonly env: Readonly<Record<string, string | undefined>>;
-  on(signal: Signal, listener: (signal: Signal) => void): void;
-  off(signal: Signal, listener: (signal: Signal) => void): void;
+  on(signal: Signal | "exit", listener: (signal: Signal) => void): void;
+  off(signal: Signal | "exit", listener: (signal: Signal) => void): void;
   listenerCount(signal: Signal): number;
   exit(code: number): never;
 }
@@ -51,6 +52,25 @@ export function closeOnSignals(client: Closable): () => void {
       process.off("SIGINT", heard);
     }
   };
+}
+
+const lastActs = new Set<() => void>();
+
+/** Acts when the process exits, as by `process.exit` or an uncaught error; gives what forgets that. One listener serves all clients. */
+export function atExit(act: () => void): () => void {
+  if (lastActs.size === 0) {
+    processOf()?.on("exit", exits);
+  }
+  lastActs.add(act);
+  return () => {
+    if (lastActs.delete(act) && lastActs.size === 0) {
+      processOf()?.off("exit", exits);
+    }
+  };
+}
+
+function exits(): void {
+  lastActs.forEach((act) => act());
 }
 
 function heard(signal: Signal): void {

@@ -2,9 +2,11 @@
 
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import type { TestContext } from "node:test";
+import { promisify } from "node:util";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
@@ -16,7 +18,7 @@ import { PublishAckSchema } from "../src/wire_broker.js";
 import { PublishSchema, RecallSchema, SettleSchema } from "../src/wire_pb.js";
 import { Worker } from "../src/worker.js";
 import { block } from "./support/block.js";
-import { Mailbox } from "./support/broker.js";
+import { Mailbox, ScriptedBroker } from "./support/broker.js";
 import { agree, bytes, deliver, numbersOf } from "./support/consumer.js";
 import { test } from "./support/patience.js";
 import { leaseId, scene } from "./support/scene.js";
@@ -171,6 +173,22 @@ test("what_waits_behind_a_batch_is_given_back_when_the_broker_recalls_it", async
   next.put();
   assert.deepEqual(await batches.take(), [4n]);
   next.put();
+});
+
+test("a_process_that_exits_writes_its_acks_and_says_what_is_not_finished", async (t) => {
+  const broker = await ScriptedBroker.listen();
+  t.after(() => broker.close());
+  const program = `
+    import { connectClient } from "${new URL("../src/index.js", import.meta.url)}";
+    const messages = (await connectClient("${broker.address}")).consume("q");
+    const [first] = [await messages.next(), await messages.next()];
+    first.value.ack();
+    process.exit(0);`;
+  const ended = promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program]);
+  const peer = await broker.accept();
+  deliver(peer, (await agree(peer)).subscription, [1, 2], 3_600_000);
+  assert.deepEqual(numbersOf((await peer.expect(Opcode.Ack, SettleSchema)).message.leaseIds), [1]);
+  assert.match((await ended).stderr, /the process exits while it works: 1 /);
 });
 
 test("a_time_limit_must_be_above_0", async (t) => {
