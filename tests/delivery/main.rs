@@ -19,6 +19,10 @@ mod frames;
 mod new_queues;
 // Readers without a group.
 mod readers;
+// Messages that wait in a busy consumer while another is idle.
+mod recalls;
+// Leases of messages that take long to arrive.
+mod slow_links;
 // Streams: what they keep, and groups that seek.
 mod streams;
 // TLS on both ports, and certificates that change.

@@ -2,6 +2,7 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use prost::Message;
@@ -13,12 +14,14 @@ use super::patience::{Wait, connect, give_up};
 pub(crate) struct Raw {
     stream: TcpStream,
     buffer: BytesMut,
+    /// Bytes that it reads in a second; `None`: as many as come.
+    speed: Option<u32>,
 }
 
 impl Raw {
     /// Connects and says nothing.
     pub(crate) fn connect(address: SocketAddr) -> Raw {
-        Raw { stream: connect(address), buffer: BytesMut::new() }
+        Raw { stream: connect(address), buffer: BytesMut::new(), speed: None }
     }
 
     /// Connects and says HELLO.
@@ -29,6 +32,12 @@ impl Raw {
         raw.send(Opcode::Hello, None, &hello);
         let _: wire::HelloAck = raw.expect(Opcode::HelloAck);
         raw
+    }
+
+    /// From now on it reads so many bytes in a second, and the system takes little ahead of it, as at the end of a slow link.
+    pub(crate) fn read_slowly(&mut self, speed: u32) {
+        socket2::SockRef::from(&self.stream).set_recv_buffer_size(128 << 10).expect("a socket");
+        self.speed = Some(speed);
     }
 
     /// Writes bytes as they are; whether the peer still took them.
@@ -75,7 +84,14 @@ impl Raw {
             let mut chunk = [0; 64 << 10];
             match self.stream.read(&mut chunk) {
                 Ok(0) => return None,
-                Ok(n) => self.buffer.extend_from_slice(&chunk[..n]),
+                Ok(n) => {
+                    self.buffer.extend_from_slice(&chunk[..n]);
+                    if let Some(speed) = self.speed {
+                        std::thread::sleep(Duration::from_secs(n as u64) / speed);
+                        // One frame may take longer than the broker bears silence.
+                        self.offer(Opcode::Heartbeat, None, &wire::Heartbeat {});
+                    }
+                }
                 Err(error) if error.kind() == ErrorKind::ConnectionReset => return None,
                 Err(error) => panic!("reading fails: {error}"),
             }

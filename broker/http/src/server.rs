@@ -1,6 +1,7 @@
 //! HTTP connections: accepting them, their limit, their timeouts, and a graceful stop. The router makes the responses.
 
 use std::net::SocketAddr;
+use std::os::fd::{AsRawFd, RawFd};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +57,11 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
+    /// The descriptor of the connection's socket. It is valid while this value lives.
+    pub(crate) fn descriptor(&self) -> RawFd {
+        self.stream.as_raw_fd()
+    }
+
     /// Sets up the socket for HTTP.
     fn socket(&self) -> Socket {
         // Answers are written whole; waiting for more to send only delays them.

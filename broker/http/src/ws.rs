@@ -34,7 +34,7 @@ pub(crate) async fn protocol(State(state): State<HttpState>, mut request: Reques
             upgrade.await.inspect_err(|error| tracing::debug!(target: "qwerq_broker::http::ws", %error, "a WebSocket was not opened"));
         upgraded.ok().map(|upgraded| Box::new(TokioIo::new(upgraded)) as Box<dyn Stream>)
     };
-    state.broker.serve_websocket(name, Box::pin(upgraded), Box::new(peer));
+    state.broker.serve_websocket(name, peer.as_ref().map(Peer::descriptor), Box::pin(upgraded), Box::new(peer));
     let accept = HeaderValue::from_str(&derive_accept_key(key.as_bytes())).expect("base64");
     let headers = [
         (header::CONNECTION, HeaderValue::from_static("upgrade")),

@@ -4,6 +4,7 @@
 use std::future::{Future, pending, poll_fn};
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::{AsRawFd, RawFd};
 use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
@@ -64,8 +65,9 @@ pub(super) async fn serve(accepted: Accepted, shared: Arc<Shared>, stop: watch::
 }
 
 async fn serve_plain(socket: TcpStream, shared: &Arc<Shared>, stop: watch::Receiver<Option<Instant>>, peer: &str) {
-    let (read, write) = socket.into_split();
     let outbox = shared.new_outbox();
+    outbox.set_socket(Some(socket.as_raw_fd()));
+    let (read, write) = socket.into_split();
     converse(StreamSource(read), SocketSink::new(write, &outbox), outbox, shared, stop, (peer, Way::Protocol)).await;
 }
 
@@ -74,10 +76,12 @@ async fn serve_either(socket: TcpStream, tls: &Tls, shared: &Arc<Shared>, stop: 
     let until = Instant::now() + HELLO_TIMEOUT;
     let error = match tls::is_spoken(&socket, until).await {
         Ok(true) => {
+            let outbox = shared.new_outbox();
+            outbox.set_socket(Some(socket.as_raw_fd()));
             match tls.accept(socket, until).await {
                 Ok(stream) => {
                     let (read, write) = tokio::io::split(stream);
-                    converse(StreamSource(read), StreamSink(write), shared.new_outbox(), shared, stop, (peer, Way::Protocol)).await;
+                    converse(StreamSource(read), StreamSink(write), outbox, shared, stop, (peer, Way::Protocol)).await;
                 }
                 Err(error) => tracing::debug!(%peer, %error, "a TLS handshake failed"),
             }
@@ -106,11 +110,13 @@ fn hello_timeout() -> wire::Error {
 /// Serves one client over a WebSocket whose handshake is done.
 pub(super) async fn serve_websocket(
     stream: impl AsyncRead + AsyncWrite + Send + 'static,
+    socket: Option<RawFd>,
     peer: &str,
     shared: Arc<Shared>,
     stop: watch::Receiver<Option<Instant>>,
 ) {
     let outbox = shared.new_outbox();
+    outbox.set_socket(socket);
     let (source, sink) = websocket::transport(stream, &outbox);
     let connection = shared.metrics.connected(Transport::WebSocket);
     converse(source, sink, outbox, &shared, stop, (peer, Way::WebSocket)).await;

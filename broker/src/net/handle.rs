@@ -4,6 +4,7 @@
 //! module knows no protocol of a front end. Read on in `local.rs`.
 
 use std::future::Future;
+use std::os::fd::RawFd;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -52,14 +53,14 @@ impl Broker {
     }
 
     /// Speaks the binary protocol over a WebSocket. `upgraded` gives the stream after the handshake, or `None` if the handshake failed.
-    /// `held` is dropped when the connection ends.
+    /// `socket` is the TCP socket beneath it. `held` is dropped when the connection ends.
     ///
     /// It is not generic, so that the code for messages is compiled in this crate, which is optimised for them.
-    pub fn serve_websocket(&self, peer: String, upgraded: Task<Option<Box<dyn Stream>>>, held: Box<dyn Send>) {
+    pub fn serve_websocket(&self, peer: String, socket: Option<RawFd>, upgraded: Task<Option<Box<dyn Stream>>>, held: Box<dyn Send>) {
         let (shared, stop) = (Arc::clone(&self.shared), self.shared.draining.subscribe());
         self.shared.websockets.spawn(async move {
             if let Some(stream) = upgraded.await {
-                connection::serve_websocket(stream, &peer, shared, stop).await;
+                connection::serve_websocket(stream, socket, &peer, shared, stop).await;
             }
             drop(held);
         });

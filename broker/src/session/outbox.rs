@@ -5,6 +5,7 @@
 //! the memory.
 
 use std::future::poll_fn;
+use std::os::fd::RawFd;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::Poll;
@@ -16,6 +17,7 @@ use tokio::time::Instant;
 use crate::limits::{
     ALLOWANCE_BYTES, ANSWER_BYTES_MAX, BACKLOG_BYTES_MAX, DELIVERED_BYTES_MAX, OUTBOX_BYTES_MAX, PROGRESS_BYTES, STALL_TIMEOUT,
 };
+use crate::system::unacknowledged_bytes;
 
 use super::budget::Pool;
 
@@ -68,6 +70,8 @@ struct Inner {
     direct: Option<Weak<dyn DirectWrite>>,
     /// When something last went there without the writer.
     wrote_directly: Option<Instant>,
+    /// The TCP socket beneath the connection's transport, if there is one.
+    socket: Option<RawFd>,
 }
 
 impl Inner {
@@ -103,6 +107,7 @@ impl Outbox {
             given_up: false,
             direct: None,
             wrote_directly: None,
+            socket: None,
         };
         Outbox { inner: Mutex::new(inner), filled: Notify::new(), read: Notify::new(), pool: Arc::clone(pool), fence: OnceLock::new() }
     }
@@ -195,6 +200,25 @@ impl Outbox {
         }
         self.count(before, &inner);
         inner.unread()
+    }
+
+    /// Bytes that were ever appended.
+    pub(crate) fn appended(&self) -> u64 {
+        self.lock().appended
+    }
+
+    /// Names the socket that [`Outbox::received`] asks.
+    pub(crate) fn set_socket(&self, socket: Option<RawFd>) {
+        self.lock().socket = socket;
+    }
+
+    /// How many of the appended bytes the peer has received. It is a little too low where TLS or WebSocket add bytes of their own.
+    pub(crate) fn received(&self) -> u64 {
+        let inner = self.lock();
+        // The descriptor of a closed connection may belong to another one.
+        let (written, socket) = (inner.written, inner.socket.filter(|_| !inner.closed));
+        drop(inner);
+        written.saturating_sub(socket.map_or(0, unacknowledged_bytes))
     }
 
     /// Bytes that the client has not read.

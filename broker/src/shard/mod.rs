@@ -60,6 +60,7 @@ use connections::reply::{self, Reply};
 use connections::sessions::Sessions;
 use delivery::DeliverFrames;
 use delivery::fetch::Fetches;
+use delivery::transit::Transits;
 use monitoring::activity::Activities;
 use monitoring::latencies::Latencies;
 use monitoring::traces::Traces;
@@ -95,6 +96,7 @@ pub struct Shard {
     replies: Vec<Reply>,
     admin: AdminState,
     frames: DeliverFrames,
+    transits: Transits,
     fetches: Fetches,
     large_replies: LargeReplies,
     /// For each entry that is applied but not answered yet: the sequence of its first message, or 0 if it is no Publish.

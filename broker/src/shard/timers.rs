@@ -20,6 +20,8 @@ enum Timer {
     LargeReplies,
     /// The last turn has postponed fetches.
     PostponedFetches,
+    /// Deliveries are in transit. It runs before `Dispatch`, which would let their leases expire.
+    Transits,
     /// A deadline of the core's dispatch: a lease, a backoff, a time to live, or retention.
     Dispatch,
     /// A fetch has waited as long as its client allows.
@@ -103,6 +105,7 @@ impl Timer {
     const ALL: &[Timer] = &[
         Timer::LargeReplies,
         Timer::PostponedFetches,
+        Timer::Transits,
         Timer::Dispatch,
         Timer::Fetches,
         Timer::KnownClients,
@@ -131,6 +134,13 @@ impl Timer {
                 due: |shard| shard.fetches.are_postponed().then_some(Due::Now),
                 action: Action::Start(|shard| {
                     shard.replies.extend(shard.fetches.take_postponed());
+                    Ok(())
+                }),
+            },
+            Timer::Transits => Row {
+                due: |shard| shard.transits.next_check.map(Due::At),
+                action: Action::Batch(|shard, now| {
+                    shard.check_transits(now);
                     Ok(())
                 }),
             },

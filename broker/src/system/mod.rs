@@ -12,4 +12,5 @@ pub(crate) use file_cache::forget_cache;
 pub(crate) use remote::remote_file_system;
 pub(crate) use steady_clock::STEADY;
 pub use unsent::keep_little_unsent;
+pub(crate) use unsent::unacknowledged_bytes;
 pub(crate) use write_through::WRITES_THROUGH;

@@ -1,4 +1,7 @@
-//! What a client does not read waits in the outbox, where it is counted, and not in the system's memory.
+//! What a client does not read waits in the outbox, where it is counted, and not in the system's memory. What does wait there is
+//! still in transit.
+
+use std::os::fd::RawFd;
 
 use tokio::net::TcpStream;
 
@@ -14,3 +17,18 @@ pub fn keep_little_unsent(socket: &TcpStream) {
 /// Other systems keep smaller buffers.
 #[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
 pub fn keep_little_unsent(_: &TcpStream) {}
+
+/// Bytes that were written to a socket and that its peer has not acknowledged. 0 if the system does not say.
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+pub(crate) fn unacknowledged_bytes(socket: RawFd) -> u64 {
+    let mut bytes: libc::c_int = 0;
+    #[expect(unsafe_code, reason = "no crate has a safe form; the call writes one int and changes nothing, whatever the descriptor is")]
+    let result = unsafe { libc::ioctl(socket, libc::TIOCOUTQ, &raw mut bytes) };
+    if result == 0 { u64::try_from(bytes).unwrap_or(0) } else { 0 }
+}
+
+/// On other systems a byte counts as received when it is written.
+#[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
+pub(crate) fn unacknowledged_bytes(_: RawFd) -> u64 {
+    0
+}

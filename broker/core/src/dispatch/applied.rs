@@ -212,6 +212,7 @@ impl Dispatch {
         if run.consumers > 0 {
             let of_group = self.subscriptions.iter().filter(|(_, subscription)| subscription.group == key);
             for subscription in of_group.map(|(key, _)| *key).collect::<Vec<_>>() {
+                self.forget_skip(subscription);
                 self.subscriptions.remove(&subscription);
                 self.silent.remove(&subscription);
                 self.ended.push(subscription);

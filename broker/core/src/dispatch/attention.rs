@@ -55,8 +55,15 @@ impl Dispatch {
         !self.unheard.is_empty() && self.leases.get(counter).and_then(Lease::owner).is_some_and(|owner| self.unheard.contains(&owner))
     }
 
-    /// Has a lease last as long from now on as at its delivery, unless it lasts longer anyway or is being settled.
-    pub(super) fn renew(&mut self, now: Millis, counter: u64) {
+    /// Whether the lease with this [counter](super::LeaseId::counter) is in force and not being settled.
+    #[must_use]
+    pub fn is_running(&self, counter: u64) -> bool {
+        self.leases.get(counter).is_some_and(|lease| !lease.settling)
+    }
+
+    /// Has a lease last as long from now on as at its delivery, unless it lasts longer anyway or is being settled. The shell does this while
+    /// the message is in transit.
+    pub fn renew(&mut self, now: Millis, counter: u64) {
         let Some(lease) = self.leases.get(counter).filter(|lease| !lease.settling) else { return };
         let length_ms = lease.visibility_timeout_ms.max(1);
         if now.saturating_add(length_ms) > lease.deadline {

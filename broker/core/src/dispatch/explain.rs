@@ -90,6 +90,8 @@ pub struct Consumers {
     pub paused: u32,
     /// Those that are kept for a suspect.
     pub reserved: u32,
+    /// Those that get no messages for now, because messages were recalled from them.
+    pub stalled: u32,
     /// What they hold together.
     pub in_flight: u64,
 }
@@ -223,6 +225,7 @@ impl Dispatch {
             consumers.silent += u32::from(subscription.silent);
             consumers.paused += u32::from(subscription.bounds.messages == 0);
             consumers.reserved += u32::from(subscription.reserved);
+            consumers.stalled += u32::from(subscription.is_skipped());
             consumers.in_flight += u64::from(subscription.in_flight);
         }
         let obstacle = if consumers.silent == consumers.all { Obstacle::SilentConsumers } else { Obstacle::NoCredit };

@@ -67,6 +67,11 @@ impl GroupRun {
         self.offers.first().map(|(_, key)| key)
     }
 
+    /// The consumers with credit, the least loaded first.
+    pub(crate) fn offered(&self) -> impl Iterator<Item = SubscriptionKey> {
+        self.offers.iter().map(|(_, key)| key)
+    }
+
     /// The consumer with credit that has no leases.
     pub(crate) fn idle(&self) -> Option<SubscriptionKey> {
         self.offers.first().filter(|(in_flight, _)| *in_flight == 0).map(|(_, key)| key)

@@ -150,6 +150,7 @@ impl Leases {
         if let Some(subscription) = open.get_mut(&key).filter(|open| open.serial == serial) {
             run.withdraw(key, subscription);
             subscription.reserved &= !was_alone;
+            subscription.is_stalled &= !lease.settling;
             subscription.free(lease.bytes);
             self.leave(&mut subscription.leases, link);
             run.offer(key, subscription);

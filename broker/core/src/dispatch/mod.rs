@@ -18,6 +18,7 @@ mod leases;
 mod offers;
 mod pull;
 mod reader;
+mod recall;
 mod retention;
 mod subscription;
 
@@ -166,6 +167,8 @@ pub struct Dispatch {
     retries: BTreeSet<(Millis, GroupKey, Seq)>,
     /// When suspects go out although their consumer is not idle.
     isolations: BTreeSet<(Millis, GroupKey)>,
+    /// When consumers get messages again after a recall.
+    skips: BTreeSet<(Millis, SubscriptionKey)>,
     /// Groups that may have something to deliver.
     runnable: VecDeque<GroupKey>,
     /// Subscriptions with an expired lease, which get nothing until their connection shows a sign of life.
@@ -191,6 +194,7 @@ impl Dispatch {
             leases: Leases::new(LeaseIds::new(state.epoch(), secret)),
             retries: BTreeSet::new(),
             isolations: BTreeSet::new(),
+            skips: BTreeSet::new(),
             runnable: VecDeque::new(),
             silent: BTreeSet::new(),
             unheard: BTreeSet::new(),
@@ -294,6 +298,7 @@ impl Dispatch {
             }
         }
         self.end_waits_for_idle(now);
+        self.end_skips(now);
         let mut proposals = Vec::new();
         while let Some(counter) = self.leases.run_out(now) {
             if self.is_unheard(counter) {
@@ -323,7 +328,8 @@ impl Dispatch {
         let lease = self.leases.next_look();
         let retry = self.retries.first().map(|(at, ..)| *at);
         let isolation = self.isolations.first().map(|(until, _)| *until);
-        let others = [lease, retry, isolation, self.sweeps.next_deadline(), self.retention.next_deadline()];
+        let skip = self.skips.first().map(|(until, _)| *until);
+        let others = [lease, retry, isolation, skip, self.sweeps.next_deadline(), self.retention.next_deadline()];
         others.into_iter().flatten().min()
     }
 
@@ -419,6 +425,7 @@ impl Dispatch {
         }
         self.readers.check_invariants(state);
         self.check_isolations(state);
+        self.check_skips();
         for (key, subscription) in &self.closed {
             assert!(!subscription.is_detached(), "detached leases need nobody");
             assert!(!subscription.leases.is_empty(), "closed subscription {key:?} still holds something");

@@ -19,6 +19,10 @@ impl Offers {
         self.first
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = Offer> {
+        self.first.into_iter().chain(self.others.iter().copied())
+    }
+
     pub(super) fn contains(&self, offer: Offer) -> bool {
         self.first == Some(offer) || self.others.contains(&offer)
     }

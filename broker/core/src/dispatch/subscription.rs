@@ -60,6 +60,10 @@ pub(crate) struct Subscription {
     pub(crate) pull: Option<Pull>,
     /// Nothing but a suspect goes to it.
     pub(crate) reserved: bool,
+    /// Messages were recalled from it, and it has settled none since.
+    pub(crate) is_stalled: bool,
+    /// Until then it gets no messages while it is stalled.
+    pub(crate) skipped_until: Option<Millis>,
 }
 
 impl Subscription {
@@ -76,6 +80,8 @@ impl Subscription {
             silent: false,
             pull: None,
             reserved: false,
+            is_stalled: false,
+            skipped_until: None,
         }
     }
 
@@ -84,7 +90,7 @@ impl Subscription {
     }
 
     pub(crate) fn has_credit(&self) -> bool {
-        !self.reserved && self.is_able()
+        !self.reserved && !self.is_skipped() && self.is_able()
     }
 
     /// Whether it would get something if it had no leases.
@@ -177,6 +183,7 @@ impl Dispatch {
 
     pub(super) fn close(&mut self, key: SubscriptionKey) -> Option<Subscription> {
         self.unreserve_consumer(key);
+        self.forget_skip(key);
         let subscription = self.subscriptions.remove(&key)?;
         self.silent.remove(&key);
         if let Some(run) = self.groups.get_mut(&subscription.group) {

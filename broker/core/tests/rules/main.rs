@@ -13,6 +13,7 @@
 //! | `why a`, `why key k`, `why` | what is in the way of a message, of a key, of the group |
 //! | `behind` | for how long the oldest message of the group waits that no consumer has |
 //! | `ack a`, `nack a`, `nack a 5s`, `reject a WORDS`, `release a`, `extend a 9s` | for the newest lease of a; `ack a@1` for its first; `ack a by 9`: by connection 9 |
+//! | `waiting b c` | the consumer of b and c says that it has not begun them |
 //! | `lost ack a` | the ack is not durable yet; only a `crash` can follow |
 //! | `+31s` | the clock moves, and dispatch is told |
 //! | `heard`, `close`, `drop` | the newest consumer shows a sign of life, says goodbye, vanishes |
@@ -41,6 +42,27 @@ fn a_message_goes_to_one_consumer_of_each_group() {
 fn an_expired_lease_redelivers_at_once_and_counts() {
     check("publish a; lease 30s; +31s; lease 30s", "deliver a #1; deliver a #2");
     check("publish a; lease 30s; +29s; extend a 30s; +29s; lease 30s; +2s", "deliver a #1; deliver a #2");
+}
+
+#[test]
+fn a_recalled_message_keeps_its_place_among_those_of_its_key() {
+    check(
+        "publish a b/k c/k; lease 30s; lease 30s; waiting b; release b; ack b",
+        "deliver a #1; deliver b #1; recall b; deliver b #1; deliver c #1",
+    );
+}
+
+#[test]
+fn a_consumer_gets_nothing_after_a_recall_until_it_settles_or_a_lease_has_passed() {
+    let recalled = "publish a b; lease 30s; lease 60s x1; waiting b; release b; publish c; depth";
+    let seen = "deliver a #1; deliver b #1; recall b; deliver b #1; depth 3; deliver c #1";
+    check(&format!("{recalled}; ack a"), seen);
+    check(&format!("{recalled}; extend a 60s; +30s"), seen);
+}
+
+#[test]
+fn consumers_that_begin_nothing_do_not_pass_a_message_back_and_forth() {
+    check("publish a; lease 30s; lease 30s; waiting a; release a; +2s; waiting a", "deliver a #1; recall a; deliver a #1");
 }
 
 #[test]

@@ -132,6 +132,13 @@ impl Scenario {
                 let by = millis(by);
                 self.settle(lease, |dispatch, _, now, session, id| dispatch.extend(now, session, id, by).map(|()| None));
             }
+            ["waiting", names @ ..] => {
+                let waiting: Vec<_> = names.iter().map(|name| self.lease(name)).collect();
+                let ids: Vec<_> = waiting.iter().map(|lease| lease.id).collect();
+                let recalled = self.dispatch.recall(self.now, waiting[0].session, &ids);
+                let recalled = waiting.iter().filter(|lease| recalled.contains(&lease.id));
+                self.seen.extend(recalled.map(|lease| format!("recall {}", lease.name)));
+            }
             ["why"] => self.explain("g", |dispatch, state, now, key| dispatch.explain_group(state, now, key)),
             ["why", "key", name] => {
                 let hash = key_hash(name);

@@ -230,7 +230,8 @@ fn consumers_text(consumers: &Consumers) -> String {
     let plural = |count: u64, one: &str, many: &str| if count == 1 { format!("1 {one}") } else { format!("{count} {many}") };
     let held = plural(consumers.in_flight, "unsettled message", "unsettled messages");
     let mut text = format!("{} holding {held}", plural(consumers.all.into(), "consumer", "consumers"));
-    for (count, what) in [(consumers.paused, "paused"), (consumers.silent, "silent"), (consumers.reserved, "kept for a suspect")] {
+    let Consumers { paused, silent, reserved, stalled, .. } = *consumers;
+    for (count, what) in [(paused, "paused"), (silent, "silent"), (reserved, "kept for a suspect"), (stalled, "busy with a long message")] {
         if count > 0 {
             text.push_str(&format!(", {count} {what}"));
         }

@@ -7,6 +7,7 @@ use qwerq_core::SessionId;
 use rustc_hash::FxHashMap;
 
 use crate::session::{Caller, Outbox};
+use crate::shard::delivery::transit::Transit;
 
 /// A turn that answers at most so many connections writes to them itself. For more, their writers work beside the next turn.
 const DIRECT_MAX: usize = 2;
@@ -24,6 +25,7 @@ pub(in crate::shard) struct Session {
     pub(in crate::shard) holding: bool,
     /// Answers to it that wait for batches under way.
     pub(in crate::shard) awaited: usize,
+    pub(in crate::shard) transit: Transit,
 }
 
 /// The connections.
@@ -41,7 +43,8 @@ impl Sessions {
     }
 
     pub(in crate::shard) fn open(&mut self, id: SessionId, outbox: Arc<Outbox>, caller: Arc<Caller>, client: String, schema_events: bool) {
-        self.all.insert(id, Session { outbox, caller, client, schema_events, touched: false, holding: false, awaited: 0 });
+        let transit = Transit::default();
+        self.all.insert(id, Session { outbox, caller, client, schema_events, touched: false, holding: false, awaited: 0, transit });
     }
 
     pub(in crate::shard) fn get(&self, id: SessionId) -> Option<&Session> {

@@ -1,9 +1,10 @@
 //! Subscriptions and leases: CONSUME, CREDIT, UNSUBSCRIBE and settlements. The core's dispatch decides who gets which message. Pulls are in
 //! `fetch.rs`, subscriptions without a group in `read.rs`.
 
+use bytes::Bytes;
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
 use qwerq_core::options::Mode;
-use qwerq_core::{QueueId, SubscriptionKey};
+use qwerq_core::{LeaseId, Millis, QueueId, SessionId, SubscriptionKey};
 use qwerq_proto::wire::{self, Role};
 use qwerq_proto::{ErrorCode, Opcode, encode_frame};
 
@@ -118,7 +119,7 @@ impl Shard {
         Ok(Ok((GroupKey { queue: id, group: group.id }, false)))
     }
 
-    pub(in crate::shard) fn credit(&mut self, session: qwerq_core::SessionId, credit: &wire::Credit) {
+    pub(in crate::shard) fn credit(&mut self, session: SessionId, credit: &wire::Credit) {
         let key = SubscriptionKey { session, number: credit.subscription.into() };
         let bounds =
             Bounds { messages: credit.prefetch.min(PREFETCH_MAX), bytes: or_default(credit.prefetch_bytes, PREFETCH_BYTES_DEFAULT) };
@@ -140,6 +141,7 @@ impl Shard {
     /// ACK, NACK, REJECT, RELEASE and EXTEND_VISIBILITY.
     pub(in crate::shard) fn settle(&mut self, asker: Asker, opcode: Opcode, settle: &wire::Settle) {
         let now = self.clock.now();
+        self.leases_named(now, asker.session, &settle.lease_ids);
         let mut refused = Vec::new();
         let mut settled = 0;
         for (index, bytes) in settle.lease_ids.iter().enumerate() {
@@ -173,11 +175,22 @@ impl Shard {
         match opcode {
             Opcode::Ack => self.parts.metrics.acked.add(u64::from(settled)),
             Opcode::Nack => self.parts.metrics.nacked.add(u64::from(settled)),
+            Opcode::ExtendVisibility if settle.waiting => self.recall(now, asker.session, &settle.lease_ids),
             _ => {}
         }
         if settle.confirm {
             let opcode = if opcode == Opcode::ExtendVisibility { Opcode::ExtendVisibilityAck } else { Opcode::Settled };
             self.replies.push(reply::frame(asker, opcode, &wire::Settled { settled, refused }));
+        }
+    }
+
+    /// Asks a client for messages that wait in it, if another consumer is idle.
+    fn recall(&mut self, now: Millis, session: SessionId, waiting: &[Bytes]) {
+        let waiting: Vec<_> = waiting.iter().filter_map(|bytes| LeaseId::from_bytes(bytes)).collect();
+        let recalled = self.dispatch.recall(now, session, &waiting);
+        if !recalled.is_empty() {
+            let recall = wire::Recall { lease_ids: recalled.iter().map(|id| Bytes::copy_from_slice(&id.to_bytes())).collect() };
+            self.send(session, |out| encode_frame(out, Opcode::Recall, None, &recall));
         }
     }
 

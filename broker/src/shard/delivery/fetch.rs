@@ -13,7 +13,7 @@ use crate::limits::ALLOWANCE_BYTES;
 use crate::session::Asker;
 
 use super::consume::{check_wishes, or_default};
-use super::put_delivered;
+use super::{Deliveries, put_delivered};
 use crate::shard::admin::clients::MadeFor;
 use crate::shard::connections::reply::{self, Reply};
 use crate::shard::{Fault, Shard};
@@ -54,7 +54,7 @@ struct Waiting {
     asker: Asker,
     until: Millis,
     /// What this turn's deliveries have brought it, as a FETCHED.
-    fetched: Vec<u8>,
+    fetched: Deliveries,
 }
 
 /// The fetches that wait.
@@ -96,7 +96,7 @@ impl Fetches {
     }
 
     fn wait(&mut self, key: SubscriptionKey, asker: Asker, until: Millis) {
-        self.waiting.insert(key, Waiting { asker, until, fetched: Vec::new() });
+        self.waiting.insert(key, Waiting { asker, until, fetched: Deliveries::default() });
         self.deadlines.insert((until, key));
     }
 
@@ -109,11 +109,16 @@ impl Fetches {
     /// Adds a delivery to the answer of a fetch that waits.
     pub(super) fn put(&mut self, delivery: &Delivery, stored: &[u8]) {
         let waiting = self.waiting.get_mut(&delivery.subscription).expect("an open pull is a fetch that waits");
-        if waiting.fetched.is_empty() {
+        if waiting.fetched.leases.is_empty() {
             self.filled.push(delivery.subscription);
         }
-        put_delivered(&mut waiting.fetched, FETCHED_MESSAGES, delivery, stored);
+        put_fetched(&mut waiting.fetched, delivery, stored);
     }
+}
+
+fn put_fetched(fetched: &mut Deliveries, delivery: &Delivery, stored: &[u8]) {
+    put_delivered(&mut fetched.bytes, FETCHED_MESSAGES, delivery, stored);
+    fetched.leases.push(delivery.lease_id.counter);
 }
 
 impl Shard {
@@ -198,31 +203,32 @@ impl Shard {
             self.fetches.wait(key, *asker, until.unwrap_or(now + BEHIND_WAIT_MS));
             return Ok(());
         }
-        let mut fetched = Vec::new();
+        let mut fetched = Deliveries::default();
         let mut messages = 0;
         while let Some(delivery) = self.dispatch.pull(&self.state, now, key) {
-            let put = |stored: &[u8]| put_delivered(&mut fetched, FETCHED_MESSAGES, &delivery, stored);
+            let put = |stored: &[u8]| put_fetched(&mut fetched, &delivery, stored);
             messages += u64::from(self.payloads.with(delivery.queue, delivery.seq, put)?.is_some());
         }
         self.parts.metrics.consumed.add(messages);
-        self.large_replies.made(fetched.len());
+        self.large_replies.made(fetched.bytes.len());
         match until {
             Some(until) if messages == 0 => self.fetches.wait(key, *asker, *until),
-            _ => self.end_fetch(key, *asker, &fetched),
+            _ => self.end_fetch(now, key, *asker, &fetched),
         }
         Ok(())
     }
 
-    fn end_fetch(&mut self, key: SubscriptionKey, asker: Asker, fetched: &[u8]) {
+    fn end_fetch(&mut self, now: Millis, key: SubscriptionKey, asker: Asker, fetched: &Deliveries) {
         self.dispatch.close_pull(key);
-        self.send(asker.session, |out| encode_payload_frame(out, Opcode::Fetched, asker.request_id, fetched));
+        self.send(asker.session, |out| encode_payload_frame(out, Opcode::Fetched, asker.request_id, &fetched.bytes));
+        self.track(now, asker.session, fetched);
     }
 
     /// Answers the fetches that this turn's deliveries have brought something.
-    pub(super) fn answer_fetches(&mut self) {
+    pub(super) fn answer_fetches(&mut self, now: Millis) {
         for key in std::mem::take(&mut self.fetches.filled) {
             if let Some(waiting) = self.fetches.take(key) {
-                self.end_fetch(key, waiting.asker, &waiting.fetched);
+                self.end_fetch(now, key, waiting.asker, &waiting.fetched);
             }
         }
     }
@@ -231,7 +237,7 @@ impl Shard {
     pub(in crate::shard) fn expire_fetches(&mut self, now: Millis) {
         while let Some(&(_, key)) = self.fetches.deadlines.first().filter(|(until, _)| *until <= now) {
             let waiting = self.fetches.take(key).expect("a deadline is a waiting fetch's");
-            self.end_fetch(key, waiting.asker, &[]);
+            self.end_fetch(now, key, waiting.asker, &Deliveries::default());
         }
     }
 

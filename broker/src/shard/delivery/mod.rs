@@ -1,16 +1,18 @@
 //! Deliveries: what dispatch hands out becomes MESSAGE frames. A stored message is copied into the frame as it is.
 //!
 //! The core's dispatch decides who gets which message. `consume.rs` has subscriptions and settlements, `fetch.rs` single requests for
-//! messages, `read.rs` subscriptions without a group, and `serve.rs` those of responders.
+//! messages, `read.rs` subscriptions without a group, and `serve.rs` those of responders. `transit.rs` keeps leases alive until their
+//! messages arrive.
 
 mod consume;
 pub(super) mod fetch;
 mod read;
 mod serve;
+pub(super) mod transit;
 
 use qwerq_core::dispatch::Reading;
 use qwerq_core::stored::{field_bytes, field_varint, varint, varint_len};
-use qwerq_core::{Delivery, QueueId, Seq, SubscriptionKey};
+use qwerq_core::{Delivery, Millis, QueueId, Seq, SubscriptionKey};
 use qwerq_proto::{LEASE_ID_BYTES, MAX_FRAME_BYTES, Opcode, encode_payload_frame, wire};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -36,12 +38,19 @@ const SPARE_FRAMES_MAX: usize = 64;
 /// The field of `Deliver` that messages are.
 const DELIVER_MESSAGES: u8 = 2;
 
+/// The payload of a MESSAGE or FETCHED frame, and the counters of the leases in it.
+#[derive(Default)]
+struct Deliveries {
+    bytes: Vec<u8>,
+    leases: Vec<u64>,
+}
+
 /// The MESSAGE frames that a turn collects, one for each subscription.
 #[derive(Default)]
 pub(super) struct DeliverFrames {
-    frames: FxHashMap<SubscriptionKey, Vec<u8>>,
+    frames: FxHashMap<SubscriptionKey, Deliveries>,
     order: Vec<SubscriptionKey>,
-    spare: Vec<Vec<u8>>,
+    spare: Vec<Deliveries>,
     /// Queues with a new subscription. They wait for no prefetch: a client that does not wait expects its first messages with CONSUME_ACK.
     pub(super) subscribed: FxHashSet<QueueId>,
     /// The last turn stopped at a limit, or found a damaged message. The next one follows at once.
@@ -60,9 +69,9 @@ impl Shard {
             delivered += 1;
             self.latencies.delivered(&delivery, now);
             self.activities.of(delivery.queue).delivered += 1;
-            delivered_bytes += self.put_delivery(&delivery)?;
+            delivered_bytes += self.put_delivery(now, &delivery)?;
         }
-        self.answer_fetches();
+        self.answer_fetches(now);
         let (mut read, mut read_bytes) = (0, 0);
         while read < READINGS_PER_TURN && read_bytes < BYTES_PER_TURN {
             let is_ready = &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
@@ -70,13 +79,13 @@ impl Shard {
             read += 1;
             self.activities.of(reading.queue).delivered += 1;
             let put = |frame: &mut Vec<u8>, stored: &[u8]| put_reading(frame, &reading, stored);
-            read_bytes += self.put_message(reading.subscription, reading.queue, reading.seq, put)?;
+            read_bytes += self.put_message(now, reading.subscription, (reading.queue, reading.seq), None, put)?;
         }
         self.parts.metrics.consumed.add((delivered + read) as u64);
         let order = std::mem::take(&mut self.frames.order);
         for key in &order {
             if let Some(frame) = self.frames.frames.remove(key) {
-                self.send_frame(*key, frame);
+                self.send_frame(now, *key, frame);
             }
         }
         self.frames.order = order;
@@ -88,7 +97,7 @@ impl Shard {
     }
 
     /// Returns the message's bytes; none for a fetch, whose answer is made whole.
-    fn put_delivery(&mut self, delivery: &Delivery) -> Result<usize, Fault> {
+    fn put_delivery(&mut self, now: Millis, delivery: &Delivery) -> Result<usize, Fault> {
         if self.traces.are_on() {
             let (traces, state) = (&mut self.traces, &self.state);
             let queue = || state.queue(delivery.queue).expect("a delivery comes from a queue").name.clone();
@@ -100,50 +109,56 @@ impl Shard {
             return Ok(0);
         }
         let put = |frame: &mut Vec<u8>, stored: &[u8]| put_delivered(frame, DELIVER_MESSAGES, delivery, stored);
-        self.put_message(delivery.subscription, delivery.queue, delivery.seq, put)
+        self.put_message(now, delivery.subscription, (delivery.queue, delivery.seq), Some(delivery.lease_id.counter), put)
     }
 
     /// Adds a message to a subscription's frame, and sends the frame when it is large. Returns the message's bytes.
     fn put_message(
         &mut self,
+        now: Millis,
         key: SubscriptionKey,
-        queue: QueueId,
-        seq: Seq,
+        (queue, seq): (QueueId, Seq),
+        lease: Option<u64>,
         put: impl FnOnce(&mut Vec<u8>, &[u8]),
     ) -> Result<usize, Fault> {
         let frames = &mut self.frames;
         let frame = frames.frames.entry(key).or_insert_with(|| {
             frames.order.push(key);
             let mut frame = frames.spare.pop().unwrap_or_default();
-            begin_frame(&mut frame, key);
+            begin_frame(&mut frame.bytes, key);
             frame
         });
-        let before = frame.len();
-        self.payloads.with(queue, seq, |stored| put(frame, stored))?;
-        let bytes = frame.len() - before;
-        if frame.len() >= DELIVER_BYTES {
+        let before = frame.bytes.len();
+        self.payloads.with(queue, seq, |stored| put(&mut frame.bytes, stored))?;
+        frame.leases.extend(lease);
+        let bytes = frame.bytes.len() - before;
+        if frame.bytes.len() >= DELIVER_BYTES {
             let mut frame = std::mem::take(frame);
             // A message that is too large to share a frame gets the next one.
-            let alone = if frame.len() > MAX_FRAME_BYTES as usize { frame.split_off(before) } else { Vec::new() };
-            self.send_frame(key, frame);
+            let is_alone = frame.bytes.len() > MAX_FRAME_BYTES as usize;
+            let (alone, its_lease) = if is_alone { (frame.bytes.split_off(before), frame.leases.pop()) } else { (Vec::new(), None) };
+            self.send_frame(now, key, frame);
             let mut next = self.frames.spare.pop().unwrap_or_default();
-            begin_frame(&mut next, key);
-            next.extend_from_slice(&alone);
+            begin_frame(&mut next.bytes, key);
+            next.bytes.extend_from_slice(&alone);
+            next.leases.extend(its_lease);
             self.frames.frames.insert(key, next);
         }
         Ok(bytes)
     }
 
-    fn send_frame(&mut self, key: SubscriptionKey, mut frame: Vec<u8>) {
+    fn send_frame(&mut self, now: Millis, key: SubscriptionKey, mut frame: Deliveries) {
         // A frame that was just begun names the subscription only.
-        if frame.len() > 1 + varint_len(key.number) {
-            let unread = self.send(key.session, |out| encode_payload_frame(out, Opcode::Message, None, &frame));
+        if frame.bytes.len() > 1 + varint_len(key.number) {
+            let unread = self.send(key.session, |out| encode_payload_frame(out, Opcode::Message, None, &frame.bytes));
+            self.track(now, key.session, &frame);
             if unread > ALLOWANCE_BYTES {
                 self.hold_back(key.session);
             }
         }
-        if frame.capacity() <= 2 * DELIVER_BYTES && self.frames.spare.len() < SPARE_FRAMES_MAX {
-            frame.clear();
+        if frame.bytes.capacity() <= 2 * DELIVER_BYTES && self.frames.spare.len() < SPARE_FRAMES_MAX {
+            frame.bytes.clear();
+            frame.leases.clear();
             self.frames.spare.push(frame);
         }
     }

@@ -35,6 +35,7 @@ use super::connections::large_replies::LargeReplies;
 use super::connections::sessions::Sessions;
 use super::delivery::DeliverFrames;
 use super::delivery::fetch::Fetches;
+use super::delivery::transit::Transits;
 use super::fault::Fault;
 use super::monitoring::activity::Activities;
 use super::monitoring::latencies::Latencies;
@@ -241,6 +242,7 @@ impl Shard {
             replies: Vec::new(),
             admin: AdminState::default(),
             frames: DeliverFrames::default(),
+            transits: Transits::default(),
             fetches: Fetches::default(),
             large_replies: LargeReplies::default(),
             firsts: Vec::new(),

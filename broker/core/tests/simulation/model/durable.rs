@@ -138,7 +138,7 @@ impl Model {
                 }
             }
         }
-        self.leases.retain(|lease| lease.group != key || !settle.seqs.contains(&lease.seq));
+        self.end_leases(|lease| lease.group == key && settle.seqs.contains(&lease.seq));
         self.remove_settled(settle.queue, settle.seqs.clone());
         Applied::Settled(settle.clone())
     }
@@ -146,9 +146,12 @@ impl Model {
     fn attempt_ended(&mut self, now: Millis, attempt: &AttemptEnded) -> Applied {
         let key = GroupKey { queue: attempt.queue, group: attempt.group };
         let Some(queue) = self.queues.get_mut(&attempt.queue) else { return Applied::Nothing };
-        let Some(group) = queue.groups.get_mut(&attempt.group) else { return Applied::Nothing };
+        if !queue.groups.contains_key(&attempt.group) {
+            return Applied::Nothing;
+        }
+        self.end_leases(|lease| lease.group == key && attempt.ended.iter().any(|ended| ended.seq == lease.seq));
+        let group = self.queues.get_mut(&attempt.queue).unwrap().groups.get_mut(&attempt.group).unwrap();
         for ended in &attempt.ended {
-            self.leases.retain(|lease| (lease.group, lease.seq) != (key, ended.seq));
             if group.settled.contains(&ended.seq) {
                 continue;
             }

@@ -16,7 +16,7 @@ pub(crate) struct Lease {
     pub(crate) seq: Seq,
     /// Whose it is; nobody's: whoever has the id may settle it.
     pub(crate) owner: Option<SessionId>,
-    pub(super) serial: u64,
+    pub(crate) serial: u64,
     pub(super) visibility_timeout_ms: u64,
     pub(super) deadline: Millis,
     pub(super) attempt: u32,
@@ -118,6 +118,12 @@ impl Model {
             self.leases.retain(|lease| lease.id != id);
         }
         found
+    }
+
+    /// A lease whose message is in transit begins anew. It never gets shorter by that.
+    pub(crate) fn renew(&mut self, now: Millis, counter: u64) -> bool {
+        let lease = self.leases.iter_mut().find(|lease| lease.id.counter == counter && !lease.settling);
+        lease.map(|lease| lease.deadline = lease.deadline.max(now + lease.visibility_timeout_ms)).is_some()
     }
 
     pub(crate) fn extend(&mut self, now: Millis, session: SessionId, id: LeaseId, visibility_timeout_ms: u64) -> bool {

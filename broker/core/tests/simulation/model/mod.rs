@@ -15,6 +15,7 @@ mod ledger;
 mod moves;
 mod queue;
 mod reader;
+mod recall;
 mod retention;
 mod subscription;
 mod suspect;

@@ -86,7 +86,7 @@ impl Model {
         if !group.settle(seq) {
             return false;
         }
-        self.leases.retain(|lease| lease.group != key || lease.seq != seq);
+        self.end_leases(|lease| lease.group == key && lease.seq == seq);
         self.remove_settled(key.queue, vec![seq]);
         true
     }
@@ -98,7 +98,7 @@ impl Model {
         for group in queue.groups.values_mut() {
             group.settle(seq);
         }
-        self.leases.retain(|lease| lease.group.queue != id || lease.seq != seq);
+        self.end_leases(|lease| lease.group.queue == id && lease.seq == seq);
         self.removed.push((id, Space::Live, seq));
         Some(stored)
     }
@@ -188,8 +188,8 @@ impl Model {
             queue.keys.retain(|known| known.seq.is_none_or(|seq| seq >= to || !stored.contains_key(&seq)));
         }
         let key = GroupKey { queue: id, group };
-        self.leases.retain(|lease| lease.group != key);
         let stored = queue.stored.keys().copied().collect();
+        self.end_leases(|lease| lease.group == key);
         self.remove_settled(id, stored);
         Applied::Sought(id, group)
     }
@@ -202,8 +202,8 @@ impl Model {
         settling.missed.clear();
         queue.stored.range(..to).for_each(|(_, stored)| self.ledger.let_go(stored.message));
         let key = GroupKey { queue: id, group };
-        self.leases.retain(|lease| lease.group != key || lease.seq >= to);
         let stored = queue.stored.keys().copied().collect();
+        self.end_leases(|lease| lease.group == key && lease.seq < to);
         self.remove_settled(id, stored);
         Applied::SettledThrough(id, group)
     }

@@ -13,13 +13,17 @@ pub(crate) struct Subscription {
     pub(crate) serial: u64,
     pub(crate) group: GroupKey,
     pub(crate) bounds: Bounds,
-    concurrency: u32,
+    pub(super) concurrency: u32,
     pub(crate) visibility_timeout_ms: u64,
     pub(crate) open: bool,
     /// It is answered once, in one frame.
     pub(crate) pull: Option<Pull>,
     /// A lease expired; nothing more until the connection shows a sign of life.
     pub(crate) silent: bool,
+    /// Messages were recalled from it, and it has settled none since.
+    pub(super) stalled: bool,
+    /// Until then it gets nothing while it is stalled.
+    pub(super) skipped_until: Option<Millis>,
 }
 
 /// How a subscription differs that takes what is there.
@@ -69,8 +73,20 @@ impl Model {
         let serial = self.next_serial;
         self.next_serial += 1;
         let Subscribe { group, bounds, concurrency, visibility_timeout_ms } = *subscribe;
-        let (open, silent) = (true, false);
-        self.subscriptions.push(Subscription { key, serial, group, bounds, concurrency, visibility_timeout_ms, open, pull, silent });
+        let (open, silent, stalled, skipped_until) = (true, false, false, None);
+        self.subscriptions.push(Subscription {
+            key,
+            serial,
+            group,
+            bounds,
+            concurrency,
+            visibility_timeout_ms,
+            open,
+            pull,
+            silent,
+            stalled,
+            skipped_until,
+        });
         self.use_changed(group);
         let may_be_full = self.subscriptions.last().unwrap().may_be_full();
         self.queues.get_mut(&group.queue).unwrap().groups.get_mut(&group.group).unwrap().blurred |= may_be_full;
@@ -138,6 +154,7 @@ impl Model {
         let (messages, bytes) = self.held(subscription);
         subscription.open
             && !subscription.silent
+            && !(subscription.stalled && subscription.skipped_until.is_some())
             && !self.leases.iter().any(|lease| lease.serial == subscription.serial && lease.alone)
             && messages < subscription.bounds.messages
             && bytes < subscription.bounds.bytes

@@ -14,6 +14,9 @@ impl Model {
         for group in self.queues.values_mut().flat_map(|queue| queue.groups.values_mut()) {
             group.waiting.retain(|seq| group.attempts[seq].not_before > now);
         }
+        for subscription in &mut self.subscriptions {
+            subscription.skipped_until.take_if(|until| *until <= now);
+        }
         let mut expected = self.expire_leases(now);
         expected.extend(self.expire_messages(now));
         expected.extend(self.end_idle_groups(now));
@@ -111,7 +114,8 @@ impl Model {
         });
         let expiring = self.expiring().into_iter().map(|(.., at)| at);
         let aged = self.queues.keys().filter_map(|id| self.next_age(*id));
-        leases.chain(retries).chain(idle).chain(expiring).chain(aged).min()
+        let skips = self.subscriptions.iter().filter(|subscription| subscription.open).filter_map(|open| open.skipped_until);
+        leases.chain(skips).chain(retries).chain(idle).chain(expiring).chain(aged).min()
     }
 
     /// When the next delayed message falls due.

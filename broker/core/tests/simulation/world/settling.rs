@@ -23,7 +23,7 @@ impl World {
             3 => id.epoch += 1,
             _ => {}
         }
-        match self.dice.below(20) {
+        match self.dice.below(24) {
             0..9 if self.large => {
                 let mine: Vec<_> = ids.into_iter().filter(|(owner, _)| *owner == session).collect();
                 let spare = self.dice.within(2, 9);
@@ -37,7 +37,9 @@ impl World {
             9..14 => self.nack(session, id),
             14..16 => self.reject(session, id),
             16..18 => self.release(session, id),
-            _ => self.extend(session, id),
+            18..20 => self.extend(session, id),
+            20 => self.renew_in_transit(id.counter),
+            _ => self.say_waiting(session, id),
         }
     }
 
@@ -95,6 +97,33 @@ impl World {
         let expected = self.model.extend(self.now, session, id, length);
         self.stale_or(given.map(|()| None), expected.then_some(None));
         self.covered.extended += u64::from(expected);
+    }
+
+    fn renew_in_transit(&mut self, counter: u64) {
+        say!(self, "lease {counter} is in transit");
+        let is_running = self.model.renew(self.now, counter);
+        assert_eq!(self.dispatch.is_running(counter), is_running, "whether lease {counter} runs");
+        self.dispatch.renew(self.now, counter);
+        self.covered.renewed_in_transit += u64::from(is_running);
+    }
+
+    /// A client says that this message waits, with the later ones of its subscription. It releases most of what is recalled.
+    fn say_waiting(&mut self, session: SessionId, id: LeaseId) {
+        let serial = self.model.leases.iter().find(|lease| lease.id == id).map(|lease| lease.serial);
+        let later = self.model.leases.iter().filter(|lease| Some(lease.serial) == serial && lease.id.counter > id.counter);
+        let waiting: Vec<_> = [id].into_iter().chain(later.map(|lease| lease.id)).collect();
+        let holder = self.model.subscriptions.iter().find(|holder| Some(holder.serial) == serial && holder.key.session == session);
+        let expected = holder.map_or(Some(Vec::new()), |holder| self.model.must_recall(self.now, holder, &waiting));
+        let given = self.dispatch.recall(self.now, session, &waiting);
+        say!(self, "in {session:?} wait {waiting:?}: {given:?} are recalled");
+        assert!(expected.as_ref().is_none_or(|expected| *expected == given), "the rules recall {expected:?}");
+        self.model.recalled(self.now, session, &given);
+        for id in given {
+            self.covered.recalled += 1;
+            if !self.dice.one_in(5) {
+                self.release(session, id);
+            }
+        }
     }
 
     /// The broker takes a lease if and only if the model does, and proposes the same.

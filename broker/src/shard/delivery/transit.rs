@@ -1,0 +1,142 @@
+//! Deliveries in transit: their leases begin anew as long as the connection makes progress towards them.
+//!
+//! There are two signs of progress. The peer's TCP acknowledges more bytes, which covers the outbox and the send buffer. Or the client names
+//! a lease of a frame for the first time, which also covers the buffers of proxies. Without progress a lease expires as usual. The reasons are
+//! in docs/adr/0037-leases-of-messages-that-no-handler-has.md.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use qwerq_core::{Dispatch, LeaseId, Millis, SessionId};
+
+use super::Deliveries;
+use crate::shard::Shard;
+
+/// How often the shard checks the progress of a connection that has deliveries in transit.
+const CHECK_MS: Millis = 100;
+
+/// Bytes of deliveries that a connection gets before the shard follows them. Any link carries so few in time.
+const UNTRACKED_BYTES_MAX: usize = 16 << 10;
+
+/// The connections whose progress is to be checked.
+#[derive(Default)]
+pub(in crate::shard) struct Transits {
+    sessions: Vec<SessionId>,
+    /// When; `None`: there are none.
+    pub(in crate::shard) next_check: Option<Millis>,
+}
+
+/// The deliveries of one connection that its client may not have yet.
+#[derive(Default)]
+pub(in crate::shard) struct Transit {
+    /// In the order in which they were sent.
+    frames: VecDeque<Frame>,
+    untracked_bytes: usize,
+    /// What the peer had received at the last check, counted like [`Frame::end`].
+    received: u64,
+    /// The client has named a lease of a further frame since the last check.
+    has_advanced: bool,
+    /// The connection is in [`Transits`].
+    is_listed: bool,
+}
+
+/// A MESSAGE or FETCHED frame.
+struct Frame {
+    /// Where it ends among all bytes of its outbox.
+    end: u64,
+    /// The counters of its leases, ascending. A check removes those that have ended.
+    leases: Vec<u64>,
+    /// The highest counter that it had.
+    last: u64,
+    /// When its leases last began.
+    begun: Millis,
+}
+
+impl Transits {
+    fn list(&mut self, now: Millis, session: SessionId, transit: &mut Transit) {
+        if !std::mem::replace(&mut transit.is_listed, true) {
+            self.sessions.push(session);
+            self.next_check.get_or_insert(now + CHECK_MS);
+        }
+    }
+}
+
+impl Transit {
+    /// Renews the leases that the connection has come closer to. Says whether it must be checked again.
+    fn check(&mut self, dispatch: &mut Dispatch, now: Millis, received: u64) -> bool {
+        let (before, has_advanced) = (self.received, std::mem::take(&mut self.has_advanced));
+        self.received = before.max(received);
+        self.frames.retain_mut(|frame| {
+            frame.leases.retain(|counter| dispatch.is_running(*counter));
+            if has_advanced || (received > before && frame.end > before) {
+                frame.renew(dispatch, now);
+            }
+            !frame.leases.is_empty()
+        });
+        self.is_listed = self.frames.back().is_some_and(|frame| frame.end > self.received);
+        self.is_listed
+    }
+
+    /// The client has the lease with this counter, and so all frames before it.
+    fn arrived(&mut self, dispatch: &mut Dispatch, now: Millis, counter: u64) {
+        while let Some(mut frame) = self.frames.pop_front_if(|frame| frame.last <= counter || frame.leases.binary_search(&counter).is_ok())
+        {
+            self.has_advanced = true;
+            // On a fast link this is never true, so a message costs no renewal.
+            if now >= frame.begun + CHECK_MS {
+                frame.renew(dispatch, now);
+            }
+        }
+        self.has_advanced &= !self.frames.is_empty();
+    }
+}
+
+impl Frame {
+    fn renew(&mut self, dispatch: &mut Dispatch, now: Millis) {
+        self.leases.iter().for_each(|counter| dispatch.renew(now, *counter));
+        self.begun = now;
+    }
+}
+
+impl Shard {
+    /// Takes note of a frame that was just appended to an outbox.
+    pub(super) fn track(&mut self, now: Millis, id: SessionId, deliveries: &Deliveries) {
+        let (bytes, leases) = (deliveries.bytes.len(), &deliveries.leases);
+        let (Some(&last), Some(session)) = (leases.last(), self.sessions.get_mut(id)) else { return };
+        let transit = &mut session.transit;
+        if transit.frames.is_empty() && transit.untracked_bytes + bytes <= UNTRACKED_BYTES_MAX {
+            transit.untracked_bytes += bytes;
+            return;
+        }
+        transit.untracked_bytes = 0;
+        transit.frames.push_back(Frame { end: session.outbox.appended(), leases: leases.clone(), last, begun: now });
+        self.transits.list(now, id, transit);
+    }
+
+    /// Takes note that a client has named these leases. Call it before they are extended, so that the client's own length holds.
+    pub(super) fn leases_named(&mut self, now: Millis, id: SessionId, lease_ids: &[Bytes]) {
+        let Some(transit) = self.sessions.get_mut(id).map(|session| &mut session.transit).filter(|transit| !transit.frames.is_empty())
+        else {
+            return;
+        };
+        let Some(newest) = lease_ids.iter().filter_map(|bytes| LeaseId::from_bytes(bytes)).max_by_key(|id| id.counter) else { return };
+        // A lease of an earlier run of the broker says nothing about this connection.
+        if self.dispatch.queue_of(newest).is_some() {
+            transit.arrived(&mut self.dispatch, now, newest.counter);
+        }
+        if transit.has_advanced {
+            self.transits.list(now, id, transit);
+        }
+    }
+
+    /// Checks the progress of the connections, if that is due.
+    pub(in crate::shard) fn check_transits(&mut self, now: Millis) {
+        if self.transits.next_check.is_none_or(|at| now < at) {
+            return;
+        }
+        self.transits.sessions.retain(|id| {
+            self.sessions.get_mut(*id).is_some_and(|session| session.transit.check(&mut self.dispatch, now, session.outbox.received()))
+        });
+        self.transits.next_check = (!self.transits.sessions.is_empty()).then_some(now + CHECK_MS);
+    }
+}
