@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn consumers_are_counted_in_words() {
-        let consumers = Consumers { all: 2, silent: 1, paused: 0, reserved: 0, in_flight: 1 };
+        let consumers = Consumers { all: 2, silent: 1, paused: 0, reserved: 0, stalled: 0, in_flight: 1 };
         assert_eq!(consumers_text(&consumers), "2 consumers holding 1 unsettled message, 1 silent");
     }
 }
