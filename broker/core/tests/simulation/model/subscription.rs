@@ -152,9 +152,10 @@ impl Model {
     /// Whether a subscription takes a message.
     pub(super) fn may_take(&self, subscription: &Subscription) -> bool {
         let (messages, bytes) = self.held(subscription);
+        let is_skipped = subscription.stalled && subscription.skipped_until.is_some();
         subscription.open
             && !subscription.silent
-            && !(subscription.stalled && subscription.skipped_until.is_some())
+            && !is_skipped
             && !self.leases.iter().any(|lease| lease.serial == subscription.serial && lease.alone)
             && messages < subscription.bounds.messages
             && bytes < subscription.bounds.bytes
