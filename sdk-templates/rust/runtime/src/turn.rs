@@ -48,8 +48,8 @@ impl Turns {
     }
 }
 
-/// Waits until one of `at_once` handlers may begin. Cancel safe.
-pub(crate) async fn before_handler(shared: &Arc<Shared>, at_once: u32) {
+/// Waits until one of `at_once` handlers may begin, and gives that time. Cancel safe.
+pub(crate) async fn before_handler(shared: &Arc<Shared>, at_once: u32) -> Instant {
     let turns = &shared.turns;
     loop {
         let (ended, is_running) = {
@@ -59,7 +59,7 @@ pub(crate) async fn before_handler(shared: &Arc<Shared>, at_once: u32) {
                 state.last = now;
             }
             if now.duration_since(state.last) < INTERVAL * (1 + at_once / HANDLERS_PER_INTERVAL) {
-                return;
+                return now;
             }
             (turns.ended.notified(), std::mem::replace(&mut state.is_running, true))
         };

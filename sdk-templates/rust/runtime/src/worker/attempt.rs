@@ -86,9 +86,9 @@ fn not_decoded(worker: &Worker, error: &prost::DecodeError) -> Failure {
 
 /// Runs an attempt and settles the message. When the future is dropped after the handler has begun, the attempt counts as failed.
 pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
-    turn::before_handler(&shared, worker.at_once()).await;
+    let now = turn::before_handler(&shared, worker.at_once()).await;
     // A signal may have come in that turn.
-    if ctx.is_stopping() || !ctx.begin() {
+    if ctx.is_stopping() || !ctx.begin(now) {
         ctx.settle(Settlement::Release);
         return;
     }

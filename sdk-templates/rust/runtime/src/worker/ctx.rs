@@ -171,9 +171,9 @@ impl Ctx {
     }
 
     /// The handler is about to begin. Says whether it may: the lease may have ended while the message waited.
-    pub(crate) fn begin(&self) -> bool {
+    pub(crate) fn begin(&self, now: Instant) -> bool {
         let is_held = self.attempt.lease.lock().as_mut().is_none_or(|lease| lease.take(Taken::Alone));
-        is_held && self.attempt.begun_at.set(Instant::now()).is_ok()
+        is_held && self.attempt.begun_at.set(now).is_ok()
     }
 
     pub(crate) fn begun_at(&self) -> Option<Instant> {

@@ -3,6 +3,7 @@
 //! The limits are kept here and not in the tasks, because a handler that blocks its thread cannot look at a timer. One timer serves all.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, Hasher};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +27,7 @@ pub(crate) struct Handlers {
     shared: Arc<Shared>,
     tasks: JoinSet<()>,
     /// The handlers that take a place of `concurrency`.
-    running: HashMap<Id, Handler>,
+    running: HashMap<Id, Handler, BuildHasherDefault<IdHasher>>,
     /// The handlers that were cancelled and have not ended, and when each counts as stuck.
     cancelled: HashMap<Id, (Handler, Instant)>,
     /// No limit is reached before it.
@@ -38,10 +39,28 @@ struct Handler {
     task: AbortHandle,
 }
 
+/// The runtime numbers its tasks, so nobody can choose ids that collide. The default hasher would cost as much as a short handler.
+#[derive(Default)]
+struct IdHasher(u64);
+
+impl Hasher for IdHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|byte| self.write_u64((*byte).into()));
+    }
+
+    fn write_u64(&mut self, id: u64) {
+        self.0 = (self.0 ^ id).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
 impl Handlers {
     pub(crate) fn new(worker: Arc<Worker>, shared: Arc<Shared>) -> Handlers {
         let timer = Box::pin(tokio::time::sleep(YEAR));
-        Handlers { worker, shared, tasks: JoinSet::new(), running: HashMap::new(), cancelled: HashMap::new(), timer }
+        Handlers { worker, shared, tasks: JoinSet::new(), running: HashMap::default(), cancelled: HashMap::new(), timer }
     }
 
     pub(crate) fn has_room(&self) -> bool {
