@@ -251,10 +251,19 @@ impl Subscription {
         }
     }
 
+    /// The same, if there is a message that need not wait for anything.
+    pub(crate) fn try_next_waiting(&mut self) -> Option<Delivery> {
+        (self.ready.front()?.attempt <= 1).then(|| self.pop_now())
+    }
+
     async fn pop(&mut self) -> Delivery {
         if self.ready.front().is_some_and(|delivery| delivery.attempt > 1) {
             self.settlements_written().await;
         }
+        self.pop_now()
+    }
+
+    fn pop_now(&mut self) -> Delivery {
         let delivery = self.ready.pop_front().expect("the caller has refilled");
         self.credit.take(&delivery);
         self.replenish(false);

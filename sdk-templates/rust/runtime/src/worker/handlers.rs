@@ -81,15 +81,18 @@ impl Handlers {
         self.running.insert(task.id(), Handler { ctx, task });
     }
 
-    /// Waits until a handler has ended or the timer is due, and acts on that. Cancel safe.
+    /// Waits until handlers have ended or the timer is due, and acts on that. Cancel safe.
     pub(crate) async fn supervise(&mut self) {
         tokio::select! {
             biased;
             Some(ended) = self.tasks.join_next_with_id() => {
-                // The task has caught the handler's panic, and has settled its message.
-                let id = ended.map_or_else(|error| error.id(), |(id, ())| id);
-                if self.running.remove(&id).is_none() {
-                    self.cancelled.remove(&id);
+                let others = std::iter::from_fn(|| self.tasks.try_join_next_with_id());
+                for ended in std::iter::once(ended).chain(others) {
+                    // The task has caught the handler's panic, and has settled its message.
+                    let id = ended.map_or_else(|error| error.id(), |(id, ())| id);
+                    if self.running.remove(&id).is_none() {
+                        self.cancelled.remove(&id);
+                    }
                 }
                 if !self.timer.is_elapsed() {
                     return;

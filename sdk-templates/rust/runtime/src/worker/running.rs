@@ -65,14 +65,20 @@ impl Running {
         let mut stopping = pin!(stop.stopping());
         loop {
             let has_room = handlers.has_room();
-            tokio::select! {
+            let mut next = tokio::select! {
                 biased;
                 () = &mut stopping => return Ok(()),
-                () = handlers.supervise() => {}
+                () = handlers.supervise() => None,
                 next = self.subscription.next_waiting(), if has_room => match next {
-                    Some(delivery) => handlers.start(Ctx::new(delivery?, Arc::clone(&self.group), Arc::clone(&self.states), stop.clone())),
+                    Some(delivery) => Some(delivery?),
                     None => return Ok(()),
                 },
+            };
+            // Fills all free places in one round, which is much cheaper than a round for each.
+            while handlers.has_room()
+                && let Some(delivery) = next.take().or_else(|| self.subscription.try_next_waiting())
+            {
+                handlers.start(Ctx::new(delivery, Arc::clone(&self.group), Arc::clone(&self.states), stop.clone()));
             }
         }
     }
