@@ -294,7 +294,7 @@ class Connection:
         if session is not None:
             session.leases.give_back()
             session.catch_up()
-            if session.is_unconfirmed and not (is_heard and await session.confirm(CLOSE_PATIENCE)):
+            if session.is_unconfirmed and not (is_heard and await session.confirm(CLOSE_TIMEOUT)):
                 warn("the program ends, and the broker has not confirmed its last acks; their messages may be delivered again")
         flush()
 

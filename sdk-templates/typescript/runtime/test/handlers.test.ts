@@ -14,7 +14,7 @@ import { type ConnectOptions, connectClient } from "../src/index.js";
 import { Log } from "../src/log.js";
 import * as Opcode from "../src/opcode.js";
 import { TestBroker } from "../src/testing.js";
-import { PublishAckSchema } from "../src/wire_broker.js";
+import { PublishAckSchema } from "../src/wire_broker_pb.js";
 import { PublishSchema, RecallSchema, SettleSchema } from "../src/wire_pb.js";
 import { Worker } from "../src/worker.js";
 import { block } from "./support/block.js";
