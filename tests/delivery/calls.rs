@@ -289,6 +289,8 @@ fn a_thousand_calls_wait_for_busy_responders_and_the_next_is_refused() {
         assert_eq!(&call.payload[..], id.to_be_bytes(), "they are served in the order in which they came");
         answer(&mut responder, &call, &call.payload);
         assert_eq!(&outcome(&mut caller, id).expect("a reply")[..], id.to_be_bytes());
+        // The caller has nothing else to say, and on a slow machine the broker would take it for dead.
+        caller.send(Opcode::Heartbeat, None, &wire::Heartbeat {});
     }
 }
 

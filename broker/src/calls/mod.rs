@@ -348,7 +348,7 @@ impl State {
     }
 }
 
-/// Whether a responder that leaves says that it has not begun a call. Clients of release 0.1.0 say so in the words of their errors only.
+/// Whether a responder that leaves says that it has not begun a call. Clients of a5a4c78 say so in the words of their errors only.
 fn is_not_started(response: &wire::CallResponse) -> bool {
     const IN_WORDS: [(ErrorCode, &str); 3] = [
         (ErrorCode::ResponderLost, "the responder is leaving; call again"),

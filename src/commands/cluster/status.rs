@@ -58,7 +58,7 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
         None if status.cluster_id.is_empty() => Err(Failure::failed(format!("node {} is not in a cluster yet", status.node_id))
             .next_step(format!("add it to a cluster: `qwer-q cluster add {}=HOST:PORT -b LEADER`", status.node_id))),
         None => {
-            // Nodes of version 0.1.0 do not say what they are.
+            // Nodes of a5a4c78 do not say what they are.
             let state = if status.state.is_empty() { String::new() } else { format!(", which is {}", status.state) };
             Err(Failure::failed(format!("no node leads, as far as node {} knows{state}", status.node_id)).next_step(
                 "start the other nodes, and check that they reach each other; their logs say what is wrong. A node that was removed finds \

@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn a_node_of_an_older_version_says_less() {
-        let hello: Hello = json(br#"{"version":1,"from":2,"to":1,"cluster":null,"token":"","probe":false}"#).expect("a HELLO of 0.1.0");
+        let hello: Hello = json(br#"{"version":1,"from":2,"to":1,"cluster":null,"token":"","probe":false}"#).expect("a HELLO of a5a4c78");
         let welcome: Welcome = json(br#"{"node_id":2,"cluster":null,"address":{"raft":"a","client":"b","http":"c"}}"#).expect("a WELCOME");
         assert_eq!((hello.format, hello.leads, welcome.format, welcome.begins), (1, None, 1, false));
     }

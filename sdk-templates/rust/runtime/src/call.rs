@@ -285,7 +285,7 @@ impl Call {
         self.answer(wire::CallResponse { error: Some(code.with(message)), ..wire::CallResponse::default() })
     }
 
-    /// Says that nothing was begun, so that the broker gives the call to another responder. One of release 0.1.0 passes the error on.
+    /// Says that nothing was begun, so that the broker gives the call to another responder. One of a5a4c78 passes the error on.
     pub(crate) fn turn_away(self) {
         if self.remaining().is_zero() {
             return;
