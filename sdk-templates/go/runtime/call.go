@@ -196,7 +196,7 @@ func (i *incomingCall) forget(c *Client) {
 func (i *incomingCall) serve(ctx context.Context, c *Client, queue string, handler func(context.Context, *Request) (Reply, error)) {
 	ctx, cancel := context.WithDeadline(ctx, i.deadline)
 	defer cancel()
-	stuck := time.AfterFunc(time.Until(i.deadline)+returnPatience, func() {
+	stuck := time.AfterFunc(time.Until(i.deadline)+returnTimeout, func() {
 		c.log.say(line{event: "a handler is stuck", queue: queue, why: "it still runs 5 s after its call has ended", isError: true})
 	})
 	defer stuck.Stop()

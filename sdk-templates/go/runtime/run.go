@@ -68,7 +68,7 @@ func (r *run) cancel(reason error) {
 	r.settle(say{op: opNack, reason: reason.Error()})
 	r.stop(reason)
 	s.client.log.say(r.line("a handler is cancelled", reason.Error()))
-	r.unlessReturned(returnPatience, func() {
+	r.unlessReturned(returnTimeout, func() {
 		stuck := r.line("a handler is stuck", "it still runs 5 s after its context has ended")
 		stuck.unique, stuck.isError = true, true
 		s.client.log.say(stuck)

@@ -228,7 +228,7 @@ func TestAClientSaysWhyItWaits(t *testing.T) {
 	b := newScripted(t)
 	lines, logging := newLogged()
 	var isRefused atomic.Bool
-	c, p := b.dial(logging, WithWait(patience), WithDialer(func(_ context.Context, address string) (net.Conn, error) {
+	c, p := b.dial(logging, WithWait(waitTimeout), WithDialer(func(_ context.Context, address string) (net.Conn, error) {
 		if !isRefused.Swap(true) {
 			return nil, errors.New("no authority")
 		}

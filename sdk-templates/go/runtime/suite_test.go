@@ -438,7 +438,7 @@ func (p *player) handle(ctx context.Context, payload string) error {
 	case strings.HasPrefix(payload, "block"):
 		file := filepath.Join(os.TempDir(), fmt.Sprintf("qwerq-suite-%d-%s", p.pid, payload))
 		for began := time.Now(); os.Remove(file) != nil; time.Sleep(time.Millisecond) {
-			if time.Since(began) > stepPatience {
+			if time.Since(began) > stepTimeout {
 				return errors.New("the broker's side does not unblock the handler")
 			}
 		}
