@@ -11,7 +11,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use qwerq_broker::journal::Position;
-use qwerq_broker::store::{Applied, Checkpoint, Location, MessageKey, MessageRun, Payloads, RemovedRun, RowChange, Store, StoreOptions};
+use qwerq_broker::store::{
+    Applied, Checkpoint, Location, MessageKey, MessageRun, Payloads, Piece, RemovedRun, RowChange, Store, StoreOptions,
+};
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -176,14 +178,20 @@ fn contents(store: &Store) -> Contents {
             Ok::<_, std::string::FromUtf8Error>(())
         })
         .expect("rows are sound");
-    let everything = MessageKey { queue: 0, space: 0, number: 0 };
-    let next = store.snapshot().and_then(|snapshot| {
-        snapshot.messages(everything, usize::MAX, &mut |key, bytes| {
-            assert_eq!(bytes, payload(key.queue, key.number), "{key}");
-            contents.messages.entry(key.queue).or_default().push(key.number);
+    let read = store.snapshot().and_then(|snapshot| {
+        snapshot.read(|piece| {
+            match piece {
+                Piece::Row(..) => {}
+                Piece::Message(key, bytes) => {
+                    assert_eq!(bytes, payload(key.queue, key.number), "{key}");
+                    contents.messages.entry(key.queue).or_default().push(key.number);
+                }
+                Piece::Damaged(key, _) => panic!("{key} is damaged"),
+            }
+            Ok(())
         })
     });
-    assert_eq!(next.expect("messages are sound"), None);
+    read.expect("the store can be read");
     contents
 }
 

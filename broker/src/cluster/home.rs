@@ -11,8 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::hard_state::{self, HardState, HardStateError};
 use super::mark::Mark;
 use crate::files::DiskFiles;
-use crate::journal::{self, Journal, JournalError};
-use crate::store::{Store, StoreError, StoreOptions};
+use crate::store::{Store, StoreError, StoreOptions, begin_journal};
 
 const INCOMING: &str = "incoming";
 const COMPLETE: &str = "complete";
@@ -25,8 +24,6 @@ pub(crate) enum HomeError {
     Io { path: PathBuf, action: &'static str, source: io::Error },
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error(transparent)]
-    Journal(#[from] JournalError),
     #[error(transparent)]
     HardState(#[from] HardStateError),
 }
@@ -89,10 +86,7 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), HomeError
         remove(&journal)?;
         let store = Store::open(&store, StoreOptions::default())?;
         let applied = store.applied()?;
-        let journal_files = DiskFiles::open(&journal).map_err(on(&journal, "creating it"))?;
-        let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
-        options.begins_after = Some(applied);
-        Journal::open(journal_files, options, applied, &mut |_| Ok(()))?.close()?;
+        begin_journal(&journal, &store)?;
         // The log begins behind the snapshot.
         match HardState::load(files) {
             Ok(Some(mut hard_state)) => {

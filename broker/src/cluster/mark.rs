@@ -70,13 +70,7 @@ impl Mark {
     }
 
     pub(crate) fn of_snapshot(snapshot: &Snapshot) -> Result<Option<Mark>, StoreError> {
-        let mut found = None;
-        snapshot.rows(KEY, 1, &mut |key, value| {
-            if is_own(key) {
-                found = Some(serde_json::from_slice(value));
-            }
-        })?;
-        let found = found.transpose();
+        let found = snapshot.row(KEY)?.map(serde_json::from_slice).transpose();
         found.map_err(|source| StoreError::UnreadableRow { key: KEY.to_vec(), source: source.into() })
     }
 }

@@ -16,7 +16,7 @@ use super::raft::{Address, Entry, LogId, Membership, Vote};
 use super::record::{self, journal_index};
 use crate::files::DiskFiles;
 use crate::journal::{self, Applied, Batch, Journal, JournalError};
-use crate::store::{Store, StoreError, StoreOptions};
+use crate::store::{Replacement, Store, StoreError, StoreOptions};
 
 /// Why a directory does not become that of a first node.
 #[derive(Debug, thiserror::Error)]
@@ -112,6 +112,7 @@ impl Recovery {
     /// [`RecoveryError`]; nothing was changed.
     pub fn open(data_dir: &Path, cluster_dir: &Path, named: (Option<u64>, Option<&str>)) -> Result<Recovery, RecoveryError> {
         let nobody = || RecoveryError::NoMember(data_dir.to_owned());
+        Replacement::settle(data_dir)?;
         if !home::holds_data(data_dir) {
             return Err(nobody());
         }

@@ -124,6 +124,14 @@ pub(super) fn write(
     Ok(done)
 }
 
+/// Leaves the store as it is in the middle of a checkpoint: the messages are committed, and nothing else is.
+#[cfg(test)]
+pub(super) fn write_unfinished(environment: &Environment, runs: &[MessageRun], payloads: &dyn Payloads) -> Result<(), StoreError> {
+    let mut adder = Adder::new(environment, usize::MAX, Staying::default());
+    let txn = adder.add(environment.write()?, runs, payloads)?;
+    adder.commit_chunk(txn).map(drop)
+}
+
 /// Adds messages, block by block, committing whenever a transaction holds enough.
 struct Adder<'a> {
     environment: &'a Environment,

@@ -121,8 +121,8 @@ impl Checkpointer {
 
     /// One that writes a checkpoint while it is handed over.
     #[cfg(test)]
-    pub(crate) fn at_once(store: Arc<Store>, payloads: impl Payloads + Send + Sync + 'static) -> Self {
-        let at_once = AtOnce(Some(Box::new(move |checkpoint| store.checkpoint(checkpoint, &payloads))));
+    pub(crate) fn at_once(write: impl Fn(Checkpoint) -> Result<Checkpointed, StoreError> + Send + Sync + 'static) -> Self {
+        let at_once = AtOnce(Some(Box::new(write)));
         Self { jobs: None, thread: None, abandoned: Arc::default(), waits_for_room: Arc::default(), at_once }
     }
 

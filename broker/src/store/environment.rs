@@ -134,6 +134,16 @@ impl Environment {
         put_sealed(self.meta, txn, JOURNAL_KEY, &[]).map_err(|error| self.fail(error))
     }
 
+    /// Makes this the store of an existing journal.
+    pub(super) fn adopt_journal(&mut self, store_id: [u8; 16]) -> Result<(), StoreError> {
+        let mut txn = self.write()?;
+        put_sealed(self.meta, &mut txn, STORE_ID_KEY, &store_id).map_err(|error| self.fail(error))?;
+        self.put_journal(&mut txn)?;
+        self.commit(txn)?;
+        self.store_id = store_id;
+        Ok(())
+    }
+
     pub(super) fn format(&self, txn: &RoTxn<'_>) -> Result<u32, StoreError> {
         self.meta(txn, FORMAT_KEY).map(u32::from_le_bytes)
     }

@@ -54,6 +54,18 @@ pub enum StoreError {
         /// LMDB's file.
         path: PathBuf,
     },
+    /// A restore into the data directory has not ended.
+    #[error("a restore into {} is unfinished; run `qwer-q restore` again, or empty the directory to start without data", path.display())]
+    UnfinishedRestore {
+        /// The data directory.
+        path: PathBuf,
+    },
+    /// The messages for a new store do not come in key order.
+    #[error("{0} is out of order")]
+    OutOfOrder(MessageKey),
+    /// The journal of a new store cannot be written.
+    #[error(transparent)]
+    NewJournal(Box<crate::journal::JournalError>),
     /// A stored message fails its checksum.
     #[error("{0} is corrupt in the store; `qwer-q doctor --data-dir DIR` says what else is")]
     CorruptMessage(MessageKey),
@@ -130,6 +142,9 @@ impl StoreError {
             StoreError::InUse { .. }
             | StoreError::NotWritable { .. }
             | StoreError::NewerFormat { .. }
+            | StoreError::UnfinishedRestore { .. }
+            | StoreError::OutOfOrder(_)
+            | StoreError::NewJournal(_)
             | StoreError::Full { .. }
             | StoreError::Payload { .. }
             | StoreError::Io { .. } => false,

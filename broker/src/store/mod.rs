@@ -4,13 +4,16 @@
 //! there at a checkpoint. It knows nothing of queues beyond their ids, of consumers or of time,
 //! and it alone names heed. Durability comes from the journal; a checkpoint only moves what it
 //! holds here, so that its segments can be recycled.
-//! Read on in `environment.rs` (what is on disk) and `checkpoint.rs` (how it gets there).
+//! Read on in `environment.rs` (what is on disk) and `checkpoint.rs` (how it gets there). `snapshot.rs` reads a whole store, and
+//! `builder.rs` writes one.
 
 mod address_space;
 mod block;
 mod block_salvage;
+mod builder;
 mod checkpoint;
 mod checkpointer;
+mod chunk;
 mod dir_lock;
 mod environment;
 mod error;
@@ -20,8 +23,10 @@ mod pages;
 mod payloads;
 mod reader;
 mod removal;
+mod replacement;
 mod room;
 mod salvage;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 
@@ -36,16 +41,21 @@ pub use qwerq_core::RowChange;
 
 pub use crate::journal::Applied;
 
+pub use self::builder::Builder;
 pub use self::checkpoint::{Checkpoint, Checkpointed, MessageRun, RemovedRun};
 pub use self::checkpointer::{CheckpointPending, Checkpointer, WhenDone};
+pub use self::chunk::{BrokenChunk, Chunk};
 pub(crate) use self::environment::{FILE, has_nothing};
 pub use self::error::StoreError;
 pub use self::message_key::MessageKey;
 pub use self::pages::{Commit, Defect};
 pub use self::payloads::{Location, Payloads};
-pub use self::reader::{Snapshot, StoreReader};
+pub use self::reader::StoreReader;
+pub(crate) use self::replacement::begin_journal;
+pub use self::replacement::{Purpose, Replacement};
 pub use self::room::Room;
 pub use self::salvage::{Piece, StoreFlaw, StoreHead, StoreSalvage};
+pub use self::snapshot::Snapshot;
 
 use self::environment::Environment;
 
@@ -104,12 +114,16 @@ impl Store {
         } else {
             txn.abort();
         }
-        Ok(Self {
+        Ok(Self::on(environment, options))
+    }
+
+    fn on(environment: Environment, options: StoreOptions) -> Self {
+        Self {
             environment: Arc::new(environment),
             chunk_bytes: options.chunk_bytes,
             #[cfg(test)]
             simulated_room: std::sync::Mutex::default(),
-        })
+        }
     }
 
     /// The directory that the store is in.
@@ -179,7 +193,7 @@ impl Store {
         E: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         let txn = self.environment.read()?;
-        reader::scan_rows(&self.environment, &txn, &[], |key, value| {
+        reader::scan_rows(&self.environment, &txn, |key, value| {
             each(key, value).map(|()| true).map_err(|reason| StoreError::UnreadableRow { key: key.to_owned(), source: reason.into() })
         })
     }
@@ -223,6 +237,12 @@ impl Store {
             return Ok(room);
         }
         Room::measure(&self.environment)
+    }
+
+    /// Does the first half of a checkpoint.
+    #[cfg(test)]
+    pub(crate) fn simulate_unfinished(&self, checkpoint: &Checkpoint, payloads: &dyn Payloads) -> Result<(), StoreError> {
+        checkpoint::write_unfinished(&self.environment, &checkpoint.messages, payloads)
     }
 
     /// Has the disk have this room, whatever it has.

@@ -1,19 +1,17 @@
-//! [`StoreReader`] reads messages in short transactions; [`Snapshot`] reads everything as of one
-//! moment.
+//! [`StoreReader`] reads messages in short transactions.
 //!
-//! An open read transaction keeps LMDB from reusing pages, so a reader's ends with the call.
-//! A snapshot's lasts as long as it does: it is for copying a store to another replica.
+//! An open read transaction keeps LMDB from reusing pages, so a reader's ends with the call. `snapshot.rs` reads a whole store.
 
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
-use heed::{RoTxn, WithoutTls};
+use heed::RoTxn;
 
 use super::block::Block;
 use super::environment::{Environment, unseal};
 use super::payloads::SpanReader;
 use super::removal::is_removed;
-use super::{Applied, Location, MessageKey, Payloads, StoreError};
+use super::{Location, MessageKey, Payloads, StoreError};
 
 /// Reads messages, from any thread.
 #[derive(Clone)]
@@ -24,7 +22,7 @@ pub struct StoreReader {
 }
 
 /// What stands in for a journal where everything is in the store.
-struct NoJournal;
+pub(super) struct NoJournal;
 
 impl Payloads for NoJournal {
     fn read(&self, _: Location, _: &mut Vec<u8>) -> std::io::Result<()> {
@@ -129,81 +127,13 @@ impl StoreReader {
     }
 }
 
-/// Everything in the store as of one moment. While it lives the store's file cannot reuse space.
-pub struct Snapshot {
-    txn: RoTxn<'static, WithoutTls>,
-    environment: Arc<Environment>,
-}
-
-impl Snapshot {
-    pub(super) fn new(environment: Arc<Environment>) -> Result<Self, StoreError> {
-        let txn = environment.env.clone().static_read_txn();
-        let txn = txn.map_err(|error| environment.fail(error))?;
-        Ok(Self { txn, environment })
-    }
-
-    /// The journal entry that the snapshot reaches.
-    ///
-    /// # Errors
-    /// When the record of it is corrupt.
-    pub fn applied(&self) -> Result<Applied, StoreError> {
-        self.environment.applied(&self.txn)
-    }
-
-    /// Gives `each` the rows in key order from the key `from` on, until `bytes_max` bytes have
-    /// been given; at least one, if there is one. Returns the key to go on from, `None` at the
-    /// end.
-    ///
-    /// # Errors
-    /// When a row fails its checksum, or LMDB fails.
-    pub fn rows(&self, from: &[u8], bytes_max: usize, each: &mut dyn FnMut(&[u8], &[u8])) -> Result<Option<Vec<u8>>, StoreError> {
-        let mut bytes = 0;
-        let mut next = None;
-        scan_rows(&self.environment, &self.txn, from, |key, value| {
-            if bytes > 0 && bytes >= bytes_max {
-                next = Some(key.to_vec());
-                return Ok(false);
-            }
-            bytes += key.len() + value.len();
-            each(key, value);
-            Ok(true)
-        })?;
-        Ok(next)
-    }
-
-    /// Gives `each` the messages of all queues in key order from `from` on, as
-    /// [`rows`](Self::rows) does.
-    ///
-    /// # Errors
-    /// When a message fails its checksum, or LMDB fails: whoever is filled from this would take a gap for what there is.
-    pub fn messages(
-        &self,
-        from: MessageKey,
-        bytes_max: usize,
-        each: &mut dyn FnMut(MessageKey, &[u8]),
-    ) -> Result<Option<MessageKey>, StoreError> {
-        let end = MessageKey { queue: u32::MAX, space: u8::MAX, number: u64::MAX };
-        scan_messages(&self.environment, &self.txn, &NoJournal, from..=end, bytes_max, each)
-    }
-}
-
-impl std::fmt::Debug for Snapshot {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Snapshot").field("transaction", &self.txn.id()).finish_non_exhaustive()
-    }
-}
-
 /// Gives `each` the rows in key order until it answers `false`.
 pub(super) fn scan_rows(
     environment: &Environment,
     txn: &RoTxn<'_>,
-    from: &[u8],
     mut each: impl FnMut(&[u8], &[u8]) -> Result<bool, StoreError>,
 ) -> Result<(), StoreError> {
-    // LMDB has no empty key and seeks none: the least one is a zero byte.
-    let from = if from.is_empty() { &[0] } else { from };
-    let range = (Bound::Included(from), Bound::Unbounded);
-    let rows = environment.rows.range(txn, &range).map_err(|error| environment.fail(error))?;
+    let rows = environment.rows.iter(txn).map_err(|error| environment.fail(error))?;
     for row in rows {
         let (key, sealed) = row.map_err(|error| environment.fail(error))?;
         let corrupt = || StoreError::CorruptRow { table: "rows", key: key.to_owned() };

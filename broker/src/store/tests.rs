@@ -77,19 +77,23 @@ fn rows_of(store: &Store) -> Vec<(String, String)> {
     rows
 }
 
-/// Every message, by a snapshot in small chunks.
-fn messages(store: &Store) -> BTreeMap<MessageKey, Vec<u8>> {
-    let snapshot = store.snapshot().unwrap();
+/// Every message of a snapshot.
+fn messages_in(snapshot: &Snapshot) -> BTreeMap<MessageKey, Vec<u8>> {
     let mut all = BTreeMap::new();
-    let mut from = Some(MessageKey { queue: 0, space: 0, number: 0 });
-    while let Some(key) = from {
-        from = snapshot
-            .messages(key, 1000, &mut |key, bytes| {
-                assert_eq!(all.insert(key, bytes.to_vec()), None, "{key} is given once");
-            })
-            .unwrap();
-    }
+    let read = snapshot.read(|piece| {
+        match piece {
+            Piece::Row(..) => {}
+            Piece::Message(key, bytes) => assert_eq!(all.insert(key, bytes.to_vec()), None, "{key} is given once"),
+            Piece::Damaged(key, _) => panic!("{key} is damaged"),
+        }
+        Ok::<_, StoreError>(())
+    });
+    read.unwrap();
     all
+}
+
+fn messages(store: &Store) -> BTreeMap<MessageKey, Vec<u8>> {
+    messages_in(&store.snapshot().unwrap())
 }
 
 fn numbers(store: &Store, queue: u32) -> Vec<u64> {
@@ -275,9 +279,7 @@ fn a_reader_and_a_snapshot_work_while_checkpoints_run() {
         }
     });
     assert_eq!(snapshot.applied().unwrap(), applied(1));
-    let mut count = 0;
-    snapshot.messages(live(0, 0), usize::MAX, &mut |key, _| count += u32::from(key.queue == 1)).unwrap();
-    assert_eq!(count, 1000);
+    assert_eq!(messages_in(&snapshot).len(), 1000);
     assert_eq!(numbers(&store, 2), (9500..11_000).collect::<Vec<_>>());
 }
 
@@ -310,15 +312,17 @@ fn a_checkpoint_that_ends_early_leaves_nothing() {
         let error = store.checkpoint(checkpoint, &broken).unwrap_err();
         assert!(error.to_string().contains("journal segment 2: the segment is gone"), "{error}");
         assert_eq!((store.applied().unwrap(), rows_of(store)), (applied(1), vec![]));
-        assert!(numbers(store, 1).len() > 10, "the failure came after a commit");
+        assert!(store.reader().read(live(1, 10)).unwrap().is_some(), "the failure came after a commit");
+        assert_eq!(numbers(store, 1), (0..10).collect::<Vec<_>>(), "a snapshot does not have what is unfinished");
     };
     fail(&store);
     drop(store);
     let store = Store::open(dir.path(), options).unwrap();
-    assert_eq!(numbers(&store, 1), (0..10).collect::<Vec<_>>(), "a start removes it");
+    assert_eq!(store.reader().read(live(1, 10)).unwrap(), None, "a start removes it");
     fail(&store);
     store.checkpoint(Checkpoint::default(), &broken).unwrap();
-    assert_eq!(numbers(&store, 1), (0..10).collect::<Vec<_>>(), "and so does a checkpoint");
+    assert_eq!(store.reader().read(live(1, 10)).unwrap(), None, "and so does a checkpoint");
+    assert_eq!(numbers(&store, 1), (0..10).collect::<Vec<_>>());
 }
 
 #[test]

@@ -20,7 +20,7 @@ use super::super::watch::Watch;
 use super::connection::Door;
 use super::network::{Dialler, End, Net};
 use super::runtime::{dice, ring, sleep, spawn_on, up_to};
-use super::shard::{Shown, Watched, found, generation, parts};
+use super::shard::{Shown, Watched, checkpoint, found, generation, parts};
 use super::witness::Witness;
 use crate::files::rng::Rng;
 use crate::files::sim::SimFiles;
@@ -252,7 +252,7 @@ impl Node {
             });
             let watched = Watched { node: id, ledger: net.ledger.clone(), standing: Arc::clone(&standing), door, shown };
             let link = Link { raft, log, queue, lease, standing, mark, answers: Vec::new(), stop: None, thread: None };
-            let member = Member { store, journal: reader, batch_bytes_max: BATCH_BYTES_MAX, link, generation: generation() };
+            let member = Member { store, journal: reader, batch_bytes_max: BATCH_BYTES_MAX, link, generation: generation(), checkpoint };
             watched.run(member, parts, commands).await;
         });
         self.up = Some(up);

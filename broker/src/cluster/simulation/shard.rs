@@ -16,8 +16,9 @@ use qwerq_core::{QueueOptions, State};
 use qwerq_proto::{Frame, Opcode, wire};
 
 use super::super::link::Standing;
-use super::super::mark;
+use super::super::raft::SnapshotData;
 use super::super::status::{Cluster, ClusterStatus, Role};
+use super::super::{mark, snapshot};
 use super::connection::{Door, delivered};
 use super::ledger::{Ledger, Number};
 use super::thread::Thread;
@@ -26,7 +27,7 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::policies::Policies;
 use crate::shard::{Command, Fault, Member, Parts};
-use crate::store::{self, Checkpoint, Location, Payloads, Store};
+use crate::store::{self, Checkpoint, Checkpointed, Location, Payloads, Store, StoreError};
 use crate::token::Tokens;
 
 /// What the world may look at.
@@ -183,6 +184,25 @@ impl Payloads for Nothing {
 pub(super) fn found(dir: &Path, mark: &mark::Mark, applied: store::Applied) {
     let store = Store::open(dir, super::node::store_options()).unwrap();
     store.checkpoint(Checkpoint { rows: vec![mark.row()], applied, ..Checkpoint::default() }, &Nothing).unwrap();
+}
+
+/// Writes a checkpoint in two steps. A leader may take a snapshot between them, so one is taken there each time. It must be the snapshot
+/// of the last checkpoint: the receiver gets everything later from the log.
+pub(super) fn checkpoint(store: &Store, checkpoint: Checkpoint, payloads: &dyn Payloads) -> Result<Checkpointed, StoreError> {
+    let sent = || {
+        let mut bytes = Vec::new();
+        snapshot::each_chunk(&SnapshotData(store.snapshot().unwrap()), |chunk| {
+            bytes.extend(chunk.expect("the store can be read"));
+            true
+        });
+        bytes
+    };
+    if !checkpoint.messages.is_empty() {
+        let before = sent();
+        store.simulate_unfinished(&checkpoint, payloads)?;
+        assert!(sent() == before, "a snapshot has a part of the unfinished checkpoint through entry {}", checkpoint.applied.index);
+    }
+    store.checkpoint(checkpoint, payloads)
 }
 
 /// How long a node waits with its next checkpoint.

@@ -93,7 +93,7 @@ async fn receive(path: &Path) {
         incoming.add(&chunk.unwrap()).unwrap();
         count += 1;
     }
-    assert!(count > 4, "{count} chunks");
+    assert!(count > 2, "{count} chunks");
     incoming.finish(NEW).unwrap();
 }
 

@@ -10,7 +10,7 @@ use crate::cluster::Link;
 use crate::files::DiskFile;
 use crate::journal::Reader;
 use crate::limits::GENERATION_BYTES;
-use crate::store::{Checkpointer, Store};
+use crate::store::{self, Checkpoint, Checkpointed, Checkpointer, Store, StoreError};
 
 use super::InCluster;
 use crate::shard::commit::log::Log;
@@ -27,13 +27,16 @@ pub(crate) struct Member {
     pub(crate) link: Link,
     /// How long until a checkpoint.
     pub(crate) generation: Duration,
+    /// Writes a checkpoint.
+    pub(crate) checkpoint: fn(&Store, Checkpoint, &dyn store::Payloads) -> Result<Checkpointed, StoreError>,
 }
 
 impl Member {
     /// Runs the shard until its node ends; `watch` sees its state between turns.
     pub(crate) fn run(self, parts: Parts, commands: Receiver<Command>, mut watch: impl FnMut(&State)) -> Result<Ended, Fault> {
-        let Member { store, journal, batch_bytes_max, link, generation } = self;
-        let checkpointer = Checkpointer::at_once(Arc::clone(&store), JournalPayloads(journal.clone()));
+        let Member { store, journal, batch_bytes_max, link, generation, checkpoint } = self;
+        let (target, payloads) = (Arc::clone(&store), JournalPayloads(journal.clone()));
+        let checkpointer = Checkpointer::at_once(move |changes| checkpoint(&target, changes, &payloads));
         let mut checkpoints = Checkpoints::new(checkpointer, 0, GENERATION_BYTES);
         checkpoints.hurry(generation);
         let data = Data {

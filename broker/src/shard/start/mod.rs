@@ -138,6 +138,7 @@ impl Started {
     /// # Errors
     /// [`StartError`]; it names the file and what to do.
     pub(crate) fn start(parts: Parts, commands: Receiver<Command>) -> Result<Started, StartError> {
+        store::Replacement::settle(&parts.config.data_dir)?;
         match parts.node.clone() {
             Some(node) if node.must_ask()? => Ok(Started::Waiting(Waiting { parts, commands, node })),
             _ => Shard::start(parts, commands).map(|shard| Started::Shard(Box::new(shard))),

@@ -1,0 +1,118 @@
+//! [`Builder`]: the one builder of a whole store. Snapshots from other nodes, restores, repairs and compaction write through it.
+//!
+//! It takes [`Piece`]s and does not know where they come from. No message of its store stays in a journal, so the tables have the first
+//! format. `replacement.rs` puts such a store in the place of another one.
+
+use std::path::Path;
+
+use super::block::BlockBuilder;
+use super::checkpoint::put_block;
+use super::environment::{Environment, put_sealed};
+use super::{Applied, MessageKey, Piece, Store, StoreError, StoreOptions};
+
+/// Bytes that are collected in memory before they are written.
+const PENDING_BYTES: usize = 4 << 20;
+
+/// A store that is being built. After an error it is of no use.
+#[derive(Debug)]
+pub struct Builder {
+    environment: Environment,
+    rows: Vec<(Vec<u8>, Vec<u8>)>,
+    /// Full blocks, and the one that takes the next message.
+    blocks: Vec<BlockBuilder>,
+    open: BlockBuilder,
+    pending_bytes: usize,
+    last: Option<MessageKey>,
+}
+
+impl Builder {
+    /// Begins a store with a new id in an empty directory, which is created if there is none.
+    ///
+    /// # Errors
+    /// When the directory cannot be written, or LMDB fails.
+    pub fn begin(dir: &Path) -> Result<Builder, StoreError> {
+        let environment = Environment::open(dir, StoreOptions::default())?;
+        Ok(Builder { environment, rows: Vec::new(), blocks: Vec::new(), open: BlockBuilder::new(), pending_bytes: 0, last: None })
+    }
+
+    /// Gives the store the id of an existing journal, so that it can go on with that journal.
+    ///
+    /// # Errors
+    /// When LMDB fails.
+    pub fn for_journal(mut self, store_id: [u8; 16]) -> Result<Builder, StoreError> {
+        self.environment.adopt_journal(store_id)?;
+        Ok(self)
+    }
+
+    /// Whether a message with this key may come next: keys must rise.
+    #[must_use]
+    pub fn takes(&self, key: MessageKey) -> bool {
+        self.last.is_none_or(|last| last < key) && key.number < u64::MAX
+    }
+
+    /// Adds a piece. Rows may come at any time and in any order, and the last value of a key counts. A damaged message stays damaged.
+    ///
+    /// # Errors
+    /// When a message is [out of order](Self::takes), when space runs out, or when LMDB fails.
+    pub fn add(&mut self, piece: Piece<'_>) -> Result<(), StoreError> {
+        match piece {
+            Piece::Row(key, value) => {
+                self.pending_bytes += key.len() + value.len();
+                self.rows.push((key.to_vec(), value.to_vec()));
+            }
+            Piece::Message(key, payload) => self.block_for(key, payload.len())?.push(key, payload),
+            Piece::Damaged(key, rest) => {
+                // A block takes an entry without bytes for a gap.
+                let rest = if rest.is_empty() { &[0] } else { rest };
+                self.block_for(key, rest.len())?.push_damaged(key, rest);
+            }
+        }
+        if self.pending_bytes >= PENDING_BYTES { self.write(None) } else { Ok(()) }
+    }
+
+    /// Completes the store, which includes all entries up to `applied`. It is durable on return.
+    ///
+    /// # Errors
+    /// When space runs out, or LMDB fails.
+    pub fn finish(mut self, applied: Applied) -> Result<Store, StoreError> {
+        self.close_block();
+        self.write(Some(applied))?;
+        self.environment.env.force_sync().map_err(|error| self.environment.fail(error))?;
+        Ok(Store::on(self.environment, StoreOptions::default()))
+    }
+
+    fn block_for(&mut self, key: MessageKey, payload_bytes: usize) -> Result<&mut BlockBuilder, StoreError> {
+        if !self.takes(key) {
+            return Err(StoreError::OutOfOrder(key));
+        }
+        self.last = Some(key);
+        if !self.open.fits(key, payload_bytes) {
+            self.close_block();
+        }
+        Ok(&mut self.open)
+    }
+
+    fn close_block(&mut self) {
+        if !self.open.is_empty() {
+            // A block with one short message has the memory of a full one.
+            self.pending_bytes += self.open.value_bytes().max(super::block::BLOCK_BYTES);
+            self.blocks.push(std::mem::replace(&mut self.open, BlockBuilder::new()));
+        }
+    }
+
+    fn write(&mut self, applied: Option<Applied>) -> Result<(), StoreError> {
+        let environment = &self.environment;
+        let mut txn = environment.write()?;
+        for (key, value) in self.rows.drain(..) {
+            put_sealed(environment.rows, &mut txn, &key, &value).map_err(|error| environment.fail(error))?;
+        }
+        for block in self.blocks.drain(..) {
+            put_block(environment, &mut txn, &block)?;
+        }
+        if let Some(applied) = applied {
+            environment.put_applied(&mut txn, applied)?;
+        }
+        self.pending_bytes = 0;
+        environment.commit(txn)
+    }
+}

@@ -1,0 +1,275 @@
+//! [`Replacement`]: new files for a data directory. They are built in a folder of it, and then take the place of the old ones.
+//!
+//! The file `complete` in that folder decides. Without it the old files count. With it the new ones count, and whoever opens the directory
+//! next finishes the switch. So a kill at any moment leaves the old data or the new data. Only `store/data.mdb` and `journal/` change: the
+//! lock stays held, and a node keeps its identity and its vote. This module does not know what the files hold; `builder.rs` writes them.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::{Path, PathBuf};
+
+use super::dir_lock::{DirLock, denied};
+use super::{FILE, Store, StoreError};
+use crate::files::DiskFiles;
+use crate::journal::{self, Journal};
+
+/// Says that the new files are whole. Its text names the folder that gets the old ones; without a text they are deleted.
+const COMPLETE: &str = "complete";
+
+/// Why files are replaced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// A repair or a compaction. If it does not end, the old files are as they were.
+    Rebuild,
+    /// A restore. If it does not end, no broker starts on the directory: it would serve empty queues.
+    Restore,
+}
+
+impl Purpose {
+    fn folder(self, data_dir: &Path) -> PathBuf {
+        data_dir.join(match self {
+            Purpose::Rebuild => "rebuilding",
+            Purpose::Restore => "restoring",
+        })
+    }
+}
+
+/// New files that are being built. Dropping it before [`commit`](Self::commit) deletes them.
+#[derive(Debug)]
+pub struct Replacement {
+    data_dir: PathBuf,
+    purpose: Purpose,
+    folder: PathBuf,
+}
+
+impl Replacement {
+    /// Finishes or forgets what a killed process has left. Call it before anything of a data directory is opened or locked.
+    ///
+    /// # Errors
+    /// When a restore is unfinished, when another process is still at work, or when the system refuses.
+    pub fn settle(data_dir: &Path) -> Result<(), StoreError> {
+        for purpose in [Purpose::Rebuild, Purpose::Restore] {
+            let folder = purpose.folder(data_dir);
+            if !folder.exists() {
+                continue;
+            }
+            let _lock = DirLock::take(&data_dir.join("store"))?;
+            if folder.join(COMPLETE).exists() {
+                switch(data_dir, &folder).map_err(|source| denied(&folder, "move the new files out of", source))?;
+            } else if purpose == Purpose::Restore && folder.exists() {
+                return Err(StoreError::UnfinishedRestore { path: data_dir.to_owned() });
+            } else {
+                remove(&folder).map_err(|source| denied(&folder, "remove", source))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the empty folder. The caller has called [`settle`](Self::settle), and holds the lock of the store until the replacement has
+    /// ended: by an open [`Store`], or by [`lock`](super::lock).
+    ///
+    /// # Errors
+    /// When the system refuses, or the old files are on another file system than the data directory.
+    pub fn begin(data_dir: &Path, purpose: Purpose) -> Result<Replacement, StoreError> {
+        let folder = purpose.folder(data_dir);
+        let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
+        for old in [data_dir.join("store"), data_dir.join("journal")] {
+            if device(&old).is_some_and(|found| Some(found) != device(data_dir)) {
+                return Err(denied(&old, "replace", io::Error::other("it is on another file system than the data directory")));
+            }
+        }
+        let made = if folder.join(COMPLETE).exists() {
+            Err(io::ErrorKind::AlreadyExists.into())
+        } else {
+            empty(&folder).and_then(|()| fs::create_dir_all(folder.join("store"))).and_then(|()| sync(data_dir))
+        };
+        made.map_err(|source| denied(&folder, "create", source))?;
+        Ok(Replacement { data_dir: data_dir.to_owned(), purpose, folder })
+    }
+
+    /// Where to build the new store.
+    #[must_use]
+    pub fn store_dir(&self) -> PathBuf {
+        self.folder.join("store")
+    }
+
+    /// Adds an empty journal that begins after the last checkpoint of the new store. Without this call the old journal stays.
+    ///
+    /// # Errors
+    /// When the journal or the store cannot be written.
+    pub fn new_journal(&self, store: &Store) -> Result<(), StoreError> {
+        begin_journal(&self.folder.join("journal"), store)
+    }
+
+    /// Closes the new store and puts the new files in place. The old ones move to the folder `aside` of the data directory, or are deleted.
+    /// An old [`Store`] that is still open must not be used afterwards.
+    ///
+    /// # Errors
+    /// When the system refuses. [`settle`](Self::settle) then leaves the old files or the new ones.
+    pub fn commit(self, store: Store, aside: Option<&str>) -> Result<(), StoreError> {
+        drop(store);
+        let switched = self.complete(aside).and_then(|()| switch(&self.data_dir, &self.folder));
+        switched.map_err(|source| denied(&self.folder, "move the new files out of", source))
+    }
+
+    fn complete(&self, aside: Option<&str>) -> io::Result<()> {
+        let unnamed = self.folder.join("complete.new");
+        fs::write(&unnamed, aside.unwrap_or_default())?;
+        // What root builds must be usable for the user that the broker runs as.
+        if rustix::process::geteuid().is_root() {
+            let old = fs::metadata(self.data_dir.join("store").join(FILE));
+            let owner = old.or_else(|_| fs::metadata(&self.data_dir))?;
+            if owner.uid() != 0 {
+                give(&self.folder, &owner)?;
+                give(&self.data_dir.join("store"), &owner)?;
+            }
+        }
+        sync(&unnamed)?;
+        sync(&self.store_dir())?;
+        sync(&self.folder)?;
+        rename(&unnamed, &self.folder.join(COMPLETE))
+    }
+}
+
+impl Drop for Replacement {
+    fn drop(&mut self) {
+        if !self.folder.join(COMPLETE).exists() {
+            // What stays is removed by the next start, or by the next restore.
+            let _ = match self.purpose {
+                Purpose::Rebuild => remove(&self.folder),
+                Purpose::Restore => empty(&self.folder),
+            };
+        }
+    }
+}
+
+/// Writes an empty journal that begins after the last checkpoint of `store`.
+pub(crate) fn begin_journal(dir: &Path, store: &Store) -> Result<(), StoreError> {
+    let files = DiskFiles::open(dir).map_err(|source| denied(dir, "create", source))?;
+    let applied = store.applied()?;
+    let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
+    options.begins_after = Some(applied);
+    let closed = Journal::open(files, options, applied, &mut |_| Ok(())).and_then(|mut journal| journal.close());
+    closed.map_err(|error| StoreError::NewJournal(Box::new(error)))?;
+    store.note_journal()
+}
+
+/// Moves complete files to their places. Every step can be repeated after a crash.
+fn switch(data_dir: &Path, folder: &Path) -> io::Result<()> {
+    let aside = fs::read_to_string(folder.join(COMPLETE))?;
+    let aside = if aside.is_empty() { folder.join("old") } else { data_dir.join(aside) };
+    for name in [Path::new("store").join(FILE), PathBuf::from("journal")] {
+        let (new, old) = (folder.join(&name), data_dir.join(&name));
+        if new.exists() {
+            if old.exists() {
+                fs::create_dir_all(aside.join("store"))?;
+                rename(&old, &aside.join(&name))?;
+            }
+            rename(&new, &old)?;
+        }
+    }
+    // One step removes the mark and the folder's name. A folder without the mark would count as an unfinished restore.
+    let done = Purpose::Rebuild.folder(data_dir);
+    if folder != done {
+        remove(&done)?;
+        rename(folder, &done)?;
+    }
+    remove(&done)?;
+    sync(data_dir)
+}
+
+/// Renames, and syncs the directories on both sides.
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    [to, from].into_iter().filter_map(Path::parent).try_for_each(sync)
+}
+
+fn sync(path: &Path) -> io::Result<()> {
+    fs::File::open(path)?.sync_all()
+}
+
+fn remove(folder: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+/// Deletes the new files, and leaves their folder.
+fn empty(folder: &Path) -> io::Result<()> {
+    remove(&folder.join("store")).and_then(|()| remove(&folder.join("journal")))
+}
+
+/// Gives a file, or a folder with all that is in it, to the owner of another file.
+fn give(path: &Path, owner: &fs::Metadata) -> io::Result<()> {
+    if path.symlink_metadata()?.is_dir() {
+        fs::read_dir(path)?.try_for_each(|entry| give(&entry?.path(), owner))?;
+    }
+    lchown(path, Some(owner.uid()), Some(owner.gid()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::{Applied, Builder, Piece, StoreOptions};
+
+    /// Builds a store with a journal. Its one row has this value.
+    fn build(data_dir: &Path, purpose: Purpose, value: &[u8]) -> (Replacement, Store) {
+        fs::create_dir_all(data_dir.join("store")).unwrap();
+        let replacement = Replacement::begin(data_dir, purpose).unwrap();
+        let mut builder = Builder::begin(&replacement.store_dir()).unwrap();
+        builder.add(Piece::Row(b"row", value)).unwrap();
+        let store = builder.finish(Applied { index: 7, ..Applied::default() }).unwrap();
+        replacement.new_journal(&store).unwrap();
+        (replacement, store)
+    }
+
+    /// The value of the row, if store and journal belong together.
+    fn value(dir: &Path) -> Vec<u8> {
+        let store = Store::open(&dir.join("store"), StoreOptions::default()).unwrap();
+        let options = journal::Options::new(u128::from_be_bytes(store.store_id()));
+        Journal::open(DiskFiles::open(&dir.join("journal")).unwrap(), options, store.applied().unwrap(), &mut |_| Ok(())).unwrap();
+        store.snapshot().unwrap().row(b"row").unwrap().unwrap().to_vec()
+    }
+
+    #[test]
+    fn a_kill_at_any_step_leaves_the_old_files_or_the_new_ones() {
+        let moves = [
+            ("store/data.mdb", "aside/store/data.mdb"),
+            ("rebuilding/store/data.mdb", "store/data.mdb"),
+            ("journal", "aside/journal"),
+            ("rebuilding/journal", "journal"),
+        ];
+        for done in [None, Some(0), Some(1), Some(2), Some(3), Some(4)] {
+            let home = tempfile::tempdir().unwrap();
+            let dir = home.path();
+            let (replacement, store) = build(dir, Purpose::Restore, b"old");
+            replacement.commit(store, None).unwrap();
+            let (replacement, store) = build(dir, Purpose::Rebuild, b"new");
+            drop(store);
+            if let Some(done) = done {
+                replacement.complete(Some("aside")).unwrap();
+                fs::create_dir_all(dir.join("aside/store")).unwrap();
+                moves[..done].iter().for_each(|(from, to)| fs::rename(dir.join(from), dir.join(to)).unwrap());
+            }
+            std::mem::forget(replacement);
+            Replacement::settle(dir).unwrap();
+            assert_eq!(value(dir), if done.is_some() { b"new" } else { b"old" }, "{done:?}");
+            assert!(done.is_none() || value(&dir.join("aside")) == b"old", "{done:?}");
+            assert!(!dir.join("rebuilding").exists() && !dir.join("restoring").exists(), "{done:?}");
+        }
+    }
+
+    #[test]
+    fn a_restore_that_has_not_ended_is_refused_until_another_one_has() {
+        let home = tempfile::tempdir().unwrap();
+        let (replacement, store) = build(home.path(), Purpose::Restore, b"first");
+        drop((store, replacement));
+        assert!(matches!(Replacement::settle(home.path()), Err(StoreError::UnfinishedRestore { .. })));
+        let (replacement, store) = build(home.path(), Purpose::Restore, b"second");
+        replacement.commit(store, None).unwrap();
+        Replacement::settle(home.path()).unwrap();
+        assert_eq!(value(home.path()), b"second");
+    }
+}
