@@ -1,6 +1,6 @@
-//! `qwer-q health`: one GET of /readyz, for HEALTHCHECK lines and scripts.
+//! `qwer-q health`: one GET of /readyz or /healthz, for HEALTHCHECK lines and scripts.
 //!
-//! It needs no token, and takes any certificate: /readyz is always open. Without an address it finds the broker that was started with the same variables, as that of a
+//! It needs no token, and takes any certificate: both are always open. Without an address it finds the broker that was started with the same variables, as that of a
 //! container, or else the one that the other commands use.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -10,14 +10,15 @@ use clap::Args;
 use super::serve;
 use crate::broker::{address, http};
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::say;
 
 /// What `--help` says below the flags.
 pub(super) const EXAMPLES: &str = "\
-Exit codes: 0 ready, 1 not ready or no answer, 2 wrong usage
+Exit codes: 0 ready (with --live: it answers), 1 not ready or no answer, 2 wrong usage
 
 Examples:
   qwer-q health
+  qwer-q health --live
   qwer-q health --address 10.0.0.5:9877
 
 In a Dockerfile:
@@ -31,9 +32,13 @@ pub(crate) struct HealthArgs {
     /// Host and port of the broker's HTTP [default: the host of QWERQ_BIND, QWERQ_BROKER or 127.0.0.1, and QWERQ_METRICS_PORT or 9877]
     #[arg(long, value_name = "HOST:PORT", env = "QWERQ_HEALTH_ADDRESS", hide_env_values = true, value_parser = given)]
     address: Option<String>,
+    /// Only check that the broker answers, even while it starts or copies data. Use it where a failed check ends the container, as in
+    /// Docker Swarm
+    #[arg(long)]
+    live: bool,
 }
 
-/// Succeeds when the broker says that it is ready.
+/// Succeeds when the broker says that it is ready, or with `--live` when it answers.
 pub(crate) fn run(args: HealthArgs) -> Result<(), Failure> {
     let addresses = match args.address.filter(|address| !address.is_empty()) {
         Some(address) => vec![address],
@@ -45,7 +50,7 @@ pub(crate) fn run(args: HealthArgs) -> Result<(), Failure> {
     // Of a cluster's nodes one that is ready is enough, as for every command.
     let mut outcome = Ok(());
     for address in addresses {
-        outcome = ask(&address);
+        outcome = ask(&address, args.live);
         if outcome.is_ok() {
             break;
         }
@@ -53,18 +58,15 @@ pub(crate) fn run(args: HealthArgs) -> Result<(), Failure> {
     outcome
 }
 
-fn ask(address: &str) -> Result<(), Failure> {
-    let answer = http::get(address, "/readyz").map_err(|error| {
-        Failure::failed(format!("no answer from {}/readyz: {error}", shown(address)))
+fn ask(address: &str, live: bool) -> Result<(), Failure> {
+    let (path, verdict) = if live { ("/healthz", "live") } else { ("/readyz", "ready") };
+    let answer = http::get(address, path).map_err(|error| {
+        Failure::failed(format!("no answer from {}{path}: {error}", shown(address)))
             .next_step("start the broker, or give another address with --address HOST:PORT")
     })?;
     match answer.status {
-        200 => {
-            let mut output = Output::stdout();
-            output.line("ready")?;
-            output.flush()
-        }
-        status => Err(Failure::failed(format!("{}/readyz says {status}", shown(address))).context(answer.body.trim())),
+        200 => say(verdict),
+        status => Err(Failure::failed(format!("{}{path} says {status}", shown(address))).context(answer.body.trim())),
     }
 }
 
@@ -127,7 +129,7 @@ mod tests {
             ("HTTP/1.1 503 Service Unavailable\r\n\r\nrecovering", false),
             ("SSH-2.0-OpenSSH", false),
         ] {
-            let outcome = run(HealthArgs { address: Some(served(answer)) });
+            let outcome = run(HealthArgs { address: Some(served(answer)), live: false });
             assert_eq!(outcome.is_ok(), healthy, "{answer}");
         }
     }

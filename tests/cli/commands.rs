@@ -185,6 +185,14 @@ fn without_a_broker_the_exit_code_is_3_and_what_was_tried_is_said() {
 }
 
 #[test]
+fn a_node_that_waits_for_its_cluster_is_live_and_not_ready() {
+    let node = Broker::start(&["--cluster-node-id", "2", "--cluster-bind", "127.0.0.1:0"]);
+    let address = node.http.to_string();
+    assert!(fails(&node, 1, &["health", "--address", &address]).contains("/readyz says 503"));
+    assert_eq!(done(&node, &["health", "--live", "--address", &address]), "live\n");
+}
+
+#[test]
 fn a_token_closes_the_broker_and_health_stays_open() {
     let broker = Broker::start(&["--auth-token", "secret"]);
     contains_all(&fails(&broker, 1, &["queue", "list"]), &["unauthorized", "next: ", "--auth-token"]);
