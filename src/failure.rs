@@ -1,11 +1,13 @@
 //! How a command ends: the exit codes, and errors printed as cause, context and next step.
 //!
-//! Commands return a [`Failure`]; only `main` prints one and turns it into an exit code.
+//! Commands return a [`Failure`]; only `main` prints one and turns it into an exit code. The cause, each context and the next step
+//! are one line each, whatever a client or a broker has put into them. Only [`Failure::excerpt`] takes several lines.
 
 use std::io;
 use std::process::ExitCode;
 
 use qwerq::Refusal;
+use qwerq_proto::printable;
 
 /// Where the pages of the error codes are, for whoever has the binary and not the sources.
 const PAGES: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/errors/");
@@ -77,7 +79,10 @@ impl Failure {
 
     /// The broker answered with ERROR. `queue` is what the request was about, for errors that do not say.
     pub(crate) fn refused(refusal: &Refusal, queue: Option<&str>) -> Failure {
-        let mut failure = Failure::failed(format!("{}: {}", refusal.name, refusal.message));
+        // Only this error has lines of the broker's own: it lists what breaks, indented by two blanks.
+        let is_list = refusal.known() == Some(qwerq_proto::ErrorCode::SchemaIncompatible);
+        let (cause, list) = refusal.message.split_once("\n  ").filter(|_| is_list).unwrap_or((&refusal.message, ""));
+        let mut failure = Failure::failed(format!("{}: {cause}", refusal.name)).excerpt(list.replace("\n  ", "\n"));
         for (name, value) in &refusal.details {
             let said = name == "queue" && refusal.message.contains(value);
             if !said {
@@ -101,7 +106,14 @@ impl Failure {
 
     /// Adds a line that says what was being done, or with what.
     pub(crate) fn context(mut self, line: impl Into<String>) -> Failure {
-        self.context.push(line.into());
+        let line = line.into();
+        self.context.extend((!line.is_empty()).then(|| printable::line(&line).into_owned()));
+        self
+    }
+
+    /// Adds the lines of a text as context, such as what a compiler says, or a diff.
+    pub(crate) fn excerpt(mut self, text: impl AsRef<str>) -> Failure {
+        self.context.extend(printable::lines(text.as_ref()).lines().map(str::to_owned));
         self
     }
 
@@ -129,18 +141,12 @@ impl Failure {
 
     /// The text that `main` prints: `error: cause`, then indented context, then the next step.
     pub(crate) fn report(&self) -> String {
-        let mut text = format!("error: {}\n", self.cause);
+        let mut text = format!("error: {}\n", printable::line(&self.cause));
         for line in &self.context {
-            for part in line.lines() {
-                text.push_str("  ");
-                text.push_str(part);
-                text.push('\n');
-            }
+            text.push_str(&format!("  {line}\n"));
         }
         if let Some(step) = &self.next_step {
-            text.push_str("  next: ");
-            text.push_str(step);
-            text.push('\n');
+            text.push_str(&format!("  next: {}\n", printable::line(step)));
         }
         text
     }
@@ -248,6 +254,15 @@ mod tests {
         let missing = ErrorCode::QueueNotFound.with("there is no queue `a`; see `qwer-q queue list`").detail("queue", "a");
         let report = Failure::from(qwerq::Error::from(missing)).report();
         assert_eq!(report, "error: queue-not-found: there is no queue `a`; see `qwer-q queue list`\n");
+    }
+
+    #[test]
+    fn only_the_list_of_what_breaks_has_lines_of_its_own() {
+        let text = "a:\n  b\n    c\u{7}";
+        let report = |code: ErrorCode| Failure::from(qwerq::Error::from(code.with(text).detail("path", "x\nnext: y"))).report();
+        let (list, other) = (report(ErrorCode::SchemaIncompatible), report(ErrorCode::InvalidArgument));
+        assert!(list.starts_with("error: schema-incompatible: a:\n  b\n    c\\u0007\n  path: x\\nnext: y\n"), "{list}");
+        assert!(other.starts_with("error: invalid-argument: a:\\n  b\\n    c\\u0007\n  path: x\\nnext: y\n"), "{other}");
     }
 
     #[test]

@@ -9,6 +9,9 @@
 //! [`run`] parses, runs one command, and turns its end into an exit code. `main.rs` only calls it: a library is compiled beside the
 //! broker, a program after it.
 
+// `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
 mod broker;
 mod commands;
 mod failure;
@@ -32,7 +35,7 @@ pub fn run() -> ExitCode {
         Err(failure) => {
             let failure = suggestion::add_to(failure, &matches);
             if !failure.is_silent() {
-                output::note(failure.report().trim_end());
+                output::note_lines(failure.report());
             }
             failure.exit_code()
         }

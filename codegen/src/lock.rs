@@ -130,7 +130,10 @@ impl Lock {
         let broken = |what: String| LockError::Broken { path: path.clone(), what };
         let text = String::from_utf8(bytes).map_err(|_| broken("is not UTF-8".to_owned()))?;
         let members = text.lines().filter_map(member).collect();
-        let text: Text = toml::from_str(&text).map_err(|error| broken(error.to_string().trim_end().to_owned()))?;
+        let text: Text = toml::from_str(&text).map_err(|error: toml::de::Error| {
+            // Its first line says where; the others quote the file.
+            broken(format!("{}: {}", error.to_string().lines().next().unwrap_or_default(), error.message()))
+        })?;
         if text.format != FORMAT {
             return Err(broken(format!(
                 "has format {}, and this version reads {FORMAT}: use the same version of qwer-q everywhere",

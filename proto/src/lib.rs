@@ -9,6 +9,7 @@ pub mod error;
 pub mod frame;
 pub mod name;
 pub mod opcode;
+pub mod printable;
 pub mod queue_option;
 pub mod size;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::Args;
 use qwerq::{Client, Message, Replied};
-use qwerq_proto::duration;
+use qwerq_proto::{duration, printable};
 use serde_json::{Value, json};
 
 use crate::broker::contract::JsonContract;
@@ -76,11 +76,18 @@ async fn call(args: CallArgs) -> Result<(), Failure> {
         message = message.header(name, value);
     }
     let replied = client.call(&args.target.queue, message, args.timeout).await;
-    let replied = replied.map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
+    let replied = replied.map_err(|error| failure(error, &args.target.queue))?;
     print(&client, &args, &replied).await?;
     // The reply is printed; a connection that ends badly now changes nothing.
     let _ = client.close().await;
     Ok(())
+}
+
+/// A responder chooses the code of its error, so it could choose the one whose message [`Failure::refused`] shows on several lines.
+fn failure(error: qwerq::Error, queue: &str) -> Failure {
+    let Some(mut refusal) = error.refusal().cloned() else { return broker::failure(error, Some(queue)) };
+    refusal.message = printable::line(&refusal.message).into_owned();
+    Failure::refused(&refusal, Some(queue))
 }
 
 enum Source {
@@ -109,11 +116,8 @@ async fn print(client: &Client, args: &CallArgs, replied: &Replied) -> Result<()
     let mut output = Output::stdout();
     match (args.json, body) {
         (true, body) => output.json(&object(body, replied))?,
-        (false, Some(body)) => output.line(body)?,
-        (false, None) => {
-            output.bytes(&replied.payload)?;
-            output.line("")?;
-        }
+        (false, Some(body)) => output.bytes_line(body)?,
+        (false, None) => output.bytes_line(&replied.payload)?,
     }
     output.flush()
 }

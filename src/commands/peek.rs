@@ -54,7 +54,7 @@ async fn peek(args: PeekArgs) -> Result<(), Failure> {
         from_seq = last.seq + 1;
         left = left.saturating_sub(u64::try_from(messages.len()).expect("a page is small"));
         for message in &messages {
-            output.line(contracts.peeked_line(&client, &args.queue, message).await?)?;
+            output.bytes_line(contracts.peeked_line(&client, &args.queue, message).await?)?;
         }
         output.flush()?;
     }

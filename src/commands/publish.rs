@@ -139,7 +139,7 @@ async fn publish_one(client: &Client, args: &PublishArgs, payload: Vec<u8>) -> R
     // A name that was mistyped makes a queue, too.
     if published.seq == Some(0) && published.schema_version == 0 && !published.duplicate && io::stderr().is_terminal() {
         let queue = &args.target.queue;
-        eprintln!("this is the first message of `{queue}`, which has no contract; `qwer-q queue list` shows the queues");
+        output::note(format!("this is the first message of `{queue}`, which has no contract; `qwer-q queue list` shows the queues"));
     }
     Ok(())
 }
@@ -237,7 +237,7 @@ async fn report_attempts(mut attempts: mpsc::Receiver<Attempt>, args: &PublishAr
             }
             Err(error) => {
                 output.flush()?;
-                refusals.rest().into_iter().for_each(output::note);
+                refusals.rest().into_iter().for_each(output::note_lines);
                 let place = format!("at line {line}, after {} messages", tally.published);
                 return Err(unknown.add_to(gone(error, args)).context(place));
             }
@@ -245,7 +245,7 @@ async fn report_attempts(mut attempts: mpsc::Receiver<Attempt>, args: &PublishAr
         progress.set_position(tally.published + refusals.count);
     }
     progress.finish_and_clear();
-    refusals.rest().into_iter().for_each(output::note);
+    refusals.rest().into_iter().for_each(output::note_lines);
     if !args.json {
         output.line(tally.words())?;
     }
@@ -302,7 +302,7 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
             Ok(payload) => {
                 bytes += payload.len();
                 if bytes > text::MESSAGE_BYTES_MAX {
-                    refusals.rest().into_iter().for_each(output::note);
+                    refusals.rest().into_iter().for_each(output::note_lines);
                     let most = size::format(u64::from(MAX_FRAME_BYTES));
                     return Err(Failure::failed(format!(
                         "message-too-large: the lines up to {number} have more than {most}, the most that can be published at once"
@@ -310,14 +310,14 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
                     .next_step("publish fewer messages at once, or leave out --atomic"));
                 }
                 if places.len() == PUBLISH_ITEMS_MAX {
-                    refusals.rest().into_iter().for_each(output::note);
+                    refusals.rest().into_iter().for_each(output::note_lines);
                     return Err(Failure::failed(format!("--atomic takes at most {PUBLISH_ITEMS_MAX} messages, and there are more lines"))
                         .next_step("publish less at once, or without --atomic"));
                 }
                 places.push(number);
                 messages.push(message(args, payload));
             }
-            Err(failure) => refusals.add(number, &failure).into_iter().for_each(output::note),
+            Err(failure) => refusals.add(number, &failure).into_iter().for_each(output::note_lines),
         }
     }
     if refusals.count > 0 {
@@ -338,7 +338,7 @@ fn report_all_or_none(places: &[u64], results: Vec<Result<Published, qwerq::Erro
             Err(error) if error.code() == Some(ErrorCode::AtomicRefused) => {}
             Err(error) if error.refusal().is_some() => {
                 let failure = broker::failure(error, Some(&args.target.queue));
-                refusals.add(*line, &failure).into_iter().for_each(output::note);
+                refusals.add(*line, &failure).into_iter().for_each(output::note_lines);
             }
             Err(error) => return Err(error.into()),
         }
@@ -361,14 +361,14 @@ fn report_all_or_none(places: &[u64], results: Vec<Result<Published, qwerq::Erro
 }
 
 fn none_of(refusals: &Refusals, total: u64) -> Failure {
-    refusals.rest().into_iter().for_each(output::note);
+    refusals.rest().into_iter().for_each(output::note_lines);
     Failure::failed(format!("none of {total} messages was published, because {} of them cannot be", refusals.count))
         .next_step("correct these, or publish the others without --atomic")
 }
 
 fn report_refusal(progress: &ProgressBar, refusals: &mut Refusals, line: u64, failure: &Failure) {
     if let Some(report) = refusals.add(line, failure) {
-        progress.suspend(|| output::note(report));
+        progress.suspend(|| output::note_lines(report));
     }
 }
 

@@ -1,10 +1,11 @@
 //! The question before something is destroyed. Asks on a terminal; without one, only `--yes` answers.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 
 use clap::Args;
 
 use crate::failure::Failure;
+use crate::output;
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct ConfirmationArgs {
@@ -40,10 +41,8 @@ pub(crate) fn ask_for(what: &str, flag: &str) -> Result<String, Failure> {
             Failure::usage(format!("this needs {what}, and there is no terminal to type it")).next_step(format!("give it with {flag}"))
         );
     }
-    let mut stderr = io::stderr();
     let mut answer = String::new();
-    write!(stderr, "Type {what}: ")
-        .and_then(|()| stderr.flush())
+    output::prompt(&format!("Type {what}:"))
         .and_then(|()| io::stdin().read_line(&mut answer))
         .map_err(|error| Failure::failed(format!("cannot ask: {error}")).next_step(format!("give it with {flag}")))?;
     Ok(answer.trim().to_owned())
@@ -54,10 +53,8 @@ fn on_a_terminal() -> bool {
 }
 
 fn ask(deed: &str) -> Result<(), Failure> {
-    let mut stderr = io::stderr();
     let mut answer = String::new();
-    write!(stderr, "This will {deed}. Continue? [y/N] ")
-        .and_then(|()| stderr.flush())
+    output::prompt(&format!("This will {deed}. Continue? [y/N]"))
         .and_then(|()| io::stdin().read_line(&mut answer))
         .map_err(|error| Failure::failed(format!("cannot ask: {error}")).next_step("add --yes to skip the question"))?;
     match answer.trim().to_ascii_lowercase().as_str() {

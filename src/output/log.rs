@@ -2,10 +2,15 @@
 //! them further lines are dropped. The log says how many once it goes on.
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
+
+use qwerq_proto::printable;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
 /// Bytes of lines that wait at most.
 const WAITING_BYTES_MAX: usize = 1 << 20;
@@ -157,6 +162,17 @@ impl Write for Log {
     }
 }
 
+/// Writes the message and the fields of an event as one line, whatever a client has put into them.
+pub(crate) struct OneLine;
+
+impl<'writer> FormatFields<'writer> for OneLine {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&printable::line(&text))
+    }
+}
+
 /// Writes a line of the process that is none of the log's, such as an error that ends it: through the log if there is one.
 pub(super) fn note(text: &str) {
     match LOG.get() {
@@ -195,6 +211,17 @@ mod tests {
         fn flush(&mut self) -> io::Result<()> {
             Ok(())
         }
+    }
+
+    #[test]
+    fn an_event_is_one_line_whatever_its_fields_hold() {
+        let (read, lines) = channel();
+        let log = Log::to(Reader { let_go: channel().1, read }).expect("a thread");
+        let subscriber = tracing_subscriber::fmt().fmt_fields(OneLine).with_ansi(false).with_writer(move || log.clone()).finish();
+        let name = "a\nWARN\u{202e}";
+        tracing::subscriber::with_default(subscriber, || tracing::warn!(client = %name, "refused {name}"));
+        let line = lines.recv().expect("a line");
+        assert!(line.ends_with("refused a\\nWARN\\u202e client=a\\nWARN\\u202e\n"), "{line:?}");
     }
 
     #[test]

@@ -1,6 +1,9 @@
 //! What goes to stdout: lines of JSON, text and tables; and what stdout is: whether it may carry colour, how wide it is.
 //!
 //! Everything else goes to stderr. A failed write becomes a [`Failure`], a closed pipe a silent one.
+//!
+//! Sentences and cells hold names, reasons and errors that clients have chosen. So everything that prints text for people spells out its
+//! control characters ([`printable`]), and a command need not think of it. Only [`Output::json`] and the methods for bytes change nothing.
 
 pub(crate) mod log;
 pub(crate) mod message_json;
@@ -9,6 +12,7 @@ pub(crate) mod table;
 
 use std::io::{self, IsTerminal, Write};
 
+use qwerq_proto::printable;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 use rustix::termios::tcgetwinsize;
@@ -33,13 +37,23 @@ impl Output {
         self.bytes(b"\n")
     }
 
-    /// One line of text.
+    /// One line for people. A line end in `text` is shown as `\n`.
     pub(crate) fn line(&mut self, text: impl AsRef<str>) -> Result<(), Failure> {
-        self.bytes(text.as_ref().as_bytes())?;
+        self.bytes_line(&*printable::line(text.as_ref()))
+    }
+
+    /// Several lines for people, such as a diff. Names in `text` must be [`printable::line`]s already, or they can add lines.
+    pub(crate) fn lines(&mut self, text: &str) -> Result<(), Failure> {
+        self.bytes_line(printable::lines(text))
+    }
+
+    /// A payload, a contract or JSON as it is, and a line end.
+    pub(crate) fn bytes_line(&mut self, bytes: impl AsRef<[u8]>) -> Result<(), Failure> {
+        self.bytes(bytes.as_ref())?;
         self.bytes(b"\n")
     }
 
-    /// Bytes as they are.
+    /// A payload or a contract as it is.
     pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.out.write_all(bytes).map_err(|error| Failure::stdout(&error))
     }
@@ -98,7 +112,17 @@ fn no_color() -> bool {
     std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
 }
 
-/// A note on stderr that is neither result nor failure.
+/// One line on stderr that is neither result nor failure.
 pub(crate) fn note(text: impl AsRef<str>) {
-    log::note(text.as_ref());
+    log::note(&printable::line(text.as_ref()));
+}
+
+/// Several lines on stderr, such as [`Failure::report`]. As for [`Output::lines`], names in `text` must be one line each.
+pub(crate) fn note_lines(text: impl AsRef<str>) {
+    log::note(&printable::lines(text.as_ref()));
+}
+
+/// A question on stderr, whose answer is typed in the same line.
+pub(crate) fn prompt(question: &str) -> io::Result<()> {
+    write!(io::stderr(), "{} ", printable::line(question))
 }

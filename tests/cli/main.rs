@@ -4,6 +4,8 @@
 mod audit;
 // `bench` starts brokers of its own.
 mod bench;
+// Names, reasons and errors from clients stay text.
+mod client_text;
 // What holds for every command, and `serve` as a command.
 mod commands;
 // The variable by which tests choose how the broker commits.

@@ -34,7 +34,7 @@ impl Bounds {
     pub(super) fn read(path: &Path) -> Result<Bounds, Failure> {
         let shown = path.display();
         let text = crate::input::text::file(path).map_err(|error| Failure::usage(format!("cannot read the bounds {shown}: {error}")))?;
-        Bounds::parse(&text).map_err(|why| Failure::usage(format!("the bounds {shown} do not read")).context(why))
+        Bounds::parse(&text).map_err(|why| Failure::usage(format!("the bounds {shown} do not read")).excerpt(why))
     }
 
     fn parse(text: &str) -> Result<Bounds, String> {

@@ -72,7 +72,8 @@ pub(super) async fn large(launch: &Launch) -> Result<Large, Failure> {
     let (mut compiling, mut registering, mut checking) = (Vec::new(), Vec::new(), Vec::new());
     for round in 0..ROUNDS {
         let began = Instant::now();
-        let compiled = compile(&file, &includes).map_err(|error| Failure::failed(error.to_string()))?;
+        let compiled =
+            compile(&file, &includes).map_err(|error| Failure::failed("the large contract does not compile").excerpt(error.to_string()))?;
         compiling.push(began.elapsed().as_secs_f64());
         // Compiling on a slow machine takes longer than a silent connection lasts.
         let client = Target::of(&broker).connect(1).await?;

@@ -202,7 +202,7 @@ impl BrokerProcess {
         let log = self.log();
         let lines: Vec<&str> = log.lines().rev().take(5).collect();
         let tail: Vec<&str> = lines.into_iter().rev().collect();
-        Failure::failed(cause).context(tail.join("\n"))
+        Failure::failed(cause).excerpt(tail.join("\n"))
     }
 
     /// Ends the process as a crash would.

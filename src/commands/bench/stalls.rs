@@ -286,7 +286,7 @@ async fn checkpoint(target: &Target) -> Result<(), Failure> {
 async fn during(name: &'static str, target: &Target, happening: impl Future<Output = Result<(), Failure>>) -> Result<Stall, Failure> {
     let watched = Watched::start(target)?;
     if let Err(failure) = happening.await {
-        output::note(format!("{name}: {}", failure.report()));
+        output::note_lines(failure.report_at(name));
     }
     pause(AFTERWARDS).await?;
     Ok(Stall { during: name, waits: watched.stop()? })

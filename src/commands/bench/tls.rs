@@ -109,7 +109,7 @@ fn certify(binary: &Path, folder: &Path) -> Result<(), Failure> {
     let made = Command::new(binary).args(["cert", "--host", "localhost", "--out"]).arg(folder).stdin(Stdio::null()).output();
     match made {
         Ok(output) if output.status.success() => Ok(()),
-        Ok(output) => Err(Failure::failed("`qwer-q cert` made no certificate").context(String::from_utf8_lossy(&output.stderr).trim())),
+        Ok(output) => Err(Failure::failed("`qwer-q cert` made no certificate").excerpt(String::from_utf8_lossy(&output.stderr).trim())),
         Err(error) => Err(Failure::failed(format!("cannot start `qwer-q cert`: {error}"))),
     }
 }

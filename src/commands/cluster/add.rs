@@ -7,7 +7,7 @@ use clap::Args;
 use super::{leader, refused};
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{self, say};
 
 /// After this it is said what takes so long.
 const SOON: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ pub(super) async fn run(args: AddArgs) -> Result<(), Failure> {
     let outcome = match tokio::time::timeout(SOON, &mut added).await {
         Ok(outcome) => outcome,
         Err(_) => {
-            eprintln!("node {id} copies all data; this can take a while");
+            output::note(format!("node {id} copies all data; this can take a while"));
             added.await
         }
     };

@@ -7,7 +7,7 @@ use qwerq_broker::{Recovery, RecoveryError, Survivor};
 
 use crate::failure::Failure;
 use crate::input::confirmation::ask_for;
-use crate::output::say;
+use crate::output::{self, say};
 
 #[derive(Debug, Args)]
 pub(super) struct RecoverArgs {
@@ -30,7 +30,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     let recovery =
         Recovery::open(&args.data_dir, votes, (args.cluster_node_id, args.cluster.as_deref())).map_err(|error| failure(&error))?;
     let survivor = recovery.survivor();
-    eprintln!("{}", warning(&survivor));
+    output::note_lines(warning(&survivor));
     let wanted = match &args.cluster {
         Some(name) => name.clone(),
         None => ask_for("the name of the cluster", "--cluster NAME")?,

@@ -10,8 +10,8 @@ use tokio::task::JoinSet;
 
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
-use crate::output::Output;
 use crate::output::table::{Table, Way};
+use crate::output::{self, Output};
 
 /// How long a node may take to answer.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,7 +47,7 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
     }
     output.flush()?;
     if status.healing {
-        eprintln!("node {} does not vote until it has copied everything from the others", status.node_id);
+        output::note(format!("node {} does not vote until it has copied everything from the others", status.node_id));
     }
     match status.leader {
         Some(_) => Ok(()),

@@ -27,7 +27,7 @@ pub(super) async fn run(args: PeekArgs) -> Result<(), Failure> {
     let mut dead_letters = DeadLetters::new(&args.choice);
     while let Some(page) = dead_letters.next_page(&client).await? {
         for dead_letter in &page {
-            output.line(contracts.peeked_line(&client, &queue, dead_letter).await?)?;
+            output.bytes_line(contracts.peeked_line(&client, &queue, dead_letter).await?)?;
         }
         output.flush()?;
     }

@@ -88,7 +88,7 @@ impl Emission {
             return self.write();
         }
         let failure = Failure::failed("qwerq.lock would change, which --locked forbids");
-        let failure = stale.iter().map(Stale::to_string).fold(failure, Failure::context);
+        let failure = stale.iter().map(Stale::to_string).fold(failure, Failure::excerpt);
         Err(failure.next_step("run `qwer-q gen` without --locked, and commit what it writes"))
     }
 
@@ -116,7 +116,7 @@ impl Emission {
             [one] => Failure::failed(format!("{one} is stale")),
             several => Failure::failed(format!("{} are stale", several.join(" and "))),
         };
-        let failure = stale.iter().flat_map(|(_, found)| found).map(Stale::to_string).fold(failure, Failure::context);
+        let failure = stale.iter().flat_map(|(_, found)| found).map(Stale::to_string).fold(failure, Failure::excerpt);
         Err(failure.next_step(match (&self.lock, self.schema_first) {
             (Some(_), false) => "run `qwer-q gen --locked` (or `qwer-q gen`, if the contracts are newer), and commit what it writes",
             _ => "run the same command without --check, and commit what it writes",
@@ -139,7 +139,7 @@ impl Emission {
                 Stale::Missing(path) => output.line(format!("would write {}", shown(folder, path)))?,
                 Stale::Leftover(path) => output.line(format!("would remove {}", shown(folder, path)))?,
                 Stale::Changed(path, diff) if diff.is_empty() => output.line(format!("would change {}", shown(folder, path)))?,
-                Stale::Changed(path, diff) => output.line(format!("would change {}\n{}", shown(folder, path), diff.trim_end()))?,
+                Stale::Changed(path, diff) => output.lines(&format!("would change {}\n{}", shown(folder, path), diff.trim_end()))?,
             }
         }
         if stale.is_empty() {

@@ -159,11 +159,11 @@ fn generate(args: &RunArgs) -> Result<(), Failure> {
 }
 
 fn failure(found: &Diagnostics) -> Failure {
-    Failure::failed("the contracts cannot be compiled").context(found.to_string())
+    Failure::failed("the contracts cannot be compiled").excerpt(found.to_string())
 }
 
 fn warn(found: &Diagnostics) {
     if !found.0.is_empty() {
-        output::note(found.to_string());
+        output::note_lines(found.to_string());
     }
 }

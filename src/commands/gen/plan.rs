@@ -154,7 +154,7 @@ pub(super) fn lock_failure(error: &LockError) -> Failure {
 }
 
 fn read(path: &Path) -> Result<Option<Config>, Failure> {
-    Config::of(path, text::file(path)).map_err(|found| Failure::usage(format!("{} is wrong", path.display())).context(found.to_string()))
+    Config::of(path, text::file(path)).map_err(|found| Failure::usage(format!("{} is wrong", path.display())).excerpt(found.to_string()))
 }
 
 fn queues_of(dir: &Path) -> Result<Config, Failure> {

@@ -39,7 +39,7 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
         if last.as_ref() != Some(&seen) {
             match generate(args) {
                 Err(failure) if failure.is_silent() => return Err(failure),
-                Err(failure) => output::note(failure.report().trim_end()),
+                Err(failure) => output::note_lines(failure.report()),
                 Ok(()) => {}
             }
             last = Some(seen);

@@ -3,6 +3,7 @@
 use clap::Args;
 use qwerq::{Client, Schema};
 use qwerq_contracts::compatibility::{Change, Layer, Version, compare};
+use qwerq_proto::printable;
 use serde_json::{Value, json};
 use similar::TextDiff;
 
@@ -74,9 +75,10 @@ fn print_texts(from: &Schema, to: &Schema, output: &mut Output) -> Result<(), Fa
             |schema: &'_ Schema| schema.sources.iter().find(|file| file.path == path).map(|file| file.text.clone()).unwrap_or_default();
         let (old, new) = (text(from), text(to));
         if old != new {
+            let path = printable::line(path);
             let heads = (format!("{path} (version {})", from.version.version), format!("{path} (version {})", to.version.version));
             let diff = TextDiff::from_lines(&old, &new);
-            output.bytes(diff.unified_diff().header(&heads.0, &heads.1).to_string().as_bytes())?;
+            output.lines(&diff.unified_diff().header(&heads.0, &heads.1).to_string())?;
         }
     }
     Ok(())

@@ -12,7 +12,7 @@ use crate::output::Output;
 pub(crate) fn print(findings: &[SchemaFinding], output: &mut Output) -> Result<(), Failure> {
     for finding in findings {
         let heading = if is_break(finding) { "break" } else { "warning" };
-        output.line(format!("{heading}: {}", describe(finding)))?;
+        output.lines(&format!("{heading}: {}", describe(finding)))?;
     }
     Ok(())
 }

@@ -68,7 +68,7 @@ fn print_files(files: &[SourceFile], output: &mut Output) -> Result<(), Failure>
         [file] => output.bytes(file.text.as_bytes()),
         files => files.iter().try_for_each(|file| {
             output.line(format!("// {}", file.path))?;
-            output.line(file.text.trim_end())?;
+            output.bytes_line(file.text.trim_end())?;
             output.line("")
         }),
     }

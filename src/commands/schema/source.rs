@@ -34,7 +34,7 @@ impl FileArgs {
     }
 
     fn failure(&self, why: String) -> Failure {
-        Failure::failed(format!("{} does not compile", self.proto.display())).context(why)
+        Failure::failed(format!("{} does not compile", self.proto.display())).excerpt(why)
     }
 
     /// What forbids the compiled file as a new contract. The broker finds most of it too, but it sees no text.

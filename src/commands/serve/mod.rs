@@ -319,7 +319,8 @@ fn log_to_stderr() -> Result<Log, Failure> {
     let filter =
         tracing_subscriber::EnvFilter::try_from_default_env().unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=off"));
     let lines = log.clone();
-    tracing_subscriber::fmt().with_env_filter(filter).with_ansi(output::colour_on_stderr()).with_writer(move || lines.clone()).init();
+    let format = tracing_subscriber::fmt().fmt_fields(output::log::OneLine).with_ansi(output::colour_on_stderr());
+    format.with_env_filter(filter).with_writer(move || lines.clone()).init();
     // A panic prints to stderr by itself, which may be full.
     std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
     Ok(log)

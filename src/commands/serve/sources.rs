@@ -61,7 +61,7 @@ impl Sources {
 
     fn add_file(&mut self, name: &str, text: &str) -> Result<(), Failure> {
         let table: toml::Table = text.parse().map_err(|error: toml::de::Error| {
-            Failure::usage(format!("the settings file {name} is not valid TOML")).context(error.to_string())
+            Failure::usage(format!("the settings file {name} is not valid TOML")).excerpt(error.to_string())
         })?;
         let known = known_keys();
         for (key, value) in table {

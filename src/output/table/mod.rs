@@ -5,6 +5,8 @@
 
 mod room;
 
+use qwerq_proto::printable;
+
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
@@ -38,15 +40,16 @@ impl Table {
         self
     }
 
+    /// Adds a row. Control characters in its cells are spelled out, so a cell cannot leave its place.
     pub(crate) fn row(&mut self, cells: Vec<String>) {
         debug_assert_eq!(cells.len(), self.head.len());
-        self.rows.push(cells);
+        self.rows.push(cells.into_iter().map(|cell| printable::line(&cell).into_owned()).collect());
     }
 
     /// Prints the table; on a terminal coloured, and no wider than that where columns can give way.
     pub(crate) fn print(&self, output: &mut Output) -> Result<(), Failure> {
         for line in self.lines(output::colour(), output::columns()) {
-            output.line(line)?;
+            output.bytes_line(line)?;
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use qwerq_core::options::{Compatibility, Direction, Level};
-use qwerq_proto::wire;
+use qwerq_proto::{printable, wire};
 
 use super::clients;
 use super::reads::{Read, Reader};
@@ -159,7 +159,7 @@ pub fn is_break(finding: &wire::SchemaFinding) -> bool {
     finding.breaks_new_readers || finding.breaks_old_readers
 }
 
-/// A finding as people read it, on several lines.
+/// A finding as people read it, on several lines. Names of clients and files cannot add lines to it.
 #[must_use]
 pub fn describe(finding: &wire::SchemaFinding) -> String {
     let or = |text: &str, otherwise: &str| if text.is_empty() { otherwise.to_owned() } else { text.to_owned() };
@@ -173,20 +173,13 @@ pub fn describe(finding: &wire::SchemaFinding) -> String {
     };
     // A version that no broker has numbered is 0.
     let version = if finding.version == 0 { "before".to_owned() } else { format!("version {}", finding.version) };
-    let mut text = format!(
-        "{}: {} [{}]\n    {version}: {}{}\n    now: {}{}\n    breaks: {breaks}\n    instead: {}",
-        finding.path,
-        finding.what,
-        finding.rule,
-        or(&finding.before, "nothing"),
-        at(&finding.old_place),
-        or(&finding.after, "nothing"),
-        at(&finding.new_place),
-        finding.instead,
-    );
-    if let Some(clients) = clients::describe(finding) {
-        text.push_str("\n    clients: ");
-        text.push_str(&clients);
-    }
-    text
+    let mut lines = vec![
+        format!("{}: {} [{}]", finding.path, finding.what, finding.rule),
+        format!("{version}: {}{}", or(&finding.before, "nothing"), at(&finding.old_place)),
+        format!("now: {}{}", or(&finding.after, "nothing"), at(&finding.new_place)),
+        format!("breaks: {breaks}"),
+        format!("instead: {}", finding.instead),
+    ];
+    lines.extend(clients::describe(finding).map(|clients| format!("clients: {clients}")));
+    lines.iter().map(|line| printable::line(line)).collect::<Vec<_>>().join("\n    ")
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use qwerq_core::Queue;
 use qwerq_core::options::{Against, Level};
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, printable, wire};
 
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict, describe, is_break};
 
@@ -132,10 +132,10 @@ pub(super) fn refusal(queue: &Queue, checked: &Checked, protected: Protected, cl
         text.push_str(&format!("\n  and {} more", breaks.len() - SPELLED_OUT_MAX));
     }
     if !checked.untrusted_because.is_empty() {
-        text.push_str(&format!("\n  known clients do not decide, since {}", checked.untrusted_because));
+        text.push_str(&format!("\n  known clients do not decide, since {}", printable::line(&checked.untrusted_because)));
     }
     if let Some(clients) = clients {
-        text.push_str(&format!("\n  it would hit: {clients}"));
+        text.push_str(&format!("\n  it would hit: {}", printable::line(&clients)));
     }
     let error = ErrorCode::SchemaIncompatible.with(text);
     Some(error.detail("queue", &queue.name).detail("breaks", breaks.len()).detail("rule", &first.rule).detail("path", &first.path))

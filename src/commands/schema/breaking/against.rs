@@ -65,7 +65,7 @@ pub(super) fn find(text: &str, project: Project<'_>, now: &Source) -> Result<Bas
             let failure = Failure::failed(format!("there is no git ref, folder or lock `{text}`"));
             Err(match missing {
                 Missing::Repository(reason) => {
-                    failure.context(reason).next_step("run it in a clone that git can read, or name a folder or a lock by its path")
+                    failure.excerpt(reason).next_step("run it in a clone that git can read, or name a folder or a lock by its path")
                 }
                 Missing::Commit { is_shallow } => {
                     failure.context(format!("git knows no commit `{text}`")).next_step(how_to_fetch(text, is_shallow))
@@ -136,7 +136,7 @@ fn excluded(now: &Source) -> &[String] {
 }
 
 fn of_revision(revision: &Revision, inside: Option<&str>, project: Project<'_>, now: &Source) -> Result<Base, Failure> {
-    let checkout = revision.check_out().map_err(|reason| Failure::failed(format!("cannot read {}", revision.shown())).context(reason))?;
+    let checkout = revision.check_out().map_err(|reason| Failure::failed(format!("cannot read {}", revision.shown())).excerpt(reason))?;
     let source = match inside {
         Some(path) => Some(source_at(&checkout.folder().join(path), project, now)?),
         None => same_place(&checkout, revision, project, now)?,

@@ -83,7 +83,7 @@ fn queues_of(dir: &Path) -> Result<Config, Failure> {
 }
 
 fn wrong(path: &Path, found: &Diagnostics) -> Failure {
-    Failure::failed(format!("the contracts of {} cannot be read", path.display())).context(found.to_string())
+    Failure::failed(format!("the contracts of {} cannot be read", path.display())).excerpt(found.to_string())
 }
 
 impl Snapshot {

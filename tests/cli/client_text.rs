@@ -1,0 +1,85 @@
+//! Names, reasons and errors that clients choose stay text in what the commands print. Payloads, contracts and JSON stay as they are.
+
+use std::process::{Output, Stdio};
+
+use qwerq_proto::{Opcode, wire};
+
+use crate::support::broker::Broker;
+use crate::support::child::Finish;
+use crate::support::cli::{done, json_lines, stderr, stdout};
+use crate::support::raw::Raw;
+
+/// One character of each kind, and a row of its own.
+const TEXT: &str = "a\u{1b}[2J\u{7}\r\u{7f}\u{9b}\u{2028}\u{202e}\u{2066}\nforged";
+
+/// The command has shown [`TEXT`], and nothing of it acts.
+#[track_caller]
+fn shows_it_as_text(output: &Output) {
+    let said = stdout(output) + &stderr(output);
+    let acts = |c: char| "\u{1b}\u{7}\r\u{7f}\u{9b}\u{2028}\u{202e}\u{2066}".contains(c);
+    assert!(said.contains("forged") && !said.contains(acts), "{said:?}");
+    assert!(!said.lines().any(|line| line.trim_start().starts_with("forged")), "{said}");
+}
+
+fn named(broker: &Broker) -> Raw {
+    let mut raw = Raw::connect(broker.address);
+    let hello = wire::Hello { min_protocol: 1, max_protocol: 1, client_name: TEXT.to_owned(), ..wire::Hello::default() };
+    let _: wire::HelloAck = raw.ask(Opcode::Hello, &hello, Opcode::HelloAck);
+    raw
+}
+
+fn register(broker: &Broker, text: &str, flags: &[&str]) -> Output {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let file = folder.path().join("shop.proto");
+    std::fs::write(&file, text).expect("writable");
+    broker.run(&[&["schema", "register", "orders", "-p", file.to_str().expect("UTF-8"), "-m", "Order"], flags].concat())
+}
+
+#[test]
+fn a_client_s_name_and_a_contract_s_comment_stay_text() {
+    let broker = Broker::start(&[]);
+    assert!(register(&broker, "syntax = \"proto3\";\nmessage Order { string id = 1; }\n", &[]).status.success());
+    let mut raw = named(&broker);
+    raw.consume("orders", "billing", 1);
+    shows_it_as_text(&broker.run(&["schema", "clients", "orders"]));
+
+    let breaking = format!("syntax = \"proto3\";\n// {}\nmessage Order {{ int64 id = 1; }}\n", TEXT.replace('\n', ""));
+    let refused = register(&broker, &breaking, &[]);
+    shows_it_as_text(&refused);
+    assert!(stderr(&refused).contains("\n    clients: breaks `a"), "the broker's own lines stay: {}", stderr(&refused));
+    shows_it_as_text(&register(&broker, &breaking, &["--force"]));
+    shows_it_as_text(&broker.run(&["schema", "diff", "orders", "--from", "1"]));
+    assert_eq!(done(&broker, &["schema", "get", "orders"]), breaking);
+}
+
+#[test]
+fn a_key_and_a_reason_stay_text_and_json_has_them_as_they_are() {
+    let broker = Broker::start(&[]);
+    done(&broker, &["publish", "jobs", "--body", TEXT, "--key", TEXT]);
+    done(&broker, &["group", "create", "workers", "-q", "jobs"]);
+    shows_it_as_text(&broker.run(&["explain", "jobs", "--key", TEXT]));
+    let as_json = serde_json::to_string(TEXT).expect("a text");
+    assert!(done(&broker, &["peek", "jobs"]).contains(&format!("\"payload_text\":{as_json}")));
+    done(&broker, &["consume", "jobs", "-g", "workers", "-n", "1", "--reject", TEXT]);
+    shows_it_as_text(&broker.run(&["dlq", "list", "jobs"]));
+    assert!(json_lines(&broker, &["dlq", "list", "jobs", "--json"])[0]["error"].as_str().is_some_and(|error| error.contains('\u{202e}')));
+}
+
+#[test]
+fn a_responder_s_error_stays_text_and_its_reply_stays_bytes() {
+    let broker = Broker::start(&[]);
+    let mut responder = named(&broker);
+    let serve = wire::Consume { subscription: 1, queue: "echo".into(), prefetch: 1, role: wire::Role::Serve as i32, ..Default::default() };
+    let _: wire::ConsumeAck = responder.ask(Opcode::Consume, &serve, Opcode::ConsumeAck);
+    let mut answered_with = |response: wire::CallResponse| {
+        let mut command = broker.command(&["call", "echo", "hello"]);
+        let mut caller = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
+        let call: wire::Call = responder.expect(Opcode::Call);
+        responder.send(Opcode::CallResponse, None, &wire::CallResponse { call_id: call.call_id, ..response });
+        caller.finish()
+    };
+    // A responder cannot pass its error off as the one that has several lines.
+    let error = qwerq_proto::ErrorCode::SchemaIncompatible.with(TEXT.replace('\n', "\n  ")).detail(TEXT, TEXT);
+    shows_it_as_text(&answered_with(wire::CallResponse { error: Some(error), ..Default::default() }));
+    assert_eq!(stdout(&answered_with(wire::CallResponse { payload: TEXT.into(), ..Default::default() })), format!("{TEXT}\n"));
+}
