@@ -4,6 +4,7 @@
 //! lowered. It knows no target language: `lower/` decides names. How files are merged is told in [`merge`].
 
 pub(crate) mod clients;
+pub(crate) mod comments;
 mod editions;
 pub(crate) mod linked;
 pub(crate) mod locations;

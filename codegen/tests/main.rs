@@ -9,6 +9,7 @@ mod go;
 mod golden;
 mod mutants;
 mod python;
+mod text;
 mod typescript;
 mod verdicts;
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use prost::bytes::Bytes;
 use prost_types::FileDescriptorProto;
+use qwerq_proto::printable;
 
 use super::merge::{self, Source};
 use crate::{
@@ -116,7 +117,8 @@ fn closure(source: &Source, roots: &BTreeSet<usize>) -> BTreeSet<usize> {
 /// File names become paths, and come from whoever registered the contract.
 fn check_path(source: &Source, file: usize, diagnostics: &mut Diagnostics) {
     let name = source.files[file].0.name();
-    let part_is_bad = |part: &str| matches!(part, "" | "." | "..") || part.contains(|c: char| c.is_control() || "\\:*?\"<>|".contains(c));
+    let part_is_bad =
+        |part: &str| matches!(part, "" | "." | "..") || part.contains(|c: char| printable::is_control(c) || "\\:*?\"<>|".contains(c));
     if name.split('/').any(part_is_bad) {
         diagnostics.push(
             Diagnostic::error(format!("{}: {name:?} cannot be a path in the output folder", source.label))

@@ -13,7 +13,7 @@ use std::{
 use prost::{Message, bytes::Bytes};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, field_descriptor_proto::Type};
 
-use super::{Locations, ModelFile, editions, qualified};
+use super::{Locations, ModelFile, comments, editions, qualified};
 use crate::{
     compile::is_built_in,
     contract::{ContractSource, Request},
@@ -48,6 +48,7 @@ impl Decoded {
             return Ok(file.clone());
         }
         let mut file = FileDescriptorProto::decode(raw.clone()).map_err(|error| format!("the descriptor set does not decode: {error}"))?;
+        comments::clean(file.source_code_info.as_mut());
         if !is_built_in(file.name()) {
             editions::lower(&mut file, &raw).map_err(|what| format!("{}: {what}", file.name()))?;
         }

@@ -11,8 +11,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use prost::{Message, bytes::Bytes};
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto};
+use qwerq_proto::printable;
 
-use super::{Model, editions, qualified, retention};
+use super::{Model, comments, editions, qualified, retention};
 use crate::{
     compile::is_built_in,
     contract::Request,
@@ -115,6 +116,12 @@ fn chosen(schema: &Model, diagnostics: &mut Diagnostics) -> BTreeMap<String, Vec
 /// A file from its bytes, which were decoded before; what contradicts itself goes to `diagnostics`.
 pub(crate) fn read(raw: &Bytes, diagnostics: &mut Diagnostics) -> Option<WholeFile> {
     let mut proto = FileDescriptorProto::decode(raw.clone()).expect("it decoded when the schema was resolved");
+    if proto.name().contains(printable::is_control) {
+        let what = format!("{:?} cannot be a path in the output folder", proto.name());
+        diagnostics.push(Diagnostic::error(what).help("register the contract again with file names that have no control characters"));
+        return None;
+    }
+    comments::clean(proto.source_code_info.as_mut());
     let (built_in, edition) = (is_built_in(proto.name()), proto.syntax() == "editions");
     if !built_in && let Err(what) = editions::lower(&mut proto, raw) {
         diagnostics.push(Diagnostic::error(what).at(proto.name(), None));

@@ -1,5 +1,5 @@
 //! Comments of the schema as Go comments. A comment directly above a declaration is a doc comment, and gofmt lays those out: lists,
-//! code blocks and headings get one form, `go/doc/comment`'s, which is followed here. Text itself is never changed.
+//! code blocks and headings get one form, `go/doc/comment`'s, which is followed here. Text is changed only where Go would obey it.
 
 use prost_types::source_code_info::Location;
 
@@ -24,7 +24,15 @@ pub(super) fn standalone(text: &str) -> Vec<String> {
 /// The text's lines without comment marks.
 fn lines(text: &str) -> Vec<String> {
     let text = text.strip_suffix('\n').unwrap_or(text);
-    text.split('\n').map(|line| line.replace('\r', "")).collect()
+    text.split('\n').map(harmless).collect()
+}
+
+/// A line that Go's tools do not obey: `go generate` runs `//go:generate`, `// +build` hides the file, and `//line` moves its errors.
+fn harmless(line: &str) -> String {
+    if line.starts_with("go:") || (line.starts_with("line ") && line.contains(':')) {
+        return format!(" {line}");
+    }
+    if line.trim_start().starts_with("+build") { line.replacen('+', "\\+", 1) } else { line.to_owned() }
 }
 
 fn layout(lines: &[String]) -> Vec<String> {

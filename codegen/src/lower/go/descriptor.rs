@@ -111,7 +111,9 @@ fn references(source: &mut Source<'_>, tables: &mut Tables<'_>) -> Vec<(usize, u
         .iter()
         .flat_map(|service| {
             service.method.iter().map(|method| {
-                (crate::ir::qualified(package, &format!("{}.{}", service.name(), method.name())), method.input_type(), method.output_type())
+                // It stands in a comment, and brokers take any text as the name of a method.
+                let name = format!("{}.{}", service.name(), qwerq_proto::printable::line(method.name()));
+                (crate::ir::qualified(package, &name), method.input_type(), method.output_type())
             })
         })
         .collect();

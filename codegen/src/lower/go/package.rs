@@ -147,7 +147,9 @@ fn wish(file: &WholeFile, module: &str, is_split: bool) -> Package {
         return Package { folder: String::new(), import_path: format!("google.golang.org/protobuf/{path}"), name: base.to_owned() };
     }
     let (path, stated) = go_package(file);
-    let below = path.strip_prefix(module).and_then(|rest| rest.strip_prefix('/')).filter(|below| *below != RUNTIME);
+    let below = path.strip_prefix(module).and_then(|rest| rest.strip_prefix('/'));
+    // The option comes from whoever registered the contract, and becomes a folder and a word of the code.
+    let below = below.filter(|below| *below != RUNTIME && super::is_import_path(below));
     let base = path.rsplit('/').next().unwrap_or_default();
     let own_folder = || match folder_of(file.proto.package()) {
         folder if is_split && !base.is_empty() => format!("{folder}_{}", names::sanitized(base)),
@@ -157,7 +159,8 @@ fn wish(file: &WholeFile, module: &str, is_split: bool) -> Package {
     let name = match (stated, base) {
         ("", "") => name_of(file.proto.package()),
         ("", base) => names::sanitized(base),
-        (stated, _) => stated.to_owned(),
+        (stated, _) if stated.chars().all(|c| c.is_alphanumeric() || c == '_') => stated.to_owned(),
+        (stated, _) => names::sanitized(stated),
     };
     Package { import_path: format!("{module}/{folder}"), folder, name }
 }

@@ -32,7 +32,7 @@ fn docstring(text: &str, indent: &str) -> Vec<String> {
     let text = text.trim_matches('\n').replace('\\', "\\\\");
     let would_end_it = text.contains("\"\"\"") || text.ends_with('"');
     let text = if would_end_it { text.replace('"', "\\\"") } else { text };
-    let lines: Vec<String> = text.lines().map(|line| line.replace(|c: char| c.is_control() && c != '\t', " ")).collect();
+    let lines: Vec<&str> = text.lines().collect();
     let place = |line: &str| if line.is_empty() { String::new() } else { format!("{indent}{line}") };
     match lines.as_slice() {
         [] => Vec::new(),
@@ -55,7 +55,7 @@ mod tests {
         assert_eq!(docstring("say \"\"\"\\", "  "), [r#"  """say \"\"\"\\""""#]);
         assert_eq!(docstring("say \"a\"", "  "), [r#"  """say \"a\"""""#]);
         assert_eq!(docstring("\"a\" it says", ""), ["\"\"\"\"a\" it says\"\"\""]);
-        assert_eq!(docstring("a\0\n\nb\rc", "  "), ["  \"\"\"a ", "", "  b c", "  \"\"\""]);
+        assert_eq!(docstring("a\n\nb", "  "), ["  \"\"\"a", "", "  b", "  \"\"\""]);
         assert_eq!(plain(" a  \r\n   b\r\n"), "a\n  b");
     }
 }

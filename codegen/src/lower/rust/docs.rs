@@ -17,7 +17,7 @@ pub(super) fn tidy(file: &mut FileDescriptorProto) {
 /// Fences get a language that rustdoc does not run; indented code becomes fenced; no line ends in blanks.
 fn tidy_comment(comment: &str) -> String {
     let mut out: Vec<String> = Vec::new();
-    let mut fence: Option<&str> = None;
+    let mut fence: Option<String> = None;
     // Where the block's text begins, and the margin of the list item around it.
     let mut indented: Option<(usize, usize)> = None;
     let mut after_blank = true;
@@ -25,18 +25,24 @@ fn tidy_comment(comment: &str) -> String {
     let mut list: Option<usize> = None;
     for line in comment.lines() {
         let line = line.trim_end().replace('\t', "    ");
-        let text = line.trim_start();
+        // Markdown indents only by these. Wider blanks are text.
+        let text = line.trim_start_matches(' ');
         let indent = (line.len() - text.len()).saturating_sub(1);
-        if let Some(mark) = fence {
-            if text.starts_with(mark) && text.trim_start_matches(&mark[..1]).is_empty() {
+        let margin = list.unwrap_or(0);
+        // A fence that is indented like code is none.
+        let fence_blanks = if indent >= margin + 4 { margin + 1 } else { line.len() - text.len() };
+        if let Some(mark) = &fence {
+            if fence_mark(text) == Some(text) && text.starts_with(mark) {
                 fence = None;
+                out.push(format!("{:fence_blanks$}{text}", ""));
+            } else {
+                out.push(line);
             }
-            out.push(line);
             continue;
         }
         if let Some((at, margin)) = indented {
             if text.is_empty() || indent >= at {
-                out.push(if text.is_empty() { String::new() } else { format!("{:margin$}{}", "", &line[at..]) });
+                out.push(if text.is_empty() { String::new() } else { format!("{:margin$}{}", "", in_block(&line[at..])) });
                 continue;
             }
             close_indented(&mut out, margin);
@@ -47,18 +53,13 @@ fn tidy_comment(comment: &str) -> String {
             out.push(line);
             continue;
         }
-        let mark = ["```", "~~~"].into_iter().find(|mark| text.starts_with(mark));
-        if let Some(mark) = mark {
-            fence = Some(mark);
-            let run = text.len() - text.trim_start_matches(&mark[..1]).len();
-            let language = text[run..].split([',', ' ']).next().unwrap_or_default();
-            let runs = matches!(language, "" | "rust" | "should_panic" | "no_run" | "ignore" | "compile_fail");
-            let head = &line[..line.len() - text.len() + run];
-            out.push(if runs { format!("{head}text") } else { line });
+        if let Some(mark) = fence_mark(text) {
+            let info = Some(&text[mark.len()..]).filter(|info| is_other_language(info)).unwrap_or("text");
+            out.push(format!("{:fence_blanks$}{mark}{info}", ""));
+            fence = Some(mark.to_owned());
             after_blank = false;
             continue;
         }
-        let margin = list.unwrap_or(0);
         if after_blank && indent >= margin + 4 {
             indented = Some((indent, margin));
             out.push(format!("{:margin$} ```text", ""));
@@ -70,8 +71,9 @@ fn tidy_comment(comment: &str) -> String {
             None if after_blank && indent < margin => list = None,
             None => {}
         }
-        after_blank = false;
-        out.push(line);
+        // Indented code needs no blank line behind a heading.
+        after_blank = text.starts_with('#') && text.trim_start_matches('#').starts_with(' ');
+        out.push(without_code(&line));
     }
     if let Some((_, margin)) = indented {
         close_indented(&mut out, margin);
@@ -86,6 +88,37 @@ fn tidy_comment(comment: &str) -> String {
         }
     }
     out.join("\n")
+}
+
+/// A line of indented code that does not close the fence that it gets.
+fn in_block(line: &str) -> String {
+    if line.trim_start().starts_with("```") { line.replacen('`', "\\`", 1) } else { line.to_owned() }
+}
+
+/// A line in which no code begins behind the marks of quotes and list items, by a fence or by five blanks.
+fn without_code(line: &str) -> String {
+    let text = line.trim_start_matches(|c: char| c.is_ascii_digit() || " >-*+.)".contains(c));
+    let mut marks = String::new();
+    for c in line[..line.len() - text.len()].chars() {
+        if c != ' ' || !marks.strip_suffix("    ").is_some_and(|before| before.ends_with(['>', '-', '*', '+', '.', ')'])) {
+            marks.push(c);
+        }
+    }
+    format!("{marks}{}{text}", if fence_mark(text).is_some() { "\\" } else { "" })
+}
+
+/// The three or more backticks or tildes that `text` begins with.
+fn fence_mark(text: &str) -> Option<&str> {
+    let sign = text.chars().next().filter(|sign| matches!(sign, '`' | '~'))?;
+    Some(&text[..text.len() - text.trim_start_matches(sign).len()]).filter(|mark| mark.len() >= 3)
+}
+
+/// Whether rustdoc takes what follows a fence for the name of a language that is not Rust.
+fn is_other_language(info: &str) -> bool {
+    const OF_RUSTDOC: [&str; 7] = ["should_panic", "no_run", "ignore", "compile_fail", "edition", "test_harness", "standalone_crate"];
+    let is_word =
+        info.starts_with(|c: char| c.is_ascii_alphabetic()) && info.chars().all(|c| c.is_ascii_alphanumeric() || "_+-#".contains(c));
+    is_word && !info.starts_with("rust") && !info.starts_with("E0") && !OF_RUSTDOC.iter().any(|word| info.starts_with(word))
 }
 
 /// Ends a block of code before the blank lines that follow it.

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use prost::bytes::Bytes;
 use prost_types::source_code_info::Location;
 use qwerq_contracts::editions::{Syntax, settings};
+use qwerq_proto::printable;
 
 use super::descriptor::{EnumValue, Field, File};
 
@@ -52,7 +53,7 @@ impl<'a> Comments<'a> {
             let mut lines = Vec::new();
             for comment in location.leading_detached_comments.iter().chain(&location.leading_comments) {
                 let comment = comment.strip_suffix('\n').unwrap_or(comment);
-                lines.extend(comment.split('\n').map(|line| format!("//{}", one_line(line))));
+                lines.extend(comment.split('\n').map(line_comment));
                 lines.push(String::new());
             }
             lines
@@ -60,17 +61,18 @@ impl<'a> Comments<'a> {
     }
 }
 
-/// A line without the other characters that end one in JavaScript: behind them the comment would be code.
-fn one_line(line: &str) -> String {
-    line.strip_suffix('\r').unwrap_or(line).replace(['\r', '\u{2028}', '\u{2029}'], " ")
+/// A `//` comment. At the head of a file `/// <reference ...>` would be a directive.
+fn line_comment(line: &str) -> String {
+    let is_directive = line.strip_prefix('/').is_some_and(|rest| rest.trim_start().starts_with('<'));
+    format!("//{}{line}", if is_directive { " " } else { "" })
 }
 
-/// A JSDoc block of the text's lines.
+/// A JSDoc block of the text's lines. Beside comments it has default values and JSON names, which may hold any character.
 pub(super) fn block(text: &str, indent: &str) -> String {
     let mut out = format!("{indent}/**\n");
     for line in text.split('\n') {
         let blank = if line.is_empty() { "" } else { " " };
-        out.push_str(&format!("{indent} *{blank}{}\n", line.replace("*/", "*\\/")));
+        out.push_str(&format!("{indent} *{blank}{}\n", printable::lines(line).replace("*/", "*\\/")));
     }
     out + indent + " */"
 }
@@ -164,7 +166,6 @@ mod tests {
 
     #[test]
     fn a_comment_never_becomes_code() {
-        assert_eq!(one_line(" a\rb\u{2028}c\r"), " a b c");
         assert_eq!(block("a */ b\nc", ""), "/**\n * a *\\/ b\n * c\n */");
     }
 }

@@ -12,6 +12,7 @@ use crate::{
     config::matches,
     diagnostic::{Diagnostic, Diagnostics},
     ir::{
+        comments,
         linked::{Linked, LinkedFile},
         qualified,
     },
@@ -75,6 +76,7 @@ impl Model {
                     return None;
                 }
             };
+            comments::clean(descriptor.source.as_mut());
             if !check_names(&descriptor, diagnostics) {
                 return None;
             }
