@@ -49,7 +49,7 @@ pub use record::{Applied, Position, Record};
 pub use recovery::refusal;
 pub use salvage::{Flaw, Salvage, Salvaged, store_of};
 pub use spare::{Spare, SpareJob};
-pub use sync::{SyncJob, Synced};
+pub use sync::{SyncJob, Synced, Syncer};
 pub use unread::Unread;
 
 use batch::Place;
@@ -59,6 +59,7 @@ use reader::Shared;
 pub(crate) use segment::has_segments;
 use segment::{HEADER_END, Live, Segment, SegmentHeader, Slot, io_error};
 use slow::{SlowCommits, Took};
+use sync::{Handles, Unsynced};
 
 /// Where batches are larger on average, the next segment is not written in advance: it would cost more than it saves their syncs.
 const LARGE_BATCH_BYTES: u64 = 256 << 10;
@@ -80,6 +81,7 @@ pub struct Journal<F: Files> {
     ahead: VecDeque<u64>,
     /// Former segments with writes above `synced`, each with the number of its last one.
     unsynced: Vec<(u64, Arc<Segment<F::File>>)>,
+    handles: Handles<F::File>,
     /// Recycled segments that somebody may still read.
     retired: Vec<Arc<Segment<F::File>>>,
     spares: Vec<Slot<F::File>>,
@@ -175,6 +177,7 @@ impl<F: Files> Journal<F> {
             synced: recovered.number,
             ahead: VecDeque::new(),
             unsynced: Vec::new(),
+            handles: Handles::new(),
             retired: Vec::new(),
             spares: recovered.spares,
             spares_max,
@@ -184,6 +187,7 @@ impl<F: Files> Journal<F> {
             mark,
             found: recovered.ending,
         };
+        journal.open_handles()?;
         journal.mark(false);
         let wanted = after.index + 1..=journal.last.index;
         journal.reader().chained(wanted, |record, _| {
@@ -341,14 +345,16 @@ impl<F: Files> Journal<F> {
     }
 
     /// A sync of all that was appended so far, to be run on any thread; `None` when all of it is synced.
-    pub fn sync_job(&self) -> Option<SyncJob<F::File>> {
+    pub fn sync_job(&self, syncer: Syncer) -> Option<SyncJob<F::File>> {
         if self.synced == self.number {
             return None;
         }
         let former = self.unsynced.iter().map(|(_, segment)| segment);
+        let with_handle =
+            |segment: &Arc<Segment<F::File>>| Unsynced { segment: Arc::clone(segment), handle: self.handles.of(syncer, segment.number) };
         Some(SyncJob {
             shared: Arc::clone(&self.shared),
-            segments: former.chain([&self.current]).map(Arc::clone).collect(),
+            segments: former.chain([&self.current]).map(with_handle).collect(),
             synced: Synced { last: self.last, number: self.number },
         })
     }
@@ -357,6 +363,20 @@ impl<F: Files> Journal<F> {
     pub fn note_synced(&mut self, synced: Synced) {
         self.synced = self.synced.max(synced.number);
         self.unsynced.retain(|(number, _)| *number > self.synced);
+        self.close_synced_handles();
+    }
+
+    /// Gives the syncers their handles of the current segment, in the modes in which they have work.
+    fn open_handles(&mut self) -> Result<(), JournalError> {
+        self.close_synced_handles();
+        match self.options.durability {
+            Durability::Fsync => Ok(()),
+            Durability::Interval | Durability::None => self.handles.open(&self.files, &self.current),
+        }
+    }
+
+    fn close_synced_handles(&mut self) {
+        self.handles.close_before(self.unsynced.first().map_or(self.current.number, |(_, segment)| segment.number));
     }
 
     /// Lets segments be reused whose records are all at or below `index`, but for those in `kept`, which the store has messages in. Call it
@@ -493,7 +513,7 @@ impl<F: Files> Journal<F> {
         let live = Live::new(Arc::clone(&self.current), previous);
         self.shared.live_mut().push_back(live);
         self.mark(false);
-        Ok(())
+        self.open_handles()
     }
 
     /// Syncs the current segment; with those before it, if they are not.

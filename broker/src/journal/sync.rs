@@ -1,21 +1,63 @@
 //! Makes what was appended so far durable from another thread, while appends go on.
 //!
-//! Used at intervals in the modes that do not sync each append, and before every checkpoint in all modes.
+//! Used at intervals in the modes that do not sync each append, and before every checkpoint in all modes. The two may run at once,
+//! and beside the last sync of the journal itself. Linux reports a failed write once for each handle, so each of them has its own.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::files::File;
+use crate::files::{File, Files};
 
 use super::JournalError;
 use super::reader::Shared;
 use super::record::Applied;
-use super::segment::Segment;
+use super::segment::{Segment, io_error};
+
+/// Who syncs. Each runs one job at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Syncer {
+    /// The timer of the durability mode `interval`.
+    Timer,
+    /// A checkpoint, before it begins.
+    Checkpoint,
+}
+
+/// A handle for each [`Syncer`], by the number of a segment that may have unsynced writes.
+pub(super) struct Handles<H>(BTreeMap<u32, [Arc<H>; 2]>);
+
+impl<H> Handles<H> {
+    pub(super) fn new() -> Handles<H> {
+        Handles(BTreeMap::new())
+    }
+
+    /// Call it before the segment's first unsynced write: a handle does not hear of a failure that was reported before it was opened.
+    pub(super) fn open(&mut self, files: &impl Files<File = H>, segment: &Segment<H>) -> Result<(), JournalError> {
+        let open = || files.open(&segment.slot.name).map(Arc::new).map_err(|error| io_error(&segment.slot.path, "open", error));
+        self.0.insert(segment.number, [open()?, open()?]);
+        Ok(())
+    }
+
+    pub(super) fn of(&self, syncer: Syncer, segment: u32) -> Option<Arc<H>> {
+        self.0.get(&segment).map(|handles| Arc::clone(&handles[syncer as usize]))
+    }
+
+    pub(super) fn close_before(&mut self, segment: u32) {
+        self.0.retain(|number, _| *number >= segment);
+    }
+}
 
 /// One sync of all that was appended before the job was made.
 pub struct SyncJob<H> {
     pub(super) shared: Arc<Shared<H>>,
-    pub(super) segments: Vec<Arc<Segment<H>>>,
+    pub(super) segments: Vec<Unsynced<H>>,
     pub(super) synced: Synced,
+}
+
+/// A segment of a [`SyncJob`].
+pub(super) struct Unsynced<H> {
+    pub(super) segment: Arc<Segment<H>>,
+    /// `None` in the mode `fsync`, where commits leave nothing for a timer or a checkpoint to sync.
+    pub(super) handle: Option<Arc<H>>,
 }
 
 /// Proof that a [`SyncJob`] has run; hand it to [`Journal::note_synced`](super::Journal::note_synced).
@@ -29,9 +71,10 @@ pub struct Synced {
 impl<H: File> SyncJob<H> {
     /// Syncs. A failure poisons the journal.
     pub fn run(self) -> Result<Synced, JournalError> {
-        for segment in &self.segments {
+        for Unsynced { segment, handle } in &self.segments {
             self.shared.healthy()?;
-            self.shared.or_poison(segment.slot.sync())?;
+            let synced = handle.as_deref().unwrap_or(&segment.slot.file).sync_data();
+            self.shared.or_poison(synced.map_err(|error| io_error(&segment.slot.path, "sync", error)))?;
         }
         Ok(self.synced)
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
-use qwerq_broker::journal::{Ahead, Appended, Applied, Arrived, Batch, Durability, Hold, Journal, JournalError, Options, Position};
+use qwerq_broker::journal::{Ahead, Appended, Applied, Arrived, Batch, Durability, Hold, Journal, JournalError, Options, Position, Syncer};
 
 use crate::model::{Entry, Log, Model};
 use crate::rng::Rng;
@@ -322,7 +322,7 @@ impl Run {
     }
 
     fn sync(&mut self, journal: &mut Journal<SimFiles>) -> Result<(), JournalError> {
-        if let Some(job) = journal.sync_job() {
+        if let Some(job) = journal.sync_job(Syncer::Timer) {
             let synced = job.run()?;
             assert_eq!(synced.last, journal.last());
             journal.note_synced(synced);

@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use qwerq_broker::files::DiskFiles;
-use qwerq_broker::journal::{Applied, Batch, Durability, Journal, JournalError, Options, Position};
+use qwerq_broker::files::{DiskFiles, File, Files};
+use qwerq_broker::journal::{Applied, Batch, Durability, Journal, JournalError, Options, Position, Syncer};
 
 use crate::sim::{Failure, SimFiles};
 
@@ -234,14 +234,42 @@ fn a_broken_batch_that_nobody_knew_to_be_synced_is_a_torn_tail_with_all_that_fol
 }
 
 #[test]
+fn the_timer_the_checkpoint_and_the_stop_sync_through_handles_of_their_own() {
+    let disk = SimFiles::new(0);
+    let mut journal = fresh(&disk, Durability::Interval);
+    while journal.segment() < 3 {
+        append(&mut journal, &["a"]);
+    }
+    disk.synced_through();
+    for syncer in [Syncer::Timer, Syncer::Checkpoint] {
+        journal.sync_job(syncer).unwrap().run().unwrap();
+    }
+    journal.close().unwrap();
+    let handles = disk.synced_through();
+    assert!(handles.len() >= 9 && BTreeSet::from_iter(&handles).len() == handles.len(), "{handles:?}");
+}
+
+#[test]
+fn each_syncer_hears_of_a_failed_write_that_another_handle_has_reported() {
+    for syncer in [Syncer::Timer, Syncer::Checkpoint] {
+        let disk = SimFiles::new(0);
+        let mut journal = fresh(&disk, Durability::Interval);
+        append(&mut journal, &["a"]);
+        disk.arm(0, Failure::Sync);
+        assert!(disk.open("0001.seg").unwrap().sync_data().is_err());
+        assert!(journal.sync_job(syncer).unwrap().run().is_err(), "{syncer:?}");
+    }
+}
+
+#[test]
 fn a_sync_between_makes_the_same_damage_corruption() {
     let disk = SimFiles::new(0);
     let mut journal = fresh(&disk, Durability::Interval);
     let broken = append(&mut journal, &["a"]);
-    let synced = journal.sync_job().unwrap().run().unwrap();
+    let synced = journal.sync_job(Syncer::Timer).unwrap().run().unwrap();
     assert_eq!(synced.last, journal.last());
     journal.note_synced(synced);
-    assert!(journal.sync_job().is_none());
+    assert!(journal.sync_job(Syncer::Timer).is_none());
     append(&mut journal, &["b"]);
     drop(journal);
     flip(&disk, "0001.seg", broken as usize);
@@ -460,7 +488,7 @@ fn a_restart_after_a_snapshot_forgets_everything_and_survives_a_power_loss() {
     journal.restart_after(snapshot).unwrap();
     assert_eq!(journal.reader().bounds(), (1_001, 1_000));
     assert_eq!(journal.append(batch(&["c"])).unwrap().first_index, 1_001);
-    let synced = journal.sync_job().unwrap().run().unwrap();
+    let synced = journal.sync_job(Syncer::Timer).unwrap().run().unwrap();
     journal.note_synced(synced);
     disk.power_loss();
     let (journal, replayed) = open(&disk, options(Durability::Fsync), snapshot).unwrap();

@@ -43,6 +43,8 @@ struct Disk {
     steps: u64,
     /// Most bytes that one sync has brought to the disk.
     synced_at_once: usize,
+    /// The handle of each sync, by its address.
+    synced_through: Vec<usize>,
 }
 
 struct Armed {
@@ -86,6 +88,7 @@ impl SimFiles {
                 life: 0,
                 steps: 0,
                 synced_at_once: 0,
+                synced_through: Vec::new(),
             })),
         }
     }
@@ -109,6 +112,11 @@ impl SimFiles {
     /// Most bytes that one sync has brought to the disk since this was asked last.
     pub(crate) fn synced_at_once(&self) -> usize {
         std::mem::take(&mut self.disk().synced_at_once)
+    }
+
+    /// The handle of each sync since this was asked last.
+    pub(crate) fn synced_through(&self) -> Vec<usize> {
+        std::mem::take(&mut self.disk().synced_through)
     }
 
     /// Whether the armed crash has come.
@@ -382,6 +390,7 @@ impl File for SimFile {
 
     fn sync_data(&self) -> io::Result<()> {
         let mut disk = self.disk()?;
+        disk.synced_through.push(std::ptr::from_ref(self).addr());
         let failures = disk.inodes[self.inode].failures;
         if self.told.swap(failures, Ordering::Relaxed) < failures {
             return Err(io::Error::other("simulated I/O error"));

@@ -12,7 +12,7 @@ use qwerq_core::{QueueId, Space};
 use crate::cluster::runtime;
 use crate::config::Durability;
 use crate::files::{DiskFiles, Files};
-use crate::journal::{self, Journal, Synced};
+use crate::journal::{self, Journal, Synced, Syncer};
 use crate::limits::{GENERATION_BYTES, GENERATION_BYTES_MAX, GENERATION_MESSAGES, LITTLE_BYTES_MAX};
 use crate::session::Place;
 use crate::store::{self, Checkpoint, Checkpointed, Checkpointer, RemovedRun, Room};
@@ -102,6 +102,7 @@ impl Checkpoints {
 /// Syncs of the journal beside the turns.
 pub(in crate::shard) struct Syncs {
     last: Instant,
+    /// Whether the timer's sync runs.
     runs: bool,
 }
 
@@ -213,20 +214,21 @@ impl Shard {
 
     /// Syncs the journal on a thread of its own, unless it is synced; then the checkpoint goes on.
     fn sync_then(&mut self, checkpoint: Option<Box<Checkpoint>>) -> Result<(), Fault> {
+        let syncer = if checkpoint.is_some() { Syncer::Checkpoint } else { Syncer::Timer };
         // What a cluster has committed is synced.
-        let Some(job) = self.log.journal().and_then(|journal| journal.sync_job()) else {
+        let Some(job) = self.log.journal().and_then(|journal| journal.sync_job(syncer)) else {
             if let Some(checkpoint) = checkpoint {
                 self.submit(*checkpoint);
             }
             return Ok(());
         };
-        self.syncs.runs = true;
+        self.syncs.runs |= syncer == Syncer::Timer;
         let back = self.parts.back.clone();
         self.helper("journal sync", move || drop(back.send(Command::Synced(job.run(), checkpoint))))
     }
 
     pub(in crate::shard) fn synced(&mut self, synced: Synced, checkpoint: Option<Box<Checkpoint>>) {
-        self.syncs.runs = false;
+        self.syncs.runs &= checkpoint.is_some();
         if let Some(journal) = self.log.journal() {
             journal.note_synced(synced);
         }
