@@ -1,12 +1,16 @@
 //! Traces: what a collector is told about a message whose publisher records a trace.
 
+use std::io::Write;
 use std::net::TcpListener;
+use std::sync::mpsc::channel;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use qwerq_proto::wire;
 
 use crate::support::broker::Broker;
-use crate::support::collector::{Span, collector, hex};
+use crate::support::collector::{Span, collector, hex, request};
+use crate::support::patience::{next, until};
 use crate::support::raw::Raw;
 
 fn item(payload: &'static [u8], traceparent: &str) -> wire::PublishItem {
@@ -79,4 +83,49 @@ fn a_collector_that_is_not_there_holds_up_nobody() {
     raw.publish(&wire::Publish { queue: "orders".to_owned(), items: vec![traced], ..wire::Publish::default() });
     drop(raw);
     assert!(broker.terminate().success());
+}
+
+/// A broker traces one publish to a collector that gives these answers in turn, and then 200. An empty status hangs up. The result has
+/// when each repeat of the first request came, and how many spans were dropped.
+fn answered_with(answers: &'static [(&str, &[u8])]) -> (Vec<Instant>, f64) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let broker = Broker::start(&["--otlp-endpoint", &format!("http://{}", listener.local_addr().expect("a bound address"))]);
+    let (arrived, requests) = channel();
+    std::thread::spawn(move || {
+        for (stream, (status, body)) in listener.incoming().zip(answers.iter().chain(std::iter::repeat(&("200 OK", &b""[..])))) {
+            let mut stream = stream.expect("a connection");
+            if arrived.send((request(&mut stream).1, Instant::now())).is_ok() && !status.is_empty() {
+                let head = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n", body.len());
+                stream.write_all(&[head.as_bytes(), body].concat()).expect("the broker reads");
+            }
+        }
+    });
+    let traced = item(b"x", "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01");
+    Raw::hello(broker.address).publish(&wire::Publish { queue: "orders".to_owned(), items: vec![traced], ..wire::Publish::default() });
+    let (first, at) = next("spans come", &requests).expect("a request");
+    until("the spans are counted", || broker.metric("qwerq_spans_exported_total") + broker.metric("qwerq_spans_dropped_total") > 0.0);
+    let repeats = requests.try_iter().filter(|(body, _)| *body == first).map(|(_, at)| at);
+    (std::iter::once(at).chain(repeats).collect(), broker.metric("qwerq_spans_dropped_total"))
+}
+
+#[test]
+fn spans_are_sent_again_when_the_collector_asks_for_that() {
+    let (came, dropped) = answered_with(&[
+        ("", b""),
+        ("429 Busy\r\nRetry-After: 1", b""),
+        ("502 Down\r\nRetry-After: 0", b""),
+        ("503 Down\r\nRetry-After: 0", b""),
+        ("504 Down\r\nRetry-After: 0", b""),
+    ]);
+    assert_eq!((came.len(), dropped), (6, 0.0));
+    assert!(came[2] - came[1] >= Duration::from_secs(1), "{came:?}");
+}
+
+#[test]
+fn spans_that_the_collector_rejects_are_counted_and_not_sent_again() {
+    // `partial_success { rejected_spans: 1 }`
+    let (came, dropped) = answered_with(&[("200 OK", b"\x0a\x02\x08\x01")]);
+    assert_eq!((came.len(), dropped), (1, 1.0));
+    let (came, dropped) = answered_with(&[("500 Broken\r\nRetry-After: 0", b"")]);
+    assert!(came.len() == 1 && dropped > 0.0, "{came:?}, {dropped} dropped");
 }

@@ -1,20 +1,32 @@
-//! Where spans go: a collector's OTLP over HTTP.
+//! Where spans go: a collector's OTLP over HTTP. It sends one request and knows nothing of spans; `export.rs` decides what follows.
 
 use std::str::FromStr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::uri::{Authority, PathAndQuery};
-use http::{Request, Uri, header};
-use http_body_util::Full;
+use http::{Request, Response, Uri, header};
+use http_body_util::{BodyExt, Collected, Full, Limited};
+use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use jiff::Timestamp;
+use jiff::fmt::rfc2822::DateTimeParser;
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
 
 /// Where a collector takes traces unless the endpoint says otherwise.
 const PATH_DEFAULT: &str = "/v1/traces";
 
 /// The port of OTLP over HTTP.
 const PORT_DEFAULT: u16 = 4318;
+
+/// How long the collector may take for one request.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The longest answer that is read.
+const ANSWER_BYTES_MAX: usize = 64 << 10;
 
 /// An address that takes spans.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,31 +56,71 @@ impl FromStr for Endpoint {
 
 impl std::fmt::Display for Endpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "http://{}{}", self.authority, self.path)
+        write!(f, "http://{}:{}{}", self.authority.host(), self.port(), self.path)
+    }
+}
+
+/// Why a collector has taken none of a request's spans.
+#[derive(Debug)]
+pub(super) struct NotTaken {
+    pub(super) why: String,
+    /// Whether OTLP lets the request be sent again.
+    pub(super) may_retry: bool,
+    /// How long the collector wants to be left alone.
+    pub(super) retry_after: Option<Duration>,
+}
+
+impl NotTaken {
+    fn no_answer(why: impl ToString) -> NotTaken {
+        NotTaken { why: why.to_string(), may_retry: true, retry_after: None }
     }
 }
 
 impl Endpoint {
-    /// Sends one request's bytes.
-    pub(super) async fn send(&self, body: Vec<u8>) -> Result<(), String> {
+    /// Sends one request's bytes, and gives the body of the answer. That is empty if it cannot be read: the status has said enough.
+    pub(super) async fn send(&self, body: Bytes) -> Result<Bytes, NotTaken> {
+        let until = Instant::now() + TIMEOUT;
+        // The connection does the work of the request, and ends with this set.
+        let mut connection = JoinSet::new();
+        let asked = timeout_at(until, self.ask(body, &mut connection)).await;
+        let answer = asked.map_err(|_| NotTaken::no_answer("it does not answer"))??;
+        let status = answer.status();
+        if !status.is_success() {
+            let retry_after = answer.headers().get(header::RETRY_AFTER).and_then(|value| wait(value.to_str().ok()?, Timestamp::now()));
+            return Err(NotTaken {
+                why: format!("it answers {status}"),
+                may_retry: matches!(status.as_u16(), 429 | 502..=504),
+                retry_after,
+            });
+        }
+        let body = timeout_at(until, Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect()).await;
+        Ok(body.ok().and_then(Result::ok).map(Collected::to_bytes).unwrap_or_default())
+    }
+
+    async fn ask(&self, body: Bytes, tasks: &mut JoinSet<hyper::Result<()>>) -> Result<Response<Incoming>, NotTaken> {
         let host = self.authority.host().trim_start_matches('[').trim_end_matches(']');
-        let stream =
-            TcpStream::connect((host, self.authority.port_u16().unwrap_or(PORT_DEFAULT))).await.map_err(|error| error.to_string())?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
+        let stream = TcpStream::connect((host, self.port())).await.map_err(NotTaken::no_answer)?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(NotTaken::no_answer)?;
         let request = Request::post(self.path.as_str())
             .header(header::HOST, self.authority.as_str())
             .header(header::CONTENT_TYPE, "application/x-protobuf")
-            .body(Full::new(Bytes::from(body)))
+            .body(Full::new(body))
             .expect("the parts were parsed before");
-        // The connection does the work of the request; it ends with it.
-        let connection = tokio::spawn(connection);
-        let answer = sender.send_request(request).await.map_err(|error| error.to_string());
-        connection.abort();
-        match answer?.status() {
-            status if status.is_success() => Ok(()),
-            status => Err(format!("it answers {status}")),
-        }
+        tasks.spawn(connection);
+        sender.send_request(request).await.map_err(NotTaken::no_answer)
     }
+
+    fn port(&self) -> u16 {
+        self.authority.port_u16().unwrap_or(PORT_DEFAULT)
+    }
+}
+
+/// What `Retry-After` says: seconds, or a date.
+fn wait(value: &str, now: Timestamp) -> Option<Duration> {
+    if let Ok(seconds) = value.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    now.duration_until(DateTimeParser::new().parse_timestamp(value).ok()?).try_into().ok()
 }
 
 #[cfg(test)]
@@ -79,6 +131,7 @@ mod tests {
     fn an_endpoint_is_http_and_has_a_path_of_its_own() {
         for (text, shown) in [
             ("http://localhost:4318", "http://localhost:4318/v1/traces"),
+            ("http://collector", "http://collector:4318/v1/traces"),
             ("http://localhost:4318/", "http://localhost:4318/v1/traces"),
             ("http://[::1]:4318/otlp/v1/traces", "http://[::1]:4318/otlp/v1/traces"),
         ] {
@@ -86,6 +139,20 @@ mod tests {
         }
         for text in ["", "localhost:4318", "https://collector.example", "ftp://a", "http://", "http://user@host"] {
             assert!(text.parse::<Endpoint>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        let now = "2026-12-01T08:00:00Z".parse().unwrap();
+        for (value, seconds) in [
+            ("7", Some(7)),
+            ("Tue, 01 Dec 2026 08:01:00 GMT", Some(60)),
+            ("Tue, 01 Dec 2026 07:00:00 GMT", None),
+            ("-1", None),
+            ("soon", None),
+        ] {
+            assert_eq!(wait(value, now), seconds.map(Duration::from_secs), "{value}");
         }
     }
 }

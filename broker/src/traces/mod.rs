@@ -2,10 +2,11 @@
 //!
 //! Off unless `--otlp-endpoint` is set; then nobody holds a [`Tracer`], and a message costs one look at an `Option`. Which messages are
 //! traced is the publishers' choice: the flag `sampled` of `traceparent`. Nothing here waits for the collector: what it does not take in
-//! time is dropped and counted. docs/monitoring.md says what the spans mean. Read on in `span.rs` and `otlp.rs`.
+//! time is dropped and counted. docs/monitoring.md says what the spans mean. Read on in `span.rs`, `otlp.rs` and `export.rs`.
 
 mod context;
 mod endpoint;
+mod export;
 mod otlp;
 mod span;
 
@@ -21,6 +22,7 @@ use crate::metrics::Metrics;
 
 pub(crate) use context::{Context, TRACEPARENT};
 pub use endpoint::Endpoint;
+use export::Exporter;
 use otlp::Epoch;
 pub(crate) use span::{Span, Work, new_id};
 
@@ -32,12 +34,6 @@ const BATCH_MAX: usize = 1_024;
 
 /// How long a span waits for company.
 const COMPANY: Duration = Duration::from_millis(500);
-
-/// How long the collector may take for one request.
-const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How often a collector that fails is complained about.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
 
 enum Sent {
     Span(Box<Span>),
@@ -55,6 +51,7 @@ pub struct Tracer {
 impl Tracer {
     /// Starts the task that sends spans to `endpoint`.
     pub(crate) fn start(endpoint: Endpoint, metrics: Arc<Metrics>) -> Arc<Tracer> {
+        tracing::info!("the broker sends spans to {endpoint}");
         let (spans, received) = mpsc::channel(WAITING_MAX);
         tokio::spawn(export(received, endpoint, Arc::clone(&metrics)));
         Arc::new(Tracer { spans, metrics })
@@ -82,7 +79,7 @@ impl Tracer {
 
 async fn export(mut received: mpsc::Receiver<Sent>, endpoint: Endpoint, metrics: Arc<Metrics>) {
     let (epoch, instance) = (Epoch::now(), format!("{:032x}", rand::random::<u128>()));
-    let mut complained: Option<Instant> = None;
+    let mut exporter = Exporter::new(endpoint, metrics);
     let mut waiting = Vec::new();
     let mut open = true;
     while open {
@@ -90,18 +87,7 @@ async fn export(mut received: mpsc::Receiver<Sent>, endpoint: Endpoint, metrics:
         open = collect(&mut received, &mut spans, &mut waiting).await;
         if !spans.is_empty() {
             let body = otlp::request(&spans, epoch, &instance).encode_to_vec();
-            let outcome = timeout(EXPORT_TIMEOUT, endpoint.send(body)).await.unwrap_or_else(|_| Err("it does not answer".to_owned()));
-            let count = spans.len() as u64;
-            match outcome {
-                Ok(()) => metrics.spans_exported.add(count),
-                Err(error) => {
-                    metrics.spans_dropped.add(count);
-                    if complained.is_none_or(|last| last.elapsed() >= COMPLAIN_EVERY) {
-                        complained = Some(Instant::now());
-                        tracing::warn!(%endpoint, %error, spans = count, "the collector does not accept spans; the broker drops them");
-                    }
-                }
-            }
+            exporter.export(body.into(), spans.len() as u64).await;
         }
         for reply in waiting.drain(..) {
             // Whoever flushed may not wait any more.

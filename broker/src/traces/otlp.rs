@@ -97,6 +97,27 @@ enum Value {
     Number(i64),
 }
 
+/// `ExportTraceServiceResponse`.
+#[derive(Clone, PartialEq, Message)]
+struct Response {
+    #[prost(message, optional, tag = "1")]
+    partial_success: Option<PartialSuccess>,
+}
+
+/// `ExportTracePartialSuccess`. A message without rejected spans is a warning.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct PartialSuccess {
+    #[prost(int64, tag = "1")]
+    pub(super) rejected_spans: i64,
+    #[prost(string, tag = "2")]
+    pub(super) error_message: String,
+}
+
+/// What a collector says beside its success; nothing, if `body` is not OTLP.
+pub(super) fn partial_success(body: &[u8]) -> PartialSuccess {
+    Response::decode(body).ok().and_then(|response| response.partial_success).unwrap_or_default()
+}
+
 const KIND_INTERNAL: i32 = 1;
 const KIND_SERVER: i32 = 2;
 const STATUS_ERROR: i32 = 2;

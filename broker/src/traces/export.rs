@@ -1,0 +1,86 @@
+//! What becomes of one request to the collector: it is taken, taken in part, sent again, or dropped. OTLP/HTTP has the rules.
+//!
+//! It counts spans and does not look into them. While it waits, further spans wait in the tracer's queue, or are dropped there.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep};
+
+use super::endpoint::Endpoint;
+use super::otlp;
+use crate::metrics::Metrics;
+
+/// How long after its first attempt a request is given up.
+const RETRY_FOR: Duration = Duration::from_secs(60);
+
+/// The pause before the second attempt, and the shortest one. It doubles with each attempt.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+
+/// The longest pause that a collector can ask for.
+const PAUSE_MAX: Duration = Duration::from_secs(5 * 60);
+
+/// How often the log says the same about a collector.
+const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
+
+/// Characters of a collector's message that the log shows.
+const REASON_CHARS_MAX: usize = 300;
+
+/// Sends requests to one collector, one at a time.
+pub(super) struct Exporter {
+    endpoint: Endpoint,
+    metrics: Arc<Metrics>,
+    /// What the log has said lately, and when.
+    complaints: Vec<(&'static str, Instant)>,
+}
+
+impl Exporter {
+    pub(super) fn new(endpoint: Endpoint, metrics: Arc<Metrics>) -> Exporter {
+        Exporter { endpoint, metrics, complaints: Vec::new() }
+    }
+
+    /// Sends a request with so many spans. Each of them ends up counted as exported or as dropped.
+    pub(super) async fn export(&mut self, request: Bytes, spans: u64) {
+        let (began, mut backoff) = (Instant::now(), PAUSE_MIN);
+        let dropped = loop {
+            match self.endpoint.send(request.clone()).await {
+                Ok(answer) => break self.rejected(&answer).min(spans),
+                Err(refusal) if refusal.may_retry && began.elapsed() < RETRY_FOR => {
+                    self.complain("the collector does not accept spans; the broker tries again", &refusal.why);
+                    let pause = refusal.retry_after.unwrap_or(backoff).clamp(PAUSE_MIN, PAUSE_MAX);
+                    // Brokers that lost the collector together do not come back together.
+                    sleep(pause.mul_f64(1.0 + rand::random::<f64>() / 5.0)).await;
+                    backoff *= 2;
+                }
+                Err(refusal) => {
+                    self.complain("the collector does not accept spans; the broker drops them", &refusal.why);
+                    break spans;
+                }
+            }
+        };
+        self.metrics.spans_dropped.add(dropped);
+        self.metrics.spans_exported.add(spans - dropped);
+    }
+
+    /// How many spans a successful answer rejects.
+    fn rejected(&mut self, answer: &[u8]) -> u64 {
+        let partly = otlp::partial_success(answer);
+        let rejected = u64::try_from(partly.rejected_spans).unwrap_or(0);
+        if rejected > 0 {
+            self.complain("the collector rejects some spans; the broker drops them", &partly.error_message);
+        } else if !partly.error_message.is_empty() {
+            self.complain("the collector takes the spans with a warning", &partly.error_message);
+        }
+        rejected
+    }
+
+    fn complain(&mut self, what: &'static str, why: &str) {
+        self.complaints.retain(|(_, at)| at.elapsed() < COMPLAIN_EVERY);
+        if self.complaints.iter().all(|(said, _)| *said != what) {
+            self.complaints.push((what, Instant::now()));
+            let error: String = why.chars().take(REASON_CHARS_MAX).collect();
+            tracing::warn!(endpoint = %self.endpoint, %error, "{what}");
+        }
+    }
+}
