@@ -1,4 +1,5 @@
 # Alert rules for Prometheus; what each is for stands in docs/monitoring.md. Thresholds are a start, not a law.
+# Every node of a cluster reports every queue, so a rule about queues leaves out the nodes that do not lead.
 groups:
   - name: qwer-q
     rules:
@@ -41,6 +42,7 @@ groups:
       - alert: QwerqDeadLetterQueueOverLimit
         expr: >-
           qwerq_queue_over_limit > 0
+          unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
         for: 10m
         labels:
           severity: warning
@@ -50,15 +52,18 @@ groups:
       - alert: QwerqNoConsumers
         expr: >-
           (qwerq_group_lag > 0) and (qwerq_group_consumers == 0)
+          unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "Nobody consumes"
           description: "Group {{ $labels.group }} of {{ $labels.queue }} on {{ $labels.instance }} has {{ $value }} messages and no consumer."
+      # Older brokers have only the second metric.
       - alert: QwerqQueueNearFull
         expr: >-
-          qwerq_queue_fill_ratio > 0.9
+          (qwerq_queue_refusing_fill_ratio or qwerq_queue_fill_ratio) > 0.9
+          unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
         for: 5m
         labels:
           severity: warning
@@ -68,6 +73,7 @@ groups:
       - alert: QwerqGroupBehind
         expr: >-
           qwerq_group_behind_seconds > 600
+          unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
         for: 1m
         labels:
           severity: warning
@@ -77,6 +83,7 @@ groups:
       - alert: QwerqLagGrows
         expr: >-
           deriv(qwerq_group_lag[30m]) > 0 and qwerq_group_lag > 1000
+          unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
         for: 30m
         labels:
           severity: warning
@@ -86,8 +93,9 @@ groups:
       # A queue's series begins with its first violation, of which increase() sees nothing.
       - alert: QwerqContractViolations
         expr: >-
-          sum by (instance, queue, code) (increase(qwerq_validation_failures_total[10m])) > 0
-          or sum by (instance, queue, code) (qwerq_validation_failures_total unless qwerq_validation_failures_total offset 10m) > 0
+          (sum by (instance, queue, code) (increase(qwerq_validation_failures_total[10m])) > 0
+          or sum by (instance, queue, code) (qwerq_validation_failures_total unless qwerq_validation_failures_total offset 10m) > 0)
+          unless on (instance) (qwerq_cluster_is_leader == 0)
         for: 0m
         labels:
           severity: warning

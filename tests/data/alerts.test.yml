@@ -99,6 +99,9 @@ tests:
     input_series:
       - { series: 'qwerq_queue_fill_ratio{instance="b", queue="orders"}', values: "0.95x10" }
       - { series: 'qwerq_queue_fill_ratio{instance="b", queue="mails"}', values: "0.9x10" }
+      # A stream at its limit drops its oldest messages, and refuses nothing.
+      - { series: 'qwerq_queue_fill_ratio{instance="b", queue="events"}', values: "1x10" }
+      - { series: 'qwerq_queue_refusing_fill_ratio{instance="b", queue="events"}', values: "0x10" }
     alert_rule_test:
       - { eval_time: 4m, alertname: QwerqQueueNearFull }
       - eval_time: 5m
@@ -256,3 +259,26 @@ tests:
             exp_annotations:
               summary: "Leadership changes often"
               description: "6 times in an hour, as b sees it: the network or a disk is slow."
+
+  - name: each alert about a queue fires once for a cluster
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_cluster_is_leader{instance="leader"}', values: "1x60" }
+      - { series: 'qwerq_queue_over_limit{instance="leader", queue="q"}', values: "1x60" }
+      - { series: 'qwerq_queue_refusing_fill_ratio{instance="leader", queue="q"}', values: "1x60" }
+      - { series: 'qwerq_group_lag{instance="leader", queue="q", group="g"}', values: "2000+10x60" }
+      - { series: 'qwerq_group_consumers{instance="leader", queue="q", group="g"}', values: "0x60" }
+      - { series: 'qwerq_group_behind_seconds{instance="leader", queue="q", group="g"}', values: "700x60" }
+      - { series: 'qwerq_validation_failures_total{instance="leader", queue="q", code="schema-violation"}', values: "0+1x60" }
+      - { series: 'qwerq_cluster_is_leader{instance="follower"}', values: "0x60" }
+      - { series: 'qwerq_queue_over_limit{instance="follower", queue="q"}', values: "1x60" }
+      - { series: 'qwerq_queue_refusing_fill_ratio{instance="follower", queue="q"}', values: "1x60" }
+      - { series: 'qwerq_group_lag{instance="follower", queue="q", group="g"}', values: "2000+10x60" }
+      - { series: 'qwerq_group_consumers{instance="follower", queue="q", group="g"}', values: "0x60" }
+      - { series: 'qwerq_group_behind_seconds{instance="follower", queue="q", group="g"}', values: "700x60" }
+      - { series: 'qwerq_validation_failures_total{instance="follower", queue="q", code="schema-violation"}', values: "0+1x60" }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertstate="firing", queue="q"})
+        eval_time: 50m
+        exp_samples:
+          - { labels: '{instance="leader"}', value: 6 }

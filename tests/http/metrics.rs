@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 
 use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
+use serde_json::json;
 
 use crate::support::broker::Broker;
 use crate::support::raw::Raw;
@@ -137,6 +138,39 @@ fn every_alert_is_tried() {
     for name in docs("alerts.yml").lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
         assert!(tests.contains(&format!("alertname: {name}\n        exp_alerts:\n")), "tests/data/alerts.test.yml never sees {name} fire");
     }
+}
+
+#[test]
+fn panels_show_the_queues_of_a_cluster_as_its_leader_has_them() {
+    // What every node reports about all queues, though only the leader knows all of it.
+    let is_of_queues =
+        |name: &String| ["qwerq_queue", "qwerq_group", "qwerq_dead", "qwerq_in_flight"].iter().any(|it| name.starts_with(it));
+    let dashboard: serde_json::Value = serde_json::from_str(&docs("grafana-dashboard.json")).expect("the dashboard is JSON");
+    let targets = dashboard["panels"].as_array().into_iter().flatten().filter_map(|panel| panel["targets"].as_array()).flatten();
+    let expressions = targets.filter_map(|target| target["expr"].as_str()).filter(|text| names_in(text).iter().any(is_of_queues));
+    let (mut names, mut checks) = (BTreeSet::new(), Vec::new());
+    for expression in expressions {
+        names.extend(names_in(expression).into_iter().filter(is_of_queues));
+        let of = |instances: &str| expression.replace("$instance", instances).replace("$queue", ".*");
+        let differs = format!("absent(({}) == ({}))", of("leader|follower"), of("alone"));
+        checks.push(json!({"expr": differs, "eval_time": "0m", "exp_samples": []}));
+    }
+    assert!(checks.len() > 10, "{checks:?}");
+    let mut series = Vec::new();
+    for (instance, leads, value) in [("alone", None, 7), ("leader", Some(1), 7), ("follower", Some(0), 9)] {
+        let mut add = |name: &str, labels: &str, value: u32| {
+            series.push(json!({"series": format!("{name}{{instance=\"{instance}\"{labels}}}"), "values": value.to_string()}));
+        };
+        leads.into_iter().for_each(|leads| add("qwerq_cluster_is_leader", "", leads));
+        for name in &names {
+            add(name, ",queue=\"q\",group=\"g\"", if name == "qwerq_group_consumers" { 0 } else { value });
+        }
+    }
+    let file = tempfile::NamedTempFile::new().expect("a temporary file");
+    let tests = json!({"tests": [{"interval": "1m", "input_series": series, "promql_expr_test": checks}]});
+    fs::write(&file, tests.to_string()).expect("writable");
+    let Some((passed, said)) = promtool(&["test", "rules", file.path().to_str().expect("UTF-8")], "") else { return };
+    assert!(passed, "{said}");
 }
 
 /// Families by name, with their types.

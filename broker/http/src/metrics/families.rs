@@ -165,13 +165,17 @@ fn queues(page: &mut Page, stats: &Stats, apart: bool) {
     family("qwerq_queue_consumers", "Open subscriptions and waiting fetches, by queue.", |queue| queue.consumers);
     family("qwerq_queue_over_limit", "1: a dead letter queue beyond its limits.", |queue| u64::from(queue.over_limit));
 
-    const FILL: &str = "qwerq_queue_fill_ratio";
-    page.family(FILL, "gauge", "How near a queue is to its nearer limit, 1: full; of all queues, the fullest.");
-    if apart {
-        stats.queues.iter().for_each(|queue| page.sample(FILL, &[("queue", &queue.name)], rounded(queue.fill)));
-    } else {
-        page.sample(FILL, &[("queue", ALL)], rounded(stats.queues.iter().map(|queue| queue.fill).fold(0.0, f64::max)));
-    }
+    let mut ratio = |name: &str, help: &str, value: fn(&QueueStats) -> f64| {
+        page.family(name, "gauge", help);
+        if apart {
+            stats.queues.iter().for_each(|queue| page.sample(name, &[("queue", &queue.name)], rounded(value(queue))));
+        } else {
+            page.sample(name, &[("queue", ALL)], rounded(stats.queues.iter().map(value).fold(0.0, f64::max)));
+        }
+    };
+    ratio("qwerq_queue_fill_ratio", "How near a queue is to its nearer limit, 1: full; of all queues, the fullest.", |queue| queue.fill);
+    let refusing = |queue: &QueueStats| if queue.refuses && !queue.is_dlq() { queue.fill } else { 0.0 };
+    ratio("qwerq_queue_refusing_fill_ratio", "The fill ratio of a queue that refuses publishes when it is full; 0 for others.", refusing);
 }
 
 /// Four decimals are enough for a ratio.
@@ -284,6 +288,17 @@ mod tests {
         assert_eq!(lines(&render(&metrics, &queues(1_001), Some(true)), "qwerq_queue_depth{").len(), 1_001);
         assert_eq!(lines(&render(&metrics, &queues(2), Some(false)), "qwerq_queue_depth{").len(), 1);
         assert!(render(&metrics, &queues(20_000), None).len() < 1_000_000);
+    }
+
+    #[test]
+    fn a_full_stream_does_not_hide_the_fullest_queue_that_refuses() {
+        let filled = |name, fill, refuses| QueueStats { fill, refuses, ..queue(name, 1) };
+        let stats = stats(vec![filled("events", 1.0, false), filled("orders", 0.95, true), filled("orders.dlq", 2.0, true)]);
+        let values = |apart| {
+            let lines = lines(&render(&Metrics::new(), &stats, Some(apart)), "qwerq_queue_refusing_fill_ratio");
+            lines.iter().filter_map(|line| line.rsplit(' ').next()?.parse().ok()).collect::<Vec<f64>>()
+        };
+        assert_eq!((values(true), values(false)), (vec![0.0, 0.95, 0.0], vec![0.95]));
     }
 
     #[test]
