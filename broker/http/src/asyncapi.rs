@@ -4,6 +4,8 @@
 
 use axum::Json;
 use axum::extract::State;
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, Uri, header};
 use qwerq_broker::front_end::LocalSession;
 use qwerq_proto::{Opcode, name, wire};
 use serde::Deserialize;
@@ -34,6 +36,8 @@ pub(crate) async fn asyncapi_json(
     State(state): State<HttpState>,
     Session(mut session): Session,
     Query(query): Query<AsyncApiQuery>,
+    target: Uri,
+    headers: HeaderMap,
 ) -> Result<Json<Value>, Problem> {
     let queues = listed(&mut session, query.search.unwrap_or_default()).await?;
     let mut document = Document::default();
@@ -46,7 +50,14 @@ pub(crate) async fn asyncapi_json(
             document.schemas(&queue.name, reply);
         }
     }
-    Ok(Json(document.finish(state.broker.config().port)))
+    let asked = authority(&target, &headers);
+    let host = asked.as_ref().map(Authority::host).filter(|host| !host.is_empty()).unwrap_or("localhost");
+    Ok(Json(document.finish(&format!("{host}:{}", state.broker.config().port))))
+}
+
+/// The name under which the client has reached this port. A target with a host counts before the Host header (RFC 9112, 3.2.2).
+fn authority(target: &Uri, headers: &HeaderMap) -> Option<Authority> {
+    target.authority().cloned().or_else(|| headers.get(header::HOST)?.to_str().ok()?.parse().ok())
 }
 
 /// Every queue whose name contains `search`. It asks page by page, so that the shard is never busy for long.
@@ -127,7 +138,7 @@ impl Document {
         }
     }
 
-    fn finish(self, port: u16) -> Value {
+    fn finish(self, host: &str) -> Value {
         json!({
             "asyncapi": "3.0.0",
             "info": {
@@ -137,7 +148,7 @@ impl Document {
                 "license": { "name": env!("CARGO_PKG_LICENSE") },
             },
             "servers": {
-                "broker": { "host": format!("localhost:{port}"), "protocol": "qwerq", "description": "The binary protocol, docs/protocol.md" },
+                "broker": { "host": host, "protocol": "qwerq", "description": "The binary protocol, docs/protocol.md" },
             },
             "defaultContentType": "application/x-protobuf",
             "channels": self.channels,

@@ -11,6 +11,7 @@ mod api;
 mod asyncapi;
 mod contracts;
 mod dashboard;
+mod deadline;
 mod events;
 mod extract;
 mod generators;
@@ -49,6 +50,7 @@ use utoipa_axum::routes;
 
 use access::Access;
 use contracts::TypeCache;
+use deadline::in_time;
 use problem::{Problem, ProblemBody};
 use proto_text::ProtoText;
 
@@ -163,17 +165,6 @@ async fn when_ready(State(state): State<HttpState>, request: Request, next: Next
             Problem::from(problem).into_response()
         }
         Phase::Ready | Phase::Draining => next.run(request).await,
-    }
-}
-
-/// Middleware that ends requests which take too long, usually because their body does not arrive.
-async fn in_time(State(limit): State<Duration>, request: Request, next: Next) -> Response {
-    match tokio::time::timeout(limit, next.run(request)).await {
-        Ok(response) => response,
-        Err(_) => {
-            let text = format!("the request took longer than {} s", limit.as_secs());
-            Problem::new(ErrorCode::Timeout, text).with_status(StatusCode::REQUEST_TIMEOUT).into_response()
-        }
     }
 }
 

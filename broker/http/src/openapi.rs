@@ -124,18 +124,22 @@ fn refusals(path: &str, method: &Method) -> Vec<StatusCode> {
     }
     if !path.starts_with("/api/") && !is_access {
         // Pages.
-        statuses.extend([S::REQUEST_TIMEOUT, S::SERVICE_UNAVAILABLE]);
+        statuses.extend([S::GATEWAY_TIMEOUT, S::SERVICE_UNAVAILABLE]);
     }
     let is_api = path.starts_with("/api/v1/") && !is_access && path != "/api/v1/openapi.json";
     if is_api {
-        statuses.extend([S::BAD_REQUEST, S::NOT_FOUND, S::REQUEST_TIMEOUT, S::SERVICE_UNAVAILABLE, S::INTERNAL_SERVER_ERROR]);
+        statuses.extend([
+            S::BAD_REQUEST,
+            S::NOT_FOUND,
+            S::REQUEST_TIMEOUT,
+            S::GATEWAY_TIMEOUT,
+            S::SERVICE_UNAVAILABLE,
+            S::INTERNAL_SERVER_ERROR,
+        ]);
         // The route may be for a queue and name a stream, or the other way round.
         statuses.push(S::CONFLICT);
         if path.ends_with("/call") {
-            statuses.extend([S::FAILED_DEPENDENCY, S::GATEWAY_TIMEOUT]);
-        }
-        if path.starts_with("/api/v1/cluster/") {
-            statuses.push(S::GATEWAY_TIMEOUT);
+            statuses.push(S::FAILED_DEPENDENCY);
         }
         if *method != Method::GET {
             statuses.extend([S::UNPROCESSABLE_ENTITY, S::TOO_MANY_REQUESTS, S::INSUFFICIENT_STORAGE]);

@@ -102,6 +102,30 @@ fn pages_of_allowed_origins_may_ask() {
 }
 
 #[test]
+fn pages_of_allowed_origins_may_use_every_header_of_the_api() {
+    let broker = Broker::start(&["--allowed-origins", "https://app.example"]);
+    let preflight = [("origin", "https://app.example"), ("access-control-request-method", "POST")];
+    let answer = ask(broker.http, "OPTIONS", "/api/v1/queues/q/messages", &preflight, b"");
+    let lists = |list: &str, name: &str| answer.header(list).is_some_and(|names| names.split(", ").any(|it| it.eq_ignore_ascii_case(name)));
+    let document = ask(broker.http, "GET", "/api/v1/openapi.json", &[], b"").ok();
+    let values =
+        |object: &serde_json::Value| object.as_object().into_iter().flat_map(|object| object.values().cloned()).collect::<Vec<_>>();
+    let (mut sent, mut read) = (Vec::new(), Vec::new());
+    for operation in values(&document["paths"]).iter().flat_map(values) {
+        let headers = operation["parameters"].as_array().into_iter().flatten().filter(|parameter| parameter["in"] == "header");
+        sent.extend(headers.filter_map(|header| header["name"].as_str().map(str::to_owned)));
+        for response in values(&operation["responses"]) {
+            read.extend(response["headers"].as_object().into_iter().flat_map(|headers| headers.keys().cloned()));
+        }
+    }
+    // Browsers show this one to no page.
+    read.retain(|name| name != "set-cookie");
+    for (names, list) in [(sent, "access-control-allow-headers"), (read, "access-control-expose-headers")] {
+        assert!(names.iter().any(|name| name == "qwerq-message") && names.iter().all(|name| lists(list, name)), "{list}: {names:?}");
+    }
+}
+
+#[test]
 fn every_changing_route_wants_its_body_named() {
     let broker = Broker::start(&[]);
     for (method, path) in routes(&broker, &[]) {

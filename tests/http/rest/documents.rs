@@ -60,6 +60,16 @@ fn asyncapi_has_a_channel_for_every_queue_and_a_schema_for_every_contract() {
 }
 
 #[test]
+fn asyncapi_names_the_host_that_was_asked() {
+    let broker = Broker::start(&["--allowed-hosts", "queue.example"]);
+    for (asked, named) in [("queue.example:443", "queue.example"), ("[::1]:9877", "[::1]"), ("10.1.2.3", "10.1.2.3")] {
+        let document = crate::support::http::ask(broker.http, "GET", "/api/v1/asyncapi.json", &[("Host", asked)], b"").ok();
+        let server = document["servers"]["broker"]["host"].as_str().and_then(|host| host.rsplit_once(':'));
+        assert_eq!(server.map(|(host, _)| host), Some(named));
+    }
+}
+
+#[test]
 fn asyncapis_own_parser_has_nothing_against_the_document() {
     let folder = root().join("tests/http/asyncapi");
     let Some(_) = tool(folder.join("node_modules/@asyncapi/parser"), "run `npm ci` in tests/http/asyncapi") else { return };

@@ -33,8 +33,8 @@ pub(crate) async fn instead_of_problems(request: Request, next: Next) -> Respons
             let text = "The broker reads what it has stored. Load this page again in a moment.";
             in_words(look, StatusCode::SERVICE_UNAVAILABLE, ErrorCode::Starting, text)
         }
-        StatusCode::REQUEST_TIMEOUT => {
-            in_words(look, StatusCode::REQUEST_TIMEOUT, ErrorCode::Timeout, "The broker took too long to answer.")
+        StatusCode::GATEWAY_TIMEOUT => {
+            in_words(look, StatusCode::GATEWAY_TIMEOUT, ErrorCode::Timeout, "The broker took too long to answer.")
         }
         _ => response,
     }

@@ -1,0 +1,104 @@
+//! Ends requests that take too long, with a status that says whether they may have had an effect.
+//!
+//! 408 says that the request did not arrive whole, so clients and proxies send it again (RFC 9110, 15.5.9). A request that did arrive may
+//! have been carried out, and gets 504. It knows no route; `router` gives each group its limit.
+
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use hyper::body::{Body as _, Frame, SizeHint};
+use qwerq_proto::ErrorCode;
+
+use super::problem::Problem;
+
+/// Middleware that gives a request `limit`, its body included.
+pub(crate) async fn in_time(State(limit): State<Duration>, request: Request, next: Next) -> Response {
+    within(limit, request, |request| next.run(request)).await
+}
+
+async fn within<F: Future<Output = Response>>(limit: Duration, request: Request, run: impl FnOnce(Request) -> F) -> Response {
+    let mut unread = Weak::new();
+    let request = request.map(|body| {
+        if body.is_end_stream() {
+            return body;
+        }
+        let alive = Arc::new(());
+        unread = Arc::downgrade(&alive);
+        Body::new(Unread { body, _alive: alive })
+    });
+    // It outlives the timeout, and so does a body that it still waits for.
+    let mut running = pin!(run(request));
+    if let Ok(response) = tokio::time::timeout(limit, &mut running).await {
+        return response;
+    }
+    let seconds = limit.as_secs();
+    if unread.strong_count() > 0 {
+        let text = format!("the body did not arrive within {seconds} s, so nothing was done; send the request again");
+        return ([(header::CONNECTION, "close")], Problem::new(ErrorCode::Timeout, text).with_status(StatusCode::REQUEST_TIMEOUT))
+            .into_response();
+    }
+    let text = format!("the broker did not finish within {seconds} s; the request may still take effect, so check before you repeat it");
+    Problem::new(ErrorCode::Timeout, text).into_response()
+}
+
+/// A body whose end can be seen from outside. A handler drops it, read or not, before it acts.
+struct Unread {
+    body: Body,
+    _alive: Arc<()>,
+}
+
+impl hyper::body::Body for Unread {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::Router;
+    use axum::middleware::from_fn_with_state;
+    use axum::routing::post;
+    use hyper::server::conn::http1;
+    use hyper_util::rt::TokioIo;
+    use hyper_util::service::TowerToHyperService;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_request_that_did_not_arrive_whole_invites_a_repeat() {
+        let reads = post(|_: Bytes| std::future::pending::<()>());
+        let router = Router::new().route("/reads", reads).route("/ignores", post(std::future::pending::<()>));
+        let router = router.route_layer(from_fn_with_state(Duration::from_secs(60), in_time));
+        for (path, rest, status) in [
+            ("/reads", "Content-Length: 4\r\n\r\nbo", 408),
+            ("/reads", "Transfer-Encoding: chunked\r\n\r\n2\r\nbo\r\n", 408),
+            ("/reads", "Content-Length: 4\r\n\r\nbody", 504),
+            ("/reads", "Transfer-Encoding: chunked\r\n\r\n2\r\nbo\r\n0\r\n\r\n", 504),
+            ("/reads", "\r\n", 504),
+            ("/ignores", "Content-Length: 4\r\n\r\nbody", 504),
+        ] {
+            let (mut client, server) = tokio::io::duplex(4_096);
+            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(server), TowerToHyperService::new(router.clone())));
+            client.write_all(format!("POST {path} HTTP/1.1\r\nConnection: close\r\n{rest}").as_bytes()).await.unwrap();
+            let mut answer = String::new();
+            client.read_to_string(&mut answer).await.unwrap();
+            assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{path} {rest:?}: {answer}");
+        }
+    }
+}
