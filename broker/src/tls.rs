@@ -67,8 +67,17 @@ pub struct Tls {
 
 #[derive(Debug)]
 struct Shown {
+    identity: Identity,
     server: Arc<ServerConfig>,
     nodes: Option<Nodes>,
+}
+
+impl Shown {
+    /// Whether its dates are at least as good as those of the one in use, at this moment.
+    fn may_replace(&self, used: &Shown) -> bool {
+        let severity = |shown: &Shown| shown.identity.lapse().map(|lapse| lapse.severity());
+        severity(self) <= severity(used)
+    }
 }
 
 /// What only nodes need.
@@ -89,8 +98,10 @@ impl Tls {
     /// # Errors
     /// When they cannot be used.
     pub(crate) fn start(config: TlsConfig, peers: Peers, metrics: Arc<Metrics>) -> Result<Arc<Tls>, FileError> {
-        let shown = ArcSwap::from_pointee(read(&config, peers, &metrics)?);
-        Ok(Arc::new(Tls { config, peers, shown, metrics }))
+        let shown = ArcSwap::from_pointee(read(&config, peers)?);
+        let tls = Tls { config, peers, shown, metrics };
+        tls.announce();
+        Ok(Arc::new(tls))
     }
 
     /// Whether plain connections are served too.
@@ -127,6 +138,8 @@ impl Tls {
         let mut hangup = signal(SignalKind::hangup()).ok();
         let mut used = self.contents().await;
         let mut last = used.clone();
+        // What the files have, while it is worse than what is in use. Time changes that: one begins to be valid, the other one expires.
+        let mut waiting = None;
         loop {
             let asked = tokio::select! {
                 () = sleep(LOOK_AGAIN) => false,
@@ -138,7 +151,11 @@ impl Tls {
             last = now;
             if asked || (is_settled && last != used) {
                 used.clone_from(&last);
-                self.read_again();
+                waiting = self.read_again();
+            }
+            if let Some(shown) = waiting.take_if(|shown: &mut Shown| shown.may_replace(&self.shown.load())) {
+                self.shown.store(Arc::new(shown));
+                self.announce();
             }
         }
     }
@@ -150,13 +167,37 @@ impl Tls {
         contents.unwrap_or_else(|error| Err(error.to_string()))
     }
 
-    fn read_again(&self) {
-        match read(&self.config, self.peers, &self.metrics) {
-            Ok(shown) => self.shown.store(Arc::new(shown)),
-            Err(error) => {
-                self.metrics.tls_reloads_failed.add(1);
-                tracing::error!(%error, "the new certificate cannot be used; the old one stays in use");
-            }
+    /// Reads the files, and tells the operator if they cannot be used now.
+    fn read_again(&self) -> Option<Shown> {
+        let shown = read(&self.config, self.peers);
+        let error = match &shown {
+            Ok(shown) if shown.may_replace(&self.shown.load()) => None,
+            Ok(shown) => shown.identity.lapse().map(|lapse| shown.identity.unusable(format_args!("it {lapse}"))),
+            Err(error) => Some(error.clone()),
+        };
+        if let Some(error) = error {
+            self.metrics.tls_reloads_failed.add(1);
+            tracing::error!(%error, "the new certificate cannot be used; the old one stays in use");
+        }
+        shown.ok()
+    }
+
+    /// Tells the log and the metrics which certificate is in use, and what clients will dislike about it.
+    fn announce(&self) {
+        let (shown, file) = (self.shown.load(), self.config.certificate.display());
+        let identity = &shown.identity;
+        let valid_until = identity.facts.as_ref().and_then(|facts| facts.not_after.duration_since(UNIX_EPOCH).ok());
+        self.metrics.tls_valid_until[self.peers as usize].set(valid_until.map_or(0, |until| until.as_secs()));
+        tracing::info!(%file, valid_until = identity.valid_until(), to = self.peers.name(), "TLS uses this certificate");
+        if let Some(lapse) = identity.lapse() {
+            tracing::warn!(%file, "clients refuse the certificate: it {lapse}; {}", lapse.remedy());
+        }
+        if identity.facts.as_ref().is_some_and(|facts| !facts.has_names) {
+            tracing::warn!(
+                %file,
+                "most clients refuse the certificate: it has no alternative names (subjectAltName), and they do not read its common name \
+                 (CN); have one signed with such names, or make one with `qwer-q cert`"
+            );
         }
     }
 }
@@ -189,39 +230,19 @@ pub(crate) async fn is_spoken_by_node(socket: &TcpStream, until: Instant) -> io:
     timeout_at(until, peeked).await?
 }
 
-fn read(config: &TlsConfig, peers: Peers, metrics: &Metrics) -> Result<Shown, FileError> {
+fn read(config: &TlsConfig, peers: Peers) -> Result<Shown, FileError> {
     let identity = Identity::read(&config.certificate, &config.key)?;
-    let shown = match peers {
-        Peers::Clients => Shown { server: identity.server(false)?, nodes: None },
-        Peers::Nodes => {
-            let trust = config.ca.as_deref().map_or_else(Trust::system, Trust::file)?;
-            let admission = config.ca.is_some().then(|| trust.admission()).transpose()?;
-            // All nodes are to trust the same, so a mistake shows here, before the cluster loses this node.
-            let own = trust.check_own(&identity).and_then(|()| match &admission {
-                Some(admission) if !identity.is_expired() && identity.not_valid_before().is_none() => {
-                    admission.check(Some(identity.chain()))
-                }
-                _ => Ok(()),
-            });
-            own.map_err(|refused| identity.unusable(format_args!("other nodes would refuse it: {refused}")))?;
-            Shown {
-                server: identity.server(config.ca.is_some())?,
-                nodes: Some(Nodes { client: trust.client(Some(&identity))?, admission }),
-            }
-        }
-    };
-    let valid_until = identity.facts.as_ref().and_then(|facts| facts.not_after.duration_since(UNIX_EPOCH).ok());
-    metrics.tls_valid_until[peers as usize].set(valid_until.map_or(0, |until| until.as_secs()));
-    let valid_until = identity.valid_until();
-    tracing::info!(file = %config.certificate.display(), valid_until, to = peers.name(), "TLS uses this certificate");
-    if identity.is_expired() {
-        tracing::warn!(file = %config.certificate.display(), "the certificate has expired; clients refuse it");
+    if peers == Peers::Clients {
+        return Ok(Shown { server: identity.server(false)?, nodes: None, identity });
     }
-    if let Some(day) = identity.not_valid_before() {
-        tracing::warn!(
-            file = %config.certificate.display(),
-            "the certificate is not valid before {day}, and clients refuse it until then; check the clock of this machine"
-        );
-    }
-    Ok(shown)
+    let trust = config.ca.as_deref().map_or_else(Trust::system, Trust::file)?;
+    let admission = config.ca.is_some().then(|| trust.admission()).transpose()?;
+    // All nodes are to trust the same, so a mistake shows here, before the cluster loses this node.
+    let own = trust.check_own(&identity).and_then(|()| match &admission {
+        Some(admission) if identity.lapse().is_none() => admission.check(Some(identity.chain())),
+        _ => Ok(()),
+    });
+    own.map_err(|refused| identity.unusable(format_args!("other nodes would refuse it: {refused}")))?;
+    let nodes = Nodes { client: trust.client(Some(&identity))?, admission };
+    Ok(Shown { server: identity.server(config.ca.is_some())?, nodes: Some(nodes), identity })
 }

@@ -3,6 +3,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
+use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -16,7 +17,6 @@ use rcgen::{
 };
 
 use crate::failure::Failure;
-use crate::input::text;
 use crate::output::Output;
 
 /// What `--help` says below the flags.
@@ -56,6 +56,11 @@ pub(crate) struct CertArgs {
 }
 
 pub(crate) fn run(args: CertArgs) -> Result<(), Failure> {
+    // Some file systems take `CA.pem` for the same file.
+    if args.host[0].eq_ignore_ascii_case("ca") {
+        let failure = Failure::usage("the files have the name of the first host, and ca.pem and ca.key are those of the authority");
+        return Err(failure.next_step("put another name first, such as --host localhost,ca"));
+    }
     let refused = |error: io::Error| Failure::failed(format!("cannot write to {}: {error}", args.out.display()));
     fs::create_dir_all(&args.out).map_err(refused)?;
     let mut output = Output::stdout();
@@ -98,11 +103,10 @@ fn authority(folder: &Path, output: &mut Output) -> Result<Issuer<'static, KeyPa
         if identity.facts.as_ref().is_none_or(|facts| facts.subject.as_deref() != Some(AUTHORITY)) {
             return Err(other(format!("`qwer-q cert` did not make {}", certificate.display())));
         }
-        if identity.is_expired() {
-            return Err(other("it has expired".to_owned()));
+        if let Some(lapse) = identity.lapse() {
+            return Err(other(format!("it {lapse}")));
         }
-        let pem = text::file(&key).map_err(|error| other(format!("{}: {error}", key.display())))?;
-        let pair = KeyPair::from_pem(&pem).map_err(|error| other(format!("{}: {error}", key.display())))?;
+        let pair = KeyPair::try_from(identity.key()).map_err(|error| other(format!("{}: {error}", key.display())))?;
         return Ok(Issuer::new(params, pair));
     }
     valid_for(&mut params, AUTHORITY_VALID);
@@ -151,11 +155,18 @@ fn replace(path: &Path, text: &str, is_secret: bool) -> io::Result<()> {
 fn host(text: &str) -> Result<String, String> {
     let text = text.trim();
     let bare = text.strip_prefix("*.").unwrap_or(text);
-    let is_host = !bare.contains([':', '[', '/']) || bare.parse::<std::net::Ipv6Addr>().is_ok();
-    match is_host && !bare.is_empty() && server_name(&format!("{bare}:0")).is_ok() {
-        true => Ok(text.to_owned()),
-        false => Err(format!("'{text}' is not a host; write a name or an address without a port, such as broker.internal")),
+    let is_address = bare.parse::<IpAddr>().is_ok();
+    let is_name = !bare.contains([':', '[', ']', '/', '%']) && server_name(&format!("{bare}:0")).is_ok();
+    if !is_address && !is_name {
+        return Err(format!("'{text}' is not a host; write a name or an address without a port, such as broker.internal"));
     }
+    if let Some(without) = text.strip_suffix('.') {
+        return Err(format!("clients refuse a certificate whose name ends in a dot; write {without}"));
+    }
+    if bare != text && (is_address || !bare.contains('.')) {
+        return Err("clients accept `*.` only before a name of two or more parts, such as *.brokers.internal; or list each host".to_owned());
+    }
+    Ok(text.to_owned())
 }
 
 fn validity(text: &str) -> Result<Duration, String> {

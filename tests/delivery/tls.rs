@@ -5,6 +5,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::SocketAddr;
 use std::process::Stdio;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use qwerq_proto::{Opcode, encode_frame, wire};
 use rustix::process::Signal;
 
@@ -141,6 +143,19 @@ fn new_connections_get_a_renewed_certificate_and_a_bad_one_changes_nothing() {
     broker.signal(Signal::HUP);
     until("SIGHUP has it read again", || metric("qwerq_tls_reload_failures_total") == 2);
 
+    // An old backup comes back.
+    let (key, good_key) = (rcgen::KeyPair::generate().expect("a key"), fs::read(certificates.path("broker.test.key")).expect("a key"));
+    let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("a name");
+    params.not_after = rcgen::date_time_ymd(2021, 1, 1);
+    fs::write(certificates.path("expired"), params.self_signed(&key).expect("a certificate").pem()).expect("a written file");
+    fs::write(certificates.path("broker.test.key"), [key.serialize_pem().as_bytes(), &good_key].concat()).expect("a written file");
+    until("the keys are noticed", || metric("qwerq_tls_reload_failures_total") >= 3);
+    let (before, expiry) = (metric("qwerq_tls_reload_failures_total"), "qwerq_tls_certificate_expiry_timestamp_seconds{peers=\"clients\"}");
+    fs::rename(certificates.path("expired"), certificates.path("broker.test.pem")).expect("a renamed file");
+    broker.signal(Signal::HUP);
+    until("the expired certificate is noticed", || metric("qwerq_tls_reload_failures_total") > before);
+    assert!(shown() == second && metric(expiry) > 1_700_000_000);
+
     fs::write(certificates.path("broker.test.pem"), good).expect("a written file");
     broker.signal(Signal::HUP);
     assert_eq!(shown(), second);
@@ -151,7 +166,15 @@ fn files_that_do_not_fit_are_refused_at_the_start() {
     let (certificates, others) = (Certificates::new(), Certificates::new());
     let (certificate, key) = (certificates.text("broker.test.pem"), certificates.text("broker.test.key"));
     let other_key = others.text("broker.test.key");
+    // The same certificate, which says that it is of version 1.
+    let pem = fs::read_to_string(&certificate).expect("a certificate");
+    let mut der = BASE64_STANDARD.decode(pem.lines().filter(|line| !line.starts_with('-')).collect::<String>()).expect("base64");
+    let version = der.windows(5).position(|bytes| bytes == [0xa0, 3, 2, 1, 2]).expect("version 3");
+    der[version + 4] = 0;
+    let old = certificates.text("old.pem");
+    fs::write(&old, format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", BASE64_STANDARD.encode(der))).expect("written");
     for (args, said) in [
+        (vec!["--tls-cert", &old, "--tls-key", &key], vec!["old.pem", "X.509 version 1", "subjectAltName"]),
         (vec!["--tls-cert", &certificate], vec!["has no private key", "--tls-key"]),
         (vec!["--tls-cert", &key, "--tls-key", &key], vec!["has no certificate", "were the two files exchanged?"]),
         (vec!["--tls-cert", &certificate, "--tls-key", &other_key], vec!["is not the key of the certificate", "broker.test.pem"]),
@@ -236,5 +259,32 @@ fn a_certificate_that_is_not_valid_yet_is_shown_and_named_at_the_start() {
     BufReader::new(stdout).read_line(&mut ready).expect("stdout is text");
     assert!(ready.contains("is ready"), "{ready}");
     broker.kill().expect("it runs");
-    contains_all(&stderr(&broker.finish()), &["later.pem", "is not valid before 2110-01-01", "the clock of this machine"]);
+    contains_all(&stderr(&broker.finish()), &["later.pem", "is not valid yet; it begins on 2110-01-01", "the clock of this machine"]);
+}
+
+#[test]
+fn cert_keeps_its_authority_and_signs_only_names_that_clients_accept() {
+    let certificates = Certificates::new();
+    let authority = || ["ca.pem", "ca.key"].map(|name| fs::read(certificates.path(name)).expect("a file"));
+    let cert = |host: &str| std::process::Command::new(binary()).args(["cert", "--host", host, "--out", &certificates.text("")]).finish();
+    let before = authority();
+    for (host, said) in [
+        ("ca", "those of the authority"),
+        ("CA,broker", "those of the authority"),
+        ("*.internal", "two or more parts"),
+        ("*.10.0.0.1", "two or more parts"),
+        ("broker.internal.", "write broker.internal"),
+        ("broker%eth0", "is not a host"),
+    ] {
+        let refused = cert(host);
+        assert_eq!(refused.status.code(), Some(2), "{host}");
+        contains_all(&stderr(&refused), &[said]);
+    }
+    assert!(cert("broker.test,ca,*.brokers.test,fd00::1").status.success());
+    assert_eq!(authority(), before);
+    let broker = certificates.broker(&[]);
+    for name in ["ca", "one.brokers.test"] {
+        let listed = certificates.run(&broker, &["queue", "list", "--tls-server-name", name]);
+        assert!(listed.status.success(), "{name}: {}", stderr(&listed));
+    }
 }

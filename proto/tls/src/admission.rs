@@ -43,7 +43,7 @@ impl Admission {
             Ok(false) => self.by_authorities.verify_client_cert(certificate, between, now).map(drop),
             Err(error) => Err(error.into()),
         };
-        checked.map_err(|error| CertificateRefused::because(certificate, CLIENT, &error))
+        checked.map_err(|error| CertificateRefused::because(certificate, between, CLIENT, &error))
     }
 }
 

@@ -20,6 +20,11 @@ pub struct Facts {
     pub not_before: SystemTime,
     /// When it ends to be valid.
     pub not_after: SystemTime,
+    /// Whether it has alternative names. Most clients read no other.
+    pub has_names: bool,
+    /// The whole names of its owner and of who signed it, as they are encoded.
+    subject_der: Vec<u8>,
+    issuer_der: Vec<u8>,
 }
 
 const SEQUENCE: u8 = 0x30;
@@ -27,9 +32,12 @@ const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 /// The version, which certificates of version 1 leave out.
 const VERSION: u8 = 0xa0;
+const EXTENSIONS: u8 = 0xa3;
 /// 2.5.4.3 and 2.5.4.10, with their tags and lengths.
 const COMMON_NAME: &[u8] = &[0x06, 0x03, 0x55, 0x04, 0x03];
 const ORGANISATION: &[u8] = &[0x06, 0x03, 0x55, 0x04, 0x0a];
+/// 2.5.29.17, the same way.
+const ALTERNATIVE_NAMES: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x11];
 
 /// Longest name that is told, in characters.
 const NAME_CHARS_MAX: usize = 100;
@@ -48,8 +56,33 @@ impl Facts {
         let issuer = value(&mut fields, SEQUENCE)?;
         let mut validity = value(&mut fields, SEQUENCE)?;
         let subject = value(&mut fields, SEQUENCE)?;
-        Some(Facts { subject: name(subject), issuer: name(issuer), not_before: time(&mut validity)?, not_after: time(&mut validity)? })
+        let extensions = std::iter::from_fn(|| next(&mut fields)).find(|(tag, _)| *tag == EXTENSIONS);
+        let mut extensions = extensions.and_then(|(_, mut list)| value(&mut list, SEQUENCE)).unwrap_or_default();
+        Some(Facts {
+            subject: name(subject),
+            issuer: name(issuer),
+            not_before: time(&mut validity)?,
+            not_after: time(&mut validity)?,
+            has_names: std::iter::from_fn(|| value(&mut extensions, SEQUENCE)).any(|one| one.starts_with(ALTERNATIVE_NAMES)),
+            subject_der: subject.to_vec(),
+            issuer_der: issuer.to_vec(),
+        })
     }
+
+    /// Whether it names the owner of the other one as its issuer. The signature is not looked at.
+    pub(crate) fn is_issued_by(&self, other: &Facts) -> bool {
+        self.issuer_der == other.subject_der
+    }
+
+    /// Whether it names its own owner as its issuer.
+    pub(crate) fn is_self_signed(&self) -> bool {
+        self.is_issued_by(self)
+    }
+}
+
+/// Whether the bytes are as many as they say, as those of a whole certificate or key are.
+pub(crate) fn is_one_sequence(mut der: &[u8]) -> bool {
+    value(&mut der, SEQUENCE).is_some() && der.is_empty()
 }
 
 /// Tag and value of the next element.

@@ -7,8 +7,10 @@ mod admission;
 mod certificate;
 mod file;
 mod identity;
+mod pem;
 mod refusal;
 mod trust;
+mod validity;
 
 use std::sync::Arc;
 
@@ -16,10 +18,11 @@ use rustls::crypto::CryptoProvider;
 
 pub use admission::Admission;
 pub use certificate::Facts;
-pub use file::FileError;
+pub use file::{FileError, is_file_name};
 pub use identity::Identity;
 pub use refusal::{CertificateRefused, explained};
 pub use trust::{Trust, server_name};
+pub use validity::Lapse;
 
 /// The algorithms. There is no choice of a process for us to heed: a program may use another library's.
 #[expect(

@@ -6,10 +6,15 @@ use std::time::SystemTime;
 use rustls::pki_types::CertificateDer;
 use rustls::{AlertDescription, CertificateError, Error, OtherError};
 
-use crate::certificate::{Facts, day};
+use crate::certificate::Facts;
+use crate::validity::Lapse;
 
 /// Where the file with an authority is named.
 pub(crate) const SETTINGS: &str = "--tls-ca or QWERQ_TLS_CA; between nodes --tls-cluster-ca";
+
+/// The remedy for a certificate without the names that clients read.
+const WITH_NAMES: &str =
+    "have one signed with `subjectAltName = DNS:NAME, IP:ADDRESS` (in OpenSSL by -extfile), or make one with `qwer-q cert`";
 
 /// A certificate that is not trusted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -26,37 +31,60 @@ pub struct CertificateRefused {
 
 impl CertificateRefused {
     /// The same for any error of rustls.
-    pub(crate) fn because(certificate: &CertificateDer<'_>, name: &str, error: &Error) -> CertificateRefused {
-        match error {
-            Error::InvalidCertificate(error) => CertificateRefused::new(certificate, name, error),
-            other => CertificateRefused::new(certificate, name, &CertificateError::Other(OtherError(std::sync::Arc::new(other.clone())))),
-        }
+    pub(crate) fn because(
+        certificate: &CertificateDer<'_>,
+        between: &[CertificateDer<'_>],
+        name: &str,
+        error: &Error,
+    ) -> CertificateRefused {
+        let error = match error {
+            Error::InvalidCertificate(error) => error.clone(),
+            other => CertificateError::Other(OtherError(std::sync::Arc::new(other.clone()))),
+        };
+        CertificateRefused::new(certificate, between, name, &error)
     }
 
-    /// The reason of rustls, told of the certificate that `name` shows.
-    pub(crate) fn new(certificate: &CertificateDer<'_>, name: &str, error: &CertificateError) -> CertificateRefused {
+    /// The reason of rustls, told of the certificate that `name` shows, with those `between` it and its authority.
+    pub(crate) fn new(
+        certificate: &CertificateDer<'_>,
+        between: &[CertificateDer<'_>],
+        name: &str,
+        error: &CertificateError,
+    ) -> CertificateRefused {
         let facts = Facts::of(certificate);
         let owner = facts.as_ref().and_then(|facts| facts.subject.as_ref());
         let subject = match owner.filter(|owner| **owner != *name) {
             Some(owner) => format!("the certificate that {name} shows ({owner})"),
             None => format!("the certificate that {name} shows"),
         };
-        let on = |time: fn(&Facts) -> SystemTime| facts.as_ref().map_or_else(String::new, |facts| format!(" on {}", day(time(facts))));
+        let is_self_signed = facts.as_ref().is_some_and(Facts::is_self_signed);
         let (reason, remedy) = match error {
-            CertificateError::Expired | CertificateError::ExpiredContext { .. } => (
-                format!("has expired{}", on(|facts| facts.not_after)),
-                "renew it where the broker runs, or correct the clock of this machine".to_owned(),
-            ),
-            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => (
-                format!("is not valid yet; it begins{}", on(|facts| facts.not_before)),
-                "correct the clock of this machine, or wait".to_owned(),
+            CertificateError::Expired
+            | CertificateError::ExpiredContext { .. }
+            | CertificateError::NotValidYet
+            | CertificateError::NotValidYetContext { .. } => match Lapse::of(certificate, between, SystemTime::now()) {
+                Some(lapse) => (lapse.to_string(), lapse.remedy().to_owned()),
+                None => flaw(error),
+            },
+            _ if is_self_signed && (*error == CertificateError::UnknownIssuer || is(error, "CaUsedAsEndEntity")) => (
+                "is self-signed, and is not trusted here".to_owned(),
+                format!("name the file with this certificate as the authority ({SETTINGS})"),
             ),
             CertificateError::UnknownIssuer | CertificateError::BadSignature => {
                 let issuer = facts.as_ref().and_then(|facts| facts.issuer.as_deref()).unwrap_or("an authority without a name");
+                let chain = if between.is_empty() { ". If that is an intermediate one, append it to the file of --tls-cert" } else { "" };
                 (
                     format!("is signed by {issuer}, which is not trusted here"),
-                    format!("name the file with the certificate of the authority that signed it ({SETTINGS})"),
+                    format!("name the file with the certificate of the authority that signed it ({SETTINGS}){chain}"),
                 )
+            }
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }
+                if facts.as_ref().is_some_and(|facts| !facts.has_names) =>
+            {
+                ("has no alternative names (subjectAltName), and its common name (CN) does not count".to_owned(), WITH_NAMES.to_owned())
+            }
+            CertificateError::NotValidForNameContext { presented, .. } if presented.iter().any(|given| plain(given) == name) => {
+                (format!("has {name} as a DNS name, and an address counts only as an IP address"), WITH_NAMES.to_owned())
             }
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
                 let reason = match error {
@@ -71,10 +99,35 @@ impl CertificateRefused {
                 "is not made for this use".to_owned(),
                 "have its authority sign one for servers and clients (serverAuth and clientAuth), such as with `qwer-q cert`".to_owned(),
             ),
-            other => (format!("cannot be used: {other}"), "make a new one, such as with `qwer-q cert`".to_owned()),
+            other => flaw(other),
         };
         CertificateRefused { subject, reason, remedy }
     }
+}
+
+/// What is wrong with how a certificate was made, and the remedy.
+pub(crate) fn flaw(error: &CertificateError) -> (String, String) {
+    const ANOTHER: &str = "make a new one, such as with `qwer-q cert`";
+    let (reason, remedy) = match error {
+        CertificateError::BadEncoding => ("is damaged", "copy the file again from where it was made"),
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => (
+            "is signed by an algorithm that is not supported, such as SHA-1 or P-521",
+            "have it signed with SHA-256, by a key of RSA, P-256 or P-384",
+        ),
+        _ if is(error, "UnsupportedCertVersion") => ("is of X.509 version 1, or depends on one, and TLS needs version 3", WITH_NAMES),
+        _ if is(error, "CaUsedAsEndEntity") => ("is that of an authority (CA:TRUE), not of a server", ANOTHER),
+        _ if is(error, "EndEntityUsedAsCa") => {
+            ("depends on an intermediate certificate that may not sign", "have that one signed with `basicConstraints = CA:TRUE`")
+        }
+        other => return (format!("cannot be used: {other}"), ANOTHER.to_owned()),
+    };
+    (reason.to_owned(), remedy.to_owned())
+}
+
+/// Whether it is this error of webpki, for which rustls has no variant.
+fn is(error: &CertificateError, name: &str) -> bool {
+    matches!(error, CertificateError::Other(OtherError(cause)) if cause.to_string() == name)
 }
 
 /// `DnsName("broker.internal")`, as rustls has it, without its dress.

@@ -52,7 +52,7 @@ impl Trust {
     /// # Errors
     /// When there are none in it.
     pub fn file(path: &Path) -> Result<Trust, FileError> {
-        let given = file::certificates(path, &file::read(path)?)?;
+        let given = file::certificates(path)?;
         let mut authorities = RootCertStore::empty();
         if authorities.add_parsable_certificates(given.iter().cloned()).0 == 0 {
             return Err(FileError::new(path, "its certificates are damaged"));
@@ -92,7 +92,7 @@ impl Trust {
                 | CertificateError::NotValidYet
                 | CertificateError::NotValidYetContext { .. },
             )) => Ok(()),
-            Err(error) => Err(CertificateRefused::because(certificate, "this node", &error)),
+            Err(error) => Err(CertificateRefused::because(certificate, between, "this node", &error)),
         }
     }
 
@@ -189,7 +189,7 @@ impl ServerCertVerifier for Explaining {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let told = |error: &CertificateError| Error::from(CertificateRefused::new(end_entity, &server_name.to_str(), error));
+        let told = |error: &CertificateError| Error::from(CertificateRefused::new(end_entity, intermediates, &server_name.to_str(), error));
         match self.is_given(end_entity, server_name, now) {
             Ok(true) => return Ok(ServerCertVerified::assertion()),
             Ok(false) => {}

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use qwerq_tls::{CertificateRefused, Identity, Trust, explained, server_name};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType, date_time_ymd};
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use tempfile::TempDir;
 
@@ -123,13 +123,15 @@ fn a_certificate_that_nobody_has_signed_is_trusted_when_it_is_given() {
 fn a_certificate_may_be_shown_before_and_after_its_time() {
     let certificates = Certificates::new();
     let trust = Trust::file(&certificates.ca()).unwrap();
-    for (years, not_valid_before, is_expired) in
-        [([2020, 2120], None, false), ([2110, 2120], Some("2110-01-01"), false), ([2020, 2021], None, true)]
-    {
+    for (years, lapse) in [
+        ([2020, 2120], None),
+        ([2110, 2120], Some("is not valid yet; it begins on 2110-01-01")),
+        ([2020, 2021], Some("has expired on 2021-02-03")),
+    ] {
         certificates.server(years);
         let path = certificates.folder.path().join("both.pem");
         let identity = Identity::read(&path, &path).unwrap();
-        assert_eq!((identity.not_valid_before().as_deref(), identity.is_expired()), (not_valid_before, is_expired));
+        assert_eq!(identity.lapse().map(|lapse| lapse.to_string()).as_deref(), lapse);
         trust.check_own(&identity).unwrap();
     }
 }
@@ -155,9 +157,98 @@ fn files_are_read_as_people_save_them() {
         ("key.der", &key.serialize_der(), "openssl pkey -inform der"),
         ("both.pfx", b"\x30\x82\x00\x03\x02\x01\x03", "openssl pkcs12"),
         ("empty.pem", b"", "has no certificate"),
+        (
+            "cut.pem",
+            format!("{pem}\n{}", &pem[..200]).as_bytes(),
+            &format!("damaged at line {}: the block that begins", pem.lines().count() + 2),
+        ),
+        ("headless.pem", &pem.as_bytes()[28..], "has no line with BEGIN"),
+        ("short.pem", [&pem[..93], &pem[158..]].concat().as_bytes(), "damaged at line 1: characters"),
+        ("disabled.pem", format!("# {}", pem.replace('\n', "\n# ")).as_bytes(), "has no certificate"),
+        ("request.pem", pem.replace("CERTIFICATE", "CERTIFICATE REQUEST").as_bytes(), "a request for a certificate"),
+        ("trusted.pem", pem.replace("CERTIFICATE", "TRUSTED CERTIFICATE").as_bytes(), "openssl x509 -in"),
+        ("bundle.p7b", pem.replace("CERTIFICATE", "PKCS7").as_bytes(), "openssl pkcs7"),
+        ("secret.pem", b"LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0t", "base64 -d"),
+        ("bare.pem", &pem.as_bytes()[28..93], "without the lines"),
     ] {
         let path = certificates.write(name, bytes);
         let error = Trust::file(&path).unwrap_err().to_string();
         assert!(error.contains(why), "{error}");
+    }
+}
+
+/// A certificate for `broker.test`, or for an intermediate authority, that is valid until that year.
+fn params(name: &str, until: i32) -> CertificateParams {
+    let mut params = CertificateParams::new(["broker.test".to_owned()]).unwrap();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.not_after = date_time_ymd(until, 2, 3);
+    if name == "Between" {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    }
+    params
+}
+
+impl Certificates {
+    fn identity(&self, text: &str) -> Identity {
+        let path = self.write("all.pem", text.as_bytes());
+        Identity::read(&path, &path).unwrap_or_else(|error| panic!("{error}: {text}"))
+    }
+
+    fn client(&self) -> Arc<ClientConfig> {
+        Trust::file(&self.ca()).unwrap().client(None).unwrap()
+    }
+}
+
+#[test]
+fn a_chain_and_its_key_are_whole_in_every_form() {
+    let certificates = Certificates::new();
+    let between = CertifiedIssuer::signed_by(params("Between", 2120), KeyPair::generate().unwrap(), &certificates.authority).unwrap();
+    let [key, old_key] = [(); 2].map(|()| KeyPair::generate().unwrap());
+    let old = params("The Broker", 2021).signed_by(&old_key, &between).unwrap().pem() + &old_key.serialize_pem();
+    let all = params("The Broker", 2120).signed_by(&key, &between).unwrap().pem() + &between.pem() + &key.serialize_pem();
+    for text in [
+        all.replace("-----\n-----", "----------"),
+        all.replace('\n', "\\n"),
+        format!("{{\"pem\": \"{}\"}}", all.replace('\n', "\\r\\n").replace('/', "\\/").replace('+', "\\u002B")),
+        all.replace('\n', "\\\\n"),
+        all.replace('\n', " "),
+        all.replace('\n', ""),
+        all.replace('\n', "\r"),
+        format!("tls.crt: |\n  {}", all.replace('\n', "\t\n  ")),
+        all.replace('\n', "\n\u{a0}\n\u{feff}"),
+        all[1..].to_owned(),
+        format!("-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n{all}"),
+        format!("{old}{all}"),
+    ] {
+        let server = certificates.identity(&text).server(false).unwrap();
+        shake(certificates.client(), server, "broker.test").unwrap_or_else(|error| panic!("{error}: {text}"));
+    }
+}
+
+#[test]
+fn a_refusal_names_what_is_wrong_with_the_chain_or_the_names() {
+    let certificates = Certificates::new();
+    let (key, root) = (KeyPair::generate().unwrap(), &certificates.authority);
+    let below = |between: CertificateParams| {
+        let between = CertifiedIssuer::signed_by(between, KeyPair::generate().unwrap(), root).unwrap();
+        (params("The Broker", 2120).signed_by(&key, &between).unwrap().pem(), between.pem())
+    };
+    let named = |names: Vec<SanType>| {
+        let mut params = params("broker.test", 2120);
+        params.subject_alt_names = names;
+        params.signed_by(&key, root).unwrap().pem()
+    };
+    let (expired, no_authority) = (below(params("Between", 2021)), below(params("No Authority", 2120)));
+    for (chain, name, said) in [
+        (expired.0 + &expired.1, "broker.test", "depends on an intermediate certificate (Between) that has expired on 2021-02-03"),
+        (no_authority.0 + &no_authority.1, "broker.test", "basicConstraints = CA:TRUE"),
+        (below(params("Between", 2120)).0, "broker.test", "If that is an intermediate one, append it"),
+        (named(Vec::new()), "broker.test", "its common name (CN) does not count"),
+        (named(vec![SanType::DnsName("127.0.0.1".try_into().unwrap())]), "127.0.0.1", "has 127.0.0.1 as a DNS name"),
+        (params("Between", 2120).self_signed(&key).unwrap().pem(), "broker.test", "is self-signed"),
+    ] {
+        let server = certificates.identity(&(chain + &key.serialize_pem())).server(false).unwrap();
+        let refused = refused(certificates.client(), server, name).to_string();
+        assert!(refused.contains(said), "{refused}");
     }
 }
