@@ -147,6 +147,18 @@ fn commands_reach_a_cluster_whose_ports_all_speak_tls() {
 }
 
 #[test]
+fn the_dashboard_of_a_node_links_to_the_leader_by_https() {
+    let mut nodes = Nodes::protected(2, 2);
+    nodes.form();
+    let follower = nodes.followers(nodes.leader())[0];
+    for path in ["/cluster", "/"] {
+        let page = || nodes.protection().get(nodes.http(follower), path).1;
+        nodes.until("the follower links to the leader", |_| page().contains("href=\"https://127."));
+        assert!(!page().contains("href=\"http://"), "{}", page());
+    }
+}
+
+#[test]
 fn no_port_speaks_a_protocol_below_tls_1_2_or_uses_a_weak_cipher() {
     let certificates = Certificates::new();
     let mut nodes = Nodes::new(1, 1);

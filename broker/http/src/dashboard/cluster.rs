@@ -7,7 +7,7 @@ use qwerq_broker::front_end::{ClusterStatus, Member, runs_alone};
 
 use crate::api::cluster::role_of;
 
-use super::frame::{ErrorPage, Frame, Section, page};
+use super::frame::{ErrorPage, Frame, Look, Section, page};
 use super::visit::Visit;
 use crate::quantity::count;
 
@@ -57,10 +57,10 @@ pub(super) async fn cluster(visit: Visit) -> Result<Response, ErrorPage> {
             None => format!("nobody leads, term {}", count(status.term)),
         },
         warning: warning(&status),
-        leader_dashboard: leader_dashboard(&status),
+        leader_dashboard: leader_dashboard(&status, visit.look()),
         leader: status.leader.map_or_else(String::new, |leader| leader.to_string()),
         facts: facts(&status),
-        members: status.members.iter().map(|member| MemberView::new(member, &status)).collect(),
+        members: status.members.iter().map(|member| MemberView::new(member, &status, visit.look())).collect(),
     }))
 }
 
@@ -81,13 +81,9 @@ fn warning(status: &ClusterStatus) -> String {
 }
 
 /// The URL of the leader's dashboard. It is empty on the leader's own page.
-fn leader_dashboard(status: &ClusterStatus) -> String {
+fn leader_dashboard(status: &ClusterStatus, look: Look) -> String {
     let other = status.leading_member().filter(|member| member.id != status.node_id);
-    other.map_or_else(String::new, |member| link(&member.http_address))
-}
-
-fn link(http_address: &str) -> String {
-    if http_address.is_empty() { String::new() } else { format!("http://{http_address}/cluster") }
+    other.map_or_else(String::new, |member| look.elsewhere(&member.http_address, "/cluster"))
 }
 
 fn facts(status: &ClusterStatus) -> Vec<(&'static str, String)> {
@@ -104,7 +100,7 @@ fn facts(status: &ClusterStatus) -> Vec<(&'static str, String)> {
 }
 
 impl MemberView {
-    fn new(member: &Member, status: &ClusterStatus) -> MemberView {
+    fn new(member: &Member, status: &ClusterStatus, look: Look) -> MemberView {
         let or_dash = |text: &str| if text.is_empty() { "–".to_owned() } else { text.to_owned() };
         MemberView {
             id: member.id,
@@ -112,7 +108,7 @@ impl MemberView {
             leads: status.leader == Some(member.id),
             votes: if member.voter { "yes" } else { "no" },
             clients: or_dash(&member.client_address),
-            dashboard: if member.id == status.node_id { String::new() } else { link(&member.http_address) },
+            dashboard: if member.id == status.node_id { String::new() } else { look.elsewhere(&member.http_address, "/cluster") },
             nodes: or_dash(&member.raft_address),
             lag: member.lag.map_or_else(|| "–".to_owned(), count),
             last_contact: match member.last_contact_ms {

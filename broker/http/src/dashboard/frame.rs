@@ -48,6 +48,8 @@ pub(super) struct Look {
     in_cluster: bool,
     /// The visitor may do everything.
     is_admin: bool,
+    /// The visitor has come by TLS.
+    is_encrypted: bool,
 }
 
 impl Look {
@@ -59,7 +61,7 @@ impl Look {
             "dark" => Some("dark"),
             _ => None,
         });
-        Look { theme, can_sign_out, in_cluster: false, is_admin: true }
+        Look { theme, can_sign_out, in_cluster: false, is_admin: true, is_encrypted: false }
     }
 
     pub(super) fn of_visitor(self, is_admin: bool) -> Look {
@@ -68,6 +70,16 @@ impl Look {
 
     pub(super) fn in_cluster(self, in_cluster: bool) -> Look {
         Look { in_cluster, ..self }
+    }
+
+    pub(super) fn encrypted(self, is_encrypted: bool) -> Look {
+        Look { is_encrypted, ..self }
+    }
+
+    /// The URL of a page of another node. All nodes have the same settings for TLS, so the scheme is that of this visit.
+    pub(super) fn elsewhere(self, http_address: &str, path: &str) -> String {
+        let scheme = if self.is_encrypted { "https" } else { "http" };
+        if http_address.is_empty() { String::new() } else { format!("{scheme}://{http_address}{path}") }
     }
 
     pub(super) fn frame(self, title: impl Into<String>, section: Section) -> Frame {
@@ -168,7 +180,7 @@ impl ErrorPage {
             _ => "That did not work",
         };
         let frame = self.look.frame(title, Section::Nowhere);
-        let elsewhere = self.error.details.get("leader_http").map_or_else(String::new, |address| format!("http://{address}/"));
+        let elsewhere = self.error.details.get("leader_http").map_or_else(String::new, |address| self.look.elsewhere(address, "/"));
         page_with(status, &ErrorContent { frame, title: title.to_owned(), text: self.error.message, code: self.error.name, elsewhere })
     }
 }

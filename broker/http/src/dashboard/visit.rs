@@ -14,6 +14,7 @@ use qwerq_proto::{Opcode, wire};
 use crate::HttpState;
 use crate::extract::caller;
 use crate::problem::Problem;
+use crate::server::Peer;
 
 use super::frame::{ErrorPage, Frame, Look, Section};
 use super::message::Readable;
@@ -32,6 +33,7 @@ impl FromRequestParts<HttpState> for Visit {
         let look = Look::of(&parts.headers, !state.access().tokens().are_none());
         let caller = caller(parts)?;
         let look = look.of_visitor(caller.who.is_admin()).in_cluster(state.broker.config().cluster.is_some());
+        let look = look.encrypted(parts.extensions.get::<Peer>().is_some_and(|peer| peer.is_encrypted));
         Ok(Visit { session: state.session(caller, "dashboard"), look, state: state.clone() })
     }
 }
@@ -101,6 +103,10 @@ impl Visit {
 
     pub(super) fn broker(&self) -> &Broker {
         self.session.broker()
+    }
+
+    pub(super) fn look(&self) -> Look {
+        self.look
     }
 
     pub(super) fn frame(&self, title: impl Into<String>, section: Section) -> Frame {
