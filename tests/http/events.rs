@@ -10,6 +10,7 @@ use tungstenite::client::IntoClientRequest;
 use tungstenite::{Message, WebSocket};
 
 use crate::support::broker::Broker;
+use crate::support::http::ask;
 use crate::support::patience::{Patient, connect, give_up};
 use crate::support::raw::Raw;
 
@@ -51,6 +52,15 @@ impl Watcher {
                 _ => {}
             }
         }
+    }
+
+    /// Reads until the broker closes for want of a token.
+    fn is_refused(&mut self) {
+        let close = (0..1_000).find_map(|_| match self.0.read().expect("the broker closes in order") {
+            Message::Close(close) => close.map(|close| (u16::from(close.code), close.reason.to_string())),
+            _ => None,
+        });
+        assert_eq!(close, Some((1008, "unauthorized".to_owned())));
     }
 
     /// The first event of which `wanted` holds. Ticks come all the time, so their number is what ends this.
@@ -185,6 +195,44 @@ fn watching_needs_the_token_and_an_origin_that_may() {
     assert_eq!(Watcher::connect(&broker, &[token, ("origin", "https://evil.example")]).err(), Some(403));
     let own = format!("http://{}", broker.http);
     assert!(Watcher::connect(&broker, &[token, ("origin", &own)]).is_ok());
+}
+
+#[test]
+fn what_a_login_or_a_token_has_opened_ends_with_it() {
+    let broker = Broker::start(&["--auth-token", "s3cret"]);
+    let post = |path: &str, who: (&str, &str), body: Value| {
+        ask(broker.http, "POST", &format!("/api/v1/{path}"), &[("content-type", "application/json"), who], body.to_string().as_bytes())
+    };
+    let login = |token: &str, cookie: &str| {
+        let answer = post("login", ("cookie", cookie), json!({ "token": token }));
+        answer.header("set-cookie").and_then(|cookie| cookie.split(';').next()).expect("a cookie").to_owned()
+    };
+    let watch = |who: (&'static str, &str)| {
+        let mut watcher = Watcher::connect(&broker, &[who]).expect("it is let in");
+        watcher.next().expect("a snapshot");
+        watcher
+    };
+    let admin = ("authorization", "Bearer s3cret");
+    let made = post("tokens", admin, json!({"name": "ci", "rights": [{"right": "look", "queues": "*"}]})).ok();
+    let secret = made["secret"].as_str().expect("a secret");
+    let cookies = [login("s3cret", ""), login("s3cret", ""), login(secret, "")];
+    let [mut logged_out, mut replaced, mut of_token] = cookies.each_ref().map(|cookie| watch(("cookie", cookie)));
+    let mut by_header = watch(("authorization", &format!("Bearer {secret}")));
+
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| post("queues/orders/fetch", ("cookie", &cookies[0]), json!({"wait_ms": 60_000})));
+        replaced.until("of the queue that the fetch has created", |event| queue(event, "orders").is_some());
+        assert_eq!(post("logout", ("cookie", &cookies[0]), json!({})).status, 204);
+        waiting.join().expect("an answer").problem(401, "unauthorized");
+    });
+    logged_out.is_refused();
+    login("s3cret", &cookies[1]);
+    replaced.is_refused();
+
+    by_header.next().expect("others go on");
+    assert_eq!(ask(broker.http, "DELETE", "/api/v1/tokens/ci", &[admin], b"").status, 204);
+    by_header.is_refused();
+    of_token.is_refused();
 }
 
 #[test]

@@ -125,6 +125,7 @@ fn router(state: HttpState) -> (Router, OpenApi) {
     let pages = guarded().merge(pages).route_layer(from_fn_with_state(REQUEST_TIMEOUT, in_time));
     let guarded = group(pages.merge(api))
         .fallback(not_found)
+        .layer(from_fn_with_state(Arc::clone(access), login::while_it_lasts))
         .layer(from_fn_with_state(Arc::clone(access), access::guard))
         .layer(from_fn(dashboard::instead_of_problems));
     let all = group(probes()).merge(scraped).merge(open).merge(guarded);

@@ -1,20 +1,24 @@
 //! Logins of browsers. A browser sends the token once, and gets a cookie that scripts cannot read.
 //!
 //! A login is a random id, and this process keeps its digest. A restart ends all logins. Clients that send the token with each request need
-//! no login.
+//! no login. What a login has opened ends with it: see [`while_it_lasts`].
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::Extension;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use qwerq_broker::front_end::Caller;
 use qwerq_broker::token::Who;
 use qwerq_proto::ErrorCode;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
+use tokio::sync::watch;
+use tokio::time::timeout_at;
 use utoipa::ToSchema;
 
 use super::HttpState;
@@ -35,8 +39,37 @@ const LOGINS_MAX: usize = 1_024;
 /// Who has logged in.
 #[derive(Debug, Default)]
 pub(crate) struct Logins {
-    /// The end and the owner of each login, by the digest of its id. So the time of a look-up does not reveal how much of an id was right.
-    known: Mutex<HashMap<[u8; 32], (Instant, Who)>>,
+    /// By the digest of the id. So the time of a look-up does not reveal how much of an id was right.
+    known: Mutex<HashMap<[u8; 32], Known>>,
+}
+
+/// One login.
+#[derive(Debug)]
+struct Known {
+    who: Who,
+    until: Instant,
+    /// Nothing is sent. Each [`End`] learns that the login is gone when this is dropped.
+    alive: watch::Sender<()>,
+}
+
+impl Known {
+    fn is_valid(&self) -> bool {
+        self.until > Instant::now() && self.who.check().is_ok()
+    }
+}
+
+/// The end of the login that a request came with, as an extension of the request.
+#[derive(Debug, Clone)]
+pub(crate) struct End {
+    until: Instant,
+    alive: watch::Receiver<()>,
+}
+
+impl End {
+    /// Completes at the logout, or when the time of the login is over.
+    pub(crate) async fn reached(mut self) {
+        let _either = timeout_at(self.until.into(), self.alive.changed()).await;
+    }
 }
 
 impl Logins {
@@ -44,24 +77,26 @@ impl Logins {
     fn begin(&self, who: Who) -> String {
         let id: [u8; 32] = rand::random();
         let id: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
-        let now = Instant::now();
         let mut known = self.lock();
-        known.retain(|_, (end, who)| *end > now && who.check().is_ok());
+        known.retain(|_, login| login.is_valid());
         if known.len() >= LOGINS_MAX
-            && let Some(oldest) = known.iter().min_by_key(|(_, (end, _))| *end).map(|(digest, _)| *digest)
+            && let Some(oldest) = known.iter().min_by_key(|(_, login)| login.until).map(|(digest, _)| *digest)
         {
             known.remove(&oldest);
         }
-        known.insert(digest(&id), (now + LIFETIME, who));
+        known.insert(digest(&id), Known { who, until: Instant::now() + LIFETIME, alive: watch::Sender::new(()) });
         id
     }
 
     /// Who has logged in and sends this request. A login ends with its token.
     pub(crate) fn whose(&self, headers: &HeaderMap) -> Option<Who> {
-        let now = Instant::now();
+        self.find(headers, |login| login.who.clone())
+    }
+
+    /// Reads the valid login of a request.
+    fn find<T>(&self, headers: &HeaderMap, read: impl Fn(&Known) -> T) -> Option<T> {
         let known = self.lock();
-        let is_valid = |(end, who): &&(Instant, Who)| *end > now && who.check().is_ok();
-        cookies(headers).find_map(|id| known.get(&digest(id)).filter(is_valid)).map(|(_, who)| who.clone())
+        cookies(headers).find_map(|id| known.get(&digest(id)).filter(|login| login.is_valid())).map(read)
     }
 
     fn end(&self, headers: &HeaderMap) {
@@ -71,7 +106,7 @@ impl Logins {
         });
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<[u8; 32], (Instant, Who)>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<[u8; 32], Known>> {
         // A panic cannot leave the data inconsistent.
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -87,8 +122,26 @@ fn cookies(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().strip_prefix(COOKIE)?.strip_prefix('='))
 }
 
+/// Middleware behind the check of access. A request that came with a login, such as a fetch that waits, ends when the login ends. A
+/// WebSocket outlives its request, so it gets the [`End`] and must watch it itself.
+pub(crate) async fn while_it_lasts(State(access): State<Arc<Access>>, mut request: Request, next: Next) -> Response {
+    let needs_token = request.extensions().get::<Arc<Caller>>().is_some_and(|caller| !matches!(caller.who, Who::Anybody(_)));
+    if !needs_token || request.headers().contains_key(header::AUTHORIZATION) {
+        return next.run(request).await;
+    }
+    if let Some(end) = access.logins().find(request.headers(), |login| End { until: login.until, alive: login.alive.subscribe() }) {
+        request.extensions_mut().insert(end.clone());
+        tokio::select! {
+            biased;
+            response = next.run(request) => return response,
+            () = end.reached() => {}
+        }
+    }
+    ([(header::WWW_AUTHENTICATE, "Bearer")], Problem::new(ErrorCode::Unauthorized, "the login has ended; log in again")).into_response()
+}
+
 /// What a login presents.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Login {
     /// The broker's token.
@@ -109,12 +162,15 @@ pub(crate) struct Login {
 pub(crate) async fn login(
     State(state): State<HttpState>,
     peer: Option<Extension<Peer>>,
+    headers: HeaderMap,
     JsonBody(login): JsonBody<Login>,
 ) -> Result<Response, Problem> {
     let access: &Arc<Access> = state.access();
     match access.tokens().whose(&login.token)? {
         Some(Who::Anybody(_)) => Ok(StatusCode::NO_CONTENT.into_response()),
         Some(who) => {
+            // The browser forgets the cookie that it had, so no logout could end that login any more.
+            access.logins().end(&headers);
             let is_encrypted = peer.is_some_and(|Extension(peer)| peer.is_encrypted);
             Ok(with_cookie(&access.logins().begin(who), LIFETIME, is_encrypted))
         }

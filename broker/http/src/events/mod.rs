@@ -16,10 +16,11 @@ use axum::extract::State;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
 use axum::response::Response;
 use qwerq_broker::front_end::{Caller, LocalSession};
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{ErrorCode, Opcode, wire};
 use tokio::time::timeout;
 
 use super::HttpState;
+use super::login;
 use super::server::Peer;
 pub(super) use feed::Feed;
 use feed::Sample;
@@ -36,11 +37,12 @@ pub(super) async fn events(
     State(state): State<HttpState>,
     Extension(caller): Extension<Arc<Caller>>,
     peer: Option<Extension<Peer>>,
+    login: Option<Extension<login::End>>,
     upgrade: WebSocketUpgrade,
 ) -> Response {
     upgrade.max_message_size(REQUEST_BYTES_MAX).max_frame_size(REQUEST_BYTES_MAX).on_upgrade(|socket| async move {
         // The client is gone when this returns, so there is nobody to tell about an error.
-        let _ = Watcher::new(socket, state, caller).run().await;
+        let _ = Watcher::new(socket, state, caller).run(login.map(|Extension(end)| end)).await;
         // The WebSocket has counted towards the limit of connections until now.
         drop(peer);
     })
@@ -64,7 +66,13 @@ impl Watcher {
         Watcher { socket, state, caller, watch: Watch::default(), session: None }
     }
 
-    async fn run(mut self) -> Result<(), Gone> {
+    async fn run(mut self, login: Option<login::End>) -> Result<(), Gone> {
+        let mut logged_out = pin!(async {
+            match login {
+                Some(end) => end.reached().await,
+                None => std::future::pending().await,
+            }
+        });
         let mut drains = pin!(self.state.broker.drains());
         let mut samples = self.state.feed.subscribe(&self.state.broker);
         let mut greeted = false;
@@ -75,6 +83,7 @@ impl Watcher {
                     let close = CloseFrame { code: close_code::AWAY, reason: "the broker is shutting down".into() };
                     return self.send(Message::Close(Some(close))).await;
                 }
+                () = &mut logged_out => return self.refuse().await,
                 message = self.socket.recv() => match message {
                     Some(Ok(Message::Text(text))) => {
                         self.request(text.as_str()).await?;
@@ -90,16 +99,18 @@ impl Watcher {
                 },
                 changed = samples.changed() => {
                     changed.map_err(|_| Gone)?;
-                    if let Err(error) = self.caller.who.check() {
-                        let close = CloseFrame { code: close_code::POLICY, reason: error.name.into() };
-                        return self.send(Message::Close(Some(close))).await;
-                    }
                     let sample = samples.borrow_and_update().clone();
                     self.tell(sample.as_ref(), !greeted).await?;
                     greeted |= sample.is_some();
                 }
             }
         }
+    }
+
+    /// Closes the connection of a client whose token or login has ended.
+    async fn refuse(&mut self) -> Result<(), Gone> {
+        let close = CloseFrame { code: close_code::POLICY, reason: ErrorCode::Unauthorized.name().into() };
+        self.send(Message::Close(Some(close))).await.and(Err(Gone))
     }
 
     /// Handles a request. An invalid one gets an error and changes nothing.
@@ -147,6 +158,9 @@ impl Watcher {
     }
 
     async fn event(&mut self, event: &Event<'_>) -> Result<(), Gone> {
+        if self.caller.who.check().is_err() {
+            return self.refuse().await;
+        }
         let text = serde_json::to_string(event).expect("an event is made of text, numbers and lists");
         self.send(Message::Text(text.into())).await
     }
