@@ -28,7 +28,14 @@ use commands::Arguments;
 /// Does what the command line asks for; the code is that of the process.
 #[must_use]
 pub fn run() -> ExitCode {
-    let matches = Arguments::command().get_matches();
+    let matches = match Arguments::command().try_get_matches() {
+        Ok(matches) => matches,
+        Err(error) => {
+            let Some(text) = output::secrets::hidden_in_usage(&error) else { error.exit() };
+            text.lines().for_each(output::note);
+            return failure::Failure::usage(text).exit_code();
+        }
+    };
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut Arguments::command()).exit());
     let code = match arguments.command.run() {
         Ok(()) => ExitCode::SUCCESS,

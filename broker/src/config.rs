@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use qwerq_core::QueueOptions;
 use qwerq_core::options::SchemaMode;
+use qwerq_proto::secret::Secret;
 
 use crate::cluster::ClusterConfig;
 use crate::tls::TlsConfig;
@@ -54,7 +55,7 @@ pub struct Config {
     /// How long clients must have been noted before it is taken for granted that all of them are known.
     pub clients_known_after: Duration,
     /// Closes every port to whoever does not present it.
-    pub auth_token: Option<String>,
+    pub auth_token: Option<Secret>,
     /// Tokens with rights, besides those that are stored.
     pub tokens: Vec<Declared>,
     /// How the ports for clients are protected; `None`: everybody on the way can read along.

@@ -103,7 +103,7 @@ pub async fn serve(
     let policies = Arc::new(Policies::new(config.schema_mode));
     let max_message_bytes = config.queue_defaults.max_message_bytes;
     let calls = Arc::new(Calls::new(Arc::clone(&registry), Arc::clone(&policies), Arc::clone(&metrics), max_message_bytes));
-    let tokens = Arc::new(Tokens::new(config.auth_token.as_deref(), config.tokens.clone()));
+    let tokens = Arc::new(Tokens::new(config.auth_token.as_ref().map(|token| token.expose()), config.tokens.clone()));
     let protect = |files: Option<TlsConfig>, peers| files.map(|files| Tls::start(files, peers, Arc::clone(&metrics))).transpose();
     let tls = protect(config.tls.clone(), Peers::Clients)?;
     let tls_of_nodes = protect(config.cluster.as_ref().and_then(|cluster| cluster.tls.clone()), Peers::Nodes)?;

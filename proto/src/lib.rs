@@ -11,6 +11,7 @@ pub mod name;
 pub mod opcode;
 pub mod printable;
 pub mod queue_option;
+pub mod secret;
 pub mod size;
 
 /// The protobuf messages that frames carry, generated from `proto/qwerq/v1/wire.proto`; payloads are [`bytes::Bytes`].

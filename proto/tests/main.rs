@@ -5,6 +5,7 @@ mod frames;
 mod generated;
 mod protocol_page;
 mod queue_options;
+mod secrets;
 mod vectors;
 
 mod support;

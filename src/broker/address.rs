@@ -14,9 +14,18 @@ pub(crate) fn bare(address: &str) -> (&str, bool) {
 /// A value parser for `--broker`: one address, or those of some nodes with commas in between. Ports that are not given are the broker's usual
 /// one. An empty text, as compose files leave a variable, means this machine.
 pub(crate) fn brokers(text: &str) -> Result<String, String> {
+    without_secret(text).map_err(|why| format!("{why}{}", origin(text)))?;
     let given = text.split(',').map(str::trim).filter(|address| !address.is_empty());
     let addresses = given.map(broker).collect::<Result<Vec<_>, _>>().map_err(|why| format!("{why}{}", origin(text)))?;
     Ok(if addresses.is_empty() { format!("localhost:{}", qwerq_proto::BROKER_PORT) } else { addresses.join(",") })
+}
+
+/// Refuses an address with a user, a password or a query, and does not repeat it. Other brokers take their secrets so.
+pub(crate) fn without_secret(text: &str) -> Result<&str, String> {
+    match text.contains(['@', '?']) {
+        true => Err("an address has no user, password or query; write HOST:PORT, and give a token by QWERQ_AUTH_TOKEN".to_owned()),
+        false => Ok(text),
+    }
 }
 
 /// Clap names the flag only, also for a value that a variable had.
@@ -32,7 +41,7 @@ fn broker(text: &str) -> Result<String, String> {
         return with_port(rest.trim_end_matches('/'), qwerq_proto::BROKER_PORT).map(|address| format!("{TLS_SCHEME}{address}"));
     }
     // The port of HTTP is none of the broker's.
-    let rest = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let rest = rest.split(['/', '#']).next().unwrap_or_default();
     let host = rest.strip_suffix(&format!(":{}", qwerq_proto::HTTP_PORT)).unwrap_or(rest);
     match with_port(host, qwerq_proto::BROKER_PORT) {
         Ok(address) => Err(format!("a broker's address has no `{scheme}://`; write {address}")),
@@ -42,6 +51,7 @@ fn broker(text: &str) -> Result<String, String> {
 
 /// The address with a port, which is `port` unless it says another one.
 pub(crate) fn with_port(text: &str, port: u16) -> Result<String, String> {
+    without_secret(text)?;
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(format!("'{text}' is a number without a host; write localhost:{text} if it is the port"));
     }
@@ -60,7 +70,7 @@ pub(crate) fn with_port(text: &str, port: u16) -> Result<String, String> {
     if host.is_empty() {
         return Err(format!("'{text}' has no host; write localhost{text}"));
     }
-    if host.contains(|c: char| c.is_whitespace() || matches!(c, '/' | '@' | '\\' | '"' | '\'')) {
+    if host.contains(|c: char| c.is_whitespace() || matches!(c, '/' | '\\' | '"' | '\'')) {
         return Err(format!("'{text}' is not an address; write HOST:PORT, such as localhost:{port}"));
     }
     match given.map(str::parse::<u16>) {

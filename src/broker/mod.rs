@@ -13,6 +13,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use qwerq::{Client, ClientBuilder, Reconnect};
+use qwerq_proto::secret::Secret;
 use qwerq_proto::{COMMAND_LINE, ErrorCode, name};
 use qwerq_tls::{CertificateRefused, FileError};
 
@@ -29,7 +30,7 @@ pub(crate) struct BrokerArgs {
     broker: String,
     /// Token, if the broker needs one
     #[arg(long, value_name = "TOKEN", env = "QWERQ_AUTH_TOKEN", hide_env_values = true)]
-    auth_token: Option<String>,
+    auth_token: Option<Secret>,
     /// PEM file with the authority that signed the broker's certificate; without it, the system's authorities are trusted [env:
     /// QWERQ_TLS_CA]
     #[arg(long, value_name = "FILE")]
@@ -59,7 +60,7 @@ impl BrokerArgs {
         if let Some(name) = &self.tls_server_name {
             builder = builder.tls_server_name(name);
         }
-        builder.token(self.auth_token.as_deref().map(text::token).unwrap_or_default())
+        builder.token(self.auth_token.as_ref().map(|token| text::token(token.expose())).unwrap_or_default())
     }
 
     /// Connects once; a broker that is not there is exit code 3.

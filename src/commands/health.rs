@@ -84,6 +84,8 @@ fn given(text: &str) -> Result<String, String> {
     if rest.contains("://") {
         return Err("this is not an address of HTTP; write HOST:PORT".to_owned());
     }
+    // A password may have a slash in it.
+    address::without_secret(rest.split('?').next().unwrap_or_default())?;
     let host = rest.split('/').next().unwrap_or_default();
     if text.is_empty() { Ok(String::new()) } else { address::with_port(host, qwerq_proto::HTTP_PORT).map(|host| format!("{scheme}{host}")) }
 }

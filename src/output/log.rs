@@ -12,6 +12,8 @@ use qwerq_proto::printable;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
+use super::secrets;
+
 /// Bytes of lines that wait at most.
 const WAITING_BYTES_MAX: usize = 1 << 20;
 
@@ -153,7 +155,7 @@ impl Shared {
 /// What is written at once is a line.
 impl Write for Log {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.line(line);
+        self.line(secrets::hidden(&String::from_utf8_lossy(line)).as_bytes());
         Ok(line.len())
     }
 
@@ -175,6 +177,7 @@ impl<'writer> FormatFields<'writer> for OneLine {
 
 /// Writes a line of the process that is none of the log's, such as an error that ends it: through the log if there is one.
 pub(super) fn note(text: &str) {
+    let text = secrets::hidden(text);
     match LOG.get() {
         Some(log) => log.line(format!("{text}\n").as_bytes()),
         // A stderr that is gone has no reader to tell.

@@ -20,6 +20,8 @@ mod operator;
 mod outages;
 // Who reads what `consume` prints.
 mod readers;
+// No secret reaches a log, the audit trail, a data directory or any output.
+mod secrets;
 // Tables that fit the terminal.
 mod terminal;
 // Tokens with rights.

@@ -3,6 +3,8 @@
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, done, fails, stderr, stdout};
+use crate::support::http::ask;
+use crate::support::patience::until;
 use crate::support::raw::Raw;
 use serde_json::Value;
 
@@ -98,4 +100,42 @@ fn tokens_of_the_settings_file_are_changed_there_only() {
     let output = std::process::Command::new(binary()).args(["serve", "--port", "0", "--config", file]).finish();
     assert_eq!(output.status.code(), Some(2));
     contains_all(&stderr(&output), &["`billing`", "qwer-q token hash"]);
+}
+
+#[test]
+fn a_rotation_does_not_bring_an_expired_secret_back() {
+    let broker = Broker::start(&["--auth-token", "s3cret"]);
+    let old = succeeds(&broker, "s3cret", &["token", "create", "ci", "--look", "*", "--expires", "1ms"]).trim().to_owned();
+    until("the token has expired", || run(&broker, &old, &["queue", "list"]).0 == 1);
+    succeeds(&broker, "s3cret", &["token", "rotate", "ci", "--keep-former", "1h"]);
+    refused(&broker, &old, &["queue", "list"], &["unauthorized"]);
+}
+
+#[test]
+fn the_hash_of_an_empty_secret_is_refused() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let settings = folder.path().join("qwerq.toml");
+    for nothing in ["", "\n"] {
+        let hash = qwerq_broker::token::hash_to_words(&qwerq_broker::token::hash_of(nothing));
+        std::fs::write(&settings, format!("port = 0\n[[token]]\nname = 'ops'\nhash = '{hash}'\nadmin = true\n")).expect("written");
+        let output = std::process::Command::new(binary()).args(["serve", "--config"]).arg(&settings).current_dir(folder.path()).finish();
+        contains_all(&stderr(&output), &["line 2", "`ops`", "empty secret"]);
+    }
+}
+
+#[test]
+fn a_token_of_several_lines_or_with_blanks_around_it_works_on_both_ports() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("token");
+    for (saved, joined) in
+        [("first\nsecond\n", "firstsecond"), ("first\r\nsecond", "firstsecond"), (" s3cret \n", "s3cret"), ("Käse\n", "Käse")]
+    {
+        std::fs::write(&file, saved).expect("written");
+        let broker = Broker::start(&["--auth-token-file", file.to_str().expect("text")]);
+        succeeds(&broker, saved, &["queue", "list"]);
+        succeeds(&broker, joined, &["queue", "list"]);
+        refused(&broker, "first", &["queue", "list"], &["unauthorized"]);
+        refused(&broker, "first \n", &["queue", "list"], &["has a blank or a line end"]);
+        assert_eq!(ask(broker.http, "GET", "/metrics", &[("authorization", &format!("Bearer {joined}"))], b"").status, 200, "{saved:?}");
+    }
 }

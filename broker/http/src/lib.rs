@@ -349,7 +349,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_token_closes_all_but_the_probes() {
-        let served = serve_with(Config { auth_token: Some("s3cret".to_owned()), ..config() }, vec![]).await;
+        let served = serve_with(Config { auth_token: Some("s3cret".into()), ..config() }, vec![]).await;
         served.stand_in.advance_to(Phase::Ready);
         for (headers, status) in [
             ("", 401),

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use openraft::ServerState;
 use qwerq_core::Format;
+use qwerq_proto::secret::Secret;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::beginning::{Asking, Beginning, Waits};
@@ -182,7 +183,7 @@ impl Node {
     pub(crate) fn new(
         config: ClusterConfig,
         data_dir: &Path,
-        token: Option<String>,
+        token: Option<Secret>,
         tls: Option<Arc<Tls>>,
         listener: TcpListener,
         address: Address,

@@ -23,6 +23,8 @@ pub(super) fn check(shared: &Shared, session: SessionId, hello: &wire::Hello) ->
     let Some(who) = shared.tokens.whose(&hello.token)? else {
         let text = if hello.token.is_empty() {
             "the broker needs a token; set --auth-token or QWERQ_AUTH_TOKEN"
+        } else if hello.token.contains(char::is_whitespace) {
+            "the broker does not know this token, which has a blank or a line end in it; check --auth-token or QWERQ_AUTH_TOKEN"
         } else {
             "the broker does not know this token; check --auth-token or QWERQ_AUTH_TOKEN"
         };

@@ -127,7 +127,7 @@ impl Shared {
         let (metrics, registry) = (Arc::new(Metrics::new()), Arc::new(Registry::new()));
         let policies = Arc::new(Policies::new(config.schema_mode));
         let calls = Arc::new(Calls::new(Arc::clone(&registry), Arc::clone(&policies), Arc::clone(&metrics), 1 << 20));
-        let tokens = Tokens::in_tests(config.auth_token.as_deref());
+        let tokens = Tokens::in_tests(config.auth_token.as_ref().map(|token| token.expose()));
         Shared::new(Arc::new(config), metrics, registry, policies, calls, tokens, None, None, None, shard)
     }
 

@@ -3,7 +3,7 @@
 use qwerq_proto::wire;
 
 use super::grant::Grants;
-use super::record::{Record, check_name};
+use super::record::{Record, check_name, checked};
 
 /// Such a token.
 #[derive(Debug, Clone, PartialEq)]
@@ -16,7 +16,7 @@ impl Declared {
     /// A token with a hash of its secret; it ends then, if that is said.
     ///
     /// # Errors
-    /// What is wrong with its name or its rights.
+    /// What is wrong with its name, its hash or its rights.
     pub fn new(
         name: String,
         rights: Vec<wire::TokenRight>,
@@ -27,7 +27,8 @@ impl Declared {
         let rights = Grants::parse(&rights)?.to_wire();
         // It counts from the beginning of time, and is valid for at least a millisecond of that.
         let valid_ms = expires_at_ms.map_or(0, |end| end.max(1));
-        let record = Record { secret_hash: secret_hash.to_vec(), rights, valid_ms, created_by: "settings".to_owned(), ..Record::default() };
+        let record =
+            Record { secret_hash: checked(&secret_hash)?, rights, valid_ms, created_by: "settings".to_owned(), ..Record::default() };
         Ok(Declared { name, record })
     }
 

@@ -7,6 +7,7 @@
 mod attempts;
 mod declared;
 mod grant;
+mod mistaken;
 mod named;
 mod record;
 mod right;

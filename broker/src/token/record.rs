@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use prost::Message;
-use qwerq_proto::{ErrorCode, name, wire};
+use qwerq_proto::{ErrorCode, name, secret, wire};
 
 use super::grant::Grants;
 use super::named::unix_ms;
 use super::right::Right;
+use super::secret::is_hash_of_nothing;
 
 /// Names that stand for others in logs and lists.
 const RESERVED: [&str; 3] = ["admin", "anybody", "settings"];
@@ -67,10 +68,9 @@ impl Record {
                 rotate.name
             )));
         }
-        let (former_hash, former_until_ms) = match rotate.keep_former_ms {
-            0 => (Vec::new(), 0),
-            keep => (self.secret_hash, now.saturating_add(keep)),
-        };
+        // A rotation never lets a secret live longer than it would have.
+        let until = now.saturating_add(rotate.keep_former_ms).min(self.expires_at_ms().unwrap_or(u64::MAX));
+        let (former_hash, former_until_ms) = if until > now { (self.secret_hash, until) } else { (Vec::new(), 0) };
         Ok(Record { secret_hash, former_hash, former_until_ms, created_at_ms: now, ..self })
     }
 
@@ -109,6 +109,9 @@ impl Record {
 
 /// Refuses what cannot be the name of a token.
 pub(super) fn check_name(name: &str) -> Result<(), wire::Error> {
+    if secret::hidden(name) != name {
+        return Err(secret_as_name());
+    }
     if !name::is_valid(name) {
         let text = format!("`{name}`: a token's name has 1 to {} of A-Z a-z 0-9 . _ -", name::NAME_BYTES_MAX);
         return Err(ErrorCode::InvalidName.with(text));
@@ -119,8 +122,17 @@ pub(super) fn check_name(name: &str) -> Result<(), wire::Error> {
     }
 }
 
-fn checked(secret_hash: &[u8]) -> Result<Vec<u8>, wire::Error> {
+/// Lists, logs and the audit trail show names.
+pub(super) fn secret_as_name() -> wire::Error {
+    ErrorCode::InvalidName.with("a secret cannot be the name of a token; give a name such as `billing`")
+}
+
+/// Refuses what cannot be the hash of a secret.
+pub(super) fn checked(secret_hash: &[u8]) -> Result<Vec<u8>, wire::Error> {
     match secret_hash.len() {
+        32 if is_hash_of_nothing(secret_hash) => Err(ErrorCode::InvalidArgument.with(
+            "the hash is that of an empty secret, which would let everybody in; was a variable not set? `qwer-q token hash` makes a secret and its hash",
+        )),
         32 => Ok(secret_hash.to_vec()),
         length => Err(ErrorCode::InvalidArgument.with(format!("a secret's SHA-256 hash has 32 bytes, this one {length}"))),
     }
@@ -143,7 +155,10 @@ mod tests {
         let rotated = record.clone().rotate(&rotate(0)).expect("a secret");
         assert!(rotated.created_at_ms > 5 && rotated.former_hash.is_empty());
         assert_eq!(rotated.expires_at_ms(), Some(rotated.created_at_ms + 1_000));
-        let kept = record.rotate(&rotate(60)).expect("a secret");
+        assert!(record.clone().rotate(&rotate(60)).expect("a secret").former_hash.is_empty(), "the former secret has expired");
+        let ending = Record { created_at_ms: unix_ms(), valid_ms: 3_600_000, ..record.clone() };
+        assert_eq!(Some(ending.clone().rotate(&rotate(u64::MAX)).expect("a secret").former_until_ms), ending.expires_at_ms());
+        let kept = Record { valid_ms: 0, ..record }.rotate(&rotate(60)).expect("a secret");
         assert_eq!((&*kept.secret_hash, &*kept.former_hash, kept.former_until_ms), (&[8; 32][..], &[7; 32][..], kept.created_at_ms + 60));
         let long = Record { former_until_ms: u64::MAX, ..kept };
         let twice = long.clone().rotate(&rotate(60)).expect_err("a token has two secrets at most");

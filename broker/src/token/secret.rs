@@ -2,37 +2,47 @@
 
 use std::fmt;
 
+use qwerq_proto::secret::{PREFIX, RANDOM_DIGITS, Secret};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-/// The admin's token, `--auth-token`. Holds its digest only.
+/// The admin's token, `--auth-token`. Holds digests only.
 #[derive(Clone)]
 pub struct Token {
     digest: [u8; 32],
+    /// Of its lines joined, each without the blanks around it. A header of HTTP can carry nothing else.
+    joined: [u8; 32],
 }
 
 impl Token {
     /// The token with this text.
     #[must_use]
     pub fn new(text: &str) -> Token {
-        Token { digest: hash_of(text) }
+        let joined: String = text.split(['\r', '\n']).map(str::trim).collect();
+        Token { digest: hash_of(text), joined: hash_of(if joined.is_empty() { text } else { &joined }) }
     }
 
     /// Whether `presented` is the token. The time it takes says nothing about how much of it is right, nor how long the
     /// token is, since digests are compared.
     #[must_use]
     pub fn matches(&self, presented: &str) -> bool {
-        self.digest.ct_eq(&hash_of(presented)).into()
+        let presented = hash_of(presented);
+        (self.digest.ct_eq(&presented) | self.joined.ct_eq(&presented)).into()
     }
 }
 
 /// A new secret for the token of that name. The name in front lets people tell secrets apart, and the first word lets programs find some that
 /// were published by mistake.
 #[must_use]
-pub fn new_secret(name: &str) -> String {
-    let random: [u8; 24] = rand::random();
+pub fn new_secret(name: &str) -> Secret {
+    let random: [u8; RANDOM_DIGITS / 2] = rand::random();
     let random: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("qwerq_{name}_{random}")
+    format!("{PREFIX}{name}_{random}").into()
+}
+
+/// Whether it is the hash that a script makes of a variable that is not set, by `printf` or by `echo`.
+pub(super) fn is_hash_of_nothing(hash: &[u8]) -> bool {
+    ["", "\n", "\r\n", " \r\n", " "].into_iter().any(|nothing| hash_of(nothing) == hash)
 }
 
 /// What is kept of a secret: its SHA-256. It needs no salt, since a secret has too many random bits to be guessed.

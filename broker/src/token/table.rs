@@ -143,7 +143,8 @@ impl Tokens {
         if self.admin.is_none() && !known.is_closed.load(Ordering::Relaxed) {
             return Ok(Some(Who::Anybody(Arc::clone(&known.is_closed))));
         }
-        let Some(named) = known.by_hash.get(&hash_of(presented)) else { return Ok(None) };
+        // An older version may have stored the hash of an empty secret.
+        let Some(named) = known.by_hash.get(&hash_of(presented)).filter(|_| !presented.trim().is_empty()) else { return Ok(None) };
         let who = Who::Token(Arc::clone(named));
         who.check().map(|()| Some(who))
     }

@@ -12,6 +12,7 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
+use qwerq_proto::secret::hidden_in_address;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -28,8 +29,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest answer that is read.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
-/// An address that takes spans.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// An address that takes spans. Its query may be the key of a collector, so it is never shown.
+#[derive(Clone, PartialEq, Eq)]
 pub struct Endpoint {
     authority: Authority,
     path: PathAndQuery,
@@ -39,13 +40,16 @@ impl FromStr for Endpoint {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Endpoint, String> {
-        let wrong = || format!("'{text}' is not an address of a collector, such as http://localhost:{PORT_DEFAULT}");
+        let wrong = || format!("'{}' is not an address of a collector, such as http://localhost:{PORT_DEFAULT}", hidden_in_address(text));
+        if text.split('?').next().is_some_and(|address| address.contains('@')) {
+            return Err("the broker sends no user or password to a collector; run one beside the broker that adds them".to_owned());
+        }
         let uri: Uri = text.parse().map_err(|_| wrong())?;
         if uri.scheme_str() == Some("https") {
             return Err("the broker sends traces without TLS; give a collector at http://, on this machine or in this network".to_owned());
         }
         let parts = uri.into_parts();
-        let authority = parts.authority.filter(|authority| !authority.as_str().contains('@')).ok_or_else(wrong)?;
+        let authority = parts.authority.ok_or_else(wrong)?;
         if parts.scheme.is_none_or(|scheme| scheme.as_str() != "http") {
             return Err(wrong());
         }
@@ -56,7 +60,13 @@ impl FromStr for Endpoint {
 
 impl std::fmt::Display for Endpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "http://{}:{}{}", self.authority.host(), self.port(), self.path)
+        write!(f, "http://{}:{}{}", self.authority.host(), self.port(), hidden_in_address(self.path.as_str()))
+    }
+}
+
+impl std::fmt::Debug for Endpoint {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
     }
 }
 

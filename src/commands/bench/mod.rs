@@ -35,6 +35,7 @@ use std::time::Duration;
 use clap::{ArgAction, Args, ValueEnum};
 use indicatif::ProgressBar;
 use qwerq_proto::duration;
+use qwerq_proto::secret::Secret;
 
 use crate::broker;
 use crate::failure::Failure;
@@ -127,7 +128,7 @@ pub(crate) struct BenchArgs {
     broker: Option<String>,
     /// Token of that broker
     #[arg(long, value_name = "TOKEN", env = "QWERQ_AUTH_TOKEN", hide_env_values = true)]
-    auth_token: Option<String>,
+    auth_token: Option<Secret>,
     /// PEM file with the only authority that is trusted to sign that broker's certificate, instead of the system's [env: QWERQ_TLS_CA]
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
@@ -166,7 +167,7 @@ fn prepare(args: &BenchArgs) -> Result<Bench, Failure> {
         given: args.broker.clone().map(|address| Target {
             address,
             http_address: None,
-            token: args.auth_token.as_deref().map(|token| text::token(token).to_owned()),
+            token: args.auth_token.as_ref().map(|token| text::token(token.expose()).into()),
             tls_ca: args.tls_ca.clone(),
         }),
         load: Load {

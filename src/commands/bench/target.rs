@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use qwerq::{Client, QueueOptions, Reconnect};
+use qwerq_proto::secret::Secret;
 
 use super::process::BrokerProcess;
 use crate::broker::http;
@@ -15,7 +16,7 @@ pub(super) struct Target {
     pub(super) address: String,
     /// `host:port` of HTTP, if it is known.
     pub(super) http_address: Option<String>,
-    pub(super) token: Option<String>,
+    pub(super) token: Option<Secret>,
     /// PEM file with the authority that signed its certificate, instead of the system's.
     pub(super) tls_ca: Option<PathBuf>,
 }
@@ -34,7 +35,7 @@ impl Target {
             .version(env!("CARGO_PKG_VERSION"))
             .publish_window(window)
             .reconnect(Reconnect::never());
-        let builder = builder.token(self.token.clone().unwrap_or_default());
+        let builder = builder.token(self.token.as_ref().map_or("", Secret::expose));
         let builder = match &self.tls_ca {
             Some(file) => builder.tls_ca(file),
             None => builder,

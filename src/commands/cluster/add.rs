@@ -39,7 +39,7 @@ pub(super) async fn run(args: AddArgs) -> Result<(), Failure> {
 /// A value parser for `ID=HOST:PORT`.
 fn node(text: &str) -> Result<(u64, String), String> {
     const FORM: &str = "write ID=HOST:PORT, such as 4=node4:9878";
-    let (id, address) = text.split_once('=').ok_or(FORM)?;
+    let (id, address) = crate::broker::address::without_secret(text)?.split_once('=').ok_or(FORM)?;
     let id = id.parse().ok().filter(|id| *id > 0).ok_or_else(|| format!("`{id}` is not the number of a node; {FORM}"))?;
     let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty()).and_then(|(_, port)| port.parse::<u16>().ok());
     match port {

@@ -1,82 +1,99 @@
 //! `[[token]]` tables of the settings file: tokens for those who keep them in git, where a secret must not be. They have its hash.
+//!
+//! An error names the line and the key. It quotes no value but a name or a queue, because people write the secret here by mistake.
 
-use std::time::UNIX_EPOCH;
-
-use qwerq_broker::token::{Declared, hash_in_words};
+use qwerq_broker::timestamp;
+use qwerq_broker::token::{Declared, Right, hash_in_words};
 use qwerq_proto::wire::TokenRight;
-use serde::Deserialize;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
 
-use crate::input::time;
-
-/// One table.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Table {
-    name: String,
-    /// As `qwer-q token hash` prints it.
-    hash: String,
-    #[serde(default)]
-    publish: Vec<String>,
-    #[serde(default)]
-    consume: Vec<String>,
-    #[serde(default)]
-    call: Vec<String>,
-    #[serde(default)]
-    serve: Vec<String>,
-    #[serde(default)]
-    look: Vec<String>,
-    #[serde(default)]
-    contract: Vec<String>,
-    #[serde(default)]
-    manage: Vec<String>,
-    #[serde(default)]
-    admin: bool,
-    expires: Option<toml::value::Datetime>,
+/// The line, from 1, of a byte of the text.
+pub(super) fn line_at(text: &str, at: usize) -> usize {
+    text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1
 }
 
-/// Reads the value of the key `token`.
+/// Reads the value of the key `token` of the file `text`. `settings` are the other keys that the file may have.
 ///
 /// # Errors
 /// What is wrong with it, in words.
-pub(super) fn tokens(value: toml::Value) -> Result<Vec<Declared>, String> {
-    let tables: Vec<Table> = value.try_into().map_err(|error: toml::de::Error| error.message().to_owned())?;
+pub(super) fn tokens(text: &str, value: &Spanned<DeValue<'_>>, settings: &[String]) -> Result<Vec<Declared>, String> {
+    let no_tables = || {
+        let line = line_at(text, value.span().start);
+        format!("line {line}: `token` is for tables that begin with [[token]]; the key of the admin's token is `auth_token`")
+    };
     let mut tokens: Vec<Declared> = Vec::new();
-    for table in tables {
-        let name = table.name.clone();
-        let token = declared(table).map_err(|why| format!("the token `{name}`: {why}"))?;
+    for table in value.get_ref().as_array().ok_or_else(no_tables)?.iter() {
+        let (start, table) = (table.span().start, table.get_ref().as_table().ok_or_else(no_tables)?);
+        let name = table.get("name").and_then(|name| name.get_ref().as_str());
+        let wrong = |(at, why): Mistake| {
+            let token = name.map_or_else(|| "a [[token]]".to_owned(), |name| format!("the token `{name}`"));
+            format!("line {}: {token}{why}", line_at(text, at))
+        };
+        let token = declared(start, table, settings).map_err(|(at, why)| wrong((at, format!(": {why}"))))?;
         if tokens.iter().any(|other| other.name() == token.name()) {
-            return Err(format!("the token `{name}` is defined twice"));
+            return Err(wrong((start, " is defined twice".to_owned())));
         }
         if let Some(other) = tokens.iter().find(|other| other.shares_secret(&token)) {
-            return Err(format!("the tokens `{}` and `{name}` have the same hash; each needs a secret of its own", other.name()));
+            return Err(wrong((start, format!(" and `{}` have the same hash; each needs a secret of its own", other.name()))));
         }
         tokens.push(token);
     }
     Ok(tokens)
 }
 
-fn declared(table: Table) -> Result<Declared, String> {
-    let Table { name, hash, publish, consume, call, serve, look, contract, manage, admin, expires } = table;
-    let admin = if admin { vec!["*".to_owned()] } else { Vec::new() };
-    let given = [
-        ("publish", publish),
-        ("consume", consume),
-        ("call", call),
-        ("serve", serve),
-        ("look", look),
-        ("contract", contract),
-        ("manage", manage),
-        ("admin", admin),
-    ];
-    let rights = given.into_iter().flat_map(|(right, queues)| queues.into_iter().map(move |queues| (right, queues)));
-    let rights = rights.map(|(right, queues)| TokenRight { right: right.to_owned(), queues }).collect();
-    let hash = hash_in_words(&hash).ok_or("its hash is not what `qwer-q token hash` prints")?;
-    let expires = expires.map(|time| time::parse(&time.to_string()).map_err(|why| format!("expires: {why}"))).transpose()?;
-    let expires_at_ms = expires.map(|time| {
-        let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-    });
-    Declared::new(name, rights, hash, expires_at_ms).map_err(|error| error.message)
+/// The byte of the file at which something is wrong, and what.
+type Mistake = (usize, String);
+
+/// Reads the table that begins at the byte `start`.
+fn declared(start: usize, table: &DeTable<'_>, settings: &[String]) -> Result<Declared, Mistake> {
+    let (mut name, mut hash, mut expires_at_ms, mut rights) = (None, None, None, Vec::new());
+    for (key, value) in table.iter() {
+        let (at, key, value): (usize, &str, _) = (key.span().start, key.get_ref(), value.get_ref());
+        let wrong = |why: &str| (at, format!("`{key}` {why}"));
+        match (key, Right::named(key)) {
+            ("name", _) => name = Some(value.as_str().ok_or_else(|| wrong("is text in quotes"))?),
+            ("hash", _) => {
+                let why = "its hash is not what `qwer-q token hash` prints: `sha256:` and 64 hexadecimal digits";
+                hash = Some(value.as_str().and_then(hash_in_words).ok_or_else(|| (at, why.to_owned()))?);
+            }
+            ("expires", _) => {
+                let time = value.as_datetime().map(ToString::to_string).or_else(|| value.as_str().map(str::to_owned));
+                let time = time.and_then(|time| timestamp::parse_ms(&time).ok());
+                expires_at_ms = Some(time.ok_or_else(|| wrong("is a date with a time and a zone, such as 2030-01-01T00:00:00Z"))?);
+            }
+            (_, Some(Right::Admin)) => {
+                let is_admin = value.as_bool().ok_or_else(|| wrong("is true or false, without quotes"))?;
+                rights.extend(is_admin.then_some((Right::Admin, "*")));
+            }
+            (_, Some(right)) => {
+                let queues = queues(value).ok_or_else(|| wrong("is a list of queues, such as [\"orders\", \"invoices.*\"]"))?;
+                rights.extend(queues.into_iter().map(|queues| (right, queues)));
+            }
+            _ if settings.iter().any(|setting| setting == key) => {
+                return Err(wrong("is a setting of the broker; move it above the first [[token]]"));
+            }
+            _ => {
+                return Err(wrong(&format!(
+                    "is not a key of a token; the keys are name, hash, expires, {}",
+                    Right::ALL.map(Right::name).join(", ")
+                )));
+            }
+        }
+    }
+    rights.sort_by_key(|(right, _)| Right::ALL.iter().position(|known| known == right));
+    let rights = rights.into_iter().map(|(right, queues)| TokenRight { right: right.name().to_owned(), queues: queues.to_owned() });
+    let name = name.ok_or_else(|| (start, "it has no `name`".to_owned()))?;
+    let hash = hash.ok_or_else(|| (start, "it has no `hash`; `qwer-q token hash` prints one".to_owned()))?;
+    Declared::new(name.to_owned(), rights.collect(), hash, expires_at_ms).map_err(|error| (start, error.message))
+}
+
+/// A list of queues, or one alone.
+fn queues<'a>(value: &'a DeValue<'_>) -> Option<Vec<&'a str>> {
+    match value.as_array() {
+        Some(list) => list.iter().map(|queue| queue.get_ref().as_str()).collect(),
+        None => value.as_str().map(|queue| vec![queue]),
+    }
 }
 
 #[cfg(test)]
@@ -84,8 +101,8 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Vec<Declared>, String> {
-        let mut table: toml::Table = text.parse().expect("TOML");
-        tokens(table.remove("token").expect("a table"))
+        let table = DeTable::parse(text).expect("TOML");
+        tokens(text, table.get_ref().get("token").expect("a table"), &["port".to_owned()])
     }
 
     #[test]
@@ -93,14 +110,19 @@ mod tests {
         let hash = format!("sha256:{}", "ab".repeat(32));
         let good = format!("[[token]]\nname = 'ci'\nhash = '{hash}'\ncontract = ['*']\nexpires = 2030-01-01T00:00:00Z\n");
         assert_eq!(read(&good).expect("a token")[0].name(), "ci");
+        assert_eq!(read(&good.replace("['*']", "'*'").replace("2030-01-01T00:00:00Z", "'2030-01-01T00:00:00Z'")), read(&good));
         for (text, says) in [
-            (format!("{good}{good}"), "`ci` is defined twice"),
-            (format!("{good}{}", good.replace("'ci'", "'cd'")), "`ci` and `cd` have the same hash"),
+            (format!("{good}{good}"), "line 6: the token `ci` is defined twice"),
+            (format!("{good}{}", good.replace("'ci'", "'cd'")), "`cd` and `ci` have the same hash"),
             (good.replace("'ci'", "'admin'"), "`admin` cannot be the name of a token"),
-            (good.replace("ab", ""), "`ci`: its hash"),
+            (good.replace("ab", ""), "line 3: the token `ci`: its hash"),
             (good.replace("'*'", "'my orders'"), "`ci`: `my orders`"),
             (good.replace("contract = ['*']", ""), "`ci`: the token has no rights"),
-            (good.replace("contract", "read"), "read"),
+            (good.replace("contract", "read"), "line 4: the token `ci`: `read` is not a key"),
+            (good.replace("['*']", "[1]"), "line 4: the token `ci`: `contract` is a list"),
+            (good.replace("T00:00:00Z", ""), "line 5: the token `ci`: `expires` is a date with"),
+            (format!("{good}port = 1"), "line 6: the token `ci`: `port` is a setting of the broker"),
+            (good.replace("[[token]]", "[token]"), "line 1: `token` is for tables"),
             (good.replace("[[token]]\nname = 'ci'", "[[token]]"), "name"),
         ] {
             let error = read(&text).expect_err("a mistake");

@@ -3,6 +3,7 @@
 //! What can be set is in `settings.rs`, where values come from in `sources.rs`; the broker itself is the crate `qwerq-broker`,
 //! and its HTTP port the crate `qwerq-http`.
 
+mod admin_token;
 mod declared;
 mod memory;
 mod proto_compiler;
@@ -45,8 +46,15 @@ Examples:
   QWERQ_SCHEMA_MODE=strict qwer-q serve --visibility-timeout 2m";
 
 /// The flags of `serve` that were given, as text.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct ServeArgs(BTreeMap<String, String>);
+
+/// One of the values may be the token.
+impl std::fmt::Debug for ServeArgs {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_list().entries(self.0.keys()).finish()
+    }
+}
 
 impl Args for ServeArgs {
     fn augment_args(command: Command) -> Command {
@@ -86,9 +94,10 @@ impl FromArgMatches for ServeArgs {
 
 /// Runs a broker until it is told to stop.
 pub(crate) fn run(args: ServeArgs) -> Result<(), Failure> {
-    let mut sources = Sources::new(args.0, own_variables());
+    let mut sources = Sources::new(args.0, own_variables()?);
     sources.read_file()?;
     let settings = sources.settings()?;
+    settings.auth_token.iter().for_each(output::secrets::remember);
     let log = log_to_stderr()?;
     for warning in &sources.warnings {
         tracing::warn!("{warning}");
@@ -301,16 +310,19 @@ fn cluster(settings: &Settings) -> Result<Option<ClusterConfig>, Failure> {
 
 /// Where a broker with this process's variables answers HTTP: the address, if they or their settings file name one, and the port.
 pub(crate) fn http_of_variables() -> Result<(Option<IpAddr>, u16), Failure> {
-    let mut sources = Sources::new(BTreeMap::new(), own_variables());
+    let mut sources = Sources::new(BTreeMap::new(), own_variables()?);
     sources.read_file()?;
     sources.http()
 }
 
-fn own_variables() -> BTreeMap<String, String> {
-    std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .filter(|(name, _)| name.starts_with("QWERQ_"))
-        .collect()
+/// A value that is not text is refused. If it counted as not set, a broker with such a token would be open.
+fn own_variables() -> Result<BTreeMap<String, String>, Failure> {
+    let named = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
+    let as_text = |(name, value): (String, std::ffi::OsString)| match value.into_string() {
+        Ok(value) => Ok((name, value)),
+        Err(_) => Err(Failure::usage(format!("{name} is not UTF-8")).next_step("give it a value that is text")),
+    };
+    named.filter(|(name, _)| name.starts_with("QWERQ_")).map(as_text).collect()
 }
 
 /// `RUST_LOG` filters the log; without it everything from `info` up is shown, but what openraft thinks aloud: the cluster says the rest.

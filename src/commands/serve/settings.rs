@@ -9,12 +9,14 @@ use std::time::Duration;
 use qwerq_broker::token::Declared;
 use qwerq_broker::traces::Endpoint;
 use qwerq_proto::queue_option::QueueOption;
+use qwerq_proto::secret::Secret;
 use qwerq_proto::wire::QueueOptions;
 use qwerq_proto::{duration, size};
 
+use super::admin_token;
+use crate::broker::address::without_secret;
 use crate::input::queue_option;
 use crate::input::setting::{Setting, count, one_of};
-use crate::input::text;
 
 /// Whether queues without a rule of their own need contracts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +52,7 @@ pub(crate) struct Settings {
     /// Wait for more publishes before a commit; zero: none.
     pub(crate) batch_interval: Duration,
     /// None: no token is needed.
-    pub(crate) auth_token: Option<String>,
+    pub(crate) auth_token: Option<Secret>,
     /// Read into `auth_token` by `sources.rs`.
     pub(crate) auth_token_file: Option<PathBuf>,
     /// Read by `declared.rs`.
@@ -234,7 +236,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         default: "",
         doc: "The admin token. Clients must send it, or a token of their own. Prefer the file or the variable: other users of this machine \
               can see the command line.",
-        set: |s, text| store(&mut s.auth_token, token(text).map(Some)),
+        set: |s, text| store(&mut s.auth_token, admin_token::parse(text).map(Some)),
     },
     BrokerSetting {
         flag: "auth-token-file",
@@ -301,7 +303,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         placeholder: "HOST[,HOST...]",
         default: "",
         doc: "Host names by which HTTP can be used without a token, besides addresses and localhost.",
-        set: |s, text| store(&mut s.allowed_hosts, list(text).map(|hosts| hosts.iter().map(|host| host_name(host)).collect())),
+        set: |s, text| store(&mut s.allowed_hosts, addresses(text).map(|hosts| hosts.iter().map(|host| host_name(host)).collect())),
     },
     BrokerSetting {
         flag: "allowed-origins",
@@ -309,7 +311,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         placeholder: "ORIGIN[,ORIGIN...]",
         default: "",
         doc: "Other sites whose pages may use HTTP and WebSocket.",
-        set: |s, text| store(&mut s.allowed_origins, list(text).map(|origins| origins.into_iter().flat_map(with_scheme).collect())),
+        set: |s, text| store(&mut s.allowed_origins, addresses(text).map(|origins| origins.into_iter().flat_map(with_scheme).collect())),
     },
     BrokerSetting {
         flag: "metrics-per-queue",
@@ -446,6 +448,9 @@ fn port(text: &str) -> Result<u16, String> {
 }
 
 fn path(text: &str) -> Result<PathBuf, String> {
+    if text.contains("-----BEGIN") {
+        return Err("this is the text of a key or a certificate; write it into a file, and give the name of the file".to_owned());
+    }
     if text.is_empty() { Err("the path is empty".to_owned()) } else { Ok(PathBuf::from(text)) }
 }
 
@@ -461,7 +466,7 @@ fn socket_address(text: &str) -> Result<SocketAddr, String> {
 }
 
 fn advertised(text: &str) -> Result<String, String> {
-    if text.is_empty() || text.contains('/') {
+    if without_secret(text)?.is_empty() || text.contains('/') {
         return Err(format!("'{text}' is not a host, such as broker-1.example or 10.0.0.1:9878"));
     }
     Ok(text.to_owned())
@@ -469,7 +474,7 @@ fn advertised(text: &str) -> Result<String, String> {
 
 fn peers(text: &str) -> Result<Vec<(u64, String)>, String> {
     let wrong = |part: &str| format!("'{part}' is not a node; write it as 2=broker-2.example:9878");
-    list(text)?
+    addresses(text)?
         .into_iter()
         .map(|part| {
             let (id, address) = part.split_once('=').ok_or_else(|| wrong(&part))?;
@@ -524,12 +529,6 @@ fn fsync_interval(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// An empty token would look like protection and be none.
-pub(super) fn token(text: &str) -> Result<String, String> {
-    let text = text::token(text);
-    if text.is_empty() { Err("the token is empty".to_owned()) } else { Ok(text.to_owned()) }
-}
-
 /// A host without what people copy with it: the scheme, the port and the path.
 fn host_name(text: &str) -> String {
     let host = text.split_once("://").map_or(text, |(_, rest)| rest);
@@ -545,8 +544,8 @@ fn with_scheme(origin: String) -> Vec<String> {
     if origin.contains("://") { vec![origin] } else { ["https", "http"].map(|scheme| format!("{scheme}://{origin}")).to_vec() }
 }
 
-fn list(text: &str) -> Result<Vec<String>, String> {
-    Ok(text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect())
+fn addresses(text: &str) -> Result<Vec<String>, String> {
+    Ok(without_secret(text)?.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect())
 }
 
 #[cfg(test)]
@@ -603,6 +602,7 @@ mod tests {
             ("fsync-interval", "0"),
             ("auto-create", "yes"),
             ("auth-token", ""),
+            ("auth-token", " \n"),
             ("tls-cert", ""),
             ("tls", "off"),
             ("otlp-endpoint", "https://collector.example"),

@@ -7,9 +7,10 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use qwerq_broker::token::Declared;
+use toml::de::DeTable;
 
-use super::declared;
-use super::settings::{self, BROKER_SETTINGS, Settings, queue_default_settings};
+use super::settings::{BROKER_SETTINGS, Settings, queue_default_settings};
+use super::{admin_token, declared};
 use crate::failure::Failure;
 use crate::input::setting::Setting;
 use crate::input::text;
@@ -17,8 +18,8 @@ use crate::input::text;
 /// The tables of the file that are no values.
 const TOKENS: &str = "token";
 
-/// Text values by flag, by variable and by key.
-#[derive(Debug, Clone, Default)]
+/// Text values by flag, by variable and by key. One may be the token, so it has no `Debug`.
+#[derive(Clone, Default)]
 pub(crate) struct Sources {
     /// What the command line says, by flag without dashes.
     flags: BTreeMap<String, String>,
@@ -60,15 +61,21 @@ impl Sources {
     }
 
     fn add_file(&mut self, name: &str, text: &str) -> Result<(), Failure> {
-        let table: toml::Table = text.parse().map_err(|error: toml::de::Error| {
-            Failure::usage(format!("the settings file {name} is not valid TOML")).excerpt(error.to_string())
-        })?;
+        // The parser's own report quotes the line, which may have the token.
+        let invalid = |error: toml::de::Error| {
+            let at = error.span().map_or(0, |span| span.start);
+            let column = text.get(..at).unwrap_or_default().chars().rev().take_while(|c| *c != '\n').count() + 1;
+            let failure = Failure::usage(format!("the settings file {name} is not valid TOML"));
+            failure
+                .context(format!("line {}, column {column}: {}", declared::line_at(text, at), error.message()))
+                .next_step("correct that line")
+        };
+        let table: toml::Table = text.parse().map_err(invalid)?;
         let known = known_keys();
-        for (key, value) in table {
-            if key == TOKENS {
-                self.tokens = declared::tokens(value).map_err(|why| Failure::usage(format!("{name}: {why}")))?;
-                continue;
-            }
+        if let Some(tables) = DeTable::parse(text).map_err(invalid)?.get_ref().get(TOKENS) {
+            self.tokens = declared::tokens(text, tables, &known).map_err(|why| Failure::usage(format!("{name}: {why}")))?;
+        }
+        for (key, value) in table.into_iter().filter(|(key, _)| key != TOKENS) {
             if !known.contains(&key) {
                 return Err(
                     Failure::usage(format!("{name}: no setting is named `{key}`")).next_step(format!("the keys are {}", known.join(", ")))
@@ -92,6 +99,7 @@ impl Sources {
             self.apply(option, &mut settings.queue_defaults)?;
         }
         self.choose_token(&mut settings)?;
+        self.warnings.extend(settings.auth_token.as_ref().and_then(admin_token::warning).map(str::to_owned));
         settings.tokens.clone_from(&self.tokens);
         Ok(settings)
     }
@@ -152,16 +160,10 @@ impl Sources {
             return Err(Failure::usage("both auth-token and auth-token-file are set").next_step("keep one of them"));
         }
         if let Some(path) = settings.auth_token_file.as_deref().filter(|_| file > token) {
-            settings.auth_token = Some(read_token(path)?);
+            settings.auth_token = Some(admin_token::read(path)?);
         }
         Ok(())
     }
-}
-
-fn read_token(path: &Path) -> Result<String, Failure> {
-    let shown = path.display();
-    let text = text::file(path).map_err(|error| Failure::usage(format!("cannot read the token file {shown}: {error}")))?;
-    settings::token(&text).map_err(|why| Failure::usage(format!("token file {shown}: {why}")))
 }
 
 fn known_keys() -> Vec<String> {
@@ -261,9 +263,9 @@ mod tests {
         std::fs::write(&path, "from-file\n").expect("a written file");
         let path = path.to_str().expect("an ASCII path");
         let both = sources(&[("auth-token-file", path)], &[("QWERQ_AUTH_TOKEN", "variable")], "").settings().expect("the flag wins");
-        assert_eq!(both.auth_token.as_deref(), Some("from-file"));
+        assert_eq!(both.auth_token, Some("from-file".into()));
         let token = sources(&[("auth-token", "flag")], &[("QWERQ_AUTH_TOKEN_FILE", path)], "").settings().expect("the flag wins");
-        assert_eq!(token.auth_token.as_deref(), Some("flag"));
+        assert_eq!(token.auth_token, Some("flag".into()));
         let flags = [("auth-token", "a"), ("auth-token-file", path)];
         assert!(sources(&flags, &[], "").settings().is_err());
     }

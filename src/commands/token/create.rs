@@ -58,7 +58,7 @@ pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
         args.confirmation.ask("refuse everybody without a token, and end their connections")?;
     }
     let secret = token::new_secret(&args.name);
-    client.create_token(&args.name, rights, token::hash_of(&secret), args.expires).await?;
+    client.create_token(&args.name, rights, token::hash_of(secret.expose()), args.expires).await?;
     if is_first && args.expires.is_some() {
         output::note("note: this is the only admin token. Create another one before it expires; after that nobody can manage the broker");
     }

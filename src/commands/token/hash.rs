@@ -5,7 +5,7 @@ use qwerq_broker::token;
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, secrets};
 
 /// What `--help` says below the flags.
 pub(super) const EXAMPLES: &str = "\
@@ -31,13 +31,17 @@ pub(super) struct HashArgs {
 }
 
 pub(super) fn run(args: HashArgs) -> Result<(), Failure> {
+    if secrets::hidden(&args.name) != args.name {
+        let failure = Failure::usage("this command takes the name of a token, not a secret; it makes a new secret");
+        return Err(failure.next_step("give a name, such as `qwer-q token hash billing`"));
+    }
     let secret = token::new_secret(&args.name);
-    let hash = token::hash_to_words(&token::hash_of(&secret));
+    let hash = token::hash_to_words(&token::hash_of(secret.expose()));
     let mut output = Output::stdout();
     if args.json {
-        output.json(&json!({ "name": args.name, "secret": secret, "hash": hash }))?;
+        output.json(&json!({ "name": args.name, "secret": secret.expose(), "hash": hash }))?;
     } else {
-        output.line(format!("secret = {secret}"))?;
+        output.line(format!("secret = {}", secret.expose()))?;
         output.line(format!("hash   = {hash}"))?;
     }
     output.flush()

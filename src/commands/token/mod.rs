@@ -65,10 +65,9 @@ pub(crate) fn run(args: TokenArgs) -> Result<(), Failure> {
     })
 }
 
-/// One of the broker's tokens.
+/// One of the broker's tokens. The error does not quote the name, which may be a secret.
 async fn named(client: &Client, name: &str) -> Result<Token, Failure> {
     let found = client.list_tokens().await?.tokens.into_iter().find(|token| token.name == name);
-    found.ok_or_else(|| {
-        Failure::failed(format!("token-not-found: there is no token {name}")).next_step("`qwer-q token list` shows all tokens")
-    })
+    found
+        .ok_or_else(|| Failure::failed("token-not-found: there is no token of this name").next_step("`qwer-q token list` shows all tokens"))
 }

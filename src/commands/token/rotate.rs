@@ -26,6 +26,6 @@ pub(super) struct RotateArgs {
 pub(super) async fn run(args: RotateArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let secret = token::new_secret(&args.name);
-    client.rotate_token(&args.name, token::hash_of(&secret), args.keep_former).await?;
+    client.rotate_token(&args.name, token::hash_of(secret.expose()), args.keep_former).await?;
     view::say_secret(&args.name, &secret, args.json)
 }

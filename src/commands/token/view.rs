@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal};
 
 use qwerq::Token;
 use qwerq_broker::timestamp;
+use qwerq_proto::secret::Secret;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
@@ -62,11 +63,11 @@ pub(super) fn json(token: &Token) -> Value {
 }
 
 /// Prints a new secret: alone on stdout, so that scripts can take it from there.
-pub(super) fn say_secret(name: &str, secret: &str, as_json: bool) -> Result<(), Failure> {
+pub(super) fn say_secret(name: &str, secret: &Secret, as_json: bool) -> Result<(), Failure> {
     let mut output = Output::stdout();
     match as_json {
-        true => output.json(&json!({ "name": name, "secret": secret }))?,
-        false => output.line(secret)?,
+        true => output.json(&json!({ "name": name, "secret": secret.expose() }))?,
+        false => output.line(secret.expose())?,
     }
     output.flush()?;
     if io::stderr().is_terminal() {

@@ -91,7 +91,7 @@ pub(crate) struct Rotation {
 }
 
 /// What is said once.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub(crate) struct Secret {
     #[schema(example = "billing")]
     name: String,
@@ -118,11 +118,11 @@ pub(crate) async fn create(Session(mut session): Session, JsonBody(new): JsonBod
     let create = wire::TokenCreate {
         name: new.name.clone(),
         rights: new.rights.into_iter().map(|right| wire::TokenRight { right: right.right, queues: right.queues }).collect(),
-        secret_hash: token::hash_of(&secret).to_vec().into(),
+        secret_hash: token::hash_of(secret.expose()).to_vec().into(),
         valid_ms: millis("expires_in", new.expires_in)?,
     };
     let _: wire::Done = session.ask(Opcode::TokenCreate, &create).await?;
-    Ok(Json(Secret { name: new.name, secret }))
+    Ok(Json(Secret { name: new.name, secret: secret.expose().to_owned() }))
 }
 
 /// Look at a token
@@ -132,8 +132,7 @@ pub(crate) async fn create(Session(mut session): Session, JsonBody(new): JsonBod
 )]
 pub(crate) async fn info(Session(mut session): Session, Path(name): Path<String>) -> Result<Json<Token>, Problem> {
     let found = listed(&mut session).await?.tokens.into_iter().find(|token| token.name == name);
-    let missing = || Problem::new(ErrorCode::TokenNotFound, format!("there is no token `{name}`")).detail("token", &name);
-    found.map(|token| Json(token.into())).ok_or_else(missing)
+    found.map(|token| Json(token.into())).ok_or_else(|| session.broker().tokens().not_found(&name).into())
 }
 
 /// Revoke a token
@@ -162,11 +161,11 @@ pub(crate) async fn rotate(
     let secret = token::new_secret(&name);
     let rotate = wire::TokenRotate {
         name: name.clone(),
-        secret_hash: token::hash_of(&secret).to_vec().into(),
+        secret_hash: token::hash_of(secret.expose()).to_vec().into(),
         keep_former_ms: millis("keep_former", rotation.keep_former)?,
     };
     let _: wire::Done = session.ask(Opcode::TokenRotate, &rotate).await?;
-    Ok(Json(Secret { name, secret }))
+    Ok(Json(Secret { name, secret: secret.expose().to_owned() }))
 }
 
 async fn listed(session: &mut LocalSession) -> Result<wire::TokenListResponse, Problem> {

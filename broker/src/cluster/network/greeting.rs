@@ -12,8 +12,8 @@ use super::super::raft::Address;
 use super::{Identity, VERSION, Wire, broken, json, kind};
 use crate::limits::HELLO_TIMEOUT;
 
-/// The first frame of whoever dials.
-#[derive(Debug, Serialize, Deserialize)]
+/// The first frame of whoever dials. It has the token, and therefore no `Debug`.
+#[derive(Serialize, Deserialize)]
 pub(crate) struct Hello {
     pub(super) version: u16,
     pub(crate) from: u64,

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use openraft::raft::AppendEntriesResponse;
+use qwerq_proto::secret::Secret;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -73,7 +74,7 @@ mod kind {
 pub(crate) struct Identity {
     pub(crate) node_id: u64,
     pub(crate) address: Address,
-    pub(crate) token: Option<String>,
+    pub(crate) token: Option<Secret>,
     /// How connections are protected; `None`: everybody on the way can read along.
     pub(crate) tls: Option<Arc<Tls>>,
     /// Where the others are reached.
@@ -88,7 +89,7 @@ pub(crate) struct Identity {
 
 impl Identity {
     pub(crate) fn admits(&self, presented: &str) -> bool {
-        self.token.as_deref().is_none_or(|token| Token::new(token).matches(presented))
+        self.token.as_ref().is_none_or(|token| Token::new(token.expose()).matches(presented))
     }
 }
 

@@ -113,7 +113,7 @@ async fn dial(identity: &Identity, cluster: Option<String>, to: u64, address: &s
         let is_for_log = matches!(purpose, Purpose::Log(_));
         let connect = || async move { if is_for_log { connect_for_log(address).await } else { TcpStream::connect(address).await } };
         let mut wire = Wire::to(identity, to, address, connect).await?;
-        let token = identity.token.clone().unwrap_or_default();
+        let token = identity.token.as_ref().map_or_else(String::new, |token| token.expose().to_owned());
         let probe = matches!(purpose, Purpose::Probe);
         let leads = if let Purpose::Log(led) = purpose { Some(led) } else { None };
         let own_address = Some(identity.address.clone());

@@ -25,6 +25,7 @@ impl Admin<'_> {
 
     fn plan_token(&self, asker: Asker, create: &wire::TokenCreate) -> Result<Body, wire::Error> {
         let by = self.sessions().get(asker.session).map_or_else(String::new, |session| session.caller.who.to_string());
+        self.parts().tokens.check_new_name(&create.name)?;
         let record = Record::create(create, by)?;
         if self.token(&create.name).is_some() || self.parts().tokens.declared(&create.name).is_some() {
             let text = format!("there is a token `{}` already; `qwer-q token rotate` gives it another secret", create.name);
@@ -84,8 +85,7 @@ impl Admin<'_> {
             let text = format!("the token `{name}` is in the settings file of the broker; change it there, and start the broker again");
             return Err(ErrorCode::InvalidArgument.with(text).detail("token", name));
         }
-        let missing = || ErrorCode::TokenNotFound.with(format!("there is no token `{name}`; `qwer-q token list` shows all"));
-        self.token(name).ok_or_else(|| missing().detail("token", name))
+        self.token(name).ok_or_else(|| self.parts().tokens.not_found(name))
     }
 
     fn has_other_admin(&self, name: &str, record: &Record) -> bool {

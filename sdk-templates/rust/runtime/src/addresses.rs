@@ -1,11 +1,30 @@
 //! Which address to dial next: the leader that was named, then the seeds in random order, each once. Knows no socket and no time.
 
 use std::collections::VecDeque;
+use std::fmt;
 
+use qwerq_proto::secret::hidden_in_address;
 use rand::seq::SliceRandom;
 
 /// Redirects that are followed in one round at most: nodes that name each other must not keep a client busy.
 const HOPS_MAX: usize = 3;
+
+/// The addresses that the program has given. People write passwords into addresses, so `Debug` hides those.
+#[derive(Clone, Default)]
+pub(crate) struct Seeds(pub(crate) Vec<String>);
+
+impl Seeds {
+    /// As errors name them.
+    pub(crate) fn shown(&self) -> String {
+        self.0.iter().map(|address| hidden_in_address(address)).collect::<Vec<_>>().join(", ")
+    }
+}
+
+impl fmt::Debug for Seeds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "[{}]", self.shown())
+    }
+}
 
 /// One round through the addresses.
 #[derive(Debug)]

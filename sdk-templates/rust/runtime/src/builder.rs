@@ -1,10 +1,11 @@
 //! How to connect: addresses, identity, windows, patience. Ends in a [`Client`]; the connection itself lives in `connection`.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::addresses;
+use qwerq_proto::secret::Secret;
+
+use crate::addresses::{self, Seeds};
 use crate::client::Client;
 use crate::dial::Dial;
 use crate::error::Error;
@@ -16,8 +17,8 @@ use crate::wire_time::YEAR;
 /// Settings of a client, from [`Client::builder`].
 #[derive(Debug, Clone)]
 pub struct ClientBuilder {
-    pub(crate) addresses: Vec<String>,
-    pub(crate) token: Token,
+    pub(crate) addresses: Seeds,
+    pub(crate) token: Secret,
     pub(crate) name: String,
     pub(crate) version: String,
     pub(crate) publish_window: usize,
@@ -39,22 +40,9 @@ pub struct ClientBuilder {
 /// Has the broker's token, unless the program gives one.
 const TOKEN_SETTING: &str = "QWERQ_AUTH_TOKEN";
 
-/// A secret that is never printed.
-#[derive(Clone)]
-pub(crate) struct Token(pub(crate) String);
-
-impl Token {
-    /// That of the environment. A file that it was read from may have begun with a mark and ended in a line end.
-    fn of_environment() -> Token {
-        let token = std::env::var(TOKEN_SETTING).unwrap_or_default();
-        Token(token.trim_matches(['\u{feff}', '\r', '\n']).to_owned())
-    }
-}
-
-impl fmt::Debug for Token {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.is_empty() { "none" } else { "secret" })
-    }
+/// The token of the environment. A file that it was read from may have begun with a mark and ended in a line end.
+fn token_of_environment() -> Secret {
+    std::env::var(TOKEN_SETTING).unwrap_or_default().trim_matches(['\u{feff}', '\r', '\n']).into()
 }
 
 /// How a client behaves when its connection is lost: exponential backoff with full jitter, so that many clients do not come back at once.
@@ -85,8 +73,8 @@ impl Reconnect {
 impl ClientBuilder {
     pub(crate) fn new(address: String) -> ClientBuilder {
         let builder = ClientBuilder {
-            addresses: Vec::new(),
-            token: Token::of_environment(),
+            addresses: Seeds::default(),
+            token: token_of_environment(),
             name: identity::name(),
             version: identity::version(),
             publish_window: 1024,
@@ -112,10 +100,10 @@ impl ClientBuilder {
         for address in addresses::addresses(&address.into()) {
             match addresses::of_tls(&address) {
                 Some(bare) => {
-                    self.addresses.push(bare.to_owned());
+                    self.addresses.0.push(bare.to_owned());
                     self = self.tls();
                 }
-                None => self.addresses.push(address),
+                None => self.addresses.0.push(address),
             }
         }
         self
@@ -154,7 +142,7 @@ impl ClientBuilder {
     /// The broker's auth token. Default: what the variable `QWERQ_AUTH_TOKEN` says.
     #[must_use]
     pub fn token(mut self, token: impl Into<String>) -> ClientBuilder {
-        self.token = Token(token.into());
+        self.token = Secret::from(token.into());
         self
     }
 

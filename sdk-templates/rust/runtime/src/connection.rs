@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use prost::Message as _;
+use qwerq_proto::secret::hidden_in_address;
 use qwerq_proto::{ErrorCode, FrameDecoder, MAX_FRAME_BYTES, MAX_FRAME_BYTES_BEFORE_HELLO, Opcode, PROTOCOL_VERSION, encode_frame, wire};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::JoinSet;
@@ -134,7 +135,7 @@ async fn serve(shared: &Arc<Shared>, mut link: Link) {
                 return Poll::Pending;
             };
             let search = search.get_or_insert_with(|| {
-                let others = elsewhere(&shared.settings.addresses, &last, others);
+                let others = elsewhere(&shared.settings.addresses.0, &last, others);
                 Box::pin(find_successor(Arc::clone(shared), others))
             });
             successor = Some(ready!(search.as_mut().poll(cx)));
@@ -298,7 +299,7 @@ struct Unconnected {
 /// only after the others have been asked.
 async fn connect(shared: &Shared, mut leader: Option<&str>) -> Result<Link, Unconnected> {
     let longest = shared.settings.connect_timeout;
-    let mut limit = if shared.settings.addresses.len() > 1 { longest.min(SOON) } else { longest };
+    let mut limit = if shared.settings.addresses.0.len() > 1 { longest.min(SOON) } else { longest };
     loop {
         match connect_any(shared, leader, limit).await {
             Err(Unconnected { is_slow: true, electing, .. }) if limit < longest => {
@@ -313,7 +314,7 @@ async fn connect(shared: &Shared, mut leader: Option<&str>) -> Result<Link, Unco
 /// Tries the leader, if one is known, and then every address once, and goes where nodes say that the leader is.
 async fn connect_any(shared: &Shared, leader: Option<&str>, limit: Duration) -> Result<Link, Unconnected> {
     let addresses = &shared.settings.addresses;
-    let mut route = Route::new(leader, addresses);
+    let mut route = Route::new(leader, &addresses.0);
     let mut tried = Vec::new();
     let (mut electing, mut is_slow) = (None, false);
     let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
@@ -334,9 +335,9 @@ async fn connect_any(shared: &Shared, leader: Option<&str>, limit: Duration) -> 
                 last = io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {limit:?}"));
             }
         }
-        tried.push(format!("{address}: {last}"));
+        tried.push(format!("{}: {last}", hidden_in_address(&address)));
     }
-    let error = Error::Connect(Arc::new(ConnectError { addr: addresses.join(", "), tried, source: last }));
+    let error = Error::Connect(Arc::new(ConnectError { addr: addresses.shown(), tried, source: last }));
     Err(Unconnected { error, electing, is_slow })
 }
 
@@ -376,7 +377,7 @@ async fn hello(shared: &Shared, address: &str, mut stream: Box<dyn Stream>) -> R
         client_name: settings.name.clone(),
         client_version: settings.version.clone(),
         client_language: "rust".to_owned(),
-        token: settings.token.0.clone(),
+        token: settings.token.expose().to_owned(),
         features: [CLUSTER].into_iter().chain(settings.any_node.then_some(ANY_NODE)).map(str::to_owned).collect(),
     };
     let mut out = BytesMut::new();

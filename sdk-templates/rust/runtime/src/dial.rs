@@ -37,7 +37,12 @@ impl Dial {
     /// TCP without Nagle's delay; the address is `host:port`.
     #[must_use]
     pub fn tcp() -> Dial {
-        Dial::new(|address| async move {
+        Dial::new(|address: String| async move {
+            // The name is not looked up, because that would send the password to a name server.
+            if address.contains(['@', '?']) {
+                let text = "an address has no user, password or query; write HOST:PORT, and give the token by QWERQ_AUTH_TOKEN";
+                return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+            }
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
             Ok(stream)

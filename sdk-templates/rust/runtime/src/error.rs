@@ -112,7 +112,7 @@ impl fmt::Display for Refusal {
 #[error("cannot reach a broker at {} (tried: {}): {source}{}", .addr, .tried.join(", "), question(.source))]
 #[non_exhaustive]
 pub struct ConnectError {
-    /// The addresses as the caller gave them.
+    /// The addresses as the caller gave them, without passwords.
     pub addr: String,
     /// Each attempt: the address and what happened there.
     pub tried: Vec<String>,

@@ -1,0 +1,41 @@
+//! Requests that give a secret where the name of a token belongs. The audit trail keeps refusals, so they must not repeat it.
+
+use qwerq_proto::{ErrorCode, secret, wire};
+
+use super::record::secret_as_name;
+use super::table::Tokens;
+use super::who::Who;
+
+impl Tokens {
+    /// The refusal of a name that no token has. It may be a mistyped secret, so only a detail has it, which is not recorded.
+    #[must_use]
+    pub fn not_found(&self, name: &str) -> wire::Error {
+        let text = match self.whose(name) {
+            Ok(Some(Who::Token(named))) => format!("this is the secret of the token `{}`; give its name instead", named.name),
+            _ if self.is_secret(name) => "this is a secret; give the name of its token, which `qwer-q token list` shows".to_owned(),
+            _ => {
+                return ErrorCode::TokenNotFound
+                    .with("there is no token of this name; `qwer-q token list` shows all")
+                    .detail("token", name);
+            }
+        };
+        ErrorCode::TokenNotFound.with(text)
+    }
+
+    /// Refuses a secret as the name of a new token.
+    ///
+    /// # Errors
+    /// `invalid-name`.
+    pub(crate) fn check_new_name(&self, name: &str) -> Result<(), wire::Error> {
+        if self.is_secret(name) { Err(secret_as_name()) } else { Ok(()) }
+    }
+
+    /// Whether the text is or was a secret of this broker, or has the form of one.
+    fn is_secret(&self, text: &str) -> bool {
+        let is_known = match self.whose(text) {
+            Ok(who) => matches!(who, Some(Who::Admin | Who::Token(_))),
+            Err(ended) => ended.details.contains_key("token"),
+        };
+        is_known || secret::hidden(text) != text
+    }
+}

@@ -1,0 +1,51 @@
+//! Keeps secrets out of errors and the log. People put them where a name, a file or an address belongs, and errors quote those.
+//!
+//! Hidden are the tokens that this process was given, and what has [the form of a secret](qwerq_proto::secret::hidden). Results on stdout
+//! do not pass here.
+
+use std::sync::{LazyLock, PoisonError, RwLock};
+
+use clap::error::{ContextKind, ContextValue};
+use qwerq_proto::secret::{self, HIDDEN, Secret};
+
+/// Shorter tokens are not looked for, because they are also parts of ordinary words.
+const BYTES_MIN: usize = 8;
+
+/// The lines of the tokens that this process was given.
+static GIVEN: LazyLock<RwLock<Vec<Secret>>> = LazyLock::new(|| {
+    // Read before clap, whose errors quote the command line.
+    let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    let after_flag = words.windows(2).filter(|pair| pair[0] == "--auth-token").map(|pair| pair[1].as_str());
+    let in_flag = words.iter().filter_map(|word| word.strip_prefix("--auth-token="));
+    let variable = std::env::var("QWERQ_AUTH_TOKEN").ok();
+    RwLock::new(after_flag.chain(in_flag).chain(variable.as_deref()).flat_map(lines).collect())
+});
+
+/// Clap quotes a word only up to its `=`.
+fn lines(token: &str) -> impl Iterator<Item = Secret> {
+    token.split(['\r', '\n', '=']).map(str::trim).filter(|line| line.len() >= BYTES_MIN).map(Secret::from)
+}
+
+/// Hides this token too from now on.
+pub(crate) fn remember(token: &Secret) {
+    GIVEN.write().unwrap_or_else(PoisonError::into_inner).extend(lines(token.expose()));
+}
+
+/// The text without secrets.
+pub(crate) fn hidden(text: &str) -> String {
+    let given = GIVEN.read().unwrap_or_else(PoisonError::into_inner);
+    let text = given.iter().fold(text.to_owned(), |text, token| text.replace(token.expose(), HIDDEN));
+    secret::hidden(&text).into_owned()
+}
+
+/// What clap says about a wrong command line, if that has a secret to hide.
+pub(crate) fn hidden_in_usage(error: &clap::Error) -> Option<String> {
+    let said = error.render().to_string();
+    let mut shown = said.clone();
+    for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
+        if let Some(ContextValue::String(word)) = error.get(kind) {
+            shown = shown.replace(word, &secret::hidden_in_address(word));
+        }
+    }
+    Some(hidden(&shown)).filter(|shown| error.use_stderr() && *shown != said)
+}
