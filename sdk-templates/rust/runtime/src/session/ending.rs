@@ -1,0 +1,181 @@
+//! How a session ends: the client closes, the broker sends it away, or the connection is lost. `shutdown` has the times of a client that
+//! closes, and `reconnect` has what the next session takes over.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use qwerq_proto::{ErrorCode, Opcode};
+use tokio::time::Instant;
+
+use super::{Later, Phase, Sent, Session, What};
+use crate::error::Error;
+use crate::outcome::Outcome;
+use crate::publish_batch::{Batch, PublishQueue};
+use crate::reconnect::{Resumable, answer, fail_note, put_back, survivors};
+use crate::request::Repeat;
+use crate::settlement::{Note, Say, Settlement};
+use crate::shared::{AnyBuffer, Command};
+use crate::shutdown::{Close, Shutdown};
+
+/// Why a session ended well.
+#[derive(Debug)]
+pub(crate) enum Exit {
+    /// Closed by this side, everything confirmed.
+    Closed,
+    /// Closed by this side, and the broker did not confirm everything in time.
+    Unconfirmed,
+    /// The broker asked to go; perhaps it said where.
+    GoAway { leader: Option<String> },
+}
+
+impl Session {
+    /// Whether the session has come to its end, and how.
+    pub(crate) fn exit(&mut self, now: Instant) -> Option<Exit> {
+        if let Some(leader) = self.deposed.take() {
+            return Some(Exit::GoAway { leader });
+        }
+        if self.confirmed && self.out.is_empty() {
+            return Some(Exit::Closed);
+        }
+        if self.resumable.shutdown.as_ref().is_some_and(|shutdown| shutdown.is_over(now)) {
+            return Some(Exit::Unconfirmed);
+        }
+        match &mut self.phase {
+            Phase::Running => None,
+            Phase::Draining { until, leader, given_back } => {
+                let quiet = self.sent.is_empty()
+                    && self.out.is_empty()
+                    && self.leases.held() == 0
+                    && self.shared.calls_held.load(Ordering::Relaxed) == 0;
+                (quiet || (*given_back && now >= *until)).then(|| Exit::GoAway { leader: leader.take() })
+            }
+        }
+    }
+
+    /// The connection is gone: tells everybody who cannot be helped, and hands on what the next session can still do.
+    pub(crate) fn lost(mut self, now: Instant) -> Resumable {
+        if self.leases.held() > 0 {
+            self.shared.log.warn(format_args!("leases were lost with the connection; their messages are delivered again"));
+        }
+        for note in self.leases.close() {
+            fail_note(note, &Error::stale_lease());
+        }
+        let mut sent: Vec<Sent> = self.sent.into_values().collect();
+        sent.sort_by_key(|sent| sent.end);
+        // Somebody is told below that it was not confirmed, or a message may come again that was acknowledged.
+        let unconfirmed = self.unconfirmed_ack || sent.iter().any(|sent| matches!(sent.what, What::Publish(..) | What::Note(_)));
+        let mut batches: Vec<(Arc<PublishQueue>, Batch)> = Vec::new();
+        for Sent { end, what } in sent {
+            let maybe_stored = end <= self.written;
+            match what {
+                What::Publish(publish_queue, batch) => {
+                    batches.extend(survivors(&self.shared, batch, maybe_stored, now).map(|b| (publish_queue, b)))
+                }
+                What::Request(request) if !maybe_stored || request.repeat == Repeat::Safe => {
+                    self.resumable.requests.insert(request.id, request);
+                }
+                // Whoever does not wait any more needs no answer, here and below.
+                What::Request(request) if self.agreed.cluster && request.opcode == Opcode::Call => {
+                    let text =
+                        "the leader changed, or the connection to it was lost, while the call was under way; whether it ran is not known";
+                    drop(request.reply.send(Err(Error::local(ErrorCode::ResponderLost, text))));
+                }
+                What::Request(request) => drop(request.reply.send(Err(Error::Disconnected { maybe_stored }))),
+                What::Consume(_) => {}
+                What::Unsubscribe(_, reply) => answer(reply, Ok(())),
+                What::Note(note) => fail_note(note, &Error::Disconnected { maybe_stored }),
+            }
+        }
+        for (_, later) in self.later {
+            match later {
+                Later::Publish(publish_queue, batch) => batches.push((publish_queue, batch)),
+                Later::Request(request) => drop(self.resumable.requests.insert(request.id, request)),
+                Later::Consume(_) => {}
+            }
+        }
+        put_back(batches, &mut self.resumable.publish_queues);
+        // Frames without a reply speak of things that ended with the connection.
+        self.resumable.commands.retain(|command| !matches!(command, Command::Post { .. }));
+        if let Some(shutdown) = self.resumable.shutdown.as_mut().filter(|_| unconfirmed) {
+            shutdown.lose();
+        }
+        for (_, ended) in self.resumable.open.extract_if(.., |_, opened| opened.ending) {
+            ended.open.buffer.end(None);
+        }
+        for opened in self.resumable.open.values() {
+            opened.open.buffer.disconnected();
+        }
+        self.resumable
+    }
+
+    /// Ends a session that came to [`Exit::Closed`].
+    pub(crate) fn closed(self) {
+        let leftover = self.leases.close();
+        for note in leftover {
+            fail_note(note, &Error::stale_lease());
+        }
+        for opened in self.resumable.open.into_values() {
+            opened.open.buffer.end(None);
+        }
+        if let Some(shutdown) = self.resumable.shutdown {
+            self.shared.closed_with(shutdown.finish(false));
+        }
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        self.resumable.shutdown.is_some()
+    }
+
+    /// The client takes nothing more, and the program may finish what it has.
+    pub(super) fn start_closing(&mut self, close: Close) {
+        if !self.resumable.begin_closing(close, Instant::now()) {
+            return;
+        }
+        self.leases.begin_leaving();
+        self.cancel_waiting(&[Opcode::Fetch]);
+        let numbers: Vec<u32> = self.resumable.open.keys().copied().collect();
+        for number in numbers {
+            self.unsubscribe(number, true, None);
+        }
+    }
+
+    /// When the program has finished, or its time is over: gives back what is left, and takes no more orders.
+    pub(super) fn finish_work(&mut self) {
+        let Some(shutdown) = &mut self.resumable.shutdown else { return };
+        let expecting = self.resumable.open.values().any(|opened| matches!(opened.open.buffer, AnyBuffer::Calls(_)));
+        if !shutdown.ends_work(Instant::now(), self.shared.is_busy(), expecting) {
+            return;
+        }
+        self.shared.close();
+        let (commands, publish_queues) = self.shared.take();
+        self.resumable.commands.extend(commands);
+        self.resumable.publish_queues.extend(publish_queues);
+        self.leases.leave();
+        self.obey_commands();
+        self.cancel_waiting(&[Opcode::Call]);
+    }
+
+    /// Has the broker confirm all that a closing client had to say.
+    pub(super) fn confirm_all(&mut self) {
+        if self.confirmed || !self.resumable.shutdown.as_ref().is_some_and(Shutdown::has_ended_work) {
+            return;
+        }
+        let answered = self.sent.is_empty() && self.later.is_empty();
+        if !(answered && self.resumable.publish_queues.is_empty() && self.resumable.requests.is_empty()) {
+            return;
+        }
+        if self.unconfirmed {
+            // A confirmation of nothing confirms what was said before it.
+            self.say(Note { say: Say::Settle(Settlement::Ack), leases: Vec::new(), outcome: Some(Arc::new(Outcome::new())) });
+            return;
+        }
+        self.confirmed = true;
+    }
+
+    /// Cancels what waits for others than the broker, of those opcodes.
+    fn cancel_waiting(&mut self, opcodes: &[Opcode]) {
+        let waiting = |sent: &Sent| matches!(&sent.what, What::Request(request) if opcodes.contains(&request.opcode));
+        let ids: Vec<u32> = self.sent.iter().filter(|(_, sent)| waiting(sent)).map(|(id, _)| *id).collect();
+        ids.into_iter().for_each(|id| self.cancel(id));
+    }
+}

@@ -1,0 +1,434 @@
+//! One connection, from HELLO_ACK to its end, without its socket: turns work into bytes to write and frames into results.
+//!
+//! Time is an argument and sockets are the `connection`'s, so that every rule here can be tested without either. What outlives a connection
+//! (open subscriptions, work that was never written) leaves as [`Resumable`] and enters the next session.
+//!
+//! This file has the state, the clock and the commands. Read on in `receive`, `publishes`, `subscriptions` and `ending`.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, BytesMut};
+use qwerq_proto::{ErrorCode, FRAME_OVERHEAD_BYTES, Frame, Opcode, encode_frame, encode_payload_frame, wire};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::error::Error;
+use crate::lease::Leases;
+use crate::publish_batch::{Batch, PublishQueue};
+use crate::reconnect::{Opened, Resumable};
+use crate::request::Request;
+use crate::settlement::{Note, Say, Settlement};
+use crate::shared::{Command, Shared};
+use crate::watchdog::Watch;
+
+mod ending;
+mod publishes;
+mod receive;
+mod subscriptions;
+
+pub(crate) use ending::Exit;
+
+/// Bytes that may wait for the socket before publishes and requests are left where whoever gives them up can take them back.
+const OUT_BYTES_MAX: usize = 1024 * 1024;
+
+/// How often a publish or request is sent again after `overloaded` before the caller gets to know.
+const OVERLOADED_RETRIES_MAX: u32 = 10;
+
+/// How long to wait after `overloaded` when the broker does not say.
+const OVERLOADED_PAUSE: Duration = Duration::from_millis(50);
+
+/// How long the last word to a broker that said GOAWAY may take.
+const LAST_WORD_LIMIT: Duration = Duration::from_secs(1);
+
+/// How long a node of a cluster may be silent, while something is expected of it, before it is asked whether it is there.
+const ASK_AFTER: Duration = Duration::from_secs(1);
+
+/// What HELLO_ACK settled.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Agreed {
+    pub(crate) max_frame_bytes: u32,
+    /// PUBLISH frames that may be unanswered.
+    pub(crate) window_requests: usize,
+    /// Bytes of them.
+    pub(crate) window_bytes: usize,
+    /// After so long without a word this side sends a heartbeat.
+    pub(crate) heartbeat: Duration,
+    /// After so long without a word from the broker it counts as dead.
+    pub(crate) silence: Duration,
+    /// The broker is a node of a cluster, so that another one may take over.
+    pub(crate) cluster: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Session {
+    shared: Arc<Shared>,
+    leases: Arc<Leases>,
+    agreed: Agreed,
+    resumable: Resumable,
+    out: BytesMut,
+    /// Bytes ever put into `out`, and bytes ever taken from it.
+    queued: u64,
+    written: u64,
+    sent: HashMap<u32, Sent>,
+    /// PUBLISH frames in `sent`, and their bytes.
+    publishing: usize,
+    publishing_bytes: usize,
+    /// Leases have been settled without asking for a confirmation since the last one.
+    unconfirmed: bool,
+    /// One of them was acknowledged.
+    unconfirmed_ack: bool,
+    /// Work that waits for a time.
+    later: Vec<(Instant, Later)>,
+    /// Handlers that wait for this task, and how many bytes must be written for each. `None`: all up to the settlements that are noted.
+    turns: Vec<(Option<u64>, oneshot::Sender<()>)>,
+    heard_at: Instant,
+    said_at: Instant,
+    /// The question who is in the cluster.
+    question: Option<u32>,
+    /// Nothing was heard since it was asked.
+    unanswered: bool,
+    /// Where the other nodes of the cluster serve clients, if they lead.
+    others: Vec<String>,
+    phase: Phase,
+    /// The client closes, and the broker has confirmed all that it was told.
+    confirmed: bool,
+    /// The broker does not lead any more; perhaps it said who does.
+    deposed: Option<Option<String>>,
+}
+
+/// A correlated frame that has not been answered.
+#[derive(Debug)]
+struct Sent {
+    /// Where it ends in the stream of bytes: unless that much has been written, the broker cannot have acted on it.
+    end: u64,
+    what: What,
+}
+
+#[derive(Debug)]
+enum What {
+    Publish(Arc<PublishQueue>, Batch),
+    Request(Request),
+    Consume(u32),
+    Unsubscribe(u32, Option<oneshot::Sender<Result<(), Error>>>),
+    Note(Note),
+}
+
+#[derive(Debug)]
+enum Later {
+    Publish(Arc<PublishQueue>, Batch),
+    Request(Request),
+    Consume(u32),
+}
+
+#[derive(Debug)]
+enum Phase {
+    Running,
+    /// The broker said GOAWAY: nothing new, and away when all is answered or at that time.
+    Draining {
+        until: Instant,
+        leader: Option<String>,
+        /// The time was over, and leases that were still held have been given back.
+        given_back: bool,
+    },
+}
+
+impl Session {
+    pub(crate) fn new(shared: Arc<Shared>, resumable: Resumable, agreed: Agreed, now: Instant) -> Session {
+        shared.set_frame_room(agreed.max_frame_bytes.saturating_sub(FRAME_OVERHEAD_BYTES).max(1024) as usize);
+        let leases = Arc::new(Leases::new(Arc::clone(&shared.wake_up), shared.settings.max_lease, Arc::clone(&shared.messages_held)));
+        let mut session = Session {
+            shared,
+            leases,
+            agreed,
+            resumable,
+            out: BytesMut::with_capacity(64 * 1024),
+            queued: 0,
+            written: 0,
+            sent: HashMap::new(),
+            publishing: 0,
+            publishing_bytes: 0,
+            unconfirmed: false,
+            unconfirmed_ack: false,
+            later: Vec::new(),
+            turns: Vec::new(),
+            heard_at: now,
+            said_at: now,
+            question: None,
+            unanswered: false,
+            others: Vec::new(),
+            phase: Phase::Running,
+            confirmed: false,
+            deposed: None,
+        };
+        let numbers: Vec<u32> = session.resumable.open.keys().copied().collect();
+        for number in numbers {
+            session.send_consume(number);
+        }
+        if session.agreed.cluster && !session.shared.settings.any_node {
+            session.ask_who_is_there();
+        }
+        session
+    }
+
+    /// A node that is paused or cut off closes no connection. Any frame is an answer, and this one also says where the others are.
+    fn ask_who_is_there(&mut self) {
+        let id = self.shared.next_request();
+        self.put(Opcode::ClusterStatus, Some(id), &wire::ClusterStatus {});
+        (self.question, self.unanswered) = (Some(id), true);
+    }
+
+    /// When that must be asked next; `None`: nothing is expected of the broker, or it is asked already.
+    fn asks_at(&self) -> Option<Instant> {
+        let expects = !self.sent.is_empty() || !self.resumable.open.is_empty();
+        let asks =
+            self.agreed.cluster && !self.shared.settings.any_node && expects && !self.unanswered && matches!(self.phase, Phase::Running);
+        asks.then(|| self.heard_at + ASK_AFTER)
+    }
+
+    fn on_who_is_there(&mut self, frame: Frame) -> Result<(), Error> {
+        let status: wire::ClusterStatusResponse = decode(expect(frame, Opcode::ClusterStatusResponse)?)?;
+        let others = status.members.into_iter().filter(|member| member.id != status.node_id && !member.client_address.is_empty());
+        self.others = others.map(|member| member.client_address).collect();
+        Ok(())
+    }
+
+    /// Where another leader may be, while this one does not answer.
+    pub(crate) fn successors(&self) -> Option<&[String]> {
+        (self.unanswered && !self.others.is_empty()).then_some(&self.others)
+    }
+
+    /// Bytes to write. After a write call [`Session::wrote`].
+    pub(crate) fn outgoing(&self) -> &[u8] {
+        &self.out
+    }
+
+    pub(crate) fn wrote(&mut self, bytes: usize, now: Instant) {
+        self.out.advance(bytes);
+        self.written += bytes as u64;
+        self.said_at = now;
+    }
+
+    /// Picks up what has been left to be asked, published and settled, as far as the connection takes it.
+    pub(crate) fn pump(&mut self) {
+        let (commands, publish_queues) = self.shared.take();
+        self.resumable.commands.extend(commands);
+        self.resumable.publish_queues.extend(publish_queues);
+        // An UNSUBSCRIBE comes before what it gives back, which the subscription would get again otherwise.
+        self.obey_commands();
+        self.finish_work();
+        self.say_notes();
+        for (end, _) in &mut self.turns {
+            end.get_or_insert(self.queued);
+        }
+        self.send_requests();
+        self.publish_waiting();
+        self.confirm_all();
+    }
+
+    /// Everything that was due is done: lets the handlers begin that waited for that.
+    pub(crate) fn end_turns(&mut self) {
+        self.turns.retain(|(end, _)| end.is_none_or(|end| end > self.written));
+    }
+
+    /// When [`Session::tick`] must be called next.
+    pub(crate) fn deadline(&self) -> Instant {
+        let mut deadline = (self.said_at + self.agreed.heartbeat).min(self.heard_at + self.agreed.silence);
+        let sweep = self.leases.sweep_due();
+        let drained = match self.phase {
+            Phase::Draining { until, .. } => Some(until),
+            Phase::Running => None,
+        };
+        let shutdown = self.resumable.shutdown.as_ref().map(|shutdown| shutdown.deadline(Instant::now()));
+        let others = [sweep, drained, shutdown, self.asks_at(), self.resumable.publish_slow_at];
+        for due in self.later.iter().map(|(due, _)| *due).chain(others.into_iter().flatten()) {
+            deadline = deadline.min(due);
+        }
+        deadline
+    }
+
+    /// Does what the time demands.
+    ///
+    /// # Errors
+    /// When the broker has been silent for too long.
+    pub(crate) fn tick(&mut self, now: Instant) -> Result<(), Error> {
+        if now >= self.heard_at + self.agreed.silence {
+            return Err(Error::protocol(format_args!("the broker was silent for {:?}", self.agreed.silence)));
+        }
+        if let Phase::Draining { until, given_back: given_back @ false, .. } = &mut self.phase
+            && now >= *until
+        {
+            (*until, *given_back) = (now + LAST_WORD_LIMIT, true);
+            // That the broker goes is no failed attempt, which it would be if the connection just ended.
+            self.leases.release_all();
+        }
+        self.sweep_leases(now);
+        self.time_publishes(now);
+        self.shared.log.flush();
+        self.say_notes();
+        for (_, later) in self.later.extract_if(.., |(due, _)| *due <= now).collect::<Vec<_>>() {
+            match later {
+                Later::Publish(publish_queue, batch) => {
+                    if publish_queue.push_front(std::iter::once(batch)) {
+                        self.resumable.publish_queues.push_back(publish_queue);
+                    }
+                }
+                Later::Request(request) => drop(self.resumable.requests.insert(request.id, request)),
+                Later::Consume(number) => self.send_consume(number),
+            }
+        }
+        if self.asks_at().is_some_and(|due| due <= now) {
+            self.ask_who_is_there();
+        }
+        if now >= self.said_at + self.agreed.heartbeat {
+            // A socket that takes nothing is not helped by more.
+            if self.out.is_empty() {
+                self.put(Opcode::Heartbeat, None, &wire::Heartbeat {});
+            }
+            self.said_at = now;
+        }
+        Ok(())
+    }
+
+    fn say_notes(&mut self) {
+        for note in self.leases.take_notes() {
+            self.say(note);
+        }
+    }
+
+    fn say(&mut self, note: Note) {
+        let id = note.outcome.is_some().then(|| self.shared.next_request());
+        let before = self.out.len();
+        note.encode(&mut self.out, id);
+        self.queued += (self.out.len() - before) as u64;
+        if id.is_some() {
+            (self.unconfirmed, self.unconfirmed_ack) = (false, false);
+        } else {
+            self.unconfirmed |= matches!(note.say, Say::Settle(_));
+            self.unconfirmed_ack |= note.say == Say::Settle(Settlement::Ack);
+        }
+        if let Some(id) = id {
+            self.remember(id, What::Note(note));
+        }
+    }
+
+    fn obey_commands(&mut self) {
+        let commands = std::mem::take(&mut self.resumable.commands);
+        for command in commands {
+            match command {
+                Command::Request(request) => drop(self.resumable.requests.insert(request.id, request)),
+                Command::Cancel(id) => self.cancel(id),
+                Command::Subscribe(..) if matches!(self.phase, Phase::Draining { .. }) => self.resumable.commands.push_back(command),
+                Command::Subscribe(_, reply) if self.is_closing() => drop(reply.send(Err(Error::Closed))),
+                Command::Subscribe(open, reply) => {
+                    self.resumable.watch.get_or_insert_with(|| Watch::begin(Arc::clone(&self.shared.log), self.agreed.silence / 2));
+                    let number = open.buffer.number();
+                    self.resumable.open.insert(number, Opened { open, reply: Some(reply), ending: false });
+                    self.send_consume(number);
+                }
+                Command::Unsubscribe { number, keep_leases, reply } => self.unsubscribe(number, keep_leases, reply),
+                Command::Post { opcode, payload } => self.put_payload(opcode, None, &payload),
+                Command::Settle(note) => {
+                    self.leases.settled_by_id(&note.leases);
+                    self.say(note);
+                }
+                Command::Turn { until_written, done } => self.turns.push(((!until_written).then_some(0), done)),
+                Command::Close(close) => self.start_closing(close),
+            }
+        }
+    }
+
+    /// Writes what is asked for, as far as the buffer allows.
+    fn send_requests(&mut self) {
+        while self.out.len() < OUT_BYTES_MAX && !matches!(self.phase, Phase::Draining { .. }) {
+            let Some((_, request)) = self.resumable.requests.pop_first() else {
+                return;
+            };
+            self.send_request(request);
+        }
+    }
+
+    fn send_request(&mut self, request: Request) {
+        if request.reply.is_closed() {
+            return;
+        }
+        if self.is_closing() && request.opcode == Opcode::Fetch {
+            drop(request.reply.send(Err(Error::Closed)));
+            return;
+        }
+        if request.payload.len() + 4 > self.agreed.max_frame_bytes as usize {
+            let text = format!("a request of {} bytes is over the broker's frame limit", request.payload.len());
+            let _ = request.reply.send(Err(Error::local(ErrorCode::FrameTooLarge, text)));
+            return;
+        }
+        self.put_payload(request.opcode, Some(request.id), &request.payload);
+        self.remember(request.id, What::Request(request));
+    }
+
+    fn cancel(&mut self, id: u32) {
+        if self.resumable.requests.remove(&id).is_some() {
+            return;
+        }
+        let Some(What::Request(request)) = self.sent.get(&id).map(|sent| &sent.what) else { return };
+        // What does not wait is answered by the time a cancellation could arrive.
+        let may_wait = request.may_wait();
+        self.sent.remove(&id);
+        if may_wait {
+            self.put(Opcode::Cancel, None, &wire::Cancel { request_id: id });
+        }
+    }
+
+    fn put(&mut self, opcode: Opcode, id: Option<u32>, message: &impl prost::Message) {
+        let before = self.out.len();
+        encode_frame(&mut self.out, opcode, id, message);
+        self.queued += (self.out.len() - before) as u64;
+    }
+
+    fn put_payload(&mut self, opcode: Opcode, id: Option<u32>, payload: &[u8]) {
+        let before = self.out.len();
+        encode_payload_frame(&mut self.out, opcode, id, payload);
+        self.queued += (self.out.len() - before) as u64;
+    }
+
+    fn remember(&mut self, id: u32, what: What) {
+        self.sent.insert(id, Sent { end: self.queued, what });
+    }
+
+    /// The broker has answered it.
+    fn forget(&mut self, id: u32) -> Option<Sent> {
+        let sent = self.sent.remove(&id)?;
+        if let Some(shutdown) = &mut self.resumable.shutdown {
+            shutdown.answered(self.heard_at);
+        }
+        if let What::Publish(_, batch) = &sent.what {
+            self.resumable.publish_slow_at = None;
+            self.publishing -= 1;
+            self.publishing_bytes -= batch.items.len();
+        }
+        Some(sent)
+    }
+}
+
+fn is_not_leader(error: &Error) -> bool {
+    error.code() == Some(ErrorCode::NotLeader)
+}
+
+fn is_overloaded(error: &Error) -> bool {
+    error.code() == Some(ErrorCode::Overloaded)
+}
+
+fn expect(frame: Frame, opcode: Opcode) -> Result<Frame, Error> {
+    if frame.opcode == opcode as u8 {
+        return Ok(frame);
+    }
+    let got = Opcode::from_u8(frame.opcode).map_or("an unknown opcode", Opcode::name);
+    Err(Error::protocol(format_args!("the broker answered {got} instead of {}", opcode.name())))
+}
+
+fn decode<M: prost::Message + Default>(frame: Frame) -> Result<M, Error> {
+    M::decode(frame.payload).map_err(|error| {
+        let name = Opcode::from_u8(frame.opcode).map_or("a frame", Opcode::name);
+        Error::protocol(format_args!("{name} does not decode: {error}"))
+    })
+}

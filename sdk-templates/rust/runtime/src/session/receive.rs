@@ -1,0 +1,193 @@
+//! Frames that arrive: each goes to the request that it answers, or to the part of the session that it concerns.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use qwerq_proto::{ErrorCode, Frame, Opcode, wire};
+use tokio::time::Instant;
+use tracing::debug;
+
+use super::{Later, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Phase, Session, What, decode, expect, is_not_leader, is_overloaded};
+use crate::delivery_decoder::Fetched;
+use crate::error::Error;
+use crate::lease::Keep;
+use crate::publish_frame;
+use crate::reconnect::{answer, fail_note, resolve_all};
+use crate::request::Reply;
+
+/// How long after GOAWAY what is in flight may take.
+const DRAIN_LIMIT: Duration = Duration::from_secs(5);
+
+impl Session {
+    /// Takes a frame in.
+    ///
+    /// # Errors
+    /// When the frame makes no sense: the connection cannot be trusted any further.
+    pub(crate) fn receive(&mut self, frame: Frame, now: Instant) -> Result<(), Error> {
+        (self.heard_at, self.unanswered) = (now, false);
+        let Some(opcode) = Opcode::from_u8(frame.opcode) else {
+            debug!(opcode = frame.opcode, "ignoring a frame with an unknown opcode");
+            return Ok(());
+        };
+        match (opcode, frame.request_id) {
+            (Opcode::Message, _) => self.on_message(frame, now),
+            (Opcode::Call, _) => self.on_call(frame, now),
+            (Opcode::Recall, _) => {
+                self.leases.recall(&decode::<wire::Recall>(frame)?.lease_ids);
+                self.resumable.open.values().for_each(|opened| opened.open.buffer.drop_stale());
+                Ok(())
+            }
+            (Opcode::Heartbeat | Opcode::SchemaChanged, _) => Ok(()),
+            (Opcode::GoAway, _) => self.on_go_away(frame, now),
+            (Opcode::Error, Some(id)) => self.on_error(id, decode(frame)?, now),
+            (Opcode::Error, None) => self.on_statement(decode(frame)?),
+            (Opcode::SubscriptionEnded, None) => {
+                let ended: wire::SubscriptionEnded = decode(frame)?;
+                self.end_subscription(ended.subscription, ended.reason);
+                Ok(())
+            }
+            (_, Some(id)) => self.on_reply(id, frame, now),
+            (_, None) => Err(Error::protocol(format_args!("{} without a request id", opcode.name()))),
+        }
+    }
+
+    fn on_reply(&mut self, id: u32, frame: Frame, now: Instant) -> Result<(), Error> {
+        if self.question == Some(id) {
+            return self.on_who_is_there(frame);
+        }
+        // A reply to a cancelled request has crossed its cancellation; a late FETCHED gives its leases back.
+        let Some(sent) = self.forget(id) else {
+            return self.on_orphan(frame, now);
+        };
+        match sent.what {
+            What::Publish(publish_queue, batch) => {
+                let ack = publish_frame::Ack::decode(&expect(frame, Opcode::PublishAck)?, batch.entries.len())?;
+                self.on_publish_ack(publish_queue, batch, ack, now)
+            }
+            What::Request(request) => {
+                let reply = Reply { opcode: frame.opcode, payload: frame.payload, leases: Arc::clone(&self.leases) };
+                if let Err(Ok(unwanted)) = request.reply.send(Ok(reply)) {
+                    let frame = Frame { opcode: unwanted.opcode, request_id: Some(id), payload: unwanted.payload };
+                    return self.on_orphan(frame, now);
+                }
+                Ok(())
+            }
+            What::Consume(number) => {
+                let ack: wire::ConsumeAck = decode(expect(frame, Opcode::ConsumeAck)?)?;
+                if let Some(reply) = self.resumable.open.get_mut(&number).and_then(|opened| opened.reply.take()) {
+                    let _ = reply.send(Ok(ack));
+                }
+                Ok(())
+            }
+            What::Unsubscribe(number, reply) => {
+                expect(frame, Opcode::SubscriptionEnded)?;
+                self.forget_subscription(number);
+                answer(reply, Ok(()));
+                Ok(())
+            }
+            What::Note(note) => {
+                let settled: wire::Settled = decode(frame)?;
+                let mut refused: BTreeMap<u32, Error> = BTreeMap::new();
+                for lease in settled.refused {
+                    refused.insert(lease.index, lease.error.map_or_else(Error::stale_lease, Error::from));
+                }
+                let count = u32::try_from(note.leases.len()).expect("a frame holds far fewer than 4 G leases");
+                if let Some(outcome) = note.outcome {
+                    outcome.resolve((0..count).map(|index| (index, refused.remove(&index).map_or(Ok(()), Err))));
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Messages that nobody fetches any more go back uncounted.
+    fn on_orphan(&mut self, frame: Frame, now: Instant) -> Result<(), Error> {
+        if frame.opcode == Opcode::Fetched as u8 {
+            let arrivals = Fetched::decode(&frame.payload)?.arrivals;
+            let unwanted = self.leases.deliveries(&Arc::from(""), arrivals, None, Keep::Detached, now);
+            for delivery in unwanted {
+                // The lease was granted a line ago.
+                let _ = delivery.release();
+            }
+        }
+        Ok(())
+    }
+
+    fn on_error(&mut self, id: u32, error: wire::Error, now: Instant) -> Result<(), Error> {
+        let error = Error::from(error);
+        if is_not_leader(&error) && !self.shared.settings.any_node {
+            // The request stays among those that wait for an answer, as on a lost connection.
+            self.depose(&error);
+            return Ok(());
+        }
+        let Some(sent) = self.forget(id) else {
+            return Ok(());
+        };
+        let pause = error.retry_after().unwrap_or(OVERLOADED_PAUSE);
+        match sent.what {
+            What::Publish(publish_queue, mut batch) => {
+                if is_overloaded(&error) && batch.refused < OVERLOADED_RETRIES_MAX {
+                    batch.refused += 1;
+                    self.later.push((now + pause, Later::Publish(publish_queue, batch)));
+                } else {
+                    resolve_all(&self.shared, &batch, &error);
+                }
+            }
+            What::Request(mut request) => {
+                if is_overloaded(&error) && !request.may_wait() && request.refused < OVERLOADED_RETRIES_MAX {
+                    request.refused += 1;
+                    self.later.push((now + pause, Later::Request(request)));
+                } else {
+                    let _ = request.reply.send(Err(error));
+                }
+            }
+            What::Consume(number) => self.on_consume_refused(number, error, now),
+            What::Unsubscribe(number, reply) => {
+                self.forget_subscription(number);
+                let gone = error.code() == Some(ErrorCode::UnknownSubscription);
+                answer(reply, if gone { Ok(()) } else { Err(error) });
+            }
+            What::Note(note) => fail_note(note, &error),
+        }
+        Ok(())
+    }
+
+    /// An ERROR that answers no request: about a subscription, about the connection, which the broker then closes, or about a frame that
+    /// has no answer.
+    fn on_statement(&mut self, error: wire::Error) -> Result<(), Error> {
+        match error.subscription {
+            Some(number) => {
+                self.end_subscription(number, Some(error));
+                Ok(())
+            }
+            None => match Error::from(error) {
+                error @ Error::Protocol(_) => Err(error),
+                error if is_not_leader(&error) => {
+                    self.depose(&error);
+                    Ok(())
+                }
+                error => {
+                    self.shared.log.warn(format_args!("the broker refused a frame that wants no answer: {error}"));
+                    Ok(())
+                }
+            },
+        }
+    }
+
+    fn on_go_away(&mut self, frame: Frame, now: Instant) -> Result<(), Error> {
+        let go_away: wire::GoAway = decode(frame)?;
+        debug!(reason = go_away.reason, leader = go_away.leader, "the broker says GOAWAY");
+        if matches!(self.phase, Phase::Running) {
+            let leader = (!go_away.leader.is_empty()).then_some(go_away.leader);
+            self.phase = Phase::Draining { until: now + DRAIN_LIMIT, leader, given_back: false };
+        }
+        Ok(())
+    }
+
+    /// The broker does not lead any more: whatever it had been asked may be done or not, and another connection is to be asked.
+    pub(super) fn depose(&mut self, said: &Error) {
+        debug!(%said, "the broker does not lead any more");
+        self.deposed = Some(said.refusal().and_then(|refusal| refusal.detail("leader")).map(str::to_owned));
+    }
+}

@@ -1,0 +1,154 @@
+//! Subscriptions of a session: opens and ends them, and puts their messages and calls into their buffers. `lease` keeps their leases.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use qwerq_proto::{Frame, Opcode, wire};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::{Later, Session, What, decode};
+use crate::call::{self, Call};
+use crate::delivery_decoder;
+use crate::error::Error;
+use crate::lease::{Keep, RanOut};
+use crate::reconnect::answer;
+use crate::shared::AnyBuffer;
+use crate::shutdown::Shutdown;
+
+/// How long a subscription waits before it tries again what the broker could not do just then.
+const RESUBSCRIBE_PAUSE: Duration = Duration::from_secs(1);
+
+impl Session {
+    pub(super) fn send_consume(&mut self, number: u32) {
+        let Some(opened) = self.resumable.open.get(&number) else {
+            return;
+        };
+        let consume = opened.open.to_wire();
+        let credit = match &opened.open.buffer {
+            AnyBuffer::Deliveries(buffer) => buffer.credit(),
+            AnyBuffer::Calls(_) => None,
+        };
+        let id = self.shared.next_request();
+        self.put(Opcode::Consume, Some(id), &consume);
+        if let Some((prefetch, prefetch_bytes)) = credit {
+            self.put(Opcode::Credit, None, &wire::Credit { subscription: number, prefetch, prefetch_bytes });
+        }
+        self.remember(id, What::Consume(number));
+    }
+
+    /// A caller is told; a subscription that was open before tries again what the broker cannot do just now, and else ends.
+    pub(super) fn on_consume_refused(&mut self, number: u32, error: Error, now: Instant) {
+        let Some(opened) = self.resumable.open.get_mut(&number) else {
+            return;
+        };
+        match opened.reply.take() {
+            Some(reply) => {
+                self.resumable.open.remove(&number);
+                let _ = reply.send(Err(error));
+            }
+            None if error.is_retryable() => {
+                let pause = error.retry_after().unwrap_or(RESUBSCRIBE_PAUSE);
+                self.later.push((now + pause, Later::Consume(number)));
+            }
+            None => {
+                opened.open.buffer.end(Some(error));
+                self.resumable.open.remove(&number);
+            }
+        }
+    }
+
+    pub(super) fn unsubscribe(&mut self, number: u32, keep_leases: bool, reply: Option<oneshot::Sender<Result<(), Error>>>) {
+        let Some(opened) = self.resumable.open.get_mut(&number).filter(|opened| !opened.ending) else {
+            answer(reply, Ok(()));
+            return;
+        };
+        opened.ending = true;
+        if let AnyBuffer::Deliveries(buffer) = &opened.open.buffer {
+            // Calls that are on their way are answered; their buffer ends when the broker has agreed.
+            buffer.end(None);
+        }
+        // What is given back is said lease by lease, since some of it costs an attempt.
+        self.leases.leave_subscription(number, keep_leases);
+        let id = self.shared.next_request();
+        self.put(Opcode::Unsubscribe, Some(id), &wire::Unsubscribe { subscription: number, keep_leases: true });
+        self.remember(id, What::Unsubscribe(number, reply));
+    }
+
+    /// Nothing more comes for it.
+    pub(super) fn forget_subscription(&mut self, number: u32) {
+        if let Some(opened) = self.resumable.open.remove(&number) {
+            opened.open.buffer.end(None);
+        }
+    }
+
+    pub(super) fn end_subscription(&mut self, number: u32, reason: Option<wire::Error>) {
+        self.leases.lose_subscription(number);
+        if let Some(opened) = self.resumable.open.remove(&number) {
+            let error = reason.map(Error::from);
+            if let Some(error) = &error {
+                let queue = opened.open.buffer.queue();
+                self.shared.log.warn(format_args!("the broker ended the subscription to queue {queue}, and its leases: {error}"));
+            }
+            opened.open.buffer.end(error);
+        }
+    }
+
+    pub(super) fn on_message(&mut self, frame: Frame, now: Instant) -> Result<(), Error> {
+        let (number, arrivals) = delivery_decoder::decode_deliver(&frame.payload)?;
+        self.shared.turns.had_one(now);
+        let next_position = arrivals.last().map(|arrival| arrival.seq + 1);
+        let opened = self.resumable.open.get(&number);
+        let buffer = match opened.map(|opened| &opened.open.buffer) {
+            Some(AnyBuffer::Deliveries(buffer)) => Some(buffer),
+            _ => None,
+        };
+        let queue = buffer.map_or_else(|| Arc::from(""), |buffer| Arc::clone(&buffer.queue));
+        let deliveries = self.leases.deliveries(&queue, arrivals, Some(number), Keep::Renewed, now);
+        match buffer.filter(|_| opened.is_some_and(|opened| !opened.ending)) {
+            Some(buffer) => buffer.push(deliveries.into_iter(), next_position),
+            // They crossed an UNSUBSCRIBE.
+            None => deliveries.into_iter().for_each(|delivery| drop(delivery.release())),
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_call(&mut self, frame: Frame, now: Instant) -> Result<(), Error> {
+        let call: wire::Call = decode(frame)?;
+        self.shared.turns.had_one(now);
+        let opened = self.resumable.open.get(&call.subscription);
+        let buffer = opened.map(|opened| &opened.open.buffer);
+        if self.resumable.shutdown.as_ref().is_some_and(Shutdown::has_ended_work) {
+            // Nobody can answer by way of the inbox any more.
+            self.put(Opcode::CallResponse, None, &call::not_started(call.call_id));
+            return Ok(());
+        }
+        let call = Call::new(call, Arc::downgrade(&self.shared), now);
+        let unwanted = match buffer {
+            Some(AnyBuffer::Calls(buffer)) => {
+                // The broker has given the places of those to others. Their handlers never see them.
+                buffer.retain(|call| !call.remaining().is_zero());
+                buffer.offer(call)
+            }
+            _ => Some(call),
+        };
+        if let Some(call) = unwanted {
+            call.turn_away();
+        }
+        Ok(())
+    }
+
+    /// Renews the leases that are due, and says which ones have run out.
+    pub(super) fn sweep_leases(&mut self, now: Instant) {
+        for (subscription, ran_out) in self.leases.sweep(now) {
+            let buffer = subscription.and_then(|number| self.resumable.open.get(&number)).map(|opened| &opened.open.buffer);
+            buffer.inspect(|buffer| buffer.drop_stale());
+            let of_queue = buffer.map(|buffer| format!(" of queue {}", buffer.queue())).unwrap_or_default();
+            let why = match ran_out {
+                RanOut::AfterMaxLease => "after max_lease",
+                RanOut::BeforeRenewal => "before the client could renew it, because the runtime was blocked or the process stood still",
+            };
+            self.shared.log.warn(format_args!("a message{of_queue} is delivered again: the lease ran out {why}"));
+        }
+    }
+}
