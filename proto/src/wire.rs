@@ -254,6 +254,9 @@ pub struct ConsumeAck {
     /// How long the leases last. 0: the subscription has no leases.
     #[prost(uint64, tag = "4")]
     pub visibility_timeout_ms: u64,
+    /// The queue has a contract, but no version with the consumer's fingerprint.
+    #[prost(bool, tag = "5")]
+    pub contract_unknown: bool,
 }
 /// MESSAGE: deliveries to one subscription.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -57,6 +57,24 @@ fn publish(raw: &mut Raw, contract: &Bytes) -> Result<u32, String> {
 }
 
 #[test]
+fn a_consumer_hears_that_the_broker_does_not_know_its_contract() {
+    let broker = Broker::start(&[]);
+    register(&broker, FIRST);
+    register(&broker, SECOND);
+    let mut raw = Raw::hello(broker.address);
+    let (older, other) = (fingerprint(&mut raw, 1), Bytes::from(vec![7; 32]));
+    for (subscription, (contract, role, is_unknown)) in (1..).zip([
+        (Bytes::new(), wire::Role::Consume, false),
+        (older, wire::Role::Consume, false),
+        (other.clone(), wire::Role::Consume, true),
+        (other, wire::Role::Tail, true),
+    ]) {
+        let consume = wire::Consume { subscription, queue: "orders".to_owned(), contract, role: role.into(), ..wire::Consume::default() };
+        assert_eq!(raw.consume_as(&consume).contract_unknown, is_unknown, "subscription {subscription}");
+    }
+}
+
+#[test]
 fn a_retired_version_refuses_its_publishers_until_it_is_active_again() {
     let mut broker = Broker::start(&[]);
     register(&broker, FIRST);

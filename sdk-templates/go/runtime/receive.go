@@ -132,8 +132,7 @@ func (s *session) onPublishAck(r *request, f frame, now time.Time) error {
 		}
 	}
 	if ack.ContractUnknown {
-		why := "it checks messages against the active version; register the contract, or run `qwer-q gen` again"
-		go s.client.log.say(line{event: "the broker does not know the contract of this program", queue: r.publishQueue.queue, why: why})
+		s.logUnknownContract(r.publishQueue.queue)
 	}
 	pause := time.Duration(0)
 	again := func(position int, _ *entry) bool {
@@ -161,6 +160,11 @@ func (s *session) onPublishAck(r *request, f frame, now time.Time) error {
 	return nil
 }
 
+func (s *session) logUnknownContract(queue string) {
+	why := "it checks messages against the active version; register the contract, or run `qwer-q gen` again"
+	go s.client.log.say(line{event: "the broker does not know the contract of this program", queue: queue, why: why})
+}
+
 func (s *session) publishLater(l *publishQueue, b *batch, pause time.Duration, now time.Time) {
 	if pause <= 0 {
 		pause = overloadedPause
@@ -186,6 +190,9 @@ func (s *session) onConsumeAck(sub *Subscription, f frame) error {
 	var ack wireConsumeAck
 	if err := f.decode(opConsumeAck, &ack); err != nil {
 		return err
+	}
+	if ack.ContractUnknown {
+		s.logUnknownContract(sub.queue)
 	}
 	if sub.agreed {
 		return nil

@@ -244,3 +244,15 @@ func TestAClientSaysWhyItWaits(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAWorkerSaysThatTheBrokerDoesNotKnowItsContract(t *testing.T) {
+	lines, logging := newLogged()
+	c, p := newScripted(t).dial(logging)
+	runs(t, &Worker{Handlers: []Handler{c.Handler("orders", func(context.Context, *Delivery) error { return nil })}})
+	var consume wireConsume
+	id := p.expect(opConsume, &consume)
+	p.send(opConsumeAck, id, &wireConsumeAck{Subscription: consume.Subscription, Group: "billing", ContractUnknown: true})
+	if line := lines.until("does not know the contract"); !strings.Contains(line, "queue=orders") {
+		t.Error(line)
+	}
+}

@@ -105,6 +105,7 @@ type wireConsumeAck struct {
 	Group               string `wire:"2,group"`
 	GroupExisted        bool   `wire:"3,group_existed"`
 	VisibilityTimeoutMS uint64 `wire:"4,visibility_timeout_ms"`
+	ContractUnknown     bool   `wire:"5,contract_unknown"`
 }
 
 type wireDeliver struct {

@@ -17,13 +17,19 @@ pub struct Choice {
 }
 
 impl QueueContract {
+    /// Whether a client declares a fingerprint that no version has, although the queue has an active one.
+    #[must_use]
+    pub fn is_unknown(&self, declared: &[u8]) -> bool {
+        !declared.is_empty() && self.active().is_some() && self.by_fingerprint(declared).is_none()
+    }
+
     /// Chooses by the fingerprint that a client declares; empty: none.
     ///
     /// # Errors
     /// `version-retired`; in strict mode `contract-unknown`.
     pub fn choose(&self, queue: &str, declared: &[u8], unknown: Unknown) -> Result<Choice, wire::Error> {
         let known = self.by_fingerprint(declared);
-        let is_unknown = known.is_none() && !declared.is_empty() && self.active().is_some();
+        let is_unknown = known.is_none() && self.is_unknown(declared);
         if is_unknown && unknown == Unknown::Refuse {
             return Err(contract_unknown(queue));
         }

@@ -29,7 +29,7 @@ impl Shard {
         match self.open_subscription(asker, consume)? {
             Ok(ack) => {
                 self.frames.subscribed.extend(self.state.queue_named(&consume.queue).map(|queue| queue.id));
-                self.replies.push(reply::frame(asker, Opcode::ConsumeAck, &ack));
+                self.agree(asker, consume, ack);
             }
             Err(error) => {
                 let error = wire::Error { subscription: Some(consume.subscription), ..error };
@@ -37,6 +37,12 @@ impl Shard {
             }
         }
         Ok(())
+    }
+
+    /// Answers a CONSUME of any role.
+    pub(super) fn agree(&mut self, asker: Asker, consume: &wire::Consume, ack: wire::ConsumeAck) {
+        let contract_unknown = self.parts.registry.get(&consume.queue).is_some_and(|contract| contract.is_unknown(&consume.contract));
+        self.replies.push(reply::frame(asker, Opcode::ConsumeAck, &wire::ConsumeAck { contract_unknown, ..ack }));
     }
 
     fn open_subscription(&mut self, asker: Asker, consume: &wire::Consume) -> Result<Result<wire::ConsumeAck, wire::Error>, Fault> {
@@ -68,7 +74,8 @@ impl Shard {
         let group = queue.groups()[&group.group].name.clone();
         let made_for = MadeFor { contract: &consume.contract, reads: consume.reads.as_ref() };
         self.admin.clients.consumed(asker.session, queue.id, &group, made_for, self.clock.now());
-        let ack = wire::ConsumeAck { subscription: consume.subscription, group, group_existed, visibility_timeout_ms };
+        let ack =
+            wire::ConsumeAck { subscription: consume.subscription, group, group_existed, visibility_timeout_ms, contract_unknown: false };
         Ok(self.dispatch.subscribe(key, &subscribe).map(|()| ack).map_err(|rejection| reply::refusal(&rejection)))
     }
 

@@ -3,7 +3,7 @@
 
 use qwerq_core::SubscriptionKey;
 use qwerq_core::dispatch::Bounds;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::wire;
 
 use crate::limits::PREFETCH_BYTES_DEFAULT;
 use crate::session::Asker;
@@ -30,7 +30,7 @@ impl Shard {
             bytes: or_default(consume.prefetch_bytes, PREFETCH_BYTES_DEFAULT),
         };
         let ack = wire::ConsumeAck { subscription: consume.subscription, ..wire::ConsumeAck::default() };
-        self.replies.push(reply::frame(asker, Opcode::ConsumeAck, &ack));
+        self.agree(asker, consume, ack);
         // CONSUME_ACK must leave before the first call does.
         self.commit()?;
         self.parts.calls.serve(key, bounds, consume);

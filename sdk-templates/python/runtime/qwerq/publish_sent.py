@@ -11,7 +11,7 @@ from .errors import DisconnectedError, ProtocolError, QwerqError, UnavailableErr
 from .frame import Frame
 from .publish import Published, decode_publish_ack
 from .publish_batch import GONE, SENT, WAITING, Batch, PublishQueue, Receipt
-from .report import warn
+from .report import warn_of_contract
 from .request import OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Work, expect
 from .retry_key import RETRY_BUDGET
 
@@ -48,8 +48,7 @@ class SentPublish:
         first = next((result for result in results if isinstance(result, Published)), None)
         if first is not None and first.contract_unknown and not self.queue.is_warned:
             self.queue.is_warned = True
-            text = "the broker does not know the contract that this code was generated from, and validates against its active version"
-            warn(f"{text}; register the contract, or generate the code again", queue=self.queue.name)
+            warn_of_contract(self.queue.name)
         again: list[Receipt] = []
         pause = 0.0
         if self.batch.refusals < OVERLOADED_RETRIES_MAX and not self.batch.atomic:

@@ -15,7 +15,7 @@ from weakref import WeakKeyDictionary
 
 from .event_loop import running_loop
 
-__all__ = ["flush", "log", "printable", "warn"]
+__all__ = ["flush", "log", "printable", "warn", "warn_of_contract"]
 
 FOLD_INTERVAL = 10.0
 """For so many seconds the repeats of a line are only counted."""
@@ -55,6 +55,12 @@ def warn(text: str, *, queue: str = "", error: BaseException | None = None, extr
         table[key] = _Repeats(line)
         loop.call_later(FOLD_INTERVAL, _end_interval, table, key)
     log.warning("%s", line, exc_info=error, extra=extra)
+
+
+def warn_of_contract(queue: str) -> None:
+    """The broker does not know the contract of a publisher, a consumer or a responder."""
+    text = "the broker does not know the contract that this code was generated from, and validates against its active version"
+    warn(f"{text}; register the contract, or generate the code again", queue=queue)
 
 
 def flush() -> None:

@@ -46,6 +46,11 @@ class Receiver(Protocol):
     was_open: bool
     """The broker has agreed once."""
 
+    @property
+    def queue(self) -> str:
+        """The queue that it consumes or serves."""
+        ...
+
     def consume(self) -> Consume:
         """What opens it; a reader that keeps its own position goes on there."""
         ...

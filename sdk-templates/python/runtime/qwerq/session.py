@@ -21,7 +21,7 @@ from .frame import Frame, encode_frame
 from .lease import ACK, Leases, Note
 from .publish_batch import BATCH_BYTES_MAX, Batch, PublishQueue
 from .publish_sent import SentPublish, in_time, put_back, resolve_all
-from .report import warn
+from .report import warn, warn_of_contract
 from .request import Receiver, Request, Sent, Work, expect
 from .responder import give_back
 from .shutdown import within
@@ -582,7 +582,10 @@ class _SentConsume:
 
     def answered(self, session: Session, frame: Frame) -> None:
         expect(frame, opcode.CONSUME_ACK)
-        self._receiver.opened(decode(ConsumeAck, frame.payload))
+        ack = decode(ConsumeAck, frame.payload)
+        if ack.contract_unknown:
+            warn_of_contract(self._receiver.queue)
+        self._receiver.opened(ack)
 
     def refused(self, session: Session, error: QwerqError) -> None:
         """One that was open tries again what the broker cannot do just now; else it ends with what the broker says."""

@@ -166,6 +166,7 @@ class ConsumeAck:
     group: str = ""
     group_existed: bool = False
     visibility_timeout_ms: int = 0
+    contract_unknown: bool = False
 
 
 @dataclass

@@ -69,6 +69,8 @@ def test_a_slow_publish_and_an_unknown_contract_are_logged(
         {"expect": "PUBLISH"},
         {"told": "go"},
         {"answer": "PUBLISH_ACK", "with": {"contract_unknown": True}},
+        {"expect": "CONSUME"},
+        {"answer": "CONSUME_ACK", "with": {"contract_unknown": True}},
     ]
 
     async def main(address: Any) -> None:
@@ -77,10 +79,12 @@ def test_a_slow_publish_and_an_unknown_contract_are_logged(
             await until("the wait is logged", lambda: f"s for a broker: {address} does not answer" in caplog.text)
             print("go", file=address.process.stdin, flush=True)
             await receipt
+            await client.queue("orders").consume().ready()
 
     with playing_broker(tmp_path, steps) as address:
         run(main(address))
     assert "queue notes: the broker does not know the contract" in caplog.text
+    assert "queue orders: the broker does not know the contract" in caplog.text
 
 
 def test_a_blocked_event_loop_and_the_lease_that_it_costs_are_logged(run: Run, caplog: pytest.LogCaptureFixture) -> None:

@@ -59,6 +59,19 @@ impl Log {
         }
     }
 
+    /// The handler of a call has failed.
+    pub(crate) fn call_failed(&self, queue: &str, reason: &str) {
+        if let Some(line) = self.unless_repeated(format_args!("a call of queue {queue} failed: {reason}"), FAILURES_MAX) {
+            self.write(&line, None);
+        }
+    }
+
+    pub(crate) fn contract_unknown(&self, queue: &str) {
+        self.warn(format_args!(
+            "the broker does not know the contract of queue {queue} that this program was built with; register it, or run `qwer-q gen`"
+        ));
+    }
+
     /// Writes the counts that are due, and forgets the lines that were not repeated.
     pub(crate) fn flush(&self) {
         self.flush_older_than(FOLD);

@@ -100,6 +100,11 @@ async fn a_slow_answer_to_a_publish_and_an_unknown_contract_are_logged() {
     peer.send(Opcode::PublishAck, id, &wire::PublishAck { contract_unknown: true, ..publish_ack(vec![stored(1)]) }).await;
     receipt.await.unwrap();
     assert_eq!(lines("does not know the contract of queue orders").len(), 1);
+    let _invoices = tokio::join!(client.consume("invoices", ConsumeOptions::new()), async {
+        let (id, wire::Consume { subscription, .. }) = peer.expect(Opcode::Consume).await;
+        peer.send(Opcode::ConsumeAck, id, &wire::ConsumeAck { subscription, contract_unknown: true, ..Default::default() }).await;
+    });
+    assert_eq!(lines("does not know the contract of queue invoices").len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

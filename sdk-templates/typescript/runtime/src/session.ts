@@ -588,10 +588,15 @@ export class Session {
       case "request":
         expect(frame, what.request.expect);
         return what.request.resolve({ payload: frame.payload, leases: this.leases });
-      case "consume":
+      case "consume": {
         expect(frame, Opcode.ConsumeAck);
+        const ack = decode(ConsumeAckSchema, frame);
+        if (ack.contractUnknown) {
+          this.#warnOfContract(what.receiver.queue);
+        }
         what.receiver.wasOpen = true;
-        return what.receiver.opened(decode(ConsumeAckSchema, frame));
+        return what.receiver.opened(ack);
+      }
       case "unsubscribe":
         expect(frame, Opcode.SubscriptionEnded);
         return this.#unsubscribed(what);
@@ -625,6 +630,11 @@ export class Session {
     }
   }
 
+  #warnOfContract(queue: string): void {
+    const why = "it checks messages against the active version. Register the contract, or run `qwer-q gen` again.";
+    this.#work.log.warn("the broker does not know the contract of this program", { queue, why });
+  }
+
   #onPublishAck(batcher: Batcher, batch: Batch, results: ReturnType<typeof decodePublishAck>): void {
     const { entries } = batch;
     if (results.length !== entries.length) {
@@ -640,8 +650,7 @@ export class Session {
       return this.#depose(deposed);
     }
     if (results.some((result) => !(result instanceof Error) && result.contractUnknown)) {
-      const why = "it checks messages against the active version. Register the contract, or run `qwer-q gen` again.";
-      this.#work.log.warn("the broker does not know the contract of this program", { queue: batcher.queue, why });
+      this.#warnOfContract(batcher.queue);
     }
     const again = batch.refused < OVERLOADED_RETRIES_MAX && !batch.atomic;
     const overloaded: number[] = [];

@@ -15,7 +15,7 @@ import { Log } from "../src/log.js";
 import * as Opcode from "../src/opcode.js";
 import { TestBroker } from "../src/testing.js";
 import { PublishAckSchema } from "../src/wire_broker_pb.js";
-import { PublishSchema, RecallSchema, SettleSchema } from "../src/wire_pb.js";
+import { ConsumeAckSchema, ConsumeSchema, PublishSchema, RecallSchema, SettleSchema } from "../src/wire_pb.js";
 import { Worker } from "../src/worker.js";
 import { block } from "./support/block.js";
 import { Mailbox, ScriptedBroker } from "./support/broker.js";
@@ -220,6 +220,15 @@ test("a_client_says_why_a_publish_waits_and_that_its_contract_is_unknown", async
   await logger.until("a publish has waited 5 s");
   peer.send(Opcode.PublishAck, PublishAckSchema, { results: [{ id: new Uint8Array(16) }], contractUnknown: true }, id);
   await Promise.all([published, logger.until("does not know the contract")]);
+});
+
+test("a_consumer_says_that_its_contract_is_unknown", async (t) => {
+  const logger = new Lines();
+  const { client, peer } = await scene(t, { logger });
+  client.consume("orders");
+  const { id, message } = await peer.expect(Opcode.Consume, ConsumeSchema);
+  peer.send(Opcode.ConsumeAck, ConsumeAckSchema, { subscription: message.subscription, group: "default", contractUnknown: true }, id);
+  assert.match(await logger.until("does not know the contract"), /queue orders/);
 });
 
 test("tls_names_the_server_and_a_client_says_why_it_cannot_connect", async (t) => {

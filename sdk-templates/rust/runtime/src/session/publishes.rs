@@ -70,10 +70,7 @@ impl Session {
             return Err(Error::protocol(format_args!("PUBLISH_ACK has {got} results for {wanted} messages")));
         }
         if ack.contract_unknown {
-            self.shared.log.warn(format_args!(
-                "the broker does not know the contract of queue {} that this program was built with; register it, or run `qwer-q gen`",
-                publish_queue.queue
-            ));
+            self.shared.log.contract_unknown(&publish_queue.queue);
         }
         let deposed = ack.results.iter().filter_map(|result| result.as_ref().err()).find(|error| is_not_leader(error));
         if let Some(error) = deposed {

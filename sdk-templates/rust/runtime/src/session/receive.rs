@@ -74,10 +74,7 @@ impl Session {
                 Ok(())
             }
             What::Consume(number) => {
-                let ack: wire::ConsumeAck = decode(expect(frame, Opcode::ConsumeAck)?)?;
-                if let Some(reply) = self.resumable.open.get_mut(&number).and_then(|opened| opened.reply.take()) {
-                    let _ = reply.send(Ok(ack));
-                }
+                self.on_consume_ack(number, decode(expect(frame, Opcode::ConsumeAck)?)?);
                 Ok(())
             }
             What::Unsubscribe(number, reply) => {

@@ -37,6 +37,16 @@ impl Session {
         self.remember(id, What::Consume(number));
     }
 
+    pub(super) fn on_consume_ack(&mut self, number: u32, ack: wire::ConsumeAck) {
+        let Some(opened) = self.resumable.open.get_mut(&number) else { return };
+        if ack.contract_unknown {
+            self.shared.log.contract_unknown(opened.open.buffer.queue());
+        }
+        if let Some(reply) = opened.reply.take() {
+            let _ = reply.send(Ok(ack));
+        }
+    }
+
     /// A caller is told; a subscription that was open before tries again what the broker cannot do just now, and else ends.
     pub(super) fn on_consume_refused(&mut self, number: u32, error: Error, now: Instant) {
         let Some(opened) = self.resumable.open.get_mut(&number) else {
