@@ -23,6 +23,10 @@ const PREFETCH_DEFAULT: u32 = 32;
 /// The most that a broker grants.
 pub(crate) const PREFETCH_MAX: u32 = 65_536;
 
+/// So many messages wait until the settlements before them are written, at the start of a subscription and from a redelivered message on. One
+/// of them may be what crashed the process, and the broker counts an attempt only for the oldest message that a crash leaves.
+const SUSPECTS: u32 = 32;
+
 /// How to consume.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConsumeOptions {
@@ -173,6 +177,8 @@ pub struct Subscription {
     group_existed: bool,
     ready: VecDeque<Delivery>,
     credit: Credit,
+    /// How many of the next messages are suspects; see [`SUSPECTS`].
+    suspects: u32,
     /// A wait for the socket that was cancelled; the next call goes on with it.
     written: Option<oneshot::Receiver<()>>,
     /// Unsubscribed, or ended by the broker.
@@ -194,6 +200,7 @@ impl Subscription {
             group_existed: false,
             ready: VecDeque::new(),
             credit: Credit::new(options.prefetch_or_default(), options.prefetch_bytes),
+            suspects: SUSPECTS,
             written: None,
             over: false,
         };
@@ -253,11 +260,15 @@ impl Subscription {
 
     /// The same, if there is a message that need not wait for anything.
     pub(crate) fn try_next_waiting(&mut self) -> Option<Delivery> {
-        (self.ready.front()?.attempt <= 1).then(|| self.pop_now())
+        (!self.is_suspect(self.ready.front()?)).then(|| self.pop_now())
+    }
+
+    fn is_suspect(&self, delivery: &Delivery) -> bool {
+        delivery.attempt > 1 || (self.suspects > 0 && delivery.lease_id().is_some())
     }
 
     async fn pop(&mut self) -> Delivery {
-        if self.ready.front().is_some_and(|delivery| delivery.attempt > 1) {
+        if self.ready.front().is_some_and(|delivery| self.is_suspect(delivery)) {
             self.settlements_written().await;
         }
         self.pop_now()
@@ -265,12 +276,13 @@ impl Subscription {
 
     fn pop_now(&mut self) -> Delivery {
         let delivery = self.ready.pop_front().expect("the caller has refilled");
+        self.suspects = if delivery.attempt > 1 { SUSPECTS } else { self.suspects.saturating_sub(1) };
         self.credit.take(&delivery);
         self.replenish(false);
         delivery
     }
 
-    /// A redelivered message may be one that crashes the process. What was settled before it must not be lost with it.
+    /// The next message may crash the process. What was settled before it must not be lost with it.
     async fn settlements_written(&mut self) {
         let _ = self.written.get_or_insert_with(|| turn::ask(self.client.shared(), true)).await;
         self.written = None;

@@ -36,8 +36,14 @@ async fn settled(peer: &mut Peer, opcode: Opcode) -> wire::Settle {
 
 /// The client runs on this thread alone, so an acknowledgement has a frame of its own only if it left before the next handler.
 async fn each_is_acknowledged_alone(peer: &mut Peer, subscription: u32) {
-    peer.deliver(subscription, 1..=4).await;
-    for seq in 1..=4 {
+    // The first 32 wait for the socket anyway.
+    peer.deliver(subscription, 1..=32).await;
+    let mut acknowledged = 0;
+    while acknowledged < 32 {
+        acknowledged += settled(peer, Opcode::Ack).await.lease_ids.len();
+    }
+    peer.deliver(subscription, 33..=36).await;
+    for seq in 33..=36 {
         assert_eq!(seqs(&settled(peer, Opcode::Ack).await), [seq]);
     }
 }
@@ -69,19 +75,35 @@ async fn acks_leave_between_the_rounds_of_a_loop_that_blocks() {
     each_is_acknowledged_alone(&mut peer, number).await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_redelivered_message_waits_until_the_socket_has_taken_the_ack_before_it() {
-    let (dial, broker) = crate::support::broker_with(256);
+/// Of messages with these attempts, whether the last one waits until the socket has taken the ack of the one before it.
+async fn waits_for_the_socket(attempts: &[u32]) -> bool {
+    let (dial, broker) = crate::support::broker_with(16 * 1024);
     let (client, mut peer, _broker) = connect(Client::builder("test").dial(dial), broker).await;
     let (orders, consume) = tokio::join!(client.consume("orders", ConsumeOptions::new()), peer.consume_ack());
-    let (mut orders, messages) = (orders.unwrap(), vec![delivered(1), wire::Delivered { attempt: 2, ..delivered(2) }]);
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: consume.subscription, messages }).await;
-    let _fills_the_socket = client.publisher("copies").submit(message(&"x".repeat(1024))).await.unwrap();
+    let (mut orders, messages) =
+        (orders.unwrap(), (1..).zip(attempts).map(|(seq, &attempt)| wire::Delivered { attempt, ..delivered(seq) }));
+    peer.send(Opcode::Message, None, &wire::Deliver { subscription: consume.subscription, messages: messages.collect() }).await;
+    let _fills_the_socket = client.publisher("copies").submit(message(&"x".repeat(32 * 1024))).await.unwrap();
     crate::support::settle_down().await;
-    orders.next().await.unwrap().unwrap().ack().unwrap();
-    assert!(tokio::time::timeout(Duration::from_secs(1), orders.next()).await.is_err());
-    peer.publish().await;
-    assert_eq!(orders.next().await.unwrap().unwrap().seq, 2);
+    let mut taken = Vec::new();
+    while taken.len() < attempts.len() - 1 {
+        taken.push(orders.next().await.unwrap().unwrap());
+    }
+    taken.pop().unwrap().ack().unwrap();
+    let waits = tokio::time::timeout(Duration::from_secs(1), orders.next()).await.is_err();
+    if waits {
+        peer.publish().await;
+        orders.next().await.unwrap().unwrap().ack().unwrap();
+    }
+    waits
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_may_have_crashed_the_process_waits_until_the_socket_has_taken_the_ack_before_it() {
+    assert!(waits_for_the_socket(&[1; 32]).await, "the first messages");
+    assert!(!waits_for_the_socket(&[1; 33]).await, "later messages");
+    assert!(waits_for_the_socket(&[&[1; 40][..], &[2]].concat()).await, "a redelivered message");
+    assert!(waits_for_the_socket(&[&[1; 40][..], &[2, 1, 1]].concat()).await, "the messages behind it");
 }
 
 #[qwerq::consumer("orders", timeout = "50ms")]

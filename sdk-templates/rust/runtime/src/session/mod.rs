@@ -71,6 +71,8 @@ pub(crate) struct Session {
     /// Bytes ever put into `out`, and bytes ever taken from it.
     queued: u64,
     written: u64,
+    /// Where the last settlement ends among these bytes.
+    settled: u64,
     sent: HashMap<u32, Sent>,
     /// PUBLISH frames in `sent`, and their bytes.
     publishing: usize,
@@ -146,6 +148,7 @@ impl Session {
             out: BytesMut::with_capacity(64 * 1024),
             queued: 0,
             written: 0,
+            settled: 0,
             sent: HashMap::new(),
             publishing: 0,
             publishing_bytes: 0,
@@ -220,7 +223,7 @@ impl Session {
         self.finish_work();
         self.say_notes();
         for (end, _) in &mut self.turns {
-            end.get_or_insert(self.queued);
+            end.get_or_insert(self.settled);
         }
         self.send_requests();
         self.publish_waiting();
@@ -302,6 +305,9 @@ impl Session {
         let before = self.out.len();
         note.encode(&mut self.out, id);
         self.queued += (self.out.len() - before) as u64;
+        if matches!(note.say, Say::Settle(_)) {
+            self.settled = self.queued;
+        }
         if id.is_some() {
             (self.unconfirmed, self.unconfirmed_ack) = (false, false);
         } else {
