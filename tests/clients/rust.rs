@@ -38,6 +38,30 @@ fn stream() -> QueueOptions {
 }
 
 #[tokio::test]
+async fn messages_that_wait_behind_a_long_one_go_to_an_idle_consumer() {
+    let broker = Broker::start(&[]);
+    let (busy, idle) = (connect(&broker).await, connect(&broker).await);
+    publish(&busy, "q", 4).await;
+    // The client renews them every 3 s, and the broker then recalls half of what waits, or the rest.
+    let mut held = busy.consume("q", ConsumeOptions::new().visibility_timeout(Duration::from_secs(18))).await.expect("a queue to consume");
+    let long = next(&mut held).await;
+    let mut moved = idle.consume("q", ConsumeOptions::new()).await.expect("a queue to consume");
+    let mut texts = Vec::new();
+    for _ in 0..3 {
+        let delivery = next(&mut moved).await;
+        assert_eq!(delivery.attempt, 1);
+        texts.push(text(&delivery).to_owned());
+        delivery.ack_confirmed().await.expect("the lease is good");
+    }
+    texts.sort();
+    assert_eq!(texts, ["m1", "m2", "m3"]);
+    long.ack_confirmed().await.expect("a message that has begun is not recalled");
+    drop(moved);
+    publish(&idle, "q", 1).await;
+    assert_eq!(text(&next(&mut held).await), "m0", "the busy consumer gets the new message, and none that it gave back");
+}
+
+#[tokio::test]
 async fn every_way_to_settle_does_what_it_says() {
     awaited("the next answer comes", async {
         let broker = Broker::start(&[]);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, FRAME_OVERHEAD_BYTES, Opcode, wire};
 use tokio::time::Instant;
 
 use crate::client::Client;
@@ -270,7 +270,8 @@ impl Call {
     /// Replies.
     ///
     /// # Errors
-    /// [`Error::Closed`]. A reply that comes too late is discarded by the broker.
+    /// [`Error::Closed`]; `message-too-large` if no frame can carry the reply, and the caller gets that error too.
+    /// A reply that comes too late is discarded by the broker.
     pub fn reply(self, reply: Message) -> Result<(), Error> {
         let response =
             wire::CallResponse { payload: reply.payload, headers: reply.options.headers.into_wire(), ..wire::CallResponse::default() };
@@ -303,7 +304,16 @@ impl Call {
         let response = wire::CallResponse { call_id: std::mem::take(&mut self.call_id), ..response };
         let shared = self.client.upgrade().ok_or(Error::Closed)?;
         shared.calls_held.fetch_sub(1, Ordering::Relaxed);
-        shared.post(Opcode::CallResponse, response.encode_to_vec())
+        let (bytes, room) = (response.encoded_len(), shared.frame_room());
+        if bytes + 4 <= room + FRAME_OVERHEAD_BYTES as usize {
+            return shared.post(Opcode::CallResponse, response.encode_to_vec());
+        }
+        // The broker would close the connection, and end all other calls and leases with it.
+        let text = format!("the reply has {bytes} bytes, and one frame carries {room}; reply with less");
+        let refusal =
+            wire::CallResponse { call_id: response.call_id, error: Some(ErrorCode::MessageTooLarge.with(&*text)), ..Default::default() };
+        shared.post(Opcode::CallResponse, refusal.encode_to_vec())?;
+        Err(Error::local(ErrorCode::MessageTooLarge, text))
     }
 }
 

@@ -11,17 +11,18 @@ use bytes::Bytes;
 use qwerq_proto::ErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tracing::error;
 
 use crate::app::stop::Stop;
 use crate::call::{Call, CallInfo, Responder, ServeOptions};
 use crate::contract::ContractInfo;
 use crate::error::Error;
+use crate::log::Log;
 use crate::message::Message;
 use crate::shared::Shared;
 use crate::status::Status;
 use crate::turn;
 use crate::worker::attempt::caught;
+use crate::worker::handlers::STUCK_AFTER;
 use crate::worker::running::finish;
 
 /// How long a responder that stops waits for calls that are on their way to it.
@@ -87,13 +88,19 @@ impl Method {
         ServeOptions { contract: self.contract.known_fingerprint(), ..options }
     }
 
-    /// Answers one request; a panic is the responder's fault.
-    pub(crate) async fn answer(&self, payload: Bytes, info: CallInfo) -> Result<Bytes, Status> {
-        let answering = async { (self.handler)(payload, info).await };
-        caught(answering).await.unwrap_or_else(|panic| {
-            error!(queue = self.contract.queue, panic, "the handler of a call panicked");
-            Err(Status::new(ErrorCode::Internal, "the handler panicked"))
-        })
+    /// Answers one request. A panic and an `internal` error are the responder's fault, so they are logged.
+    pub(crate) async fn answer(&self, payload: Bytes, info: CallInfo, log: &Log) -> Result<Bytes, Status> {
+        match caught(async { (self.handler)(payload, info).await }).await {
+            Ok(Err(status)) if status.code == ErrorCode::Internal => {
+                log.call_failed(self.queue(), &status.message);
+                Err(status)
+            }
+            Ok(answered) => answered,
+            Err(panic) => {
+                log.call_failed(self.queue(), &format!("the handler panicked: {panic}"));
+                Err(Status::new(ErrorCode::Internal, "the handler panicked"))
+            }
+        }
     }
 }
 
@@ -148,8 +155,25 @@ pub(crate) async fn take_calls(
 /// Answers one call. Its caller may have gone, or the connection; then nobody waits for what became of it.
 async fn answer(method: Method, call: Call, shared: Arc<Shared>, at_once: usize) {
     turn::before_handler(&shared, u32::try_from(at_once).unwrap_or(u32::MAX)).await;
-    let _ = match method.answer(call.payload.clone(), call.info()).await {
+    let queue = method.queue();
+    let answered = {
+        let mut answering = pin!(method.answer(call.payload.clone(), call.info(), &shared.log));
+        match tokio::time::timeout_at(call.deadline + STUCK_AFTER, &mut answering).await {
+            Ok(answered) => answered,
+            Err(_) => {
+                // It keeps its place, so the responder takes fewer calls from now on.
+                shared
+                    .log
+                    .warn(format_args!("a handler of queue {queue} is stuck: it still runs {STUCK_AFTER:?} after its call has ended"));
+                answering.await
+            }
+        }
+    };
+    let sent = match answered {
         Ok(reply) => call.reply(Message::new(reply)),
         Err(status) => call.fail(status.code, status.message),
     };
+    if let Err(error @ Error::Refused(_)) = sent {
+        shared.log.call_failed(queue, &error.to_string());
+    }
 }

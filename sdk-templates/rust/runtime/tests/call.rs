@@ -8,7 +8,7 @@ use crate::support::{Peer, bytes_of, connected, message, settle_down};
 use qwerq::proto::{ErrorCode, Opcode, wire};
 use qwerq::{CallContract, Client, Contract, Responder, ServeOptions};
 
-struct Quote;
+pub(crate) struct Quote;
 
 impl Contract for Quote {
     const QUEUE: &'static str = "pricing.quote";

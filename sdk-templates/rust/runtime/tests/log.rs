@@ -6,10 +6,11 @@ use std::future::pending;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::call::Quote;
 use crate::support::log::{LINES, NO_SUBSCRIBER};
-use crate::support::{broker, connect, connected, hello_ack, message, publish_ack, stored};
-use qwerq::proto::{Opcode, wire};
-use qwerq::{App, Client, ConsumeOptions, Ctx, HandlerFuture, Hooks, Next, Raw};
+use crate::support::{broker, bytes_of, connect, connected, hello_ack, message, publish_ack, stored};
+use qwerq::proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, wire};
+use qwerq::{App, Client, ConsumeOptions, Ctx, HandlerFuture, Hooks, Next, Raw, ServeOptions, Status};
 
 /// The lines of this test that have that text.
 fn lines(text: &str) -> Vec<String> {
@@ -64,6 +65,37 @@ async fn a_handler_that_outlives_its_cancellation_is_logged_once_as_stuck() {
     for (seconds, count) in [(5, 0), (2, 1), (10, 1)] {
         tokio::time::sleep(Duration::from_secs(seconds)).await;
         assert_eq!(lines("of queue orders is stuck with message").len(), count);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_responder_logs_handlers_that_fail_panic_hang_or_reply_with_too_much() {
+    let (client, mut peer, _broker) = connected().await;
+    let handler = async |request: wire::Header, _: qwerq::CallInfo| match request.name.as_str() {
+        "fail" => Err(Status::new(ErrorCode::Internal, "no database")),
+        "panic" => panic!("as scripted"),
+        "hang" => pending().await,
+        _ => Ok(wire::GoAway { reason: "x".repeat(MAX_FRAME_BYTES as usize), leader: String::new() }),
+    };
+    tokio::spawn(async move { client.service::<Quote>().serve_until(pending(), ServeOptions::default(), handler).await });
+    let subscription = peer.consume_ack().await.subscription;
+    let call = |name: &str| {
+        let payload = bytes_of(&wire::Header { name: name.into(), value: String::new() });
+        wire::Call { subscription, timeout_ms: 1_000, payload, ..Default::default() }
+    };
+    for (name, code, line) in [
+        ("much", ErrorCode::MessageTooLarge, "the reply has"),
+        ("fail", ErrorCode::Internal, "failed: no database"),
+        ("panic", ErrorCode::Internal, "failed: the handler panicked: as scripted"),
+    ] {
+        peer.send(Opcode::Call, None, &call(name)).await;
+        let (_, response) = peer.expect::<wire::CallResponse>(Opcode::CallResponse).await;
+        assert_eq!((response.error.unwrap().known_code(), lines(line).len()), (Some(code), 1), "{name}");
+    }
+    peer.send(Opcode::Call, None, &call("hang")).await;
+    for (seconds, count) in [(5, 0), (2, 1)] {
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        assert_eq!(lines("a handler of queue pricing.quote is stuck").len(), count);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::call::{CallInfo, TIMEOUT_DEFAULT};
+use crate::log::Log;
 use crate::message::Headers;
 use crate::serving::{Method, Serve};
 use crate::status::Status;
@@ -51,7 +52,7 @@ impl TestService {
             panic!("the service has no method on {queue}; it serves {}", queues.join(", "));
         };
         let info = CallInfo { headers: self.headers.clone(), schema_version: 0, deadline: tokio::time::Instant::now() + self.timeout };
-        let reply = method.answer(request.encode_to_vec().into(), info).await?;
+        let reply = method.answer(request.encode_to_vec().into(), info, &Log::new(false)).await?;
         match Rep::decode(reply) {
             Ok(reply) => Ok(reply),
             Err(error) => panic!("the reply of {queue} is not what the test takes it for: {error}"),

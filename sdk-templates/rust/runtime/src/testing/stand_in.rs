@@ -16,6 +16,7 @@ use crate::call::CallInfo;
 use crate::client::Client;
 use crate::dial::Dial;
 use crate::id::MessageId;
+use crate::log::Log;
 use crate::message::{Headers, Message, PublishOptions};
 use crate::serving::{Method, Serve};
 use crate::unpoisoned::Unpoisoned;
@@ -192,7 +193,7 @@ impl Connection {
             deadline: tokio::time::Instant::now() + Duration::from_millis(call.timeout_ms),
         };
         tokio::spawn(async move {
-            let response = match method.answer(call.payload, info).await {
+            let response = match method.answer(call.payload, info, &Log::new(false)).await {
                 Ok(payload) => wire::CallResponse { payload, ..wire::CallResponse::default() },
                 Err(status) => wire::CallResponse { error: Some(status.code.with(status.message)), ..wire::CallResponse::default() },
             };

@@ -17,7 +17,7 @@ use crate::worker::ctx::Ctx;
 use crate::worker::{Worker, attempt};
 
 /// A handler that still runs so long after its cancellation is stuck.
-const STUCK_AFTER: Duration = Duration::from_secs(5);
+pub(crate) const STUCK_AFTER: Duration = Duration::from_secs(5);
 
 /// When to look again at a handler that still waits for the connection's turn.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);

@@ -15,7 +15,7 @@ pub(crate) mod attempt;
 pub(crate) mod body;
 pub(crate) mod ctx;
 pub(crate) mod failure;
-mod handlers;
+pub(crate) mod handlers;
 pub(crate) mod handling;
 pub(crate) mod running;
 pub(crate) mod state;
