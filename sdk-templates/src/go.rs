@@ -323,6 +323,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("generation.go", include_str!("../go/runtime/generation.go")),
     ("goroutines.go", include_str!("../go/runtime/goroutines.go")),
     ("handle.go", include_str!("../go/runtime/handle.go")),
+    ("handler_context.go", include_str!("../go/runtime/handler_context.go")),
     ("hooks.go", include_str!("../go/runtime/hooks.go")),
     ("identity.go", include_str!("../go/runtime/identity.go")),
     ("lease.go", include_str!("../go/runtime/lease.go")),

@@ -3,17 +3,14 @@
 package qwerq
 
 import (
-	"context"
 	"errors"
 	"sync"
 )
 
 type goroutines struct {
-	// The contexts of the places come from it.
-	ctx  context.Context
 	take func() ([]*Delivery, error)
-	// Reports whether the goroutine still has its place.
-	work func(*place, []*Delivery) bool
+	// Reports whether the goroutine still has its place. leave gives the place to a new goroutine.
+	work func(deliveries []*Delivery, leave func()) bool
 
 	all sync.WaitGroup
 	mu  sync.Mutex
@@ -22,14 +19,6 @@ type goroutines struct {
 	// How many wait for messages.
 	waiting uint32
 	ended   error
-}
-
-// place is that of one goroutine. Its handlers share a context, which costs a message nothing. A place whose context has ended gets no further message.
-type place struct {
-	ctx  context.Context
-	stop context.CancelCauseFunc
-	// Gives the place to a new goroutine.
-	leave func()
 }
 
 // run begins at most so many, and returns when taking has failed in all of them: with an error that is not ErrEnded, if there was one.
@@ -48,13 +37,11 @@ func (g *goroutines) begin() {
 	g.waiting++
 	g.all.Add(1)
 	go func() {
-		p := &place{leave: sync.OnceFunc(g.replace)}
-		p.ctx, p.stop = context.WithCancelCause(g.ctx)
+		leave := sync.OnceFunc(g.replace)
 		atWork := false
 		defer func() {
 			if atWork {
-				p.stop(nil)
-				p.leave()
+				leave()
 			} else {
 				g.all.Done()
 			}
@@ -65,7 +52,7 @@ func (g *goroutines) begin() {
 				return
 			}
 			atWork = true
-			if !g.work(p, deliveries) {
+			if !g.work(deliveries, leave) {
 				return
 			}
 			atWork = false

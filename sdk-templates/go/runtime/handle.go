@@ -50,13 +50,12 @@ func (h *handling) run(ctx context.Context, s *Subscription) error {
 	graceful, cancel := s.client.handling(ctx)
 	defer cancel()
 	workers := goroutines{
-		ctx: graceful,
 		take: func() ([]*Delivery, error) {
 			s.awaitRoom()
 			return h.take(ctx, s)
 		},
-		work: func(p *place, deliveries []*Delivery) bool {
-			return h.settle(ctx, graceful, &run{subscription: s, place: p, deliveries: deliveries, stop: p.stop})
+		work: func(deliveries []*Delivery, leave func()) bool {
+			return h.settle(ctx, graceful, &run{subscription: s, deliveries: deliveries, leave: leave})
 		},
 	}
 	return workers.run(s.options.concurrency)
@@ -78,11 +77,14 @@ func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 		}
 		s.client.work.end()
 	}()
-	own := r.place.ctx
+	var own context.Context
 	if s.options.timeout > 0 {
 		var done func()
 		own, done = r.limit(graceful, s.options.timeout)
 		defer done()
+	} else {
+		unlimited := &handlerContext{all: graceful}
+		own, r.stop = unlimited, unlimited.cancel
 	}
 	for _, d := range r.deliveries {
 		if d.lease != nil {

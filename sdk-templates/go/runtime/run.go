@@ -25,8 +25,9 @@ func Timeout(limit time.Duration) ConsumeOption { return func(o *consumeOptions)
 
 type run struct {
 	subscription *Subscription
-	place        *place
 	deliveries   []*Delivery
+	// Gives the place of the handler's goroutine to a new one.
+	leave func()
 	// Ends the handler's context.
 	stop context.CancelCauseFunc
 	// The handler has returned or is cancelled: whichever came first settles the messages.
@@ -77,7 +78,7 @@ func (r *run) cancel(reason error) {
 		why := fmt.Sprintf("%d cancelled handlers still run", abandoned)
 		s.client.log.say(line{event: "no message is taken until a stuck handler returns", queue: s.queue, why: why, isError: true})
 	}
-	r.place.leave()
+	r.leave()
 	s.client.work.end()
 }
 

@@ -160,6 +160,73 @@ func TestAHandlerIsCancelledAfterMaxLeaseAndTheNextOneIsNot(t *testing.T) {
 	}
 }
 
+func TestWorkThatKeepsItsContextOutlivesALaterHandlerAndEndsWithTheWorker(t *testing.T) {
+	c, p := newScripted(t).dial(WithLogger(slog.New(slog.DiscardHandler)), WithMaxLease(0))
+	kept := make(chan context.Context, 2)
+	stop := runs(t, &Worker{Handlers: []Handler{c.Handler("orders", func(ctx context.Context, d *Delivery) error {
+		if d.Seq == 1 {
+			child, cancel := context.WithCancel(ctx)
+			t.Cleanup(cancel)
+			kept <- child
+		} else if d.Seq == 2 {
+			kept <- ctx
+		} else {
+			go d.Extend(ctx, 300*time.Millisecond)
+			<-ctx.Done()
+		}
+		return nil
+	})}})
+	number := p.opens("billing").Subscription
+	for n := range byte(2) {
+		p.deliver(number, 600_000, n+1)
+		p.settles(opAck, n+1)
+	}
+	p.deliver(number, 600_000, 3)
+	p.settles(opNack, 3)
+	p.deliver(number, 600_000, 2)
+	first, second := <-kept, <-kept
+	p.settles(opAck, 2)
+	runtime.GC()
+	if first.Err() != nil || second.Err() != nil {
+		t.Error(context.Cause(first), context.Cause(second))
+	}
+	if err := stop(); err != nil || second.Err() != context.Canceled {
+		t.Error(err, second.Err())
+	}
+	<-first.Done()
+}
+
+func TestContextsThatNobodyKeepsAreFreed(t *testing.T) {
+	const contexts = 20_000
+	all, cancel := context.WithCancel(ctx)
+	defer cancel()
+	objects := func() uint64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return stats.HeapObjects
+	}
+	before := objects()
+	for range contexts {
+		(&handlerContext{all: all}).Done()
+	}
+	for began := time.Now(); objects() > before+contexts; runtime.Gosched() {
+		if time.Since(began) > waitTimeout {
+			t.Fatalf("%d objects before, %d after", before, objects())
+		}
+	}
+}
+
+type withStack struct{ error }
+
+func (withStack) Format(to fmt.State, _ rune) { fmt.Fprint(to, "refused at billing.go:12") }
+
+func TestTheStackOfAnErrorIsLogged(t *testing.T) {
+	if l := failure(line{}, fmt.Errorf("order 1: %w", withStack{errors.New("refused")})); l.stack != "refused at billing.go:12" {
+		t.Error(l.stack)
+	}
+}
+
 // recording is a connection that knows which messages it has written about.
 type recording struct {
 	net.Conn

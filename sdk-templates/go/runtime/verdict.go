@@ -56,9 +56,18 @@ func failure(l line, err error) line {
 	case errors.As(err, new(*delayed)):
 		l.event = "a handler asks for a retry"
 	default:
-		l.event, l.isError = "a handler failed", true
+		l.event, l.stack, l.isError = "a handler failed", stackOf(err), true
 	}
 	return l
+}
+
+// stackOf is the stack of an error that has one. Packages such as pkg/errors print it for %+v.
+func stackOf(err error) string {
+	var detailed fmt.Formatter
+	if !errors.As(err, &detailed) {
+		return ""
+	}
+	return reasonOf(fmt.Sprintf("%+v", detailed))
 }
 
 // withType is the text of an error after the first type in its chain that says something: `net.OpError: dial tcp: connection refused`.
