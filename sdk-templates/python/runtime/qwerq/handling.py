@@ -117,6 +117,9 @@ class Handling:
         if cancelled := self._cut():
             # They may still need what the caller closes next.
             await asyncio.wait(cancelled, timeout=STUCK_AFTER)
+            if self._abandoned.running and self._timeout == inf:
+                text = "a cancelled handler is stuck, and the program cannot end before it returns. Give the handler a timeout"
+                warn(text, queue=self._subscription.queue)
         await self.wait()
 
     def halt(self) -> None:

@@ -17,6 +17,7 @@ from . import opcode
 from .codec import utf8
 from .durations import milliseconds
 from .errors import DisconnectedError, QwerqError, stale_lease
+from .report import warn
 from .shutdown import Running
 from .varint import write
 
@@ -35,6 +36,9 @@ LEASE_ID_BYTES = 24
 
 LAST_WORD = 0.25
 """A lease that is not renewed any more is settled up to so many seconds before its end, so that the broker still takes it."""
+
+OVERDUE_MIN = 2.0
+"""After fewer seconds without a renewal the client does not assume that a lease is lost, however short that is."""
 
 MAX_LEASE_OVER = "the lease ran out after max_lease"
 
@@ -300,8 +304,13 @@ class Leases:
             length = grant.length if lease.length is None else lease.length
             if grant.detached or length <= 0:
                 continue
-            if now < grant.renewed_until:
-                if now - (grant.at if lease.renewed_at is None else lease.renewed_at) >= length / RENEW_PART:
+            since = now - (grant.at if lease.renewed_at is None else lease.renewed_at)
+            if not lease.is_taken and since > max(length, OVERDUE_MIN):
+                # The broker delivers the message again, so this copy would be handled twice.
+                self.release([lease.id])
+                warn(f"a waiting message is delivered again: the client could not renew its lease of {length:g} s for {since:.1f} s")
+            elif now < grant.renewed_until:
+                if since >= length / RENEW_PART:
                     lease.renew(now, length)
                     self._write(Say(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(length), waiting=not lease.is_taken), lease.id)
                 self._expect_sweep(now + length / RENEW_PART)

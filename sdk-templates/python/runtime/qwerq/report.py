@@ -8,8 +8,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
+import sys
 import textwrap
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from weakref import WeakKeyDictionary
 
@@ -22,6 +24,10 @@ FOLD_INTERVAL = 10.0
 
 FOLDED_MAX = 256
 """So many different lines are told apart. Further ones count as repeats of one line."""
+
+STACK_LINE_MAX = 4096
+STACK_LINES_MAX = 400
+"""A stack quotes the text of its error, which can have any size. The log has so many lines of it, each with so many characters."""
 
 log = logging.getLogger("qwerq")
 
@@ -54,7 +60,7 @@ def warn(text: str, *, queue: str = "", error: BaseException | None = None, extr
             return
         table[key] = _Repeats(line)
         loop.call_later(FOLD_INTERVAL, _end_interval, table, key)
-    log.warning("%s", line, exc_info=error, extra=extra)
+    _write(line, error, extra)
 
 
 def warn_of_contract(queue: str) -> None:
@@ -75,6 +81,15 @@ def printable(text: str) -> str:
     return text if text.isprintable() else "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
 
 
+def _write(line: str, error: BaseException | None = None, extra: Mapping[str, object] | None = None) -> None:
+    """`logging` passes on the errors of filters and record factories. They must not end a worker or its timers."""
+    try:
+        log.warning("%s", line, exc_info=error, extra=extra)
+    except Exception as broken:
+        with suppress(Exception):
+            print(f"qwerq: {line} (the logger has failed: {broken!r})", file=sys.stderr)
+
+
 def _end_interval(table: dict[object, _Repeats], key: object) -> None:
     if table[key].count:
         _log_count(table[key])
@@ -85,7 +100,7 @@ def _end_interval(table: dict[object, _Repeats], key: object) -> None:
 
 def _log_count(repeats: _Repeats) -> None:
     if repeats.count:
-        log.warning("%d more like this: %s", repeats.count, repeats.last)
+        _write(f"{repeats.count} more like this: {repeats.last}")
         repeats.count = 0
 
 
@@ -93,7 +108,9 @@ def _indent_stack(record: logging.LogRecord) -> bool:
     """A stack quotes the text of its error, which may have several lines."""
     if record.exc_info and not record.exc_text:
         lines = logging.Formatter().formatException(record.exc_info).split("\n")
-        record.exc_text = textwrap.indent("\n".join(map(printable, lines)), "  ")
+        if len(lines) > STACK_LINES_MAX:
+            lines[STACK_LINES_MAX // 2 : -STACK_LINES_MAX // 2] = ["..."]
+        record.exc_text = textwrap.indent("\n".join(printable(line[:STACK_LINE_MAX]) for line in lines), "  ")
     return True
 
 

@@ -79,13 +79,17 @@ async def in_thread(threads: Threads | None, function: Callable[[Any], Any], arg
         result, error = await loop.run_in_executor(None, lambda: context.run(_result, function, argument))
     else:
         awaited: Future[Result] = loop.create_future()
-        # Unlike `awaited` it is not cancelled with the caller.
-        returned: Future[None] = loop.create_future()
+        has_returned = False
+        # For a caller that is cancelled before that.
+        returned: Future[None] | None = None
 
         def tell(outcome: Result) -> None:
-            returned.set_result(None)
+            nonlocal has_returned
+            has_returned = True
             if not awaited.done():
                 awaited.set_result(outcome)
+            elif returned is not None:
+                returned.set_result(None)
 
         def job() -> None:
             call_soon(loop, tell, (None, None) if awaited.cancelled() else context.run(_result, function, argument))
@@ -94,7 +98,8 @@ async def in_thread(threads: Threads | None, function: Callable[[Any], Any], arg
         try:
             result, error = await awaited
         except asyncio.CancelledError:
-            if not returned.done():
+            if not has_returned:
+                returned = loop.create_future()
                 threads.abandon(returned, argument)
             raise
     if error is None:

@@ -7,6 +7,7 @@ import contextvars
 import gc
 import signal
 import threading
+import time
 import weakref
 from collections.abc import Callable, Coroutine
 from pathlib import Path
@@ -17,7 +18,7 @@ from support import broker as playing_broker
 from support import script, until
 
 import qwerq
-from qwerq import abandoned, handling, testing
+from qwerq import abandoned, handling, lease, testing
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
@@ -165,6 +166,47 @@ def test_max_lease_ends_a_handler_whose_connection_was_lost(run: Run, tmp_path: 
 
     with playing_broker(tmp_path, steps) as address:
         run(main(address))
+
+
+def test_a_message_whose_lease_ran_out_behind_a_blocking_handler_does_not_begin(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(lease, "OVERDUE_MIN", 0)
+    messages = [{"payload": "blocks", "lease_ms": 600_000}, {"payload": "late", "lease_ms": 20}, {"payload": "good", "lease_ms": 600_000}]
+    steps = [*CONSUMING, {"deliver": messages}, {"settles": {"blocks": "acked", "late": "released", "good": "acked"}}]
+    begun: list[bytes] = []
+
+    async def handler(message: qwerq.Message[bytes]) -> None:
+        begun.append(message.body)
+        time.sleep(0.03)  # noqa: ASYNC251
+
+    async def main(address: str) -> None:
+        async with qwerq.connect(address) as client:
+            client.queue("notes").handle(handler)
+            await until("the last message begins", lambda: b"good" in begun)
+
+    with playing_broker(tmp_path, steps) as address:
+        run(main(address))
+    assert begun == [b"blocks", b"good"]
+
+
+def test_a_worker_that_stops_says_which_handler_keeps_the_program_alive(run: Run, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    begun, free = threading.Event(), threading.Event()
+
+    def handler(_: qwerq.Message[bytes]) -> None:
+        begun.set()
+        free.wait()
+
+    async def main(address: str) -> None:
+        async with qwerq.connect(address, grace=0) as client:
+            running = client.queue("notes").handle(handler)
+            await until("the handler begins", begun.is_set)
+            await running.stop()
+
+    try:
+        with playing_broker(tmp_path, [*CONSUMING, {"deliver": [{"payload": "a"}]}, {"settles": {"a": "nacked"}}]) as address:
+            run(main(address))
+    finally:
+        free.set()
+    assert "queue notes: a cancelled handler is stuck, and the program cannot end" in caplog.text
 
 
 def test_a_call_whose_handler_panics_is_answered(run: Run, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

@@ -104,3 +104,35 @@ def test_a_blocked_event_loop_and_the_lease_that_it_costs_are_logged(run: Run, c
     run(main())
     assert "the event loop was blocked, and no heartbeat left" in caplog.text
     assert "delivered again: its lease was lost with the connection: the broker closed the connection" in caplog.text
+
+
+@pytest.mark.parametrize("text", ["\0" * 1_000_000, "x\n" * 500_000], ids=["long", "many lines"])
+def test_a_huge_error_does_not_fill_the_log(run: Run, caplog: pytest.LogCaptureFixture, text: str) -> None:
+    async def main() -> None:
+        report.warn("not handled", error=ValueError(text))
+
+    run(main())
+    assert "ValueError" in caplog.text and len(caplog.text) < 20_000
+
+
+def test_a_logger_that_raises_ends_neither_the_worker_nor_its_time_limits(
+    run: Run, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def broken(_: object) -> bool:
+        raise LookupError("no request id")
+
+    monkeypatch.setattr(report.log, "filters", [broken])
+
+    async def handler(message: qwerq.Message[bytes]) -> None:
+        if message.body == b"hang":
+            await asyncio.Event().wait()
+        raise ValueError("no order")
+
+    async def main() -> None:
+        async with testing.StandIn() as broker:
+            broker.client.queue("notes").handle(handler, timeout=0.01)
+            assert await broker.deliver("notes", b"fail") == testing.Outcome("retried", "ValueError: no order")
+            assert await broker.deliver("notes", b"hang") == testing.Outcome("retried", "the handler did not finish within its timeout of 0.01 s")
+
+    run(main())
+    assert "ValueError: no order (the logger has failed: LookupError('no request id'))" in capsys.readouterr().err
