@@ -120,7 +120,7 @@ impl State {
     }
 
     /// What is kept of each token, by name.
-    pub fn tokens(&self) -> impl Iterator<Item = (&Arc<str>, &[u8])> {
+    pub fn tokens(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &[u8])> {
         self.tokens.iter().map(|(name, facts)| (name, &**facts))
     }
 

@@ -7,6 +7,7 @@
 mod attempts;
 mod declared;
 mod grant;
+mod known;
 mod mistaken;
 mod named;
 mod record;

@@ -1,19 +1,18 @@
 //! All tokens, as connections look them up. The shard keeps them current.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
-use arc_swap::ArcSwap;
 use qwerq_proto::{ErrorCode, wire};
-use rustc_hash::FxHashMap;
+use rustc_hash::FxHashSet;
 use tokio::time::sleep;
 
 use super::attempts::Attempts;
 use super::declared::Declared;
-use super::grant::Grants;
-use super::named::{Named, unix_ms};
+use super::known::{Known, Source};
+use super::named::unix_ms;
 use super::record::Record;
 use super::secret::{Token, hash_of};
 use super::who::Who;
@@ -25,18 +24,17 @@ pub struct Tokens {
     admin: Option<Token>,
     /// Those of the settings.
     declared: Vec<Declared>,
-    known: ArcSwap<Known>,
+    current: RwLock<Current>,
+    /// When the next token ends by itself; `u64::MAX`: none does. The shard reads it in each turn.
+    next_end_ms: AtomicU64,
     attempts: Attempts,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct Current {
     /// The shard has read what is stored.
     is_loaded: bool,
-    /// By the hash of the secret, so that looking one up tells nobody how much of it was right.
-    by_hash: FxHashMap<[u8; 32], Arc<Named>>,
-    /// When the next token ends by itself.
-    next_end_ms: Option<u64>,
+    known: Known,
     /// Whether there is any token. Whoever came in while there was none hears of it.
     is_closed: Arc<AtomicBool>,
 }
@@ -45,7 +43,13 @@ impl Tokens {
     /// The tokens of a broker that has not read yet which ones are stored.
     #[must_use]
     pub fn new(auth_token: Option<&str>, declared: Vec<Declared>) -> Tokens {
-        Tokens { admin: auth_token.map(Token::new), declared, known: ArcSwap::default(), attempts: Attempts::default() }
+        Tokens {
+            admin: auth_token.map(Token::new),
+            declared,
+            current: RwLock::default(),
+            next_end_ms: AtomicU64::new(u64::MAX),
+            attempts: Attempts::default(),
+        }
     }
 
     /// Those of a broker that stores none.
@@ -57,51 +61,52 @@ impl Tokens {
 
     /// Takes in what is stored of every token. Those that are gone, or have changed, let nobody in any more.
     pub(crate) fn load<'a>(&self, stored: impl Iterator<Item = (&'a Arc<str>, &'a [u8])>) {
-        let before = self.known.load();
-        let mut by_hash = FxHashMap::default();
-        let mut is_closed = self.admin.is_some();
-        let declared = self.declared.iter().map(|declared| (declared.name().into(), declared.record.clone()));
-        // One of the settings is the one that counts.
-        let stored = stored.filter(|(name, _)| self.declared(name).is_none()).map(|(name, facts)| (Arc::clone(name), Record::read(facts)));
-        for (name, record) in declared.chain(stored) {
-            is_closed = true;
-            let current = (&record.secret_hash, record.expires_at_ms());
-            let former = (&record.former_hash, Some(record.former_until_ms));
-            for (hash, expires_at_ms) in [current, former] {
-                let Ok(hash) = <[u8; 32]>::try_from(hash.as_slice()) else { continue };
-                let grants = Grants::stored(&record.rights);
-                let expires_at_ms = expires_at_ms.unwrap_or(u64::MAX);
-                let named = match before.by_hash.get(&hash).filter(|known| known.is_same(&name, &grants)) {
-                    Some(known) => {
-                        known.expires_at_ms.store(expires_at_ms, Ordering::Relaxed);
-                        Arc::clone(known)
-                    }
-                    None => {
-                        let (expires_at_ms, is_revoked) = (AtomicU64::new(expires_at_ms), AtomicBool::new(false));
-                        Arc::new(Named { name: Arc::clone(&name), grants, expires_at_ms, is_revoked })
-                    }
-                };
-                // One secret has the rights of one token: those of the settings come first.
-                by_hash.entry(hash).or_insert(named);
+        self.change(|known| {
+            let mut gone: FxHashSet<Arc<str>> = known.names().cloned().collect();
+            for declared in &self.declared {
+                gone.remove(declared.name());
+                known.set(&declared.name().into(), Source::Settings, Some(&declared.record));
             }
+            // One of the settings is the one that counts.
+            for (name, facts) in stored.filter(|(name, _)| self.declared(name).is_none()) {
+                gone.remove(name);
+                known.set(name, Source::Store, Some(&Record::read(facts)));
+            }
+            gone.iter().for_each(|name| known.set(name, Source::Store, None));
+        });
+    }
+
+    /// Takes in what is stored of these tokens now, after [`Tokens::load`]. `None`: the token is gone.
+    pub(crate) fn update<'a>(&self, changed: impl IntoIterator<Item = (&'a str, Option<&'a [u8]>)>) {
+        self.change(|known| {
+            for (name, facts) in changed.into_iter().filter(|(name, _)| self.declared(name).is_none()) {
+                known.set(&name.into(), Source::Store, facts.map(Record::read).as_ref());
+            }
+        });
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Known)) {
+        // Only the shard changes them, and its panic ends the process.
+        let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+        change(&mut current.known);
+        current.is_loaded = true;
+        if self.admin.is_some() || !current.known.is_empty() {
+            current.is_closed.store(true, Ordering::Relaxed);
+        } else if current.is_closed.load(Ordering::Relaxed) {
+            // Whoever came in before the broker was closed stays out.
+            current.is_closed = Arc::default();
         }
-        let gone = before.by_hash.iter().filter(|(hash, named)| by_hash.get(*hash).is_none_or(|now| !Arc::ptr_eq(now, named)));
-        gone.for_each(|(_, named)| named.is_revoked.store(true, Ordering::Relaxed));
-        let is_still_open = !is_closed && !before.is_closed.load(Ordering::Relaxed);
-        if is_closed {
-            before.is_closed.store(true, Ordering::Relaxed);
-        }
-        let is_closed = if is_closed || is_still_open { Arc::clone(&before.is_closed) } else { Arc::default() };
-        let now = unix_ms();
-        let next_end_ms =
-            by_hash.values().map(|named| named.expires_at_ms.load(Ordering::Relaxed)).filter(|end| (now + 1..u64::MAX).contains(end)).min();
-        self.known.store(Arc::new(Known { is_loaded: true, by_hash, next_end_ms, is_closed }));
+        self.next_end_ms.store(current.known.next_end_after(unix_ms()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    fn current(&self) -> RwLockReadGuard<'_, Current> {
+        self.current.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether there is no token, so that everybody may do everything.
     #[must_use]
     pub fn are_none(&self) -> bool {
-        self.admin.is_none() && !self.known.load().is_closed.load(Ordering::Relaxed)
+        self.admin.is_none() && !self.current().is_closed.load(Ordering::Relaxed)
     }
 
     /// The token of the settings that has this name.
@@ -122,10 +127,11 @@ impl Tokens {
         self.admin.is_some()
     }
 
-    /// How long until a token ends by itself, if one does. Then they are to be taken in again.
+    /// How long until a token ends by itself, if one does. Then the shard calls `update`.
     #[must_use]
     pub fn until_next_end(&self) -> Option<Duration> {
-        self.known.load().next_end_ms.map(|end| Duration::from_millis(end.saturating_sub(unix_ms())))
+        let end = Some(self.next_end_ms.load(Ordering::Relaxed)).filter(|end| *end < u64::MAX);
+        end.map(|end| Duration::from_millis(end.saturating_sub(unix_ms())))
     }
 
     /// Whose token this is; `None`: nobody's.
@@ -136,15 +142,15 @@ impl Tokens {
         if self.admin.as_ref().is_some_and(|admin| admin.matches(presented)) {
             return Ok(Some(Who::Admin));
         }
-        let known = self.known.load();
-        if !known.is_loaded {
+        let current = self.current();
+        if !current.is_loaded {
             return Err(ErrorCode::Starting.with("the broker is starting; try again in a moment").retry_after_ms(1_000));
         }
-        if self.admin.is_none() && !known.is_closed.load(Ordering::Relaxed) {
-            return Ok(Some(Who::Anybody(Arc::clone(&known.is_closed))));
+        if self.admin.is_none() && !current.is_closed.load(Ordering::Relaxed) {
+            return Ok(Some(Who::Anybody(Arc::clone(&current.is_closed))));
         }
         // An older version may have stored the hash of an empty secret.
-        let Some(named) = known.by_hash.get(&hash_of(presented)).filter(|_| !presented.trim().is_empty()) else { return Ok(None) };
+        let Some(named) = current.known.of(&hash_of(presented)).filter(|_| !presented.trim().is_empty()) else { return Ok(None) };
         let who = Who::Token(Arc::clone(named));
         who.check().map(|()| Some(who))
     }
@@ -223,6 +229,20 @@ mod tests {
         let over = Record { former_until_ms: 1, ..rotated };
         load(&tokens, &[("billing", over.encode_to_vec())]);
         assert!(billing.check().expect_err("the hour is over").message.contains("`billing` has expired"));
+    }
+
+    #[test]
+    fn one_token_changes_without_the_others_and_a_shared_secret_has_the_rights_of_one() {
+        let tokens = Tokens::new(None, Vec::new());
+        load(&tokens, &[("shop", stored("shared", "carts")), ("mail", stored("own", "mails"))]);
+        let whose = |secret: &str| tokens.whose(secret).expect("it is loaded").map(|who| who.to_string());
+        let mail = tokens.whose("own").expect("it is loaded").expect("a token");
+        tokens.update([("billing", Some(&*stored("shared", "orders")))]);
+        assert_eq!(whose("shared").as_deref(), Some("billing"));
+        tokens.update([("billing", None)]);
+        assert_eq!(whose("shared").as_deref(), Some("shop"));
+        tokens.update([("shop", None)]);
+        assert!(whose("shared").is_none() && mail.check().is_ok() && !tokens.are_none());
     }
 
     #[test]

@@ -31,7 +31,7 @@ impl Admin<'_> {
             let text = format!("there is a token `{}` already; `qwer-q token rotate` gives it another secret", create.name);
             return Err(ErrorCode::TokenExists.with(text).detail("token", &create.name));
         }
-        if self.state().tokens().count() >= TOKENS_MAX {
+        if self.state().tokens().len() >= TOKENS_MAX {
             return Err(ErrorCode::InvalidArgument.with(format!("there are {TOKENS_MAX} tokens already, which is the limit; revoke some")));
         }
         if self.parts().tokens.are_none() && !record.is_admins() {
@@ -95,10 +95,10 @@ impl Admin<'_> {
     }
 
     fn change_token(&mut self, asker: Asker, planned: Result<Body, wire::Error>) -> Result<(), Fault> {
-        let is_change = planned.is_ok();
+        let changed = if let Ok(Body::Token { name, .. }) = &planned { Some(name.clone()) } else { None };
         self.commit_and_answer(asker, planned)?;
-        if is_change {
-            self.follow_tokens();
+        if let Some(name) = changed {
+            self.follow_tokens(&[name]);
         }
         Ok(())
     }
@@ -106,14 +106,14 @@ impl Admin<'_> {
     /// Ends the connections whose token has expired.
     pub(in crate::shard) fn expire_tokens(&mut self) {
         if self.parts().tokens.until_next_end().is_some_and(|left| left.is_zero()) {
-            self.follow_tokens();
+            self.follow_tokens(&[]);
         }
     }
 
-    /// Updates the shared table of tokens. Closes each connection whose token has ended, after its waiting replies.
+    /// Updates these tokens in the shared table. Closes each connection whose token has ended, after its waiting replies.
     #[inline(never)]
-    pub(in crate::shard) fn follow_tokens(&mut self) {
-        self.parts().tokens.load(self.state().tokens());
+    pub(in crate::shard) fn follow_tokens(&mut self, changed: &[String]) {
+        self.parts().tokens.update(changed.iter().map(|name| (name.as_str(), self.state().token(name))));
         let ended = self.sessions().iter().filter_map(|(session, known)| {
             let error = known.caller.who.check().err()?;
             tracing::info!(session = session.0, caller = %known.caller, "a token has expired or was revoked, so its connection is closed");

@@ -13,7 +13,7 @@ pub(super) mod waiting;
 use std::time::Instant;
 
 use bytes::Bytes;
-use qwerq_core::{Applied, Body, Dispatch, Entry, Pending, SessionId, State};
+use qwerq_core::{Body, Dispatch, Entry, Pending, SessionId, State};
 
 use crate::cluster::runtime;
 use crate::cluster::turn::Turn;
@@ -223,7 +223,7 @@ impl Shard {
         }
         let appended = JournalPlace { index: entry.index, position: *position }.of(bytes.clone());
         self.payloads.keep(appended.clone());
-        let mut has_tokens = false;
+        let mut tokens = Vec::new();
         while let Some(next) = turn.next_entry() {
             let (kind, at, payload) = next.ok_or_else(unreadable)?;
             let Entry { now, mut body } = Entry::decode(kind, &payload).map_err(|_| unreadable())?;
@@ -231,12 +231,15 @@ impl Shard {
                 // The proposer may not have known the last one.
                 *epoch = self.state.epoch() + 1;
             }
+            if let Body::Token { name, .. } = &body {
+                tokens.push(name.clone());
+            }
             let base = appended.position(at);
             let locate = |range: &_| Location::within(base, &payload, range);
-            has_tokens |= apply_entry(&mut self.state, &mut self.payloads.locations, now, body, locate) == Applied::Token;
+            apply_entry(&mut self.state, &mut self.payloads.locations, now, body, locate);
         }
-        if has_tokens {
-            self.admin().follow_tokens();
+        if !tokens.is_empty() {
+            self.admin().follow_tokens(&tokens);
         }
         let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
         match in_cluster.leadership.applied(turn.serial, in_cluster.link.leads()) {
