@@ -31,6 +31,12 @@ pub(crate) const HEADER_BYTES_MAX: usize = 32 << 10;
 /// Longest idempotency or ordering key, in bytes.
 pub(crate) const KEY_BYTES_MAX: usize = 1_024;
 
+/// Most headers of all messages of one PUBLISH. Only headers of less than 16 bytes reach it before the frame is full.
+pub const PUBLISH_HEADERS_MAX: usize = 1 << 20;
+
+/// Most entries of a list in a request, unless the list has a limit of its own.
+pub(crate) const LIST_ENTRIES_MAX: usize = 65_536;
+
 /// Headers by which a dead letter says why it is one.
 pub(crate) const DEAD_LETTER_HEADERS: usize = 8;
 
@@ -166,6 +172,9 @@ pub const ALLOWANCE_BYTES: u64 = 64 << 10;
 
 /// Memory of an item of a PUBLISH besides its bytes.
 pub(crate) const ITEM_MEMORY_BYTES: u64 = 256;
+
+/// Memory of a header, or of an entry of another list, besides its bytes.
+pub const ENTRY_MEMORY_BYTES: u64 = 112;
 
 /// Bytes that a client may leave unread when the next large answer is made for it: the largest answer fits.
 pub(crate) const ANSWER_BYTES_MAX: u64 = FRAME_BYTES_MAX as u64 + ALLOWANCE_BYTES;

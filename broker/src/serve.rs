@@ -124,7 +124,7 @@ pub async fn serve(
         Some(cluster) => {
             let listener = listen(cluster.bind, "--cluster-bind").await?;
             addresses.cluster = Some(address_of(&listener)?);
-            let (node, cluster) = become_node(&config, cluster, listener, tls_of_nodes.clone(), &addresses)?;
+            let (node, cluster) = become_node(&config, cluster, listener, tls_of_nodes.clone(), &addresses, &metrics)?;
             (Some(Arc::new(node)), Some(cluster))
         }
         None => (None, None),
@@ -260,6 +260,7 @@ fn become_node(
     listener: TcpListener,
     tls: Option<Arc<Tls>>,
     ports: &Addresses,
+    metrics: &Arc<Metrics>,
 ) -> Result<(Node, Cluster), ServeError> {
     let lost = || ServeError::Lost { what: "listening socket" };
     let port = ports.cluster.ok_or_else(lost)?.port();
@@ -267,7 +268,7 @@ fn become_node(
     let listener = listener.into_std().map_err(|_| lost())?;
     let address = cluster.address(port, ports.broker.port(), http.port());
     tracing::info!(node = cluster.node_id, raft = address.raft, client = address.client, http = address.http, "a node of a cluster");
-    let node = Node::new(cluster.clone(), &config.data_dir, config.auth_token.clone(), tls, listener, address);
+    let node = Node::new(cluster.clone(), &config.data_dir, config.auth_token.clone(), tls, listener, address, Arc::clone(metrics));
     node.map_err(|source| ServeError::Start {
         directory: cluster.dir.clone(),
         source: Box::new(Fault::Io { action: "opening the cluster's directory".to_owned(), source }.into()),

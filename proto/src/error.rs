@@ -4,7 +4,13 @@
 
 use std::fmt;
 
-use crate::wire;
+use crate::{Excerpt, wire};
+
+/// Longest message of an error, in bytes.
+const MESSAGE_BYTES_MAX: usize = 8 << 10;
+
+/// Longest value of a detail, in bytes.
+const DETAIL_BYTES_MAX: usize = 4 << 10;
 
 /// Who must act on an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -136,9 +142,10 @@ impl ErrorCode {
         Class::of(self as u32).expect("every code is in 1000..5000")
     }
 
-    /// An ERROR message with this code.
+    /// An ERROR message with this code. A message of more than 8 KiB loses its middle.
     #[must_use]
     pub fn with(self, message: impl Into<String>) -> wire::Error {
+        let message = Excerpt::<MESSAGE_BYTES_MAX>::from(message.into());
         wire::Error { code: self as u32, name: self.name().to_owned(), message: message.into(), ..wire::Error::default() }
     }
 }
@@ -150,10 +157,10 @@ impl fmt::Display for ErrorCode {
 }
 
 impl wire::Error {
-    /// Adds a fact for programs, such as `path` or `offset`.
+    /// Adds a fact for programs, such as `path` or `offset`. A value of more than 4 KiB loses its middle.
     #[must_use]
     pub fn detail(mut self, name: &str, value: impl ToString) -> wire::Error {
-        self.details.insert(name.to_owned(), value.to_string());
+        self.details.insert(name.to_owned(), Excerpt::<DETAIL_BYTES_MAX>::from(value.to_string()).into());
         self
     }
 

@@ -6,6 +6,7 @@
 
 pub mod duration;
 pub mod error;
+mod excerpt;
 pub mod frame;
 pub mod name;
 pub mod opcode;
@@ -20,6 +21,7 @@ pub mod size;
 pub mod wire;
 
 pub use error::{Class, ErrorCode};
+pub use excerpt::{Excerpt, excerpt};
 pub use frame::{FRAME_HEADER_BYTES, Frame, FrameDecoder, FrameError, encode_frame, encode_header, encode_payload_frame};
 pub use opcode::Opcode;
 

@@ -40,7 +40,7 @@ fn every_change_says_who_made_it_and_survives_a_kill() {
     broker.restart();
 
     let records = audited(&broker, &["orders"]);
-    let done = ["queue.delete", "queue.purge", "group.delete", "group.seek", "queue.update", "queue.create"];
+    let done = ["queue.delete", "queue.purge", "group.delete", "group.seek", "group.create", "queue.update", "queue.create"];
     assert_eq!(actions(&records), done);
     let changes = |name: &str| records.iter().find(|record| record["action"] == name).expect("it is there")["changes"].clone();
     let update = serde_json::json!([

@@ -1,8 +1,9 @@
-//! Queues that are made by whoever publishes to them or asks for them: many of them cost no more than one, and nothing changes its place.
+//! Queues and groups that are made by whoever uses them or asks for them: many of them cost no more than one, and nothing changes its place.
 
 use crate::support::broker::Broker;
 use crate::support::raw::Raw;
-use qwerq_proto::{Frame, Opcode, wire};
+use prost::Message;
+use qwerq_proto::{Frame, Opcode, encode_frame, wire};
 
 fn publish_to(queue: &str) -> wire::Publish {
     let item = wire::PublishItem { payload: "x".into(), ..wire::PublishItem::default() };
@@ -78,4 +79,57 @@ fn a_client_that_leaves_at_once_has_published_to_its_new_queue() {
     for number in 0..50 {
         assert_eq!(raw.info(&format!("left.{number}")).depth, 1);
     }
+}
+
+#[test]
+fn a_thousand_new_groups_do_not_take_a_commit_each() {
+    const GROUPS: u32 = 1_000;
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    let commits = broker.metric("qwerq_journal_batch_entries_count");
+    let mut frames = Vec::new();
+    for number in 0..GROUPS {
+        let (id, queue, group) = (Some(number), "orders".to_owned(), format!("group.{number}"));
+        let consume = wire::Consume { subscription: number, ..wire::Consume::default() };
+        match number % 4 {
+            0 => encode_frame(&mut frames, Opcode::Consume, id, &wire::Consume { queue, group, ..consume }),
+            1 => encode_frame(&mut frames, Opcode::Fetch, id, &wire::Fetch { queue, group, ..wire::Fetch::default() }),
+            2 => encode_frame(&mut frames, Opcode::GroupCreate, id, &wire::GroupRequest { queue, group, start_at: None }),
+            _ => encode_frame(&mut frames, Opcode::Consume, id, &wire::Consume { queue: format!("queue.{number}"), ..consume }),
+        }
+    }
+    assert!(raw.write(&frames));
+    assert!(!answers(&mut raw, GROUPS as usize).iter().any(|frame| is(frame, Opcode::Error)));
+    let commits = broker.metric("qwerq_journal_batch_entries_count") - commits;
+    assert!(commits < f64::from(GROUPS), "{commits} commits for {GROUPS} new groups and their queues");
+    assert_eq!((raw.info("orders").groups.len(), raw.info("queue.999").groups.len()), (750, 1));
+}
+
+#[test]
+fn requests_for_new_groups_get_the_answers_that_they_would_get_one_by_one() {
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    let start_at = Some(wire::StartAt { at: Some(wire::start_at::At::End(true)) });
+    let (mut frames, mut ids) = (Vec::new(), 0..);
+    // No subscription: a publish.
+    let requests = [(1, "a"), (2, "a"), (3, "b"), (3, "number.in.use"), (4, ""), (0, ""), (5, "c")];
+    for (subscription, group) in requests {
+        let (queue, group) = ("orders".to_owned(), group.to_owned());
+        let consume = wire::Consume { subscription, queue, group, start_at, ..wire::Consume::default() };
+        match subscription {
+            0 => encode_frame(&mut frames, Opcode::Publish, ids.next(), &publish_to("orders")),
+            _ => encode_frame(&mut frames, Opcode::Consume, ids.next(), &consume),
+        }
+    }
+    assert!(raw.write(&frames));
+    let replies = std::iter::from_fn(|| raw.next()).filter(|frame| frame.request_id.is_some()).take(requests.len());
+    let word = |frame: Frame| match Opcode::from_u8(frame.opcode).expect("an opcode") {
+        Opcode::Error => wire::Error::decode(frame.payload).expect("an ERROR").name,
+        Opcode::ConsumeAck => format!("existed: {}", wire::ConsumeAck::decode(frame.payload).expect("a CONSUME_ACK").group_existed),
+        other => other.name().to_owned(),
+    };
+    let (new, old) = ("existed: false", "existed: true");
+    assert_eq!(replies.map(word).collect::<Vec<_>>(), [new, old, new, "subscription-exists", "group-required", "PUBLISH_ACK", new]);
+    let groups = Raw::hello(broker.address).info("orders").groups;
+    assert_eq!(groups.iter().map(|group| (&*group.name, group.ack_floor)).collect::<Vec<_>>(), [("a", 0), ("b", 0), ("c", 1)]);
 }

@@ -1,5 +1,7 @@
 //! Everything on the HTTP port: REST, the dashboard, events, metrics, and the protocol over WebSocket; and what runs in a browser.
 
+// The audit trail of what tokens do and are refused.
+mod audit;
 // The generated TypeScript client in a page.
 mod browser;
 // The dashboard in a browser.

@@ -16,30 +16,30 @@ use crate::support::raw::Raw;
 const JSON: (&str, &str) = ("content-type", "application/json");
 
 /// The secret of `--auth-token`.
-const ADMIN: &str = "s3cret";
+pub(crate) const ADMIN: &str = "s3cret";
 
-const CONTRACT: &str = "syntax = \"proto3\"; message Order { string id = 1; }";
+pub(crate) const CONTRACT: &str = "syntax = \"proto3\"; message Order { string id = 1; }";
 const SERVICE: &str = "syntax = \"proto3\"; message Order { string id = 1; } service Orders { rpc Place(Order) returns (Order); }";
 
-fn start() -> Broker {
+pub(crate) fn start() -> Broker {
     Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", ADMIN)])
 }
 
-fn request(broker: &Broker, secret: &str, method: &str, path: &str, body: &Value) -> Answer {
+pub(crate) fn request(broker: &Broker, secret: &str, method: &str, path: &str, body: &Value) -> Answer {
     let bearer = format!("Bearer {secret}");
     let body = if body.is_null() { String::new() } else { body.to_string() };
     ask(broker.http, method, path, &[JSON, ("authorization", &bearer)], body.as_bytes())
 }
 
 /// Makes a token with these rights; its secret.
-fn token(broker: &Broker, name: &str, rights: &[(&str, &str)]) -> String {
+pub(crate) fn token(broker: &Broker, name: &str, rights: &[(&str, &str)]) -> String {
     let rights: Vec<Value> = rights.iter().map(|(right, queues)| json!({"right": right, "queues": queues})).collect();
     let made = request(broker, ADMIN, "POST", "/api/v1/tokens", &json!({"name": name, "rights": rights})).ok();
     made["secret"].as_str().expect("a secret").to_owned()
 }
 
 /// A connection that has said HELLO with a token.
-fn connected(broker: &Broker, secret: &str) -> Raw {
+pub(crate) fn connected(broker: &Broker, secret: &str) -> Raw {
     let mut raw = Raw::connect(broker.address);
     let hello = wire::Hello { min_protocol: 1, max_protocol: 1, token: secret.to_owned(), ..wire::Hello::default() };
     raw.send(Opcode::Hello, None, &hello);
@@ -48,7 +48,7 @@ fn connected(broker: &Broker, secret: &str) -> Raw {
 }
 
 /// The answer to a request, whatever else comes.
-fn answer(raw: &mut Raw, id: u32) -> Result<(), wire::Error> {
+pub(crate) fn answer(raw: &mut Raw, id: u32) -> Result<(), wire::Error> {
     loop {
         let frame = raw.next().expect("the connection is open");
         if frame.request_id == Some(id) {
@@ -88,7 +88,7 @@ fn needed(allowed: &[&str]) -> String {
 }
 
 /// Sends each request that clients may send, about the queue `orders`, and gives its name; says which are only the broker's.
-fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
+pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
     let (queue, group) = ("orders".to_owned(), "billing".to_owned());
     let id = Some(id);
     let named = wire::QueueName { name: queue.clone() };
@@ -167,7 +167,7 @@ fn requests(broker: &Broker, secrets: &[(&'static str, String)]) -> Vec<(String,
 }
 
 /// A body that each route understands, so that nothing but a right is missing.
-fn body(method: &str, path: &str) -> Value {
+pub(crate) fn body(method: &str, path: &str) -> Value {
     let leases = json!({"lease_ids": ["00"]});
     let contract = json!({"files": {"order.proto": CONTRACT}});
     match (method, path.rsplit('/').next().unwrap_or_default()) {

@@ -1,13 +1,15 @@
-//! The audit trail: records of what was changed, and of what was refused. What a record says is the shell's: here it is bytes.
+//! The audit trail: records of what was changed, and of what was refused. The shell makes the records. This module reads only who has
+//! done what, to share the room fairly.
 //!
 //! Refusals have a list of their own, so that nobody can push changes out by asking for what is refused. All records are numbered in the order
-//! in which they came.
+//! in which they came. If a list is full, whoever has the most records loses the oldest ones (docs/adr/0038).
 //!
 //! Commit a5a4c78 takes an entry and a row of this for a descriptor file that no contract refers to, as it does with `sightings.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::codec::Decoder;
 use crate::ids::Millis;
 
 /// What a record is about.
@@ -31,6 +33,12 @@ const fn bounds(list: Audited) -> (usize, Millis) {
 
 /// About what a record takes besides its own bytes.
 const RECORD_BYTES: usize = 64;
+
+/// The fields of `AuditRecord` in wire.proto by which records share a full list: `who`, then `action`, then `client`.
+const SHARED_BY: [u64; 3] = [3, 7, 6];
+
+/// A full list frees one of so many parts of its room at once, because it must read all records for that.
+const FREED_PART: usize = 32;
 
 /// What stands before a time and a number, where a descriptor file has its hash; the last byte is that of the list.
 const MARK: [u8; 11] = [0; 11];
@@ -105,15 +113,25 @@ impl Audit {
         let list = self.list(what);
         list.insert(number, now, record.into());
         let (bytes_max, age_max) = bounds(what);
-        let mut gone = Vec::new();
-        while let Some(oldest) = list.records.first_entry()
-            && (list.bytes > bytes_max || oldest.get().0.saturating_add(age_max) < now)
-        {
-            let (number, (at, record)) = oldest.remove_entry();
-            list.bytes -= record.len() + RECORD_BYTES;
-            gone.push(place(what, at, number));
+        let is_old = |(_, (at, _)): &(&u64, &(Millis, Arc<[u8]>))| at.saturating_add(age_max) < now;
+        let old: Vec<u64> = list.records.iter().take_while(is_old).map(|(number, _)| *number).collect();
+        self.remove(what, old);
+        let list = self.list(what);
+        if list.bytes > bytes_max {
+            let mut surplus = Vec::new();
+            let records = list.records.iter().map(|(number, (_, record))| (*number, &**record)).collect();
+            share(records, &SHARED_BY, bytes_max - bytes_max / FREED_PART, &mut surplus);
+            self.remove(what, surplus);
         }
-        self.dirty.extend(gone);
+    }
+
+    fn remove(&mut self, what: Audited, numbers: Vec<u64>) {
+        for number in numbers {
+            let list = self.list(what);
+            let (at, record) = list.records.remove(&number).expect("the caller has found it in the list");
+            list.bytes -= record.len() + RECORD_BYTES;
+            self.dirty.push(place(what, at, number));
+        }
     }
 
     fn list(&mut self, what: Audited) -> &mut List {
@@ -154,6 +172,52 @@ impl List {
     }
 }
 
+/// Divides `room` among numbered records, the oldest first, and returns how much of it they use. The others go to `surplus`.
+///
+/// Records with the same value of the first of `fields` get an equal share, which they divide by the next field. What a small share does not
+/// use goes to the larger ones.
+fn share(records: Vec<(u64, &[u8])>, fields: &[u64], room: usize, surplus: &mut Vec<u64>) -> usize {
+    let bytes = |records: &[(u64, &[u8])]| records.iter().map(|(_, record)| record.len() + RECORD_BYTES).sum::<usize>();
+    let mut used = bytes(&records);
+    let Some((field, further)) = fields.split_first().filter(|_| used > room) else {
+        for (number, record) in records {
+            if used <= room {
+                break;
+            }
+            used -= record.len() + RECORD_BYTES;
+            surplus.push(number);
+        }
+        return used;
+    };
+    let mut by_value: BTreeMap<&[u8], Vec<(u64, &[u8])>> = BTreeMap::new();
+    for (number, record) in records {
+        by_value.entry(text_field(record, *field).unwrap_or_default()).or_default().push((number, record));
+    }
+    let mut parts: Vec<_> = by_value.into_values().collect();
+    parts.sort_by_cached_key(|part| (bytes(part), part.last().map(|(number, _)| *number)));
+    let mut left = room;
+    for (waiting, part) in (1..=parts.len()).rev().zip(parts) {
+        left -= share(part, further, left / waiting, surplus);
+    }
+    room - left
+}
+
+/// A field of a protobuf message that has only numbers and fields with a length.
+fn text_field(message: &[u8], field: u64) -> Option<&[u8]> {
+    let mut from = Decoder::new(message);
+    loop {
+        let tag = from.varint().ok()?;
+        if tag & 7 != 2 {
+            from.varint().ok()?;
+            continue;
+        }
+        let text = from.bytes().ok()?;
+        if tag >> 3 == field {
+            return Some(text);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -182,12 +246,34 @@ mod tests {
         let mut audit = Audit::default();
         audit.add(1, Audited::Change, 0, b"kept".to_vec());
         for _ in 0..3 {
-            audit.add(2, Audited::Refusal, 0, vec![7; 500 << 10]);
+            audit.add(2, Audited::Refusal, 0, vec![7; 450 << 10]);
         }
         let left: Vec<_> = audit.before(3).map(|(number, what, _)| (number, what)).collect();
         assert_eq!(left, [(2, Audited::Refusal), (0, Audited::Change)]);
         let gone = audit.take_rows().into_values().filter(Option::is_none).count();
         assert_eq!(gone, 1);
+    }
+
+    #[test]
+    fn a_flood_pushes_out_only_its_own_oldest_records() {
+        let record = |texts: [&str; 3]| {
+            let mut record = Vec::new();
+            SHARED_BY.iter().zip(texts).for_each(|(field, text)| {
+                record.push(u8::try_from(field << 3 | 2).expect("a small number"));
+                crate::codec::put_bytes(&mut record, text.as_bytes());
+            });
+            record.resize(4 << 10, 0);
+            record
+        };
+        let flood = ["shop", "queue.create", "app"];
+        let mut audit = Audit::default();
+        for other in [["admin", "queue.create", "app"], ["shop", "queue.delete", "app"], ["shop", "queue.create", "qwer-q"]] {
+            audit.add(1, Audited::Change, 0, record(other));
+        }
+        (0..3_000).for_each(|_| audit.add(1, Audited::Change, 0, record(flood)));
+        let left: Vec<u64> = audit.changes.records.keys().copied().collect();
+        assert!(audit.changes.bytes <= bounds(Audited::Change).0 && left.len() > 1_900);
+        assert_eq!(left, (0..3).chain(left[3]..3_003).collect::<Vec<_>>());
     }
 
     #[test]

@@ -45,9 +45,10 @@ pub(crate) struct TypeCache {
 }
 
 impl TypeCache {
-    /// The version of a queue's contract that new messages are checked by; `None`: it has no contract.
-    pub(crate) async fn active(&self, session: &mut LocalSession, queue: &str) -> Result<Option<Typed>, Problem> {
-        session.caller().who.demand_any(queue)?;
+    /// The version of a queue's contract that new messages are checked by; `None`: it has no contract. `needed_for` is the request
+    /// that the audit trail names if the caller has no right for the queue.
+    pub(crate) async fn active(&self, session: &mut LocalSession, needed_for: Opcode, queue: &str) -> Result<Option<Typed>, Problem> {
+        session.demand_any(needed_for, queue)?;
         let contract = session.broker().contracts().get(queue);
         match contract.as_ref().and_then(|contract| contract.active()) {
             Some(version) => self.typed(session, queue, version).await.map(Some),
@@ -104,6 +105,7 @@ impl TypeCache {
 impl Typed {
     /// Converts a message from JSON to its payload.
     pub(crate) fn decode(&self, json: &[u8]) -> Result<Bytes, Problem> {
+        crate::json_lists::check_payload(json)?;
         json::decode(&self.types.message, json)
             .map_err(|error| self.problem(&error).detail("type", self.types.message.full_name()).detail("version", self.version.version))
     }

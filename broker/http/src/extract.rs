@@ -18,9 +18,9 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::HttpState;
-use super::json_text;
 use super::problem::Problem;
 use super::server::Peer;
+use super::{json_lists, json_text};
 
 /// What a body is, as its Content-Type says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,7 +115,7 @@ impl<S: Send + Sync> FromRequest<S> for NoBody {
     }
 }
 
-/// A body as it is: JSON or a payload.
+/// A body as it is: JSON whose lists are within their limits, or a payload.
 #[derive(Debug)]
 pub(crate) struct RawBody(pub(crate) Bytes);
 
@@ -123,10 +123,10 @@ impl<S: Send + Sync> FromRequest<S> for RawBody {
     type Rejection = Problem;
 
     async fn from_request(request: Request, state: &S) -> Result<RawBody, Problem> {
-        if BodyKind::of(request.headers()).is_none() {
+        let Some(kind) = BodyKind::of(request.headers()) else {
             let what = "POST, PUT and PATCH take application/json, application/x-protobuf or application/octet-stream";
             return Err(content_type(what));
-        }
+        };
         if let Some(encoding) = encoding_of(request.headers()) {
             let text =
                 format!("the body is packed ({encoding}), and the broker would store it like that; send it without Content-Encoding");
@@ -137,8 +137,9 @@ impl<S: Send + Sync> FromRequest<S> for RawBody {
             peer.take_room(length_of(request.headers())).await;
         }
         let body = Bytes::from_request(request, state).await.map_err(unread)?;
+        let entries_memory = if kind == BodyKind::Json { json_lists::check_body(&body)? } else { 0 };
         if let Some(peer) = &peer {
-            peer.body_came(body.len());
+            peer.body_came(body.len(), entries_memory).await;
         }
         Ok(RawBody(body))
     }
@@ -173,6 +174,11 @@ pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
     parse_text(json_text::text(bytes)?)
 }
 
+/// The same for an element of an array.
+pub(crate) fn parse_element<T: DeserializeOwned>(element: &RawValue) -> Result<T, Problem> {
+    parse_text(element.get())
+}
+
 fn parse_text<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
     let refused = |why: String| Problem::new(ErrorCode::InvalidArgument, why);
     // serde would take an array of the values as well.
@@ -190,24 +196,24 @@ fn parse_text<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
     serde_json::from_str(text).map_err(|error| refused(format!("this route does not take this body: {error}")))
 }
 
-/// Reads one JSON object, or an array of them, each by itself.
-pub(crate) fn parse_one_or_many<T: DeserializeOwned>(bytes: &[u8]) -> Result<OneOrMany<T>, Problem> {
+/// Reads one JSON object, or finds the elements of an array.
+pub(crate) fn parse_one_or_many<T: DeserializeOwned>(bytes: &[u8]) -> Result<OneOrMany<'_, T>, Problem> {
     let text = json_text::text(bytes)?;
     if !text.starts_with('[') {
         return parse_text(text).map(OneOrMany::One);
     }
     let items: Vec<&RawValue> = serde_json::from_str(text)
         .map_err(|error| Problem::new(ErrorCode::InvalidArgument, format!("the body is not an array in JSON: {error}")))?;
-    Ok(OneOrMany::Many(items.into_iter().map(|item| parse_text(item.get())).collect()))
+    Ok(OneOrMany::Many(items))
 }
 
 /// What a body holds that may be an array.
 #[derive(Debug)]
-pub(crate) enum OneOrMany<T> {
+pub(crate) enum OneOrMany<'a, T> {
     /// An object.
     One(T),
-    /// An array. Each element is an object or the reason why it is invalid.
-    Many(Vec<Result<T, Problem>>),
+    /// An array. [`parse_element`] reads each element by itself.
+    Many(Vec<&'a RawValue>),
 }
 
 /// The number of items in a response: the requested one within its bounds, or the default.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, Excerpt, wire};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -46,6 +46,11 @@ pub(crate) struct ProblemBody {
 }
 
 impl ProblemBody {
+    fn to_wire(&self) -> wire::Error {
+        let details = self.details.clone().into_iter().collect();
+        wire::Error { code: self.number, name: self.code.clone(), message: self.detail.clone(), details, ..wire::Error::default() }
+    }
+
     /// Its HTTP status. For an item of a batch it is the status that the item would have on its own.
     pub(crate) fn status(&self) -> StatusCode {
         StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
@@ -68,9 +73,15 @@ impl Problem {
         self
     }
 
+    /// Puts a text before its detail.
+    pub(crate) fn after(mut self, text: &str) -> Problem {
+        self.0.detail = format!("{text}: {}", self.0.detail);
+        self
+    }
+
     /// Adds a fact for programs.
     pub(crate) fn detail(mut self, name: &str, value: impl ToString) -> Problem {
-        self.0.details.insert(name.to_owned(), value.to_string());
+        self.0.details.insert(name.to_owned(), Excerpt::<4_096>::from(value.to_string()).into());
         self
     }
 
@@ -105,7 +116,12 @@ impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = self.0.status();
         let retry_after_s = self.0.retry_after_ms.map(|ms| ms.div_ceil(1_000));
+        let refusal = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN).then(|| self.0.to_wire());
         let mut response = (status, Json(self.0)).into_response();
+        if let Some(refusal) = refusal {
+            // For `turned_away.rs`.
+            response.extensions_mut().insert(refusal);
+        }
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(PROBLEM_JSON));
         if let Some(seconds) = retry_after_s {

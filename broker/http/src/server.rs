@@ -77,9 +77,9 @@ impl Peer {
         self.visit.take_room(body_bytes).await;
     }
 
-    /// Gives back the memory that the body did not need, after it has arrived.
-    pub(crate) fn body_came(&self, body_bytes: usize) {
-        self.visit.body_came(body_bytes as u64);
+    /// Gives back the memory that the body did not need, after it has arrived, and takes that of its entries.
+    pub(crate) async fn body_came(&self, body_bytes: usize, entries_memory: u64) {
+        self.visit.body_came(body_bytes as u64, entries_memory).await;
     }
 
     /// Gives back the memory that the request does not need while it waits for another client.

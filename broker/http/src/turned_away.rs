@@ -1,11 +1,13 @@
 //! Records HTTP requests in the audit trail that were refused because of their token or their origin.
+//!
+//! It does not record a missing right: the broker does that where it checks the right, because it knows the action there.
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
 use qwerq_broker::front_end::Way;
-use qwerq_proto::ErrorCode;
+use qwerq_proto::{ErrorCode, wire};
 
 use super::HttpState;
 use super::server::Peer;
@@ -14,11 +16,10 @@ use super::server::Peer;
 pub(crate) async fn note(State(state): State<HttpState>, request: Request, next: Next) -> Response {
     let peer = request.extensions().get::<Peer>().map(|peer| peer.address.to_string());
     let response = next.run(request).await;
-    let error = match response.status() {
-        StatusCode::UNAUTHORIZED => ErrorCode::Unauthorized,
-        StatusCode::FORBIDDEN => ErrorCode::OriginRefused,
-        _ => return response,
-    };
-    state.broker.turned_away(&peer.unwrap_or_default(), Way::Http, &error.with(error.summary()));
+    // The login page stands in for the problem, and does not have its error.
+    let of_page = (response.status() == StatusCode::UNAUTHORIZED).then(|| ErrorCode::Unauthorized.with(ErrorCode::Unauthorized.summary()));
+    if let Some(error) = response.extensions().get::<wire::Error>().or(of_page.as_ref()) {
+        state.broker.turned_away(&peer.unwrap_or_default(), Way::Http, error);
+    }
     response
 }

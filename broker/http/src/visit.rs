@@ -107,9 +107,14 @@ impl Visit {
         }
     }
 
-    /// Shrinks the reservation to the real length of the body.
-    pub(crate) fn body_came(&self, body_bytes: u64) {
+    /// Shrinks the reservation to the real length of the body, and adds the memory that its entries take when it is parsed.
+    pub(crate) async fn body_came(&self, body_bytes: u64, entries_memory: u64) {
         self.keep_room(body_bytes.saturating_mul(MEMORY_PER_BYTE));
+        let room = self.lock().request.take_if(|_| entries_memory > ALLOWANCE_BYTES);
+        if let Some(mut room) = room {
+            room.take_more(entries_memory).await;
+            self.lock().request = Some(room);
+        }
     }
 
     /// Shrinks the reservation to the body alone, while the request waits for another client.

@@ -73,7 +73,8 @@ pub(super) fn outcome_of_refusal(error: &wire::Error) -> CallOutcome {
     }
 }
 
-/// Bytes for a detail.
+/// A call's id for a detail. Of a longer one it takes the beginning.
 pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    const BYTES_MAX: usize = 64;
+    bytes.iter().take(BYTES_MAX).map(|byte| format!("{byte:02x}")).collect()
 }

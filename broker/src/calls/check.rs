@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use qwerq_core::options::SchemaMode;
-use qwerq_proto::{ErrorCode, name, wire};
+use qwerq_proto::{ErrorCode, excerpt, name, wire};
 
 use crate::limits::PREFETCH_MAX;
 use crate::policies::{Policies, contract_required};
@@ -93,6 +93,7 @@ fn check_queue(queue: &str) -> Result<(), wire::Error> {
     if name::is_valid(queue) {
         return Ok(());
     }
+    let queue = &*excerpt(queue);
     Err(ErrorCode::InvalidName
         .with(format!("{queue:?} is not a queue name: a name has 1 to 251 of A-Z a-z 0-9 . _ -, and does not begin with `.`, `_` or `-`")))
 }

@@ -9,6 +9,9 @@ use rustc_hash::FxHashMap;
 /// Queues of one connection that are kept; beyond that a caller of everything is no news.
 const QUEUES_MAX: usize = 1_000;
 
+/// Uses of one queue by one connection that are kept. They differ in their contract, of which a client has one or a few.
+const USES_MAX: usize = 16;
+
 /// One thing that a connection does with a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CallUse {
@@ -30,7 +33,7 @@ impl Uses {
         let queues = self.of.entry(session).or_default();
         let room = queues.len() < QUEUES_MAX;
         match queues.get_mut(queue) {
-            Some(uses) if uses.contains(&what) => {}
+            Some(uses) if uses.len() >= USES_MAX || uses.contains(&what) => {}
             Some(uses) => uses.push(what),
             None if room => {
                 queues.insert(queue.to_owned(), vec![what]);

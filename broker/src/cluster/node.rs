@@ -28,7 +28,7 @@ use super::log::{Log, Synced, chain, next};
 use super::log_throttle::LogThrottle;
 use super::machine::Machine;
 use super::mark::Mark;
-use super::network::{Answering, Dialler, Heart, Identity, Whereabouts, pre_vote, serve};
+use super::network::{Answering, Dialler, Heart, Identity, Whereabouts, pass_on_refusals, pre_vote, serve};
 use super::raft::{Address, LogId, Membership, Metrics, Raft, StoredMembership, config};
 use super::state::State;
 use super::status::{Change, Cluster, ClusterError, ClusterStatus, Member, Role};
@@ -187,6 +187,7 @@ impl Node {
         tls: Option<Arc<Tls>>,
         listener: TcpListener,
         address: Address,
+        metrics: Arc<crate::metrics::Metrics>,
     ) -> std::io::Result<(Node, Cluster)> {
         let files = DiskFiles::open(&config.dir)?;
         let whereabouts = Whereabouts::new(config.peers.iter().cloned().collect());
@@ -199,6 +200,7 @@ impl Node {
             formats: Formats::default(),
             log_throttle: LogThrottle::default(),
             recovered_as: watch::Sender::default(),
+            metrics,
         });
         let view = Arc::new(View::default());
         let (sender, receiver) = mpsc::unbounded_channel();
@@ -519,8 +521,7 @@ impl Task {
         };
         tokio::select! {
             _ = everything => {}
-            // A sender that is gone means the same.
-            _ = stopped => {}
+            () = pass_on_refusals(&self.identity, || self.view.status(&self.identity), stopped) => {}
         }
     }
 }

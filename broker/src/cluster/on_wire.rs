@@ -1,10 +1,12 @@
 //! The cluster's status, changes and errors as messages of the protocol, and back.
 
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use super::{Change, Cluster, ClusterError, ClusterStatus, Member};
 use crate::session::Caller;
-use crate::token::Right;
+
+/// Longest name of a host, in bytes (RFC 1035).
+const HOST_BYTES_MAX: usize = 255;
 
 impl ClusterStatus {
     /// CLUSTER_STATUS_RESPONSE.
@@ -45,12 +47,11 @@ impl Member {
 }
 
 impl Cluster {
-    /// Carries a change out; it may take as long as a node needs to copy everything.
+    /// Carries out a change that the caller has the right for; it may take as long as a node needs to copy everything.
     ///
     /// # Errors
     /// What whoever asked is told.
     pub(crate) async fn apply(&self, caller: &Caller, change: Change) -> Result<(), wire::Error> {
-        caller.who.demand(Right::Admin, "")?;
         tracing::info!(%caller, ?change, "a change of the cluster is asked for");
         let changed = match change {
             Change::Add { id, raft_address } => self.add(id, raft_address).await,
@@ -83,9 +84,10 @@ fn add(id: u64, raft_address: String) -> Result<Change, wire::Error> {
     if id == 0 {
         return Err(ErrorCode::InvalidArgument.with("node numbers begin with 1; use the --cluster-node-id of the node"));
     }
-    let has_port =
-        raft_address.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port != 0));
-    if !has_port {
+    let is_host = |host: &str| (1..=HOST_BYTES_MAX).contains(&host.len()) && host.bytes().all(|byte| byte.is_ascii_graphic());
+    let is_port = |port: &str| port.len() <= "65535".len() && port.parse::<u16>().is_ok_and(|port| port != 0);
+    if !raft_address.rsplit_once(':').is_some_and(|(host, port)| is_host(host) && is_port(port)) {
+        let raft_address = excerpt(&raft_address);
         let text = format!("`{raft_address}` is not HOST:PORT; give the address of the node for other nodes, such as 10.0.0.4:9878");
         return Err(ErrorCode::InvalidArgument.with(text));
     }
@@ -118,7 +120,9 @@ mod tests {
             change(wire::ClusterChange { change: Some(wire::cluster_change::Change::Add(node)) })
         };
         assert_eq!(add(4, "[::1]:9878").unwrap(), Change::Add { id: 4, raft_address: "[::1]:9878".to_owned() });
-        for (id, address) in [(0, "a:1"), (4, ""), (4, "a"), (4, ":1"), (4, "a:0"), (4, "a:99999")] {
+        for (id, address) in
+            [(0, "a:1"), (4, ""), (4, "a"), (4, ":1"), (4, "a:0"), (4, "a:99999"), (4, "a\nb:1"), (4, &format!("{}:1", "a".repeat(256)))]
+        {
             assert_eq!(add(id, address).unwrap_err().known_code(), Some(ErrorCode::InvalidArgument), "{id} {address}");
         }
         assert!(change(wire::ClusterChange::default()).is_err());

@@ -13,7 +13,10 @@ use tokio::net::TcpListener;
 
 pub use crate::accept::{Accepted, Descriptors, Entrance};
 pub use crate::cluster::{ClusterStatus, Member, Role, State as NodeState, runs_alone};
-pub use crate::limits::{ALLOWANCE_BYTES, HEARTBEAT, PROGRESS_BYTES, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS, STALL_TIMEOUT};
+pub use crate::limits::{
+    ALLOWANCE_BYTES, ENTRY_MEMORY_BYTES, HEARTBEAT, PROGRESS_BYTES, PUBLISH_HEADERS_MAX, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS,
+    STALL_TIMEOUT,
+};
 pub use crate::net::{Broker, ConnectionInfo, LocalSession, Phase, Stream, Task};
 pub use crate::session::{Budget, Caller, Room, Way};
 pub use crate::shard::ConsumerInfo;

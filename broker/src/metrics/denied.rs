@@ -1,69 +1,118 @@
-//! What was refused, summed up by minute, address and reason, until the shard writes the sums into the audit trail.
+//! What was refused, summed up by minute, caller, action and reason, until the shard writes the sums into the audit trail. A node that does
+//! not lead passes its sums to the leader (`cluster/network/refusals.rs`).
 //!
 //! Whoever asks for what is refused may do so as fast as the network allows: the memory for sums is bounded, and so is what is written.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::fmt;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use qwerq_proto::{Class, wire};
+use qwerq_proto::{Class, Excerpt, wire};
 
 /// How long refusals of a kind are summed up, in milliseconds.
 const SUMMED_MS: u64 = 60_000;
 
-/// So many kinds are told apart at a time; others are one kind for each reason.
-const KINDS_MAX: usize = 100;
+/// So many kinds of one token, or of clients without one, are told apart at a time. Further ones lose their address and their queue.
+const KINDS_OF_TOKEN_MAX: usize = 100;
 
-/// Characters of a reason that are kept.
-const REASON_CHARS_MAX: usize = 200;
+/// So many kinds are told apart at a time. Further ones keep only their action and their outcome.
+const KINDS_MAX: usize = 1_000;
+
+/// Stands for the addresses that are not told apart.
+const OTHERS: &str = "others";
 
 /// Who was refused what.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Denied {
     /// Whose token was presented; empty: none that is known.
-    pub who: String,
+    pub who: Excerpt,
     /// Address of the other side, without its port.
-    pub from: String,
+    pub from: Excerpt,
     /// The way in.
-    pub by: String,
+    pub by: Excerpt,
     /// What was asked for, such as `queue.delete`.
-    pub action: String,
+    pub action: Excerpt,
     /// Of which queue; empty: of none.
-    pub queue: String,
+    pub queue: Excerpt,
 }
 
+/// Who was refused what, and the name of the error.
+type Kind = (Denied, Excerpt);
+
 /// Refusals that are not in the audit trail yet.
-#[derive(Debug, Default)]
-pub struct Denials(Mutex<BTreeMap<(Denied, String), Sum>>);
+#[derive(Default)]
+pub struct Denials {
+    sums: Mutex<BTreeMap<Kind, Sum>>,
+    wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
+}
+
+impl fmt::Debug for Denials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Denials").field("sums", &self.sums).finish_non_exhaustive()
+    }
+}
 
 #[derive(Debug, Clone)]
 struct Sum {
-    reason: String,
+    reason: Excerpt<512>,
     count: u64,
     first: u64,
     last: u64,
 }
 
 impl Denials {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(Denied, String), Sum>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Kind, Sum>> {
         // Nothing in here can be half done.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sums.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a refusal at that time, in milliseconds since 1970. Whether it is the first one since sums were taken: then the shard must look
-    /// when they are due.
-    pub fn note(&self, at: u64, denied: Denied, error: &wire::Error) -> bool {
+    /// Has the first refusal of each minute call `wake`, so that an idle shard begins to watch the time.
+    pub(crate) fn wake_by(&self, wake: impl Fn() + Send + Sync + 'static) {
+        self.wake.get_or_init(|| Box::new(wake));
+    }
+
+    /// Counts a refusal at that time, in milliseconds since 1970.
+    pub fn note(&self, at: u64, denied: Denied, error: &wire::Error) {
+        let reason = error.message.replace(char::is_control, "").into();
+        self.add((denied, error.name.as_str().into()), Sum { reason, count: 1, first: at, last: at });
+    }
+
+    /// Counts sums that [`Denials::take`] has given, here or on another node.
+    pub(crate) fn merge(&self, sums: Vec<wire::AuditRecord>) {
+        for wire::AuditRecord { who, from, by, action, queue, outcome, reason, count, at_ms, until_ms, .. } in sums {
+            let denied = Denied { who: who.into(), from: from.into(), by: by.into(), action: action.into(), queue: queue.into() };
+            self.add((denied, outcome.into()), Sum { reason: reason.into(), count, first: at_ms, last: until_ms });
+        }
+    }
+
+    fn add(&self, mut kind: Kind, new: Sum) {
         let mut sums = self.lock();
         let is_first = sums.is_empty();
-        let mut kind = (denied, error.name.clone());
-        if sums.len() >= KINDS_MAX && !sums.contains_key(&kind) {
-            kind.0 = Denied { from: "others".to_owned(), ..Denied::default() };
+        if !sums.contains_key(&kind) {
+            let Denied { who, action, by, .. } = kind.0.clone();
+            let first_of_token = (Denied { who: who.clone(), ..Denied::default() }, Excerpt::default());
+            let of_token = sums.range(first_of_token..).take_while(|((denied, _), _)| denied.who == who).count();
+            let others = Denied { from: OTHERS.into(), by, action, ..Denied::default() };
+            if sums.len() >= KINDS_MAX {
+                kind.0 = others;
+            } else if of_token >= KINDS_OF_TOKEN_MAX {
+                kind.0 = Denied { who, ..others };
+            }
         }
-        let reason = || error.message.chars().filter(|c| !c.is_control()).take(REASON_CHARS_MAX).collect();
-        let sum = sums.entry(kind).or_insert_with(|| Sum { reason: reason(), count: 0, first: at, last: at });
-        sum.count += 1;
-        sum.last = sum.last.max(at);
-        is_first
+        let sum = sums.entry(kind).or_insert_with(|| Sum { count: 0, ..new.clone() });
+        sum.count = sum.count.saturating_add(new.count);
+        sum.first = sum.first.min(new.first);
+        sum.last = sum.last.max(new.last);
+        drop(sums);
+        if is_first && let Some(wake) = self.wake.get() {
+            wake();
+        }
+    }
+
+    /// Whether there are no sums.
+    pub(crate) fn are_none(&self) -> bool {
+        self.lock().is_empty()
     }
 
     /// How long until sums are to be written, if there are any.
@@ -89,10 +138,20 @@ impl Denials {
     }
 }
 
-fn record(((denied, outcome), sum): ((Denied, String), Sum)) -> wire::AuditRecord {
-    let Denied { who, from, by, action, queue } = denied;
-    let Sum { reason, count, first, last } = sum;
-    wire::AuditRecord { who, from, by, action, queue, outcome, reason, count, at_ms: first, until_ms: last, ..wire::AuditRecord::default() }
+fn record(((denied, outcome), sum): (Kind, Sum)) -> wire::AuditRecord {
+    wire::AuditRecord {
+        who: denied.who.into(),
+        from: denied.from.into(),
+        by: denied.by.into(),
+        action: denied.action.into(),
+        queue: denied.queue.into(),
+        outcome: outcome.into(),
+        reason: sum.reason.into(),
+        count: sum.count,
+        at_ms: sum.first,
+        until_ms: sum.last,
+        ..wire::AuditRecord::default()
+    }
 }
 
 /// Whether somebody was denied something; other errors say that it has to be asked again, or that the broker failed.
@@ -111,19 +170,32 @@ mod tests {
     fn refusals_are_summed_up_and_bounded() {
         let denials = Denials::default();
         let error = ErrorCode::Unauthorized.with("the token is wrong");
-        let from = |from: String| Denied { from, action: "connect".to_owned(), ..Denied::default() };
+        let from = |from: String| Denied { from: from.into(), action: "connect".into(), ..Denied::default() };
         assert_eq!(denials.until_due(0), None);
-        assert!(denials.note(500_000, from("a".to_owned()), &error));
-        assert!(!denials.note(501_000, from("a".to_owned()), &error));
+        denials.note(500_000, from("a".to_owned()), &error);
+        denials.note(501_000, from("a".to_owned()), &error);
         let until_due = [502_000, 570_000, 499_990, 0].map(|now| denials.until_due(now));
         assert_eq!(until_due, [Some(58_000), Some(0), Some(60_010), Some(0)], "a clock that is a little behind is none that was set back");
         for number in 0..2 * KINDS_MAX {
             denials.note(502_000, from(number.to_string()), &error);
         }
         let sums = denials.take();
-        assert_eq!((sums.len(), sums.iter().map(|sum| sum.count).sum::<u64>()), (KINDS_MAX + 1, 2 + 2 * KINDS_MAX as u64));
+        assert_eq!((sums.len(), sums.iter().map(|sum| sum.count).sum::<u64>()), (KINDS_OF_TOKEN_MAX + 1, 2 + 2 * KINDS_MAX as u64));
         let first = sums.iter().find(|sum| sum.from == "a").expect("it came first");
         assert_eq!((first.count, first.at_ms, first.until_ms, first.outcome.as_str()), (2, 500_000, 501_000, "unauthorized"));
         assert!(denials.take().is_empty());
+    }
+
+    #[test]
+    fn a_token_that_is_refused_for_many_queues_does_not_hide_another() {
+        let denials = Denials::default();
+        let error = ErrorCode::Forbidden.with("no right");
+        let denied = |who: &str, queue: String| Denied { who: who.into(), queue: queue.into(), ..Denied::default() };
+        (0..2 * KINDS_MAX).for_each(|number| denials.note(1, denied("shop", number.to_string()), &error));
+        denials.note(1, denied("billing", "orders".to_owned()), &error);
+        let sums = denials.take();
+        assert!(sums.iter().all(|sum| !sum.who.is_empty()) && sums.iter().any(|sum| sum.who == "billing" && sum.queue == "orders"));
+        (0..2 * KINDS_MAX).for_each(|number| denials.note(1, denied(&number.to_string(), String::new()), &error));
+        assert_eq!(denials.take().len(), KINDS_MAX + 1);
     }
 }

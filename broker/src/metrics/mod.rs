@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, name, wire};
 
 pub use call_outcome::CallOutcome;
 pub use denied::{Denials, Denied, is_denial};
@@ -226,9 +226,9 @@ impl Metrics {
         }
     }
 
-    /// Counts messages that a queue has not taken, whatever the reason.
+    /// Counts messages that a queue has not taken, whatever the reason. A name that no queue can have is not counted.
     pub fn publishes_refused(&self, queue: &str, messages: u64) {
-        if messages > 0 {
+        if messages > 0 && name::is_valid(queue) {
             self.refused_publishes.add(queue, messages, self.minute());
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, Excerpt, excerpt, wire};
 
 use super::instrument::Counter;
 
@@ -41,7 +41,7 @@ impl Refusals {
 /// Counts of payloads that were not accepted because of a contract, by queue and code. A lock, since only what is refused comes here.
 #[derive(Debug, Default)]
 pub(super) struct Violations {
-    queues: Mutex<BTreeMap<String, BTreeMap<&'static str, u64>>>,
+    queues: Mutex<BTreeMap<Excerpt, BTreeMap<&'static str, u64>>>,
 }
 
 impl Violations {
@@ -49,12 +49,9 @@ impl Violations {
         let Some(code) = error.known_code().filter(|code| is_contracts(*code)) else { return };
         // A panic cannot leave a count half written.
         let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
-        let queue = if queues.len() < QUEUES_MAX || queues.contains_key(queue) { queue } else { OTHER };
-        if !queues.contains_key(queue) {
-            queues.insert(queue.to_owned(), BTreeMap::new());
-        }
-        let codes = queues.get_mut(queue).expect("just inserted");
-        *codes.entry(code.name()).or_default() += 1;
+        let queue = excerpt(queue);
+        let queue = if queues.len() < QUEUES_MAX || queues.contains_key(&queue) { queue } else { OTHER.into() };
+        *queues.entry(queue).or_default().entry(code.name()).or_default() += 1;
     }
 
     /// Queue, code and count.

@@ -3,6 +3,8 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
 
+use qwerq_proto::{Excerpt, excerpt};
+
 /// How far back it looks, in minutes. The minute that runs is one of them.
 const MINUTES: u64 = 10;
 
@@ -13,7 +15,7 @@ const QUEUES_MAX: usize = 1_000;
 #[derive(Debug, Default)]
 pub(super) struct RefusedPublishes {
     /// Of each queue the minutes in which it refused something, the newest last, and how much it was.
-    queues: Mutex<HashMap<String, VecDeque<(u64, u64)>>>,
+    queues: Mutex<HashMap<Excerpt, VecDeque<(u64, u64)>>>,
 }
 
 impl RefusedPublishes {
@@ -21,11 +23,12 @@ impl RefusedPublishes {
     pub(super) fn add(&self, queue: &str, messages: u64, minute: u64) {
         // A panic cannot leave a count half written.
         let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
-        if queues.len() == QUEUES_MAX && !queues.contains_key(queue) {
+        let queue = excerpt(queue);
+        if queues.len() == QUEUES_MAX && !queues.contains_key(&queue) {
             let oldest = queues.iter().min_by_key(|(_, minutes)| minutes.back().copied()).map(|(queue, _)| queue.clone());
             oldest.and_then(|queue| queues.remove(&queue));
         }
-        let minutes = queues.entry(queue.to_owned()).or_default();
+        let minutes = queues.entry(queue).or_default();
         match minutes.back_mut() {
             Some((last, count)) if *last == minute => *count += messages,
             _ => minutes.push_back((minute, messages)),
@@ -40,7 +43,7 @@ impl RefusedPublishes {
         let queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
         let count =
             |minutes: &VecDeque<(u64, u64)>| minutes.iter().filter(|(of, _)| of + MINUTES > minute).map(|(_, count)| count).sum::<u64>();
-        queues.iter().map(|(queue, minutes)| (queue.clone(), count(minutes))).filter(|(_, count)| *count > 0).collect()
+        queues.iter().map(|(queue, minutes)| (queue.to_string(), count(minutes))).filter(|(_, count)| *count > 0).collect()
     }
 }
 

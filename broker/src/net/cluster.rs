@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
-use crate::cluster::{self, Cluster};
-use crate::session::{Asker, Caller};
+use crate::cluster;
+use crate::metrics::is_denial;
+use crate::session::{Asker, Caller, action_of_change};
 use crate::shard::Command;
 
 use super::Shared;
@@ -29,12 +30,7 @@ pub(super) fn change(shared: &Arc<Shared>, asker: Asker, caller: &Arc<Caller>, c
     }
     let (shared, caller) = (Arc::clone(shared), Arc::clone(caller));
     tokio::spawn(async move {
-        let record = record_of(&change);
-        let outcome = carry_out(shared.cluster.as_ref(), &caller, change).await;
-        if let (Ok(()), Some(record)) = (&outcome, record) {
-            shared.send(Command::Audited(caller, Box::new(record)));
-        }
-        match outcome {
+        match carry_out(&shared, caller, change).await {
             Ok(()) => reply(&shared, asker, Opcode::Done, &wire::Done {}),
             Err(error) => reply(&shared, asker, Opcode::Error, &error),
         }
@@ -42,17 +38,32 @@ pub(super) fn change(shared: &Arc<Shared>, asker: Asker, caller: &Arc<Caller>, c
     Ok(())
 }
 
-/// What the audit trail says of a change of the members; `None`: it is none.
-fn record_of(change: &wire::ClusterChange) -> Option<wire::AuditRecord> {
-    let (action, subject) = match change.change.as_ref()? {
-        wire::cluster_change::Change::Add(node) => ("cluster.add", format!("node {} at {}", node.id, node.raft_address)),
-        wire::cluster_change::Change::Remove(node) => ("cluster.remove", format!("node {node}")),
-        wire::cluster_change::Change::Transfer(_) => return None,
+/// Makes a change, and notes it or its refusal in the audit trail. It must run to its end, because the change goes on in any case.
+pub(super) async fn carry_out(shared: &Shared, caller: Arc<Caller>, change: wire::ClusterChange) -> Result<(), wire::Error> {
+    let cluster = shared.cluster.as_ref().ok_or_else(cluster::runs_alone)?;
+    let action = action_of_change(&change);
+    let outcome = async {
+        let change = cluster::change(change)?;
+        let member = match &change {
+            cluster::Change::Add { id, raft_address } => Some(format!("node {id} at {raft_address}")),
+            cluster::Change::Remove { id } => Some(format!("node {id}")),
+            // The members stay the same, and this node can write no record afterwards.
+            cluster::Change::Transfer { .. } => None,
+        };
+        cluster.apply(&caller, change).await.map(|()| member)
     };
-    Some(wire::AuditRecord { action: action.to_owned(), subject, ..wire::AuditRecord::default() })
-}
-
-pub(super) async fn carry_out(cluster: Option<&Cluster>, caller: &Caller, change: wire::ClusterChange) -> Result<(), wire::Error> {
-    let cluster = cluster.ok_or_else(cluster::runs_alone)?;
-    cluster.apply(caller, cluster::change(change)?).await
+    match outcome.await {
+        Ok(Some(subject)) => {
+            let record = wire::AuditRecord { action: action.to_owned(), subject, ..wire::AuditRecord::default() };
+            shared.send(Command::Audited(caller, Box::new(record)));
+        }
+        Ok(None) => {}
+        Err(error) => {
+            if is_denial(&error) {
+                shared.denied(&caller, action, &error);
+            }
+            return Err(error);
+        }
+    }
+    Ok(())
 }

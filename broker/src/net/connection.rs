@@ -13,7 +13,9 @@ use std::time::Duration;
 use bytes::BytesMut;
 use prost::Message;
 use qwerq_core::SessionId;
-use qwerq_proto::{ErrorCode, Frame, FrameDecoder, FrameError, MAX_FRAME_BYTES, MAX_FRAME_BYTES_BEFORE_HELLO, Opcode, encode_frame, wire};
+use qwerq_proto::{
+    ErrorCode, Excerpt, Frame, FrameDecoder, FrameError, MAX_FRAME_BYTES, MAX_FRAME_BYTES_BEFORE_HELLO, Opcode, encode_frame, wire,
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
@@ -236,8 +238,8 @@ struct Greeted {
     request_id: Option<u32>,
     who: Who,
     /// What the client calls itself.
-    client: String,
-    client_version: String,
+    client: Excerpt,
+    client_version: Excerpt,
     ack: wire::HelloAck,
 }
 
@@ -279,7 +281,7 @@ async fn greet(
     };
     let wire::Hello { client_name, client_version, client_language, .. } = &hello;
     tracing::debug!(session = ack.session, client_name, client_version, client_language, "a client has connected");
-    Ok(Greeted { request_id, who, client: hello.client_name, client_version: hello.client_version, ack })
+    Ok(Greeted { request_id, who, client: hello.client_name.into(), client_version: hello.client_version.into(), ack })
 }
 
 /// The reading side of a connection that has said HELLO.

@@ -13,14 +13,14 @@ use qwerq_contracts::Unknown;
 use qwerq_contracts::registry::Registry;
 use qwerq_core::SubscriptionKey;
 use qwerq_core::dispatch::Bounds;
-use qwerq_proto::wire;
+use qwerq_proto::{ErrorCode, wire};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 
 use crate::cluster::{Cluster, ClusterStatus};
 use crate::config::Config;
 use crate::metrics::{GroupsOf, Metrics, QueueStats, Stats};
-use crate::session::{Caller, Way};
+use crate::session::{Caller, Way, action_of_change};
 use crate::shard::{Command, ConsumerInfo};
 use crate::token::{Right, Tokens};
 
@@ -70,8 +70,21 @@ impl Broker {
     ///
     /// # Errors
     /// The broker runs alone, the change is invalid, `caller` is no admin, or the cluster refuses the change or does not finish it.
-    pub async fn change_cluster(&self, caller: &Caller, change: wire::cluster_change::Change) -> Result<(), wire::Error> {
-        cluster::carry_out(self.shared.cluster.as_ref(), caller, wire::ClusterChange { change: Some(change) }).await
+    pub async fn change_cluster(&self, caller: &Arc<Caller>, change: wire::cluster_change::Change) -> Result<(), wire::Error> {
+        let change = wire::ClusterChange { change: Some(change) };
+        self.demand(caller, action_of_change(&change), Right::Admin, "")?;
+        let (shared, caller) = (Arc::clone(&self.shared), Arc::clone(caller));
+        // A task of its own writes the audit record even if the client leaves.
+        let changed = tokio::spawn(async move { cluster::carry_out(&shared, caller, change).await }).await;
+        changed.unwrap_or_else(|_| Err(ErrorCode::Internal.with("the change was interrupted; see `qwer-q cluster status`")))
+    }
+
+    /// Checks a right for something that is no request of a session. The audit trail notes a refusal under the name `action`.
+    ///
+    /// # Errors
+    /// `forbidden`.
+    pub fn demand(&self, caller: &Caller, action: &str, right: Right, queue: &str) -> Result<(), wire::Error> {
+        caller.who.demand(right, queue).inspect_err(|error| self.shared.denied(caller, action, error))
     }
 
     /// Notes in the audit trail that a client was refused because of its token or its origin. It ignores other errors.

@@ -14,8 +14,9 @@ use qwerq_proto::{ErrorCode, Frame, FrameDecoder, MAX_FRAME_BYTES, Opcode, wire}
 use tokio::time::timeout;
 
 use crate::limits::QUORUM_TIMEOUT;
-use crate::session::{Caller, Outbox, Room};
+use crate::session::{Caller, Outbox, Room, action_of};
 use crate::shard::Command;
+use crate::token::Right;
 
 use super::requests::Client;
 use super::{Broker, requests};
@@ -42,8 +43,8 @@ impl LocalSession {
             session,
             outbox: Arc::clone(&outbox),
             caller: Arc::clone(&caller),
-            client: name.to_owned(),
-            client_version: String::new(),
+            client: name.into(),
+            client_version: "".into(),
             schema_events: false,
             any_node: false,
         };
@@ -76,6 +77,22 @@ impl LocalSession {
     #[must_use]
     pub fn broker(&self) -> &Broker {
         &self.broker
+    }
+
+    /// Checks a right before the front end prepares a request of this opcode. The audit trail notes a refusal as one of that request.
+    ///
+    /// # Errors
+    /// `forbidden`.
+    pub fn demand(&self, opcode: Opcode, right: Right, queue: &str) -> Result<(), wire::Error> {
+        self.caller().who.demand(right, queue).inspect_err(|error| self.broker.shared.denied(self.caller(), &action_of(opcode), error))
+    }
+
+    /// The same for any right for the queue.
+    ///
+    /// # Errors
+    /// `forbidden`.
+    pub fn demand_any(&self, opcode: Opcode, queue: &str) -> Result<(), wire::Error> {
+        self.caller().who.demand_any(queue).inspect_err(|error| self.broker.shared.denied(self.caller(), &action_of(opcode), error))
     }
 
     /// Asks for something whose answer is an `Answer`.

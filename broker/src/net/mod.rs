@@ -20,7 +20,7 @@ use std::sync::mpsc::Sender;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use qwerq_core::SessionId;
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, Excerpt, wire};
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -101,6 +101,8 @@ impl Shared {
         shard: Sender<Command>,
     ) -> Shared {
         let budget = Arc::new(Budget::new(config.memory_budget));
+        let to_shard = shard.clone();
+        metrics.denials.wake_by(move || drop(to_shard.send(Command::Mark(oneshot::channel().0))));
         Shared {
             config,
             tokens,
@@ -131,28 +133,24 @@ impl Shared {
         Shared::new(Arc::new(config), metrics, registry, policies, calls, tokens, None, None, None, shard)
     }
 
-    /// Has the audit trail note whom the token, or its want, keeps out.
+    /// Notes in the audit trail that a client was kept out because of its token or its origin. It ignores other errors.
     fn turned_away(&self, peer: &str, way: Way, error: &wire::Error) {
         if !matches!(error.known_code(), Some(ErrorCode::Unauthorized | ErrorCode::OriginRefused)) {
             return;
         }
         let caller = Caller { who: Who::Anybody(Arc::default()), peer: peer.into(), way };
-        self.note_denied(Denied { who: String::new(), action: "connect".to_owned(), ..denied_to(&caller) }, error);
+        // The error names a token that has expired.
+        self.note_denied(Denied { who: detail(error, "token"), action: "connect".into(), ..denied_to(&caller) }, error);
     }
 
-    /// Has it note what somebody's token does not allow.
-    fn forbidden(&self, caller: &Caller, error: &wire::Error) {
-        let detail = |name: &str| error.details.get(name).cloned().unwrap_or_default();
-        self.note_denied(Denied { action: detail("right"), queue: detail("queue"), ..denied_to(caller) }, error);
+    /// Notes in the audit trail that a caller was refused an action.
+    fn denied(&self, caller: &Caller, action: &str, error: &wire::Error) {
+        self.note_denied(Denied { action: action.into(), queue: detail(error, "queue"), ..denied_to(caller) }, error);
     }
 
     fn note_denied(&self, denied: Denied, error: &wire::Error) {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let at = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-        if self.metrics.denials.note(at, denied, error) {
-            // A shard that has nothing else to do begins to watch the time.
-            self.send(Command::Mark(oneshot::channel().0));
-        }
+        self.metrics.denials.note(u64::try_from(since.as_millis()).unwrap_or(u64::MAX), denied, error);
     }
 
     fn new_outbox(&self) -> Arc<Outbox> {
@@ -167,6 +165,11 @@ impl Shared {
     fn send(&self, command: Command) {
         let _ = self.shard.send(command);
     }
+}
+
+/// A detail of an error; empty: it has none of that name.
+fn detail(error: &wire::Error, name: &str) -> Excerpt {
+    error.details.get(name).map_or("", String::as_str).into()
 }
 
 /// Serves clients until `stop` says by when connections are to end; each client then hears GOAWAY and may finish what is in flight.

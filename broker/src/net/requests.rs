@@ -7,18 +7,22 @@ use std::time::Instant;
 
 use prost::{DecodeError, Message};
 use qwerq_core::SessionId;
-use qwerq_proto::{ErrorCode, Frame, Opcode, encode_frame, wire};
+use qwerq_proto::{ErrorCode, Frame, Opcode, encode_frame, excerpt, wire};
 use tokio::sync::oneshot;
 
-use crate::limits::{ALLOWANCE_BYTES, ITEM_MEMORY_BYTES, PUBLISH_ITEMS_MAX, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
-use crate::session::{Asker, Caller, Encoded, Operation, Request, Room, Window};
-use crate::shard::{ActivateCommand, Check, Command, Protected, PublishCommand, RegisterCommand, Traced, compare};
+use crate::limits::{ALLOWANCE_BYTES, ENTRY_MEMORY_BYTES, ITEM_MEMORY_BYTES, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
+use crate::session::lists::{self, List};
+use crate::session::{Asker, Caller, Encoded, Operation, Request, Room, Window, action_of};
+use crate::shard::{ActivateCommand, Check, Command, Protected, PublishCommand, RegisterCommand, Traced, compare, for_each_item};
 use crate::traces::{Context, TRACEPARENT};
 use qwerq_contracts::Contract;
 use qwerq_contracts::compatibility::Candidate;
 use qwerq_contracts::registry::QueueContract;
 
 use super::{Shared, cluster};
+
+/// Longest path of a source file of a contract, in bytes. The broker stores it.
+const PATH_BYTES_MAX: usize = 4_096;
 
 /// Whose requests are handled.
 #[derive(Debug)]
@@ -46,6 +50,7 @@ impl From<wire::Error> for Refused {
 /// A request that was not read yet.
 #[derive(Clone, Copy)]
 struct Ask<'a> {
+    shared: &'a Shared,
     client: &'a Client,
     opcode: Opcode,
     request_id: Option<u32>,
@@ -56,11 +61,18 @@ impl Ask<'_> {
     #[inline]
     fn read<M>(self, request: Encoded<M>) -> Result<(Asker, M), Refused> {
         let message = (request.decode)(request.payload).map_err(|error| self.malformed(&error))?;
-        match self.client.caller.permit((self.client.session, self.request_id), (request.claim)(&message)) {
+        let claim = (request.claim)(&message);
+        match self.client.caller.permit((self.client.session, self.request_id), claim) {
             Ok(asker) => Ok((asker, message)),
-            Err(error) if error.known_code() == Some(ErrorCode::Unauthorized) => Err(Refused::Connection(error)),
-            Err(error) => Err(Refused::Request(error)),
+            Err(error) => Err(self.denied(claim.action, error)),
         }
+    }
+
+    /// Notes in the audit trail that the token does not allow the request. A token that has ended also ends the connection.
+    #[cold]
+    fn denied(self, action: Option<&str>, error: wire::Error) -> Refused {
+        self.shared.denied(&self.client.caller, action.unwrap_or(&action_of(self.opcode)), &error);
+        if error.known_code() == Some(ErrorCode::Unauthorized) { Refused::Connection(error) } else { Refused::Request(error) }
     }
 
     fn malformed(self, error: &DecodeError) -> wire::Error {
@@ -86,9 +98,6 @@ pub(super) async fn handle(
         Ok(()) => Ok(()),
         Err(Refused::Connection(error)) => Err(error),
         Err(Refused::Request(error)) => {
-            if error.known_code() == Some(ErrorCode::Forbidden) {
-                shared.forbidden(&client.caller, &error);
-            }
             answer(shared, place, Opcode::Error, &error);
             Ok(())
         }
@@ -101,7 +110,8 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
         return Err(Refused::Request(ErrorCode::Unsupported.with(text).detail("opcode", frame.opcode)));
     };
     let (session, payload) = (client.session, frame.payload);
-    let ask = Ask { client, opcode, request_id: frame.request_id };
+    let ask = Ask { shared, client, opcode, request_id: frame.request_id };
+    lists::check(opcode, &payload).map_err(Refused::Request)?;
     // Requests and replies pass from one connection to another at once, and wait there until they are read.
     if matches!(opcode, Opcode::Call | Opcode::CallResponse) && payload.len() as u64 > ALLOWANCE_BYTES {
         shared.budget.answers.until_not_full().await;
@@ -222,31 +232,23 @@ async fn publish(
     room: Option<Room>,
     received: Instant,
 ) -> Result<(), Refused> {
-    let too_many = |items: usize| {
-        let text = format!("{items} items, at most {PUBLISH_ITEMS_MAX} fit one PUBLISH");
-        Err(Refused::Request(ErrorCode::InvalidArgument.with(text)))
-    };
-    let items = items_of(&request.payload);
-    if items > PUBLISH_ITEMS_MAX {
-        return too_many(items);
-    }
+    let count = |list: List| list.count(Opcode::Publish, &request.payload).map_err(Refused::Request);
     let bytes = request.payload.len() as u64;
+    let items = count(List::ITEMS)?;
+    // A small frame cannot have so many headers that they matter.
+    let headers = if bytes > ALLOWANCE_BYTES { count(List::HEADERS)? } else { 0 };
     let Some(mut place) = ask.client.window.enter(bytes, PUBLISH_WINDOW_REQUESTS, u64::from(PUBLISH_WINDOW_BYTES)) else {
         let text =
             format!("more than {PUBLISH_WINDOW_REQUESTS} requests or {PUBLISH_WINDOW_BYTES} bytes are unanswered; wait for PUBLISH_ACKs");
         return Err(Refused::Request(ErrorCode::Overloaded.with(text).retry_after_ms(10)));
     };
     // Before it is decoded: many small items take more memory than their bytes.
-    let memory = bytes + items as u64 * ITEM_MEMORY_BYTES;
+    let memory = bytes + items as u64 * ITEM_MEMORY_BYTES + headers as u64 * ENTRY_MEMORY_BYTES;
     match room {
         Some(room) => place.keep(room, memory),
         None => place.take_room(&shared.budget.requests, memory).await,
     }
     let (asker, publish) = ask.read(request)?;
-    // Fields that this version does not know may have hidden some.
-    if publish.items.len() > PUBLISH_ITEMS_MAX {
-        return too_many(publish.items.len());
-    }
     place.take_turn(&shared.budget.at_shard).await;
     let mut command = PublishCommand {
         asker,
@@ -265,8 +267,7 @@ async fn publish(
     if let Some(contract) = shared.registry.get(&command.publish.queue)
         && let Err(error) = check(shared, &contract, &mut command)
     {
-        let items = 0..command.publish.items.len();
-        command.violations = items.map(|at| (at, error.clone())).collect();
+        command.violations = for_each_item(&error).take(command.publish.items.len()).enumerate().collect();
     }
     if let (Some(began), true) = (checking, command.schema_version != 0) {
         let checked = Some((began, Instant::now()));
@@ -274,33 +275,6 @@ async fn publish(
     }
     shared.send(Command::Publish(Box::new(command)));
     Ok(())
-}
-
-/// How many items a PUBLISH has, as far as it can be read.
-fn items_of(publish: &[u8]) -> usize {
-    const ITEMS: u64 = 2 << 3 | 2;
-    let (mut rest, mut items) = (publish, 0);
-    // Every field of a Publish but `atomic` has a length.
-    while let Some((tag, value)) = varint(rest) {
-        let Some((number, behind)) = varint(value) else { break };
-        items += usize::from(tag == ITEMS);
-        let length = if tag & 7 == 2 { usize::try_from(number).unwrap_or(usize::MAX) } else { 0 };
-        let Some(next) = behind.get(length..) else { break };
-        rest = next;
-    }
-    items
-}
-
-/// The number in front of `bytes`, and what is behind it.
-fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
-    let mut number = 0;
-    for (at, byte) in bytes.iter().enumerate().take(10) {
-        number |= u64::from(byte & 0x7f) << (7 * at);
-        if byte & 0x80 == 0 {
-            return Some((number, &bytes[at + 1..]));
-        }
-    }
-    None
 }
 
 /// The items whose publisher records a trace.
@@ -332,6 +306,11 @@ fn check(shared: &Shared, contract: &QueueContract, command: &mut PublishCommand
 async fn register_schema(shared: &Arc<Shared>, asker: Asker, register: wire::SchemaRegister) -> Result<(), wire::Error> {
     let wire::SchemaRegister { queue, descriptor_set, message_type, reply_type, sources, force, dry_run, compatibility_for } = register;
     let protected = Protected::of_request(&compatibility_for)?;
+    if let Some(long) = sources.iter().find(|source| source.path.len() > PATH_BYTES_MAX) {
+        let text = format!("the path `{}` has {} bytes; shorten it to at most {PATH_BYTES_MAX}", excerpt(&long.path), long.path.len());
+        reply(shared, asker, Opcode::Error, &ErrorCode::InvalidArgument.with(text));
+        return Ok(());
+    }
     let compile = move || {
         let reply_type = Some(reply_type.as_str()).filter(|name| !name.is_empty());
         Contract::compile(&descriptor_set, &message_type, reply_type)
@@ -389,25 +368,5 @@ async fn checked(shared: &Arc<Shared>, asker: Asker, own: Option<Candidate>, com
                 return reply(shared, asker, Opcode::Error, &ErrorCode::Internal.with("the versions cannot be compared"));
             }
         };
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-
-    use super::*;
-
-    #[test]
-    fn items_are_counted_without_decoding_them() {
-        let item = |length: usize| wire::PublishItem { payload: vec![7; length].into(), ..wire::PublishItem::default() };
-        let publish = |items| wire::Publish { queue: "orders".to_owned(), items, atomic: true, contract: Bytes::from(vec![1; 32]) };
-        for count in [0, 1, 300] {
-            let encoded = publish((0..count).map(|at| item(at * 3)).collect()).encode_to_vec();
-            assert_eq!(items_of(&encoded), count);
-            // Whatever is cut off is not counted, and is refused when it is decoded.
-            assert!(items_of(&encoded[..encoded.len() / 2]) <= count);
-        }
-        assert_eq!(items_of(&[0xff; 40]), 0);
     }
 }

@@ -158,6 +158,15 @@ impl Room {
         self.bytes -= less;
     }
 
+    /// Takes more room for the same thing. It waits while others have taken more than the pool holds. It does not stand in line, because
+    /// those in line may wait for the room that it has.
+    pub async fn take_more(&mut self, bytes: u64) {
+        while self.pool.used.load(Ordering::SeqCst) > self.pool.limit.max(signed(self.bytes)) {
+            sleep(LOOK_AGAIN).await;
+        }
+        self.grow_to(self.bytes + bytes);
+    }
+
     /// Counts more for the same thing, whether or not there is room.
     pub(crate) fn grow_to(&mut self, bytes: u64) {
         let more = bytes.saturating_sub(self.bytes);

@@ -1,6 +1,6 @@
 //! The rules of headers, which messages, requests and replies share.
 
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use crate::limits::{HEADER_BYTES_MAX, HEADERS_MAX};
 
@@ -23,13 +23,13 @@ pub(crate) fn check_headers(headers: &[wire::Header]) -> Result<(), wire::Error>
         }
         if header.name.starts_with(RESERVED_HEADER) {
             return Err(ErrorCode::InvalidHeader
-                .with(format!("header `{}`: names that start with `qwerq-` are the broker's", header.name))
+                .with(format!("header `{}`: names that start with `qwerq-` are the broker's", excerpt(&header.name)))
                 .detail("header", &header.name));
         }
         // There are few enough to compare each with each.
         if headers[..at].iter().any(|other| other.name == header.name) {
             return Err(ErrorCode::InvalidHeader
-                .with(format!("header `{}` is given twice; a message has one value for each name", header.name))
+                .with(format!("header `{}` is given twice; a message has one value for each name", excerpt(&header.name)))
                 .detail("header", &header.name));
         }
     }

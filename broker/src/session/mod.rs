@@ -7,6 +7,7 @@
 mod budget;
 mod caller;
 mod headers;
+pub(crate) mod lists;
 mod outbox;
 mod permission;
 mod request;
@@ -20,5 +21,6 @@ pub use outbox::Outbox;
 pub(crate) use outbox::{DirectWrite, Fence};
 pub use permission::{Asker, Claim, Need};
 pub use request::{Action, Encoded, Operation, Request};
+pub(crate) use request::{action_of, action_of_change};
 pub(crate) use subscription::wire_number;
 pub use window::{Place, Window};

@@ -50,6 +50,8 @@ pub struct Claim<'a> {
     pub(super) besides: Option<(Right, &'a str)>,
     /// The subscription that it names, which its refusal names too.
     pub(super) subscription: Option<u32>,
+    /// Its name in the audit trail, if that is not the one of its opcode.
+    pub(crate) action: Option<&'static str>,
 }
 
 impl Caller {

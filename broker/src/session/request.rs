@@ -26,7 +26,7 @@ pub struct Encoded<M> {
 macro_rules! claim {
     ($message:ident, $need:ident $(($right:ident))? $(, queue: $queue:ident)? $(, also: $also:ident)?) => {{
         let _ = $message;
-        let claim = Claim { need: Need::$need $((Right::$right))?, queue: "", besides: None, subscription: None };
+        let claim = Claim { need: Need::$need $((Right::$right))?, queue: "", besides: None, subscription: None, action: None };
         $(let claim = Claim { queue: &$message.$queue, ..claim };)?
         $(let claim = $also($message, claim);)?
         claim
@@ -108,6 +108,15 @@ macro_rules! requests {
             }
         }
 
+        /// What the audit trail calls a request that was refused: its audit name, or else the name of its opcode, such as `queue.info`.
+        pub(crate) fn action_of(opcode: Opcode) -> String {
+            match opcode {
+                $($(Opcode::$request => $action.to_owned(),)?)*
+                $($(Opcode::$operation => $op_action.to_owned(),)?)*
+                _ => opcode.name().to_lowercase().replace('_', "."),
+            }
+        }
+
         /// A request that the audit trail records.
         #[derive(Debug, Clone, Copy)]
         pub enum Action {
@@ -141,6 +150,26 @@ impl Operation {
 fn subscription<'a>(consume: &'a wire::Consume, claim: Claim<'a>) -> Claim<'a> {
     let need = if consume.role() == wire::Role::Serve { Need::Right(Right::Serve) } else { claim.need };
     Claim { need, subscription: Some(consume.subscription), ..claim }
+}
+
+/// A dry run would have changed nothing.
+fn dry_run<'a>(register: &'a wire::SchemaRegister, claim: Claim<'a>) -> Claim<'a> {
+    Claim { action: register.dry_run.then_some("contract.check"), ..claim }
+}
+
+/// Each kind of change of a cluster has its own audit name.
+fn kind_of_change<'a>(change: &'a wire::ClusterChange, claim: Claim<'a>) -> Claim<'a> {
+    Claim { action: Some(action_of_change(change)), ..claim }
+}
+
+/// What the audit trail calls a change of the cluster.
+pub(crate) fn action_of_change(change: &wire::ClusterChange) -> &'static str {
+    match change.change {
+        Some(wire::cluster_change::Change::Add(_)) => "cluster.add",
+        Some(wire::cluster_change::Change::Remove(_)) => "cluster.remove",
+        Some(wire::cluster_change::Change::Transfer(_)) => "cluster.transfer",
+        None => "cluster.change",
+    }
 }
 
 /// A redrive is about the queue of its dead letters. It needs `publish` for another queue that it sends them to.

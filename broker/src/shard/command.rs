@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use qwerq_core::SessionId;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, Excerpt, Opcode, wire};
 use tokio::sync::oneshot;
 
 use crate::files::{DiskFiles, Files};
@@ -128,9 +128,9 @@ pub enum Command {
         /// Who asks.
         caller: Arc<Caller>,
         /// What the client calls itself.
-        client: String,
+        client: Excerpt,
         /// The version that it gives itself; empty: none.
-        client_version: String,
+        client_version: Excerpt,
         /// It wants to hear of contracts that change.
         schema_events: bool,
         /// It only sends requests about the cluster, which any node answers.

@@ -4,13 +4,14 @@
 
 use qwerq_core::{GroupId, Queue, Seq, State};
 use qwerq_proto::wire::start_at::At;
-use qwerq_proto::{ErrorCode, name, wire};
+use qwerq_proto::{ErrorCode, excerpt, name, wire};
 
 use super::clock::Clock;
 
 /// A queue by name, or the error that its asker gets.
 pub(super) fn queue_of<'a>(state: &'a State, name: &str) -> Result<&'a Queue, wire::Error> {
     state.queue_named(name).ok_or_else(|| {
+        let name = excerpt(name);
         ErrorCode::QueueNotFound
             .with(format!("there is no queue `{name}`; create it with `qwer-q queue create {name}`, or see `qwer-q queue list`"))
             .detail("queue", name)
@@ -21,6 +22,7 @@ pub(super) fn queue_of<'a>(state: &'a State, name: &str) -> Result<&'a Queue, wi
 pub(super) fn group_of<'a>(state: &'a State, queue: &str, group: &str) -> Result<(&'a Queue, GroupId), wire::Error> {
     let queue = queue_of(state, queue)?;
     let found = queue.group(group).ok_or_else(|| {
+        let group = excerpt(group);
         ErrorCode::GroupNotFound
             .with(format!("queue `{0}` has no group `{group}`; see `qwer-q group list -q {0}`", queue.name))
             .detail("queue", &queue.name)
@@ -43,6 +45,7 @@ pub(super) fn check_name(what: &str, given: &str) -> Result<(), wire::Error> {
     if name::is_valid(given) {
         return Ok(());
     }
+    let given = &*excerpt(given);
     Err(ErrorCode::InvalidName
         .with(format!("{given:?} is not a {what} name: a name has 1 to 251 of A-Z a-z 0-9 . _ -, and does not begin with `.`, `_` or `-`")))
 }

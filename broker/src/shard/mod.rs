@@ -41,6 +41,7 @@ pub(crate) use admin::audit::denied_to;
 pub use admin::schema_check::compare;
 pub use command::{ActivateCommand, Check, Command, Compare, ConsumerInfo, Protected, PublishCommand, RegisterCommand};
 pub(crate) use commit::apply::apply_entry;
+pub(crate) use connections::reply::for_each_item;
 pub(crate) use dead_letters::damage::{Damage, Step, dead_letter_steps};
 pub use fault::Fault;
 pub use monitoring::traces::Traced;
@@ -268,7 +269,7 @@ impl Shard {
             Command::Reply { session, frames } => self.replies.push(Reply::Frames { session, bytes: frames }),
             Command::Publish(command) => self.publish(*command)?,
             Command::Consume(asker, consume) => self.consume(asker, &consume)?,
-            Command::Fetch(asker, fetch) => self.fetch(asker, &fetch)?,
+            Command::Fetch(asker, fetch) => self.fetch(asker, &fetch),
             Command::Cancel(session, cancel) => self.cancel(session, cancel),
             Command::Credit(session, credit) => self.credit(session, &credit),
             Command::Unsubscribe(asker, unsubscribe) => self.unsubscribe(asker, &unsubscribe),

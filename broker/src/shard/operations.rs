@@ -17,7 +17,10 @@ impl Shard {
             Operation::QueueInfo(queue) => self.admin().queue_info(asker, &queue.name),
             Operation::QueuePurge(queue) => self.admin().queue_purge(asker, &queue.name)?,
             Operation::QueueList(list) => self.admin().queue_list(asker, list),
-            Operation::GroupCreate(group) => self.admin().group_create(asker, group)?,
+            Operation::GroupCreate(group) => {
+                let is_made = self.new_queues.has_made_group;
+                self.admin().group_create(asker, group, is_made);
+            }
             Operation::GroupDelete(group) => self.admin().group_delete(asker, group)?,
             Operation::Seek(group) => self.admin().seek(asker, group)?,
             Operation::CommitOffset(commit) => self.admin().commit_offset(asker, commit)?,

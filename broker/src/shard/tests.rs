@@ -81,8 +81,8 @@ impl Stepped {
             session,
             outbox,
             caller: Caller::in_tests(),
-            client: "a test".to_owned(),
-            client_version: String::new(),
+            client: "a test".into(),
+            client_version: "".into(),
             schema_events: false,
             any_node: false,
         });
@@ -140,8 +140,8 @@ impl Scene {
             session: CLIENT.session,
             outbox: Arc::clone(&scene.outbox),
             caller: Caller::in_tests(),
-            client: "a test".to_owned(),
-            client_version: String::new(),
+            client: "a test".into(),
+            client_version: "".into(),
             schema_events: false,
             any_node: false,
         });
@@ -336,8 +336,8 @@ async fn the_next_large_answer_waits_until_the_last_one_is_read() {
         session: other.session,
         outbox: Arc::clone(&outbox),
         caller: Caller::in_tests(),
-        client,
-        client_version: String::new(),
+        client: client.into(),
+        client_version: "".into(),
         schema_events: false,
         any_node: false,
     });

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use super::named::Named;
 use super::right::Right;
@@ -68,11 +68,11 @@ impl Who {
         self.may(Right::Admin, "")
     }
 
-    /// Refuses what it may not do.
+    /// Refuses what it may not do. Front ends use `Broker::demand` or `LocalSession::demand`, which note the refusal in the audit trail.
     ///
     /// # Errors
     /// `forbidden`; it names the token, the right and the queue, and says nothing of whether there is such a queue.
-    pub fn demand(&self, right: Right, queue: &str) -> Result<(), wire::Error> {
+    pub(crate) fn demand(&self, right: Right, queue: &str) -> Result<(), wire::Error> {
         if self.may(right, queue) { Ok(()) } else { Err(self.forbidden(right.name(), queue)) }
     }
 
@@ -80,12 +80,13 @@ impl Who {
     ///
     /// # Errors
     /// `forbidden`.
-    pub fn demand_any(&self, queue: &str) -> Result<(), wire::Error> {
+    pub(crate) fn demand_any(&self, queue: &str) -> Result<(), wire::Error> {
         if self.knows(queue) { Ok(()) } else { Err(self.forbidden("any", queue)) }
     }
 
     fn forbidden(&self, right: &str, queue: &str) -> wire::Error {
-        let text = match (right, queue) {
+        let queue = excerpt(queue);
+        let text = match (right, &*queue) {
             (_, "") => format!("the token `{self}` may not do this: it does not have the right `{right}`"),
             ("any", _) => format!("the token `{self}` has no right for the queue `{queue}`"),
             _ => format!("the token `{self}` does not have the right `{right}` for the queue `{queue}`"),

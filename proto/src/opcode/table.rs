@@ -11,8 +11,8 @@
 //! |---|---|
 //! | `needs` | what the token must allow: a variant of the broker's `Need` |
 //! | `queue` | the field that names the queue; without it the request is about no queue |
-//! | `also` | a function of the broker's `session/request.rs` for rights that depend on other fields |
-//! | `audit` | the action in the audit trail; without it the trail does not record that the shard refused the request |
+//! | `also` | a function of the broker's `session/request.rs` for a right or an audit name that depends on other fields |
+//! | `audit` | the action in the audit trail; without it the trail records only a missing right, under the name of the opcode |
 //! | `large` | operations only: the reply may be large, so the request waits until there is memory for it |
 
 /// Gives the table to the macro `$reader`. It is for the crates of this workspace, and may change in any version.
@@ -22,7 +22,7 @@ macro_rules! opcode_table {
     ($reader:ident) => {
         $reader! {
             // Each of these has its own handler in the broker's `net/requests.rs`. CLUSTER_CHANGE has an audit name for each kind of
-            // change, in `net/cluster.rs`.
+            // change.
             requests {
                 Publish = 0x01, "PUBLISH", client, Publish -> PublishAck { needs: Right(Publish), queue: queue };
                 Consume = 0x03, "CONSUME", client, Consume -> ConsumeAck { needs: Right(Consume), queue: queue, also: subscription };
@@ -32,7 +32,7 @@ macro_rules! opcode_table {
                 Heartbeat = 0x0a, "HEARTBEAT", both, Heartbeat { needs: Nothing };
                 Unsubscribe = 0x0b, "UNSUBSCRIBE", client, Unsubscribe -> SubscriptionEnded { needs: Nothing };
                 SchemaRegister = 0x10, "SCHEMA_REGISTER", client, SchemaRegister -> SchemaResponse
-                    { needs: Right(Contract), queue: queue, audit: "contract.register" };
+                    { needs: Right(Contract), queue: queue, also: dry_run, audit: "contract.register" };
                 Call = 0x20, "CALL", both, Call -> CallResponse { needs: Right(Call), queue: queue };
                 CallResponse = 0x21, "CALL_RESPONSE", both, CallResponse { needs: Nothing };
                 Hello = 0x40, "HELLO", client, Hello -> HelloAck { needs: Nothing };
@@ -44,7 +44,7 @@ macro_rules! opcode_table {
                 SchemaActivate = 0x70, "SCHEMA_ACTIVATE", client, SchemaSelect -> SchemaResponse
                     { needs: Right(Contract), queue: queue, audit: "contract.activate" };
                 ClusterStatus = 0x78, "CLUSTER_STATUS", client, ClusterStatus -> ClusterStatusResponse { needs: Nothing };
-                ClusterChange = 0x7a, "CLUSTER_CHANGE", client, ClusterChange -> Done { needs: Right(Admin) };
+                ClusterChange = 0x7a, "CLUSTER_CHANGE", client, ClusterChange -> Done { needs: Right(Admin), also: kind_of_change };
             }
             // The shard gets these requests as they are. Most new requests belong here.
             operations {
@@ -61,7 +61,8 @@ macro_rules! opcode_table {
                 QueueInfo = 0x63, "QUEUE_INFO", client, QueueName -> QueueInfoResponse { needs: Right(Look), queue: name };
                 QueuePurge = 0x65, "QUEUE_PURGE", client, QueueName -> QueuePurged
                     { needs: Right(Manage), queue: name, audit: "queue.purge" };
-                GroupCreate = 0x67, "GROUP_CREATE", client, GroupRequest -> Done { needs: Right(Manage), queue: queue };
+                GroupCreate = 0x67, "GROUP_CREATE", client, GroupRequest -> Done
+                    { needs: Right(Manage), queue: queue, audit: "group.create" };
                 GroupDelete = 0x68, "GROUP_DELETE", client, GroupRequest -> Done
                     { needs: Right(Manage), queue: queue, audit: "group.delete" };
                 Peek = 0x69, "PEEK", client, Peek -> Fetched { needs: Right(Look), queue: queue, large: true };

@@ -8,6 +8,7 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use bytes::Bytes;
+use qwerq_broker::token::Right;
 use qwerq_proto::{ErrorCode, Opcode, wire};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -103,6 +104,7 @@ pub(crate) async fn call(
     request_headers: HeaderMap,
     RawBody(body): RawBody,
 ) -> Result<Response, Problem> {
+    session.demand(Opcode::Call, Right::Call, &queue)?;
     let is_raw = BodyKind::of(&request_headers) == Some(BodyKind::Raw);
     let request: CallRequest = match request_headers.get(MESSAGE_HEADER) {
         _ if !is_raw => parse(&body)?,
@@ -113,7 +115,7 @@ pub(crate) async fn call(
     if timeout_ms == 0 || timeout_ms > TIMEOUT_MS_MAX {
         return Err(Problem::new(ErrorCode::InvalidArgument, format!("timeout_ms is {timeout_ms}; it is 1 to {TIMEOUT_MS_MAX}")));
     }
-    let typed = state.contracts.active(&mut session, &queue).await?;
+    let typed = state.contracts.active(&mut session, Opcode::Call, &queue).await?;
     let (payload, contract) = match is_raw {
         true => (body, Bytes::new()),
         false => {

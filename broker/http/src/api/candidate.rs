@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::extract::{FromRequest, FromRequestParts, MatchedPath, Request};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
+use qwerq_broker::token::Right;
 use qwerq_proto::{ErrorCode, wire};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::HttpState;
-use crate::extract::{BodyKind, Path, Query, RawBody, parse};
+use crate::extract::{BodyKind, Path, Query, RawBody, caller, parse};
 use crate::problem::Problem;
 use crate::proto_text::{CompiledService, CompiledText, Definition, ProtoText, RpcContract};
 
@@ -61,10 +62,14 @@ impl FromRequest<HttpState> for Proposed {
 
     async fn from_request(request: Request, state: &HttpState) -> Result<Proposed, Problem> {
         let (mut parts, body) = request.into_parts();
-        let Path(queue) = Path::from_request_parts(&mut parts, state).await?;
+        let Path(queue) = Path::<String>::from_request_parts(&mut parts, state).await?;
         let Query(query) = Query::from_request_parts(&mut parts, state).await?;
         let kind = BodyKind::of(&parts.headers);
+        let is_check = parts.extensions.get::<MatchedPath>().is_some_and(|route| route.as_str().ends_with("/check"));
+        let caller = caller(&parts)?;
         let RawBody(body) = RawBody::from_request(Request::from_parts(parts, body), state).await?;
+        // The broker compiles nothing for a caller without the right.
+        state.broker.demand(&caller, if is_check { "contract.check" } else { "contract.register" }, Right::Contract, &queue)?;
         read(&state.proto_text, queue, query, kind, body).await.map(Proposed)
     }
 }
@@ -133,23 +138,27 @@ pub(crate) struct ServiceCandidate {
 }
 
 impl ServiceCandidate {
-    /// Returns one registration for each rpc, and warnings.
-    pub(crate) async fn registrations(self, proto_text: &Arc<dyn ProtoText>) -> Result<(Vec<wire::SchemaRegister>, Vec<String>), Problem> {
+    /// Returns one registration for each rpc, and warnings. Each has a copy of the sources, so they are made one at a time.
+    pub(crate) async fn registrations(
+        self,
+        proto_text: &Arc<dyn ProtoText>,
+    ) -> Result<(impl Iterator<Item = wire::SchemaRegister> + Clone + use<>, Vec<String>), Problem> {
         let ServiceCandidate { service, files, root, descriptor_set_base64, queue, force } = self;
         let definition = definition(files, root, descriptor_set_base64)?;
         let CompiledService { text, contracts, warnings } =
             compiling(proto_text, move |proto_text| proto_text.service(&definition, &service, queue.as_deref())).await?;
         let descriptor_set = Bytes::from(text.descriptor_set);
-        let registration = |RpcContract { queue, message_type, reply_type }| wire::SchemaRegister {
+        let sources = Arc::new(text.sources);
+        let registration = move |RpcContract { queue, message_type, reply_type }| wire::SchemaRegister {
             queue,
             message_type,
             reply_type,
             descriptor_set: descriptor_set.clone(),
-            sources: text.sources.clone(),
+            sources: sources.to_vec(),
             force,
             ..wire::SchemaRegister::default()
         };
-        Ok((contracts.into_iter().map(registration).collect(), warnings))
+        Ok((contracts.into_iter().map(registration), warnings))
     }
 }
 

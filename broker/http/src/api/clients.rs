@@ -169,7 +169,7 @@ pub(crate) async fn connections(
 /// # Errors
 /// `forbidden` unless the caller is an admin, because the list shows the clients of all queues.
 pub(crate) fn connected(state: &HttpState, caller: &Caller, consumers: &[Consumer]) -> Result<Vec<Connection>, wire::Error> {
-    caller.who.demand(Right::Admin, "")?;
+    state.broker.demand(caller, "connection.list", Right::Admin, "")?;
     let mut of_session = std::collections::BTreeMap::<u64, (usize, u64)>::new();
     for consumer in consumers {
         let (count, in_flight) = of_session.entry(consumer.session).or_default();

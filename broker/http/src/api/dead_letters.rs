@@ -216,7 +216,7 @@ pub(crate) async fn redrive(
     JsonBody(request): JsonBody<RedriveRequest>,
 ) -> Result<Json<Redriven>, Problem> {
     let target = request.to.clone().unwrap_or_else(|| source(queue.clone()));
-    let typed = state.contracts.active(&mut session, &target).await?;
+    let typed = state.contracts.active(&mut session, Opcode::Redrive, &target).await?;
     let payload = request.payload(typed.as_ref())?;
     let RedriveRequest { group, ids, reason, since, until, max, to, all_groups, .. } = request;
     let choice = LetterChoice { group, ids, reason, since, until, max };
@@ -271,7 +271,7 @@ pub(crate) async fn purge(
 
 impl LetterChoice {
     /// One request for all, or one for each id.
-    fn into_wire(self, queue: String) -> Result<Vec<wire::DeadLetters>, Problem> {
+    fn into_wire(self, queue: String) -> Result<impl Iterator<Item = wire::DeadLetters>, Problem> {
         let common = wire::DeadLetters {
             queue: source(queue),
             group: self.group.unwrap_or_default(),
@@ -280,10 +280,12 @@ impl LetterChoice {
             until_ms: time("until", self.until)?,
             ..wire::DeadLetters::default()
         };
-        match self.ids {
-            None => Ok(vec![common]),
-            Some(ids) => ids.iter().map(|id| Ok(wire::DeadLetters { id: parse_id(id)?, ..common.clone() })).collect(),
-        }
+        let ids = match self.ids {
+            None => vec![Bytes::new()],
+            Some(ids) => ids.iter().map(|id| parse_id(id)).collect::<Result<_, _>>()?,
+        };
+        // One at a time, because each has a copy of the other fields.
+        Ok(ids.into_iter().map(move |id| wire::DeadLetters { id, ..common.clone() }))
     }
 }
 

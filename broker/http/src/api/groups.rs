@@ -174,7 +174,7 @@ pub(crate) async fn commit(
     JsonBody(commit): JsonBody<Commit>,
 ) -> Result<Json<Group>, Problem> {
     // The response shows the group, so the right to look is checked before anything changes.
-    session.caller().who.demand(Right::Look, &queue)?;
+    session.demand(Opcode::CommitOffset, Right::Look, &queue)?;
     let request = wire::CommitOffset { queue: queue.clone(), group: group.clone(), offset: commit.offset };
     let _: wire::Done = session.ask(Opcode::CommitOffset, &request).await?;
     group_of(&mut session, queue, &group).await

@@ -8,7 +8,7 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, Opcode, excerpt, wire};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -298,10 +298,9 @@ impl<R: DeserializeOwned> FromRequest<HttpState> for Leases<R> {
 impl<R: Settlement> Leases<R> {
     async fn settle(self, opcode: Opcode) -> Result<Json<SettleAnswer>, Problem> {
         let Leases { mut session, queue, request } = self;
-        let who = &session.caller().who;
-        who.demand(Right::Consume, &queue)?;
+        session.demand(opcode, Right::Consume, &queue)?;
         // A queue that does not exist is reported only to callers who may look at it.
-        if who.may(Right::Look, &queue) {
+        if session.caller().who.may(Right::Look, &queue) {
             let _: wire::QueueInfo = session.ask(Opcode::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
         }
         let (leases, settle) = request.into_parts();
@@ -335,6 +334,7 @@ fn lease_id(text: &str) -> Result<Bytes, Problem> {
     let is_even = pairs.remainder().is_empty();
     let bytes: Option<Vec<u8>> = pairs.map(|pair| Some(digit(pair[0])? << 4 | digit(pair[1])?)).collect();
     bytes.filter(|_| is_even).map(Bytes::from).ok_or_else(|| {
+        let text = &*excerpt(text);
         Problem::new(ErrorCode::InvalidArgument, format!("{text:?} is not a lease id; use the hexadecimal id that fetch gave"))
             .detail("field", "lease_ids")
     })

@@ -6,6 +6,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
+use qwerq_broker::token::Right;
 use qwerq_proto::{ErrorCode, Opcode, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -13,12 +14,15 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::HttpState;
-use crate::extract::{BodyKind, OneOrMany, Path, Query, RawBody, Session, parse_one_or_many};
+use crate::extract::{BodyKind, OneOrMany, Path, Query, RawBody, Session, parse_element, parse_one_or_many};
 use crate::problem::{Problem, ProblemBody};
 
 use super::message::{self, Message, Wanted, id_text};
 use super::new_message::NewMessage;
 use super::peek::{Found, PeekFilter, peek};
+
+/// If more messages of an array cannot be read, the request is refused as a whole, because each problem takes much more room than its cause.
+const UNREADABLE_MAX: usize = 10_000;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(look, publish))
@@ -137,12 +141,13 @@ pub(crate) async fn publish(
     headers: HeaderMap,
     RawBody(body): RawBody,
 ) -> Result<Response, Problem> {
+    session.demand(Opcode::Publish, Right::Publish, &queue)?;
     if BodyKind::of(&headers) == Some(BodyKind::Raw) {
         let item = NewMessage::of_raw(&headers)?.item_with(body)?;
         return publish_one(&mut session, queue, item, Bytes::new()).await.map(IntoResponse::into_response);
     }
     let messages = parse_one_or_many::<NewMessage>(&body)?;
-    let typed = state.contracts.active(&mut session, &queue).await?;
+    let typed = state.contracts.active(&mut session, Opcode::Publish, &queue).await?;
     let contract = typed.as_ref().map(|typed| typed.fingerprint()).unwrap_or_default();
     // These messages are refused before the broker sees them, so they are counted here.
     let refused = |messages: usize| state.broker.metrics().publishes_refused(&queue, messages as u64);
@@ -152,8 +157,19 @@ pub(crate) async fn publish(
             publish_one(&mut session, queue, item, contract).await.map(IntoResponse::into_response)
         }
         OneOrMany::Many(messages) => {
-            let items: Vec<_> = messages.into_iter().map(|message| message?.into_item(typed.as_ref())).collect();
-            refused(items.iter().filter(|item| item.is_err()).count());
+            let (mut items, mut unreadable) = (Vec::new(), 0);
+            for message in &messages {
+                let item = parse_element::<NewMessage>(message).and_then(|message| message.into_item(typed.as_ref()));
+                unreadable += usize::from(item.is_err());
+                items.push(item);
+                if unreadable > UNREADABLE_MAX {
+                    refused(messages.len());
+                    let (at, first) = items.into_iter().enumerate().find_map(|(at, item)| Some((at, item.err()?))).expect("there are many");
+                    let text = format!("more than {UNREADABLE_MAX} messages are wrong, so none was stored; the first one");
+                    return Err(first.after(&text).detail("index", at));
+                }
+            }
+            refused(unreadable);
             let publish = wire::Publish { queue, items: Vec::new(), atomic: query.atomic, contract };
             publish_many(&mut session, publish, items).await.map(IntoResponse::into_response)
         }

@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::timestamp;
+use qwerq_broker::token::Right;
 use qwerq_proto::{ErrorCode, Opcode, wire};
 use serde::{Deserialize, Serialize};
 use similar::TextDiff;
@@ -129,8 +130,16 @@ pub(crate) async fn register_service(
     Session(mut session): Session,
     JsonBody(candidate): JsonBody<ServiceCandidate>,
 ) -> Result<Json<ServiceRegistered>, Problem> {
+    // The queues are not known before the service is compiled. The broker compiles nothing for a caller who has the right for none.
+    if !session.caller().who.may_somewhere(Right::Contract) {
+        session.demand(Opcode::SchemaRegister, Right::Contract, "")?;
+    }
     let (registrations, warnings) = candidate.registrations(&state.proto_text).await?;
-    for register in registrations.iter().filter(|register| !register.force) {
+    for register in registrations.clone() {
+        session.demand(Opcode::SchemaRegister, Right::Contract, &register.queue)?;
+        if register.force {
+            continue;
+        }
         let dry_run = wire::SchemaRegister { dry_run: true, ..register.clone() };
         let checked: wire::SchemaResponse = session.ask(Opcode::SchemaRegister, &dry_run).await?;
         if checked.refused {
@@ -138,8 +147,8 @@ pub(crate) async fn register_service(
         }
     }
     let mut contracts = Vec::new();
-    for register in &registrations {
-        let registered: wire::SchemaResponse = session.ask(Opcode::SchemaRegister, register).await?;
+    for register in registrations {
+        let registered: wire::SchemaResponse = session.ask(Opcode::SchemaRegister, &register).await?;
         contracts.push(Registered::from(registered));
     }
     Ok(Json(ServiceRegistered { contracts, warnings }))

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::State;
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, Opcode, wire};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -56,7 +56,7 @@ pub(crate) async fn validate(
     Path(queue): Path<String>,
     JsonBody(Payload { body, payload_text, payload_base64 }): JsonBody<Payload>,
 ) -> Result<Json<Valid>, Problem> {
-    let Some(typed) = state.contracts.active(&mut session, &queue).await? else {
+    let Some(typed) = state.contracts.active(&mut session, Opcode::SchemaGet, &queue).await? else {
         let error = ErrorCode::SchemaNotFound.with(format!("queue `{queue}` has no contract, so no payload can be checked"));
         return Err(error.detail("queue", &queue).into());
     };

@@ -55,7 +55,7 @@ impl Visit {
 
     /// Refuses a page that offers what its visitor may not do.
     pub(super) fn demand(&self, right: Right, queue: &str) -> Result<(), ErrorPage> {
-        self.caller().who.demand(right, queue).map_err(|error| self.refused(error))
+        self.broker().demand(self.caller(), "dashboard.page", right, queue).map_err(|error| self.refused(error))
     }
 
     /// Refuses a page on a node that does not lead. Pages that send no request to the broker need this check.

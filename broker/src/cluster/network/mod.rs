@@ -1,14 +1,15 @@
 //! The port between nodes: who may speak on it, and what is said.
 //!
 //! A connection begins with HELLO, in which each side says who it is and which cluster it belongs to; then the dialling side asks and the
-//! other answers, one request at a time. Frames are `length u32 | kind u8 | body`, little-endian. Everything but APPEND and the chunks of a
-//! snapshot is JSON. Read on in `greeting.rs` (HELLO), `peer.rs` (asking) and `server.rs` (answering).
+//! other answers, one request at a time. Frames are `length u32 | kind u8 | body`, little-endian. Everything but APPEND, REFUSALS and the chunks of
+//! a snapshot is JSON. Read on in `greeting.rs` (HELLO), `peer.rs` (asking) and `server.rs` (answering).
 
 pub(super) mod append;
 mod greeting;
 mod heartbeat;
 mod link;
 mod peer;
+mod refusals;
 mod server;
 mod stranger;
 mod whereabouts;
@@ -31,6 +32,7 @@ use super::formats::Formats;
 use super::log_throttle::LogThrottle;
 use super::raft::{Address, Vote};
 use crate::limits::NODE_FRAME_BYTES_MAX;
+use crate::metrics::Metrics;
 use crate::tls::Tls;
 use crate::token::Token;
 
@@ -38,6 +40,7 @@ pub(crate) use greeting::{Hello, Led, Refused, Welcome};
 pub(crate) use heartbeat::Heart;
 use link::Stream;
 pub(crate) use peer::{Dialler, leave_to, pre_vote, probe, tell_to_elect};
+pub(crate) use refusals::pass_on_refusals;
 pub(crate) use server::{Answering, serve};
 pub(crate) use whereabouts::Whereabouts;
 
@@ -67,6 +70,8 @@ mod kind {
     pub(super) const CHUNK: u8 = 22;
     pub(super) const SNAPSHOT_END: u8 = 23;
     pub(super) const SNAPSHOT_TAKEN: u8 = 24;
+    pub(super) const REFUSALS: u8 = 30;
+    pub(super) const REFUSALS_TAKEN: u8 = 31;
 }
 
 /// What every connection of a node needs.
@@ -85,6 +90,8 @@ pub(crate) struct Identity {
     pub(crate) log_throttle: LogThrottle,
     /// The cluster that counts instead of this node's, whose majority was lost, once another node has said so.
     pub(crate) recovered_as: watch::Sender<Option<String>>,
+    /// It has the refusals that are not in the audit trail yet.
+    pub(crate) metrics: Arc<Metrics>,
 }
 
 impl Identity {

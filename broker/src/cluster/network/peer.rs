@@ -96,7 +96,7 @@ impl Drop for UnderWay {
 }
 
 /// What a connection is for.
-enum Purpose {
+pub(super) enum Purpose {
     /// To know who answers.
     Probe,
     /// To ask.
@@ -106,7 +106,13 @@ enum Purpose {
 }
 
 /// Connects to a node and says who is there.
-async fn dial(identity: &Identity, cluster: Option<String>, to: u64, address: &str, purpose: Purpose) -> io::Result<(Wire, Welcome)> {
+pub(super) async fn dial(
+    identity: &Identity,
+    cluster: Option<String>,
+    to: u64,
+    address: &str,
+    purpose: Purpose,
+) -> io::Result<(Wire, Welcome)> {
     let address = identity.whereabouts.of(to, address);
     let address = address.as_str();
     let greeted = async {

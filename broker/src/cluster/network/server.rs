@@ -22,7 +22,9 @@ use super::super::state::State;
 use super::super::succession::{self, Successor};
 use super::super::{home, promises, rpc};
 use super::peer::ask_vote;
-use super::{Appended, Hello, Identity, Left, Refused, SnapshotEnd, SnapshotHead, SnapshotWanted, Wire, append, broken, json, kind};
+use super::{
+    Appended, Hello, Identity, Left, Refused, SnapshotEnd, SnapshotHead, SnapshotWanted, Wire, append, broken, json, kind, refusals,
+};
 use crate::accept::Entrance;
 use crate::files::Files;
 use crate::limits::{NODE_FRAME_BYTES_MAX, SNAPSHOT_CHUNK_TIMEOUT};
@@ -181,7 +183,7 @@ impl<F: Files> Answering<F> {
                 rpc::elect(&self.raft, &self.standing).await.map_err(io::Error::other)?;
                 wire.send(kind::ELECTING, &[]).await
             }
-            kind::LEAVE if self.standing.leads().is_none() => Err(broken("this node does not lead")),
+            kind::LEAVE | kind::REFUSALS if self.standing.leads().is_none() => Err(broken("this node does not lead")),
             kind::LEAVE => {
                 let Left { mut invited, claimed } = json(&body)?;
                 claimed.into_iter().for_each(|(node, address)| self.identity.whereabouts.claims(node, address));
@@ -191,6 +193,10 @@ impl<F: Files> Answering<F> {
                 });
                 noted.await.map_err(io::Error::other)?;
                 wire.send(kind::LEFT, &[]).await
+            }
+            kind::REFUSALS => {
+                refusals::take(&self.identity, &body)?;
+                wire.send(kind::REFUSALS_TAKEN, &[]).await
             }
             kind::PRE_VOTE => {
                 let would_vote = rpc::pre_vote(&self.log, &self.standing, &self.lease, json(&body)?);

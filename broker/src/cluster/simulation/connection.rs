@@ -54,8 +54,8 @@ impl Door {
             session,
             outbox,
             caller: Caller::in_tests(),
-            client: "a simulated client".to_owned(),
-            client_version: String::new(),
+            client: "a simulated client".into(),
+            client_version: "".into(),
             schema_events: false,
             any_node: false,
         });

@@ -9,7 +9,7 @@ use prost::Message;
 use qwerq_core::options::SchemaMode;
 use qwerq_core::{Audited, Body, Queue, QueueId, QueueOptions};
 use qwerq_proto::queue_option::given;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{Excerpt, Opcode, excerpt, wire};
 
 use crate::limits::LISTED_BYTES_MAX;
 use crate::metrics::{Denied, is_denial};
@@ -17,10 +17,11 @@ use crate::queue_options::options_on_wire;
 use crate::session::{Action, Asker, Caller, Operation};
 use crate::shard::Parts;
 use crate::shard::clock::Clock;
-
 use crate::shard::command::Command;
 use crate::shard::connections::reply;
 use crate::shard::connections::reply::Reply;
+use crate::timestamp;
+use crate::token::Record;
 
 use super::Admin;
 
@@ -30,17 +31,17 @@ const LISTED: (u32, u32) = (100, 1_000);
 /// Records that one request looks at.
 const LOOKED_AT_MAX: usize = 10_000;
 
-/// A record takes no more than this in a batch: the names in it are bounded, and a queue has some twenty options.
-pub(in crate::shard) const RECORD_BYTES_MAX: usize = 4 << 10;
+/// Most bytes of a record. Its texts are cut, and values that do not fit go into further records.
+pub(super) const RECORD_BYTES_MAX: usize = 4 << 10;
 
-/// Characters that are kept of what a client calls itself.
-const CLIENT_CHARS_MAX: usize = 64;
+/// Tag and length of a value in a record.
+const VALUE_TAGS_BYTES: usize = 3;
 
 /// The outcome of a change that succeeded.
 const DONE: &str = "done";
 
 /// What a command is to change: the action, and the queue.
-pub(in crate::shard) fn deed(command: &Command) -> Option<(&'static str, String)> {
+pub(in crate::shard) fn deed(command: &Command) -> Option<(&'static str, Excerpt)> {
     let (action, queue) = match command {
         // A REDRIVE that names no dead letters is about no queue.
         Command::Operation(_, operation) if matches!(&**operation, Operation::Redrive(redrive) if redrive.letters.is_none()) => {
@@ -51,7 +52,7 @@ pub(in crate::shard) fn deed(command: &Command) -> Option<(&'static str, String)
         Command::SchemaActivate(activate) => (Action::SchemaActivate.name(), &*activate.select.queue),
         _ => return None,
     };
-    Some((action, queue.to_owned()))
+    Some((action, queue.into()))
 }
 
 /// A value that has changed; what was not there before, or is not any more, is empty.
@@ -67,6 +68,48 @@ fn changed(before: &QueueOptions, after: &QueueOptions, schema_mode: SchemaMode)
     pairs.map(|((option, before), (_, after))| value(option.name, before, after)).collect()
 }
 
+/// What a new token may do, and until when.
+fn rights(name: &str, facts: &[u8]) -> Vec<wire::AuditValue> {
+    let token = Record::read(facts).to_wire(name, false);
+    let end = token.expires_at_ms.map(|end| value("expires_at", "", timestamp::format_ms(end)));
+    token.rights.iter().map(|right| value(&right.right, "", &right.queues)).chain(end).collect()
+}
+
+/// Cuts the texts of a record, and splits it if its values are too many. Every record passes through here, whoever has made it.
+fn bounded(mut record: wire::AuditRecord) -> Vec<wire::AuditRecord> {
+    let cut = |text: &mut String| *text = excerpt(text).into();
+    // No `..`: a new field must be bounded, too.
+    let wire::AuditRecord {
+        who,
+        from,
+        by,
+        client,
+        action,
+        queue,
+        subject,
+        outcome,
+        reason,
+        values,
+        number: _,
+        at_ms: _,
+        count: _,
+        until_ms: _,
+    } = &mut record;
+    [who, from, by, client, action, queue, subject, outcome].into_iter().for_each(cut);
+    *reason = Excerpt::<512>::from(reason.as_str()).into();
+    let values = std::mem::take(values);
+    let (mut full, mut last) = (Vec::new(), record.clone());
+    for mut value in values {
+        [&mut value.name, &mut value.before, &mut value.after].into_iter().for_each(cut);
+        if last.encoded_len() + value.encoded_len() + VALUE_TAGS_BYTES > RECORD_BYTES_MAX {
+            full.push(std::mem::replace(&mut last, record.clone()));
+        }
+        last.values.push(value);
+    }
+    full.push(last);
+    full
+}
+
 impl Admin<'_> {
     /// Puts a change into the batch, and a record of it if it is one that operators make.
     pub(in crate::shard) fn push_change(&mut self, body: Body) {
@@ -80,9 +123,7 @@ impl Admin<'_> {
     /// Puts a record of a change into the batch, which has the change too.
     pub(super) fn push_record(&mut self, record: wire::AuditRecord) {
         let record = match self.own().asking.and_then(|session| self.sessions().get(session)) {
-            Some(session) => {
-                wire::AuditRecord { client: session.client.chars().take(CLIENT_CHARS_MAX).collect(), ..by(&session.caller, record) }
-            }
+            Some(session) => wire::AuditRecord { client: session.client.to_string(), ..by(&session.caller, record) },
             None => wire::AuditRecord { who: "broker".to_owned(), ..record },
         };
         self.push_done(record);
@@ -99,9 +140,11 @@ impl Admin<'_> {
 
     /// Puts a complete record into the batch.
     fn push_audited(&mut self, what: Audited, record: wire::AuditRecord) {
-        // Each record gets its own number, even for an older version that reads the entry.
-        let number = self.state().next_audited() + self.entries_in_batch() as u64;
-        self.push(Body::Audited { what, number, record: record.encode_to_vec() });
+        for record in bounded(record) {
+            // Each record gets its own number, even for an older version that reads the entry.
+            let number = self.state().next_audited() + self.entries_in_batch() as u64;
+            self.push(Body::Audited { what, number, record: record.encode_to_vec() });
+        }
     }
 
     /// The record of an entry. `None`: such entries are not audited.
@@ -136,6 +179,9 @@ impl Admin<'_> {
             Body::Purged { queue, .. } => {
                 about(queue, Action::QueuePurge.name(), &|queue| (String::new(), vec![value("messages", queue.stored_messages(), 0)]))
             }
+            Body::GroupCreated { queue, name, floor, .. } => {
+                about(queue, Action::GroupCreate.name(), &|_| (name.clone(), vec![value("position", "", floor)]))
+            }
             Body::GroupDeleted { queue, group } => about(queue, Action::GroupDelete.name(), &|queue| {
                 let group = queue.groups().get(group);
                 (group.map_or_else(String::new, |group| group.name.clone()), Vec::new())
@@ -161,12 +207,12 @@ impl Admin<'_> {
                 about(queue, Action::SchemaDelete.name(), &|queue| (String::new(), vec![value("version", active(queue), "")]))
             }
             Body::Token { name, facts } => {
-                let action = match (facts, self.state().token(name)) {
-                    (None, _) => Action::TokenRevoke.name(),
-                    (Some(_), Some(_)) => Action::TokenRotate.name(),
-                    (Some(_), None) => Action::TokenCreate.name(),
+                let (action, values) = match (facts, self.state().token(name)) {
+                    (None, _) => (Action::TokenRevoke, Vec::new()),
+                    (Some(_), Some(_)) => (Action::TokenRotate, Vec::new()),
+                    (Some(facts), None) => (Action::TokenCreate, rights(name, facts)),
                 };
-                Some(record(action, "", name.clone(), Vec::new()))
+                Some(record(action.name(), "", name.clone(), values))
             }
             // Messages, what consumers do with them, and what the broker notes for itself.
             Body::Epoch { .. }
@@ -174,7 +220,6 @@ impl Admin<'_> {
             | Body::Settle(_)
             | Body::AttemptEnded(_)
             | Body::Floor { .. }
-            | Body::GroupCreated { .. }
             | Body::SchemaFile { .. }
             | Body::Moved(_)
             | Body::Removed { .. }
@@ -194,12 +239,12 @@ impl Admin<'_> {
     }
 
     /// Counts a refusal if the command's reply is an error. `before` is [`Admin::replies_made`] before the command.
-    pub(in crate::shard) fn note_refusal(&self, (action, queue): (&'static str, String), before: usize) {
+    pub(in crate::shard) fn note_refusal(&self, (action, queue): (&'static str, Excerpt), before: usize) {
         let last = self.waiting_replies().last().filter(|_| self.replies_made() > before);
         let Some(Reply::Frames { session, bytes }) = last else { return };
         let (Some(error), Some(session)) = (reply::refusal_in(bytes), self.sessions().get(*session)) else { return };
         if is_denial(&error) {
-            let denied = Denied { action: action.to_owned(), queue, ..denied_to(&session.caller) };
+            let denied = Denied { action: action.into(), queue, ..denied_to(&session.caller) };
             self.parts().metrics.denials.note(self.clock().wall(), denied, &error);
         }
     }
@@ -207,7 +252,7 @@ impl Admin<'_> {
     /// Puts the sums of refusals into the batch when they are due, or when this is the last turn.
     pub(in crate::shard) fn write_denials(&mut self) {
         let is_due = until_denials_due(self.parts(), self.clock()).is_some_and(|left| left.is_zero() || self.is_stopping());
-        if is_due && self.has_room(RECORD_BYTES_MAX * 101) {
+        if is_due {
             for sum in self.parts().metrics.denials.take() {
                 self.push_audited(Audited::Refusal, sum);
             }
@@ -256,5 +301,5 @@ fn by(caller: &Caller, record: wire::AuditRecord) -> wire::AuditRecord {
 /// The caller as refusals are counted: all connections from one address count together.
 pub(crate) fn denied_to(caller: &Caller) -> Denied {
     let from = caller.peer.rsplit_once(':').map_or(&*caller.peer, |(address, _)| address);
-    Denied { who: caller.who.to_string(), from: from.to_owned(), by: caller.way.to_string(), ..Denied::default() }
+    Denied { who: caller.who.to_string().into(), from: from.into(), by: caller.way.to_string().into(), ..Denied::default() }
 }

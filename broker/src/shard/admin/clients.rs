@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use qwerq_core::{Millis, Queue, QueueId, SessionId};
-use qwerq_proto::{COMMAND_LINE, Opcode, wire};
+use qwerq_proto::{COMMAND_LINE, Opcode, excerpt, wire};
 use rustc_hash::FxHashMap;
 
 use super::Admin;
@@ -28,9 +28,6 @@ pub(super) const REMEMBERED_MAX: usize = 10_000;
 
 /// Fields that a consumer says it reads, and their bytes. One that says more is taken to read everything.
 pub(super) const READS_MAX: (usize, usize) = (100, 2_048);
-
-/// Bytes that are kept of what a client calls itself, and of its version.
-pub(super) const NAME_BYTES_MAX: usize = 256;
 
 /// Clients that a refusal names.
 const NAMED_MAX: usize = 20;
@@ -109,7 +106,7 @@ pub(in crate::shard) struct Clients {
 
 impl Clients {
     pub(in crate::shard) fn opened(&mut self, session: SessionId, name: &str, version: &str) {
-        let who = Who { name: shortened(name).into(), version: shortened(version).into() };
+        let who = Who { name: Arc::from(&*excerpt(name)), version: Arc::from(&*excerpt(version)) };
         self.connected.insert(session, Connected { who, uses: FxHashMap::default() });
         // Calls do not pass through the shard, so it must ask for them.
         self.noted.look_soon();
@@ -128,8 +125,11 @@ impl Clients {
 
     fn used(&mut self, session: SessionId, what: Use, now: Millis) {
         let Some(client) = self.connected.get_mut(&session) else { return };
+        let is_full = client.uses.len() >= REMEMBERED_MAX;
         match client.uses.get_mut(&what) {
             Some(last) if is_same_day(*last, now) => *last = now,
+            // A client can name another contract with each request.
+            None if is_full => self.noted.forgot(now),
             _ => {
                 self.noted.saw(&what, &client.who, now);
                 client.uses.insert(what, now);
@@ -279,11 +279,6 @@ impl Use {
     pub(super) fn of_call(queue: QueueId, call: CallUse) -> Use {
         Use { queue, role: if call.serves { Role::Serve } else { Role::Call }, contract: call.contract, reads: None }
     }
-}
-
-/// The beginning of a name, as much as is kept of it.
-fn shortened(name: &str) -> &str {
-    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
 /// What a consumer says that it was made for.

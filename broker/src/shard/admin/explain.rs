@@ -175,7 +175,7 @@ impl Admin<'_> {
     fn explanations(&self, id: QueueId, search: &Explaining) -> Vec<wire::Explanation> {
         let queue = self.state().queue(id).expect("just looked up");
         let request = &search.request;
-        let client = |session| self.sessions().get(session).map_or("", |session| session.client.as_str());
+        let client = |session| self.sessions().get(session).map_or("", |session| &*session.client);
         let teller = Teller { queue, now: self.clock().now(), clock: self.clock(), client: &client };
         if let Some(key) = search.delayed {
             return vec![teller.delayed(key)];

@@ -1,30 +1,30 @@
 //! Administration of consumer groups: create, delete, seek, and commit an offset.
 //!
-//! It knows no leases. A consumer that names a new group creates it in `delivery/consume.rs`.
+//! It knows no leases. `delivery/new_groups.rs` creates all groups, also those that consumers name.
 
 use qwerq_core::Body;
 use qwerq_core::options::Mode;
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, Opcode, wire};
 
 use crate::session::Asker;
 use crate::shard::Fault;
+use crate::shard::connections::reply;
 use crate::shard::lookup::{check_name, group_of, queue_of, start_of};
 
 use super::Admin;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn group_create(&mut self, asker: Asker, request: &wire::GroupRequest) -> Result<(), Fault> {
-        // A group that starts at the end starts behind what was published before it.
-        self.commit()?;
+    /// Answers GROUP_CREATE. `is_made`: the request was valid, and its group is committed.
+    pub(in crate::shard) fn group_create(&mut self, asker: Asker, request: &wire::GroupRequest, is_made: bool) {
         let outcome = queue_of(self.state(), &request.queue).and_then(|queue| {
             check_name("group", &request.group)?;
-            if queue.group(&request.group).is_some() {
-                return Err(ErrorCode::GroupExists
-                    .with(format!("queue `{}` has a group `{}` already; `group seek` moves it", queue.name, request.group)));
-            }
-            Ok(self.state().create_group(queue.id, &request.group, start_of(queue, self.clock(), request.start_at.as_ref())))
+            let exists = || format!("queue `{}` has a group `{}` already; `group seek` moves it", queue.name, request.group);
+            if is_made { Ok(()) } else { Err(ErrorCode::GroupExists.with(exists())) }
         });
-        self.commit_and_answer(asker, outcome)
+        self.reply(match outcome {
+            Ok(()) => reply::frame(asker, Opcode::Done, &wire::Done::default()),
+            Err(error) => reply::error(asker, &error),
+        });
     }
 
     pub(in crate::shard) fn group_delete(&mut self, asker: Asker, request: &wire::GroupRequest) -> Result<(), Fault> {

@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 use sha2::{Digest as _, Sha256};
 
 use super::Admin;
-use super::clients::{Clients, NAME_BYTES_MAX, READS_MAX, REMEMBERED_MAX, REMEMBERED_MS, Role, Use, Who};
+use super::clients::{Clients, READS_MAX, REMEMBERED_MAX, REMEMBERED_MS, Role, Use, Who};
 use crate::cluster::runtime;
 
 const DAY_MS: Millis = 24 * 60 * 60 * 1_000;
@@ -28,8 +28,9 @@ const ROWS_AT_ONCE: usize = 100;
 /// A row has no more than this: a group's name, what a consumer reads, and what a client calls itself.
 const ROW_BYTES_MAX: usize = 4 << 10;
 
-/// The fields that a consumer reads are in it with their lengths, and there are a few numbers.
-const _: () = assert!(NAME_BYTES_MAX * 2 + name::NAME_BYTES_MAX + READS_MAX.1 + 2 * READS_MAX.0 + 200 <= ROW_BYTES_MAX);
+/// The fields that a consumer reads are in it with their lengths, and there are a few numbers. A client's name and its version are excerpts of
+/// 256 bytes.
+const _: () = assert!(256 * 2 + name::NAME_BYTES_MAX + READS_MAX.1 + 2 * READS_MAX.0 + 200 <= ROW_BYTES_MAX);
 
 /// The key of the row which says that the broker had to forget clients.
 const FORGOTTEN: ClientKey = [0xff; 16];

@@ -160,7 +160,11 @@ impl Admin<'_> {
         Ok(queue_of(self.state(), to)?.id)
     }
 
-    fn redrive_all(&mut self, redrive: &wire::Redrive, to: QueueId, chosen: Chosen) -> Result<wire::Redriven, Fault> {
+    fn redrive_all(&mut self, redrive: &wire::Redrive, to: QueueId, mut chosen: Chosen) -> Result<wire::Redriven, Fault> {
+        // Many dead letters may have one id, and each gets the new payload. One request moves only as many as fit a batch.
+        let fitting = redrive.payload.as_ref().map_or(usize::MAX, |payload| (LISTED_BYTES_MAX / payload.len().max(1)).max(1));
+        chosen.next = chosen.dead_letters.get(fitting).map(|(seq, ..)| *seq).or(chosen.next);
+        chosen.dead_letters.truncate(fitting);
         let mut outcome = wire::Redriven { next_seq: chosen.next, ..wire::Redriven::default() };
         let mut by_group: BTreeMap<Option<GroupId>, (Vec<Seq>, Vec<MovedMessage>)> = BTreeMap::new();
         let anew = redrive.all_groups || !redrive.to.is_empty();
@@ -191,11 +195,16 @@ impl Admin<'_> {
             self.push_moved(Origin::Redriven { from: chosen.queue, seqs, to, only }, messages);
         }
         if outcome.redriven > 0 {
+            let mut values = vec![value("letters", outcome.redriven, "")];
+            if let (Some(payload), Some(wanted)) = (&redrive.payload, &redrive.letters) {
+                let id = <[u8; 16]>::try_from(wanted.id.as_ref()).map(MessageId).expect("a dead letter has this id");
+                values.push(value("payload", "", format!("of {id} replaced by {} bytes", payload.len())));
+            }
             self.push_record(wire::AuditRecord {
                 action: Action::Redrive.name().to_owned(),
                 queue: redrive.letters.as_ref().map(|dead_letters| dead_letters.queue.clone()).unwrap_or_default(),
                 subject: redrive.to.clone(),
-                values: vec![value("letters", outcome.redriven, "")],
+                values,
                 ..wire::AuditRecord::default()
             });
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use qwerq_core::Queue;
 use qwerq_core::options::{Against, Level};
-use qwerq_proto::{ErrorCode, printable, wire};
+use qwerq_proto::{ErrorCode, Excerpt, printable, wire};
 
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict, describe, is_break};
 
@@ -137,7 +137,8 @@ pub(super) fn refusal(queue: &Queue, checked: &Checked, protected: Protected, cl
     if let Some(clients) = clients {
         text.push_str(&format!("\n  it would hit: {}", printable::line(&clients)));
     }
-    let error = ErrorCode::SchemaIncompatible.with(text);
+    // This list may be longer than the message of another error.
+    let error = wire::Error { message: Excerpt::<{ 1 << 20 }>::from(text).into(), ..ErrorCode::SchemaIncompatible.with("") };
     Some(error.detail("queue", &queue.name).detail("breaks", breaks.len()).detail("rule", &first.rule).detail("path", &first.path))
 }
 

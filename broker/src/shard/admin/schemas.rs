@@ -164,7 +164,7 @@ impl Admin<'_> {
 
     fn new_record(&self, queue: &Queue, command: &RegisterCommand) -> SchemaRecord {
         let contract = &command.contract;
-        let by = self.sessions().get(command.asker.session).map(|session| session.client.clone());
+        let by = self.sessions().get(command.asker.session).map(|session| session.client.to_string());
         SchemaRecord {
             version: queue.schemas().next_version(),
             message_type: contract.message_type().to_owned(),

@@ -14,13 +14,23 @@ use crate::files::{DiskFiles, Files};
 use crate::journal::{Ahead, Appended, Batch, Journal, JournalError};
 use crate::limits::BATCH_SLACK_BYTES;
 
-/// An entry of the batch, and where its payload begins in the buffer.
+/// An entry of the batch, and where its payload begins and ends in the buffer.
 #[derive(Debug)]
 pub(in crate::shard) struct Logged {
     pub(in crate::shard) now: Millis,
     pub(in crate::shard) body: Body,
     pub(super) payload_at: usize,
+    payload_end: usize,
 }
+
+/// An entry that did not fit its batch, with its payload.
+pub(super) type Overflow = (Logged, Vec<u8>);
+
+/// What a settlement takes in a batch at most.
+const SETTLEMENT_BYTES: usize = 10;
+
+/// What the entry of a group's settlements takes besides them.
+const SETTLE_ENTRY_BYTES: usize = 64;
 
 /// The sync of a batch that was written ahead.
 pub(super) type AheadOnDisk = Ahead<<DiskFiles as Files>::File>;
@@ -123,8 +133,13 @@ impl Log {
         let payload_at = self.batch.buffer().len();
         let entry = Entry { now, body };
         entry.encode(self.batch.buffer());
+        self.end_entry(now, entry.body, payload_at);
+    }
+
+    fn end_entry(&mut self, now: Millis, body: Body, payload_at: usize) {
+        let payload_end = self.batch.buffer().len();
         self.batch.end_entry();
-        self.entries.push(Logged { now, body: entry.body, payload_at });
+        self.entries.push(Logged { now, body, payload_at, payload_end });
     }
 
     /// Begins a Publish entry; [`Log::end_publish`] ends it.
@@ -145,8 +160,7 @@ impl Log {
             self.batch.abandon_entry();
             return;
         }
-        self.batch.end_entry();
-        self.entries.push(Logged { now, body: Body::Publish(Publish { queue, items: writer.finish() }), payload_at });
+        self.end_entry(now, Body::Publish(Publish { queue, items: writer.finish() }), payload_at);
     }
 
     /// Adds a Moved entry, with a message for each that the origin names.
@@ -157,8 +171,37 @@ impl Log {
         for MovedMessage { head, stored } in messages {
             writer.item(self.batch.buffer(), head, |out| out.extend_from_slice(&stored));
         }
-        self.batch.end_entry();
-        self.entries.push(Logged { now, body: Body::Moved(Moved { origin, items: writer.finish() }), payload_at });
+        self.end_entry(now, Body::Moved(Moved { origin, items: writer.finish() }), payload_at);
+    }
+
+    /// Ends the batch, and takes the entries out of it that do not fit. [`Log::push_overflow`] puts them into the next one.
+    pub(super) fn take_overflow(&mut self, now: Millis) -> Vec<Overflow> {
+        self.gather(now);
+        if self.has_room(0) {
+            return Vec::new();
+        }
+        let mut whole = self.take_batch();
+        let mut overflow = Vec::new();
+        for logged in std::mem::take(&mut self.entries) {
+            let payload = whole.buffer()[logged.payload_at..logged.payload_end].to_vec();
+            // A record of the audit trail stays with its change. The slack has room for it.
+            let is_record = |body: &Body| matches!(body, Body::Audited { .. });
+            let stays = self.entries.last().is_none_or(|last| is_record(&logged.body) && !is_record(&last.body));
+            if overflow.is_empty() && (stays || self.has_room(payload.len())) {
+                self.push_overflow((logged, payload));
+            } else {
+                overflow.push((logged, payload));
+            }
+        }
+        overflow
+    }
+
+    /// Adds an entry that did not fit the batch before.
+    pub(super) fn push_overflow(&mut self, (logged, payload): Overflow) {
+        self.batch.begin_entry(logged.body.kind());
+        let payload_at = self.batch.buffer().len();
+        self.batch.buffer().extend_from_slice(&payload);
+        self.end_entry(logged.now, logged.body, payload_at);
     }
 
     /// Adds what dispatch proposes.
@@ -186,12 +229,16 @@ impl Log {
     }
 
     /// Whether the next batch may be collected before this one is applied. That is so if this one has only new messages, settlements, and
-    /// notes that admission does not read.
+    /// notes that admission does not read, and need not be split.
     pub(super) fn may_go_ahead(&self) -> bool {
         let is_simple =
             |logged: &Logged| matches!(logged.body, Body::Publish(_) | Body::Settle(_) | Body::ClientSeen { .. } | Body::WallClock { .. });
         let has_ended = |group| self.ended.get(group).is_some_and(|ended| !ended.is_empty());
-        self.dead_letters.is_empty() && self.entries.iter().all(is_simple) && !self.groups.iter().any(has_ended)
+        let settle_bytes = |group| SETTLE_ENTRY_BYTES + self.settles.get(group).map_or(0, Vec::len) * SETTLEMENT_BYTES;
+        self.dead_letters.is_empty()
+            && self.entries.iter().all(is_simple)
+            && !self.groups.iter().any(has_ended)
+            && self.has_room(self.groups.iter().map(settle_bytes).sum())
     }
 
     /// Writes the batch; with the durability mode `fsync` it is on the disk when this returns. `None`: there was nothing to write.
@@ -278,6 +325,27 @@ mod tests {
     use qwerq_core::dispatch::Ending;
 
     use super::*;
+
+    #[test]
+    fn a_batch_that_is_too_long_is_split_and_a_record_stays_with_its_change() {
+        let batch_bytes_max = BATCH_SLACK_BYTES + 10_000;
+        let mut log = Log::proposing(batch_bytes_max);
+        let change = |number| Body::SchemaFile { hash: [number; 32], bytes: vec![number; 4_000] };
+        let record = |number| Body::Audited { what: qwerq_core::Audited::Change, number, record: vec![7; 1_500] };
+        let bodies = || (1..=5).flat_map(|number| [change(number), record(number.into())]);
+        bodies().for_each(|body| log.push(5, body));
+        let mut batches = Vec::new();
+        while !log.is_empty() {
+            let overflow = log.take_overflow(5);
+            let (bytes, entries) = log.proposal(5, 1, 1).expect("it is not empty");
+            assert!(bytes.len() <= batch_bytes_max);
+            let read = |logged: &Logged| Entry::decode(logged.body.kind(), &bytes.slice(logged.payload_at..logged.payload_end));
+            batches.push(entries.iter().map(|logged| read(logged).expect("an entry").body).collect::<Vec<_>>());
+            overflow.into_iter().for_each(|entry| log.push_overflow(entry));
+        }
+        assert_eq!(batches.iter().map(Vec::len).collect::<Vec<_>>(), [4, 4, 2]);
+        assert!(batches.into_iter().flatten().eq(bodies()));
+    }
 
     #[test]
     fn what_a_group_has_settled_stands_before_its_seek() {

@@ -55,8 +55,19 @@ impl Shard {
         Ok(())
     }
 
-    /// Makes what is in the batch durable and applies it; nobody is answered yet.
+    /// Makes what is in the batch durable and applies it; nobody is answered yet. A batch that does not fit a segment is written in parts.
     pub(super) fn write(&mut self) -> Result<(), Fault> {
+        loop {
+            let overflow = self.log.take_overflow(self.clock.now());
+            self.write_batch()?;
+            if overflow.is_empty() {
+                return Ok(());
+            }
+            overflow.into_iter().for_each(|entry| self.log.push_overflow(entry));
+        }
+    }
+
+    fn write_batch(&mut self) -> Result<(), Fault> {
         if self.in_cluster.is_some() {
             return self.replicate();
         }

@@ -125,9 +125,16 @@ pub(super) fn put_stored_result(out: &mut Vec<u8>, id: MessageId, seq: Option<Se
 
 /// Shortens an item's error if earlier errors have filled the reply. The reply must fit into a frame, however many items there are.
 fn in_brief(out: &[u8], error: wire::Error) -> wire::Error {
-    if out.len() < PUBLISH_ACK_LONG_BYTES {
-        return error;
-    }
+    if out.len() < PUBLISH_ACK_LONG_BYTES { error } else { brief(error) }
+}
+
+/// The errors for the items of a publish that is refused as a whole. They are as short as in the reply, so they take no more memory.
+pub(crate) fn for_each_item(error: &wire::Error) -> impl Iterator<Item = wire::Error> + use<> {
+    let in_full = PUBLISH_ACK_LONG_BYTES.div_ceil(error.encoded_len());
+    std::iter::repeat_n(error.clone(), in_full).chain(std::iter::repeat(brief(error.clone())))
+}
+
+fn brief(error: wire::Error) -> wire::Error {
     let message = "the errors before this one say more".to_owned();
     wire::Error { message, details: HashMap::new(), ..error }
 }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use qwerq_core::SessionId;
+use qwerq_proto::Excerpt;
 use rustc_hash::FxHashMap;
 
 use crate::session::{Caller, Outbox};
@@ -16,7 +17,7 @@ const DIRECT_MAX: usize = 2;
 pub(in crate::shard) struct Session {
     pub(in crate::shard) outbox: Arc<Outbox>,
     pub(in crate::shard) caller: Arc<Caller>,
-    pub(in crate::shard) client: String,
+    pub(in crate::shard) client: Excerpt,
     /// Its client wants to hear of contracts that change.
     pub(in crate::shard) schema_events: bool,
     /// Something was appended this turn.
@@ -42,7 +43,7 @@ impl Sessions {
         Sessions { all: FxHashMap::default(), touched: Vec::new(), holds_frames }
     }
 
-    pub(in crate::shard) fn open(&mut self, id: SessionId, outbox: Arc<Outbox>, caller: Arc<Caller>, client: String, schema_events: bool) {
+    pub(in crate::shard) fn open(&mut self, id: SessionId, outbox: Arc<Outbox>, caller: Arc<Caller>, client: Excerpt, schema_events: bool) {
         let transit = Transit::default();
         self.all.insert(id, Session { outbox, caller, client, schema_events, touched: false, holding: false, awaited: 0, transit });
     }

@@ -2,24 +2,28 @@
 //! `fetch.rs`, subscriptions without a group in `read.rs`.
 
 use bytes::Bytes;
+use prost::Message;
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
 use qwerq_core::options::Mode;
 use qwerq_core::{LeaseId, Millis, QueueId, SessionId, SubscriptionKey};
 use qwerq_proto::wire::{self, Role};
-use qwerq_proto::{ErrorCode, Opcode, encode_frame};
+use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame};
 
-use crate::limits::{PREFETCH_BYTES_DEFAULT, PREFETCH_MAX, VISIBILITY_TIMEOUT_MS_MAX};
+use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, PREFETCH_BYTES_DEFAULT, PREFETCH_MAX, VISIBILITY_TIMEOUT_MS_MAX};
 use crate::session::{Asker, wire_number};
 
 use crate::shard::admin::clients::MadeFor;
 use crate::shard::connections::reply;
-use crate::shard::lookup::{check_name, start_of};
+use crate::shard::lookup::{check_name, group_of, queue_of};
 use crate::shard::{Fault, Shard};
 
 /// The group that consumes a queue when none is named.
-const DEFAULT_GROUP: &str = "default";
+pub(super) const DEFAULT_GROUP: &str = "default";
 
 pub(super) const PREFETCH_DEFAULT: u32 = 32;
+
+/// Groups that the refusal of a consumer without a group names.
+const GROUPS_NAMED_MAX: usize = 20;
 
 impl Shard {
     pub(in crate::shard) fn consume(&mut self, asker: Asker, consume: &wire::Consume) -> Result<(), Fault> {
@@ -56,14 +60,14 @@ impl Shard {
         if consume.role() == Role::Tail {
             return self.open_tail(key, consume);
         }
-        let queue = match self.queue_to_consume(&consume.queue)? {
+        let queue = match self.queue_to_consume(&consume.queue) {
             Ok(queue) => queue,
             Err(error) => return Ok(Err(error)),
         };
         if consume.group.is_empty() && self.is_stream(queue) {
             return self.open_reader(key, queue, consume);
         }
-        let (group, group_existed) = match self.consumer_group(queue, &consume.group, consume.start_at.as_ref())? {
+        let group = match self.consumer_group(queue, &consume.group) {
             Ok(found) => found,
             Err(error) => return Ok(Err(error)),
         };
@@ -74,56 +78,37 @@ impl Shard {
         let group = queue.groups()[&group.group].name.clone();
         let made_for = MadeFor { contract: &consume.contract, reads: consume.reads.as_ref() };
         self.admin.clients.consumed(asker.session, queue.id, &group, made_for, self.clock.now());
+        let group_existed = !self.new_queues.has_made_group;
         let ack =
             wire::ConsumeAck { subscription: consume.subscription, group, group_existed, visibility_timeout_ms, contract_unknown: false };
         Ok(self.dispatch.subscribe(key, &subscribe).map(|()| ack).map_err(|rejection| reply::refusal(&rejection)))
     }
 
-    /// The queue that somebody consumes, created if it is new.
-    pub(super) fn queue_to_consume(&mut self, name: &str) -> Result<Result<QueueId, wire::Error>, Fault> {
-        if let Some(queue) = self.state.queue_named(name) {
-            return Ok(Ok(queue.id));
-        }
-        match self.may_create(name) {
-            Ok(()) => Ok(Ok(self.admin().create_queue(name)?)),
-            Err(error) => Ok(Err(error)),
-        }
+    /// The queue that somebody consumes. If it is new, the request has waited for it (`publish/new_queues.rs`).
+    pub(super) fn queue_to_consume(&self, name: &str) -> Result<QueueId, wire::Error> {
+        queue_of(&self.state, name).map(|queue| queue.id).map_err(|missing| self.may_create(name).err().unwrap_or(missing))
     }
 
     pub(super) fn is_stream(&self, queue: QueueId) -> bool {
         self.state.queue(queue).is_some_and(|queue| queue.options.mode == Mode::Stream)
     }
 
-    /// The group that a consumer joins, created if it is new; and whether it existed. On a queue, no name is the default group.
-    pub(super) fn consumer_group(
-        &mut self,
-        id: QueueId,
-        given: &str,
-        start_at: Option<&wire::StartAt>,
-    ) -> Result<Result<(GroupKey, bool), wire::Error>, Fault> {
-        let queue = self.state.queue(id).expect("just found or created");
-        let name = if given.is_empty() { DEFAULT_GROUP } else { given };
-        if let Some(group) = queue.group(name) {
-            return Ok(Ok((GroupKey { queue: id, group: group.id }, true)));
+    /// The group that a consumer joins. On a queue, no name is the default group. If it is new, `new_groups.rs` has created it.
+    pub(super) fn consumer_group(&self, id: QueueId, given: &str) -> Result<GroupKey, wire::Error> {
+        let queue = self.state.queue(id).expect("just found");
+        if let Some(group) = queue.group(if given.is_empty() { DEFAULT_GROUP } else { given }) {
+            return Ok(GroupKey { queue: id, group: group.id });
         }
-        if given.is_empty() && !queue.groups().is_empty() {
-            let names: Vec<_> = queue.groups().values().map(|group| format!("`{}`", group.name)).collect();
-            return Ok(Err(ErrorCode::GroupRequired
-                .with(format!(
-                    "queue `{}` is consumed by {}; choose the group for which you consume, or use peek",
-                    queue.name,
-                    names.join(", ")
-                ))
-                .detail("queue", &queue.name)));
+        if !given.is_empty() {
+            return group_of(&self.state, &queue.name, given).map(|(_, group)| GroupKey { queue: id, group });
         }
-        let name = name.to_owned();
-        // A group that starts at the end starts behind what was published before it.
-        self.commit()?;
-        let queue = self.state.queue(id).expect("just found or created");
-        let body = self.state.create_group(id, &name, start_of(queue, &self.clock, start_at));
-        self.admin().commit_alone(body)?;
-        let group = self.state.queue(id).and_then(|queue| queue.group(&name)).expect("just created");
-        Ok(Ok((GroupKey { queue: id, group: group.id }, false)))
+        let mut names: Vec<_> = queue.groups().values().take(GROUPS_NAMED_MAX).map(|group| format!("`{}`", group.name)).collect();
+        if queue.groups().len() > GROUPS_NAMED_MAX {
+            names.push(format!("{} more", queue.groups().len() - GROUPS_NAMED_MAX));
+        }
+        let text =
+            format!("queue `{}` is consumed by {}; choose the group for which you consume, or use peek", queue.name, names.join(", "));
+        Err(ErrorCode::GroupRequired.with(text).detail("queue", &queue.name))
     }
 
     pub(in crate::shard) fn credit(&mut self, session: SessionId, credit: &wire::Credit) {
@@ -149,14 +134,16 @@ impl Shard {
     pub(in crate::shard) fn settle(&mut self, asker: Asker, opcode: Opcode, settle: &wire::Settle) {
         let now = self.clock.now();
         self.leases_named(now, asker.session, &settle.lease_ids);
-        let mut refused = Vec::new();
+        // Each dead letter gets a copy.
+        let reason = &settle.reason[..settle.reason.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
+        let (mut refused, mut refused_bytes) = (Vec::new(), 0);
         let mut settled = 0;
         for (index, bytes) in settle.lease_ids.iter().enumerate() {
             let outcome = reply::lease_id(bytes).and_then(|id| {
                 let outcome = match opcode {
                     Opcode::Ack => self.dispatch.ack(asker.session, id).map(Some).inspect(|_| self.traces.acking(id)),
-                    Opcode::Nack => self.dispatch.nack(&self.state, now, asker.session, id, settle.delay_ms, &settle.reason).map(Some),
-                    Opcode::Reject => self.dispatch.reject(&self.state, now, asker.session, id, &settle.reason).map(Some),
+                    Opcode::Nack => self.dispatch.nack(&self.state, now, asker.session, id, settle.delay_ms, reason).map(Some),
+                    Opcode::Reject => self.dispatch.reject(&self.state, now, asker.session, id, reason).map(Some),
                     Opcode::Release => self.dispatch.release(asker.session, id).map(|()| None),
                     _ => {
                         let length = settle.visibility_timeout_ms.min(VISIBILITY_TIMEOUT_MS_MAX);
@@ -175,7 +162,11 @@ impl Shard {
                 Err(error) => {
                     self.parts.metrics.refused(&error);
                     let index = u32::try_from(index).expect("a frame holds fewer leases");
-                    refused.push(wire::RefusedLease { index, error: Some(error) });
+                    // A reply that is longer than a frame becomes an error, so it need not grow further.
+                    if settle.confirm && refused_bytes <= MAX_FRAME_BYTES as usize {
+                        refused_bytes += error.encoded_len();
+                        refused.push(wire::RefusedLease { index, error: Some(error) });
+                    }
                 }
             }
         }
@@ -227,7 +218,7 @@ pub(super) fn or_default<T: Default + PartialEq>(given: T, default: T) -> T {
     if given == T::default() { default } else { given }
 }
 
-fn check_consume(consume: &wire::Consume) -> Result<(), wire::Error> {
+pub(super) fn check_consume(consume: &wire::Consume) -> Result<(), wire::Error> {
     if consume.role() == Role::Serve {
         return Err(ErrorCode::Unsupported.with("this broker has no CALL yet; subscribe with the role CONSUME or TAIL"));
     }

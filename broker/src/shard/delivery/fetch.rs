@@ -122,32 +122,23 @@ fn put_fetched(fetched: &mut Deliveries, delivery: &Delivery, stored: &[u8]) {
 }
 
 impl Shard {
-    pub(in crate::shard) fn fetch(&mut self, asker: Asker, fetch: &wire::Fetch) -> Result<(), Fault> {
-        let reply = match self.plan_fetch(asker, fetch)? {
+    pub(in crate::shard) fn fetch(&mut self, asker: Asker, fetch: &wire::Fetch) {
+        let reply = match self.plan_fetch(asker, fetch) {
             Ok(fetch) => Reply::Fetch(fetch),
             Err(error) => reply::error(asker, &error),
         };
         self.replies.push(reply);
-        Ok(())
     }
 
-    fn plan_fetch(&mut self, asker: Asker, fetch: &wire::Fetch) -> Result<Result<Fetch, wire::Error>, Fault> {
-        if let Err(error) = self.check_fetch(asker, fetch) {
-            return Ok(Err(error));
-        }
-        let queue = match self.queue_to_consume(&fetch.queue)? {
-            Ok(queue) => queue,
-            Err(error) => return Ok(Err(error)),
-        };
+    fn plan_fetch(&mut self, asker: Asker, fetch: &wire::Fetch) -> Result<Fetch, wire::Error> {
+        self.check_fetch(asker, fetch)?;
+        let queue = self.queue_to_consume(&fetch.queue)?;
         if fetch.group.is_empty() && self.is_stream(queue) {
             let text =
                 format!("`{}` is a stream; choose the group for which you fetch, or consume it without a group, or use peek", fetch.queue);
-            return Ok(Err(ErrorCode::GroupRequired.with(text).detail("queue", &fetch.queue)));
+            return Err(ErrorCode::GroupRequired.with(text).detail("queue", &fetch.queue));
         }
-        let (group, _) = match self.consumer_group(queue, &fetch.group, fetch.start_at.as_ref())? {
-            Ok(found) => found,
-            Err(error) => return Ok(Err(error)),
-        };
+        let group = self.consumer_group(queue, &fetch.group)?;
         let found = self.state.queue(queue).expect("just found or created");
         let made_for = MadeFor { contract: &fetch.contract, reads: fetch.reads.as_ref() };
         self.admin.clients.consumed(asker.session, queue, &found.groups()[&group.group].name, made_for, self.clock.now());
@@ -156,10 +147,10 @@ impl Shard {
         let visibility_timeout_ms = or_default(fetch.visibility_timeout_ms, options.visibility_timeout_ms);
         let subscribe = Subscribe { group, bounds, concurrency: 1, visibility_timeout_ms };
         let until = (fetch.wait_ms > 0).then(|| self.clock.now().saturating_add(fetch.wait_ms));
-        Ok(Ok(Fetch { asker, subscribe, detached: fetch.detached, until }))
+        Ok(Fetch { asker, subscribe, detached: fetch.detached, until })
     }
 
-    fn check_fetch(&self, asker: Asker, fetch: &wire::Fetch) -> Result<(), wire::Error> {
+    pub(super) fn check_fetch(&self, asker: Asker, fetch: &wire::Fetch) -> Result<(), wire::Error> {
         check_wishes(&fetch.group, fetch.visibility_timeout_ms)?;
         if fetch.max > FETCH_MAX {
             return Err(ErrorCode::InvalidArgument.with(format!("max is {}, at most {FETCH_MAX} is possible", fetch.max)));

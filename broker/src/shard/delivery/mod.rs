@@ -6,6 +6,7 @@
 
 mod consume;
 pub(super) mod fetch;
+pub(super) mod new_groups;
 mod read;
 mod serve;
 pub(super) mod transit;

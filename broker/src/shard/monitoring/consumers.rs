@@ -16,7 +16,7 @@ impl Shard {
             let group = consumer.group.and_then(|group| queue.groups().get(&group)).map(|group| group.name.clone());
             consumers.push(ConsumerInfo {
                 session: consumer.subscription.session,
-                client: self.sessions.get(consumer.subscription.session).map_or_else(String::new, |session| session.client.clone()),
+                client: self.sessions.get(consumer.subscription.session).map_or_else(String::new, |session| session.client.to_string()),
                 subscription: u32::try_from(consumer.subscription.number).ok(),
                 queue: queue.name.to_string(),
                 group,

@@ -244,7 +244,8 @@ impl Shard {
 
     fn refuse_publish(&mut self, command: &mut PublishCommand, error: &wire::Error) {
         command.publish.items.iter().for_each(|_| self.parts.metrics.checked(&command.publish.queue, error));
-        let items = command.publish.items.iter().map(|_| ItemReply::Refused(Box::new(error.clone()))).collect();
+        let errors = reply::for_each_item(error).take(command.publish.items.len());
+        let items = errors.map(|error| ItemReply::Refused(Box::new(error))).collect();
         self.reply_publish(command, items);
     }
 

@@ -1,7 +1,8 @@
 //! Creates queues on first use. All new queues of a turn go into one batch, and the commands that need them wait for its commit. So a
 //! client that publishes to a thousand new queues costs one more sync, not a thousand.
 //!
-//! Later commands of the same connection wait, too, so that they keep their order.
+//! Later commands of the same connection wait, too, so that they keep their order. Commands that need a new group wait in the same
+//! way; read on in `delivery/new_groups.rs`.
 
 use qwerq_core::options::SchemaMode;
 use qwerq_core::{Body, SessionId};
@@ -10,15 +11,12 @@ use rustc_hash::FxHashSet;
 
 use crate::policies::contract_required;
 use crate::session::Operation;
-use crate::shard::admin::audit::RECORD_BYTES_MAX;
 use crate::shard::admin::queues::check_format;
+use crate::shard::delivery::new_groups::Missing;
 use crate::shard::lookup::check_name;
 use crate::shard::{Command, Fault, Shard};
 
-/// Bytes that the entry of a new queue takes at most in the batch, its name and its options, with the record of who makes it.
-const ENTRY_BYTES: usize = (1 << 10) + RECORD_BYTES_MAX;
-
-/// Commands that wait for queues of this turn's batch.
+/// Commands that wait for queues of this turn's batch, or for new groups.
 #[derive(Default)]
 pub(in crate::shard) struct NewQueues {
     waiting: Vec<Command>,
@@ -26,6 +24,8 @@ pub(in crate::shard) struct NewQueues {
     sessions: FxHashSet<SessionId>,
     /// Names of queues that are in the batch.
     made: FxHashSet<String>,
+    /// The command that the shard carries out has just created its group.
+    pub(in crate::shard) has_made_group: bool,
 }
 
 impl NewQueues {
@@ -72,7 +72,6 @@ impl Shard {
             if let Body::QueueCreated { queue, .. } = &mut body {
                 queue.0 += before;
             }
-            self.make_room(ENTRY_BYTES)?;
             self.admin().push_change(body);
         }
         self.new_queues.sessions.extend(command.session());
@@ -80,16 +79,16 @@ impl Shard {
         Ok(())
     }
 
-    /// Takes a command whose connection has others that wait for their queues. Gives back any other command.
+    /// Takes a consumer's command that needs a new queue or group, and any command whose connection has others that wait. Gives back any other command.
     pub(in crate::shard) fn wait_behind(&mut self, command: Command) -> Result<Option<Command>, Fault> {
-        if self.new_queues.waiting.is_empty() || command.session().is_none_or(|session| !self.new_queues.sessions.contains(&session)) {
+        let missing = self.missing(&command);
+        if missing.is_none() && (self.new_queues.are_none() || command.session().is_none_or(|session| !self.new_queues.has(session))) {
             return Ok(Some(command));
         }
+        let with_defaults = |name: &str| (self.state.create_queue(name, self.parts.config.queue_defaults.clone()), name.to_owned());
         let wanted = match &command {
-            Command::Publish(publish) if matches!(self.publish_target(publish), Ok(None)) => {
-                let name = publish.publish.queue.clone();
-                Some((self.state.create_queue(&name, self.parts.config.queue_defaults.clone()), name))
-            }
+            Command::Publish(publish) if matches!(self.publish_target(publish), Ok(None)) => Some(with_defaults(&publish.publish.queue)),
+            _ if let Some(Missing::Queue(name)) = missing => Some(with_defaults(name)),
             Command::Operation(_, operation) => match &**operation {
                 Operation::QueueCreate(create) => self.admin().plan_create(create).ok().flatten().map(|body| (body, create.name.clone())),
                 _ => None,
@@ -98,7 +97,10 @@ impl Shard {
         };
         match wanted {
             Some((body, name)) => self.wait_for_queue(command, &name, body)?,
-            None => self.new_queues.waiting.push(command),
+            None => {
+                self.new_queues.sessions.extend(command.session());
+                self.new_queues.waiting.push(command);
+            }
         }
         Ok(None)
     }
@@ -107,8 +109,14 @@ impl Shard {
     pub(in crate::shard) fn serve_new_queues(&mut self) -> Result<(), Fault> {
         // A command that deletes a queue may stand before one that wants it again.
         while !self.new_queues.waiting.is_empty() {
-            for command in std::mem::take(&mut self.new_queues).waiting {
-                self.handle(command)?;
+            let mut waiting = std::mem::take(&mut self.new_queues).waiting.into_iter();
+            while !waiting.as_slice().is_empty() {
+                let creators = self.create_groups(waiting.as_slice())?;
+                for (at, command) in waiting.by_ref().take(creators.len().max(1)).enumerate() {
+                    self.new_queues.has_made_group = creators.get(at) == Some(&true);
+                    self.handle(command)?;
+                }
+                self.new_queues.has_made_group = false;
             }
             self.commit()?;
         }

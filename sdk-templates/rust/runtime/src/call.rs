@@ -283,7 +283,9 @@ impl Call {
     /// # Errors
     /// [`Error::Closed`].
     pub fn fail(self, code: ErrorCode, message: impl Into<String>) -> Result<(), Error> {
-        self.answer(wire::CallResponse { error: Some(code.with(message)), ..wire::CallResponse::default() })
+        // The message is the responder's own, so it is not cut as those of the broker are.
+        let error = wire::Error { message: message.into(), ..code.with("") };
+        self.answer(wire::CallResponse { error: Some(error), ..wire::CallResponse::default() })
     }
 
     /// Says that nothing was begun, so that the broker gives the call to another responder. One of a5a4c78 passes the error on.

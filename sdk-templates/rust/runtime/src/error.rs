@@ -192,7 +192,7 @@ impl Error {
 
     /// An error with one of the broker's codes, made on this side of the wire.
     pub(crate) fn local(code: ErrorCode, message: impl Into<String>) -> Error {
-        Error::from(code.with(message))
+        Error::from(wire::Error { message: message.into(), ..code.with("") })
     }
 
     /// The caller waits no longer for a publish.

@@ -127,8 +127,8 @@ async fn a_read_waits_for_the_publishes_of_its_own_connection_only() {
         session: other.session,
         caller: crate::session::Caller::in_tests(),
         outbox: Arc::clone(&outbox),
-        client: "another".to_owned(),
-        client_version: String::new(),
+        client: "another".into(),
+        client_version: "".into(),
         schema_events: false,
         any_node: false,
     });

@@ -1,0 +1,120 @@
+//! Creates the groups that CONSUME, FETCH and GROUP_CREATE name. Requests that follow each other share one commit, so a thousand new groups
+//! cost other clients one sync, not a thousand.
+//!
+//! It answers no request. `publish/new_queues.rs` lets the requests wait until the turn's batch is committed, and then carries them out.
+
+use qwerq_core::{Body, Queue};
+use qwerq_proto::wire::{self, Role};
+use rustc_hash::FxHashSet;
+
+use super::consume::{DEFAULT_GROUP, check_consume};
+use crate::session::Operation;
+use crate::shard::lookup::{check_name, start_of};
+use crate::shard::{Command, Fault, Shard};
+
+/// What a request names.
+struct Named<'a> {
+    queue: &'a str,
+    /// Empty: the default group.
+    group: &'a str,
+    start_at: Option<&'a wire::StartAt>,
+}
+
+/// What a valid request needs before it can be carried out.
+pub(in crate::shard) enum Missing<'a> {
+    /// The queue of this name.
+    Queue(&'a str),
+    /// A group of this queue, with its name and its start.
+    Group(&'a Queue, &'a str, Option<&'a wire::StartAt>),
+}
+
+fn named(command: &Command) -> Option<Named<'_>> {
+    match command {
+        Command::Consume(_, consume) if consume.role() == Role::Consume => {
+            Some(Named { queue: &consume.queue, group: &consume.group, start_at: consume.start_at.as_ref() })
+        }
+        Command::Fetch(_, fetch) => Some(Named { queue: &fetch.queue, group: &fetch.group, start_at: fetch.start_at.as_ref() }),
+        Command::Operation(_, operation) => match &**operation {
+            Operation::GroupCreate(create) => {
+                Some(Named { queue: &create.queue, group: &create.group, start_at: create.start_at.as_ref() })
+            }
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+impl Shard {
+    /// The queue or the group that the broker must create for a command. `None`: there is none, or the command is refused anyway.
+    pub(in crate::shard) fn missing<'a>(&'a self, command: &'a Command) -> Option<Missing<'a>> {
+        let Named { queue, group, start_at } = named(command)?;
+        let missing = match self.state.queue_named(queue) {
+            None if !matches!(command, Command::Operation(..)) && self.may_create(queue).is_ok() => Missing::Queue(queue),
+            Some(queue) if group.is_empty() && queue.groups().is_empty() && !self.is_stream(queue.id) => {
+                Missing::Group(queue, DEFAULT_GROUP, start_at)
+            }
+            Some(queue) if !group.is_empty() && queue.group(group).is_none() => Missing::Group(queue, group, start_at),
+            _ => return None,
+        };
+        let is_valid = match command {
+            Command::Consume(asker, consume) => {
+                let key = qwerq_core::SubscriptionKey { session: asker.session, number: consume.subscription.into() };
+                check_consume(consume).is_ok() && !self.has_subscription(key)
+            }
+            Command::Fetch(asker, fetch) => self.check_fetch(*asker, fetch).is_ok(),
+            _ => check_name("group", group).is_ok(),
+        };
+        // The audit record needs the caller, so a connection that has ended creates nothing.
+        (is_valid && self.sessions.get(command.session()?).is_some()).then_some(missing)
+    }
+
+    /// Creates the groups of the first of these commands, as long as they cannot affect each other. Says for each of them whether it has
+    /// created its group. The list is empty if the first command needs no new group.
+    pub(in crate::shard) fn create_groups(&mut self, commands: &[Command]) -> Result<Vec<bool>, Fault> {
+        if commands.first().is_none_or(|first| !matches!(self.missing(first), Some(Missing::Group(..)))) {
+            return Ok(Vec::new());
+        }
+        // A group that starts at the end starts behind what was published before it.
+        self.commit()?;
+        let (mut creators, mut made) = (Vec::new(), 0);
+        let (mut queues, mut groups, mut subscriptions) = (FxHashSet::default(), FxHashSet::default(), FxHashSet::default());
+        for command in commands {
+            let Some(session) = command.session() else { break };
+            let is_held = command.is_in_order() && self.sessions.get(session).is_some_and(|session| session.holding);
+            let is_repeated = matches!(command, Command::Consume(_, consume) if !subscriptions.insert((session, consume.subscription)));
+            if is_held || is_repeated || self.new_queues.has(session) {
+                break;
+            }
+            let Some(Named { queue: queue_name, group: given, .. }) = named(command) else {
+                if !matches!(command, Command::Credit(..) | Command::Heartbeat(_)) {
+                    break;
+                }
+                creators.push(false);
+                continue;
+            };
+            let Some(Missing::Group(queue, name, start_at)) = self.missing(command) else {
+                let name = if given.is_empty() { DEFAULT_GROUP } else { given };
+                if self.state.queue_named(queue_name).is_none_or(|queue| queue.group(name).is_none()) {
+                    break;
+                }
+                creators.push(false);
+                continue;
+            };
+            // Only the first group of a queue can be created without a name.
+            if !queues.insert(queue.id) && given.is_empty() || !groups.insert((queue.id, name.to_owned())) {
+                break;
+            }
+            let mut body = self.state.create_group(queue.id, name, start_of(queue, &self.clock, start_at));
+            // Each entry names its group's id, as that of a new queue does.
+            if let Body::GroupCreated { group, .. } = &mut body {
+                group.0 += made;
+            }
+            made += 1;
+            self.admin.asking = Some(session);
+            self.admin().push_change(body);
+            creators.push(true);
+        }
+        self.commit()?;
+        Ok(creators)
+    }
+}
