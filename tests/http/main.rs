@@ -2,6 +2,8 @@
 
 // The audit trail of what tokens do and are refused.
 mod audit;
+// Every text and list of every request, empty, too long and full of control characters.
+mod bounds;
 // The generated TypeScript client in a page.
 mod browser;
 // The dashboard in a browser.

@@ -34,7 +34,14 @@ pub(super) enum Slow {
 const SLOW: &[(Slow, &[&str])] = &[
     (
         Slow::Load,
-        &["cli::bench::", "cluster::soak::", "delivery::calls::ten_thousand_calls", "delivery::crowds::", "durability::any_damage::"],
+        &[
+            "cli::bench::",
+            "cluster::soak::",
+            "delivery::calls::ten_thousand_calls",
+            "delivery::crowds::",
+            "durability::any_damage::",
+            "http::bounds::no_field_of_8_mb",
+        ],
     ),
     (
         Slow::Cargo,
