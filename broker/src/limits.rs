@@ -224,6 +224,9 @@ pub(crate) const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a leader shows that it lives. A request to another node may take as long.
 pub(crate) const LEADER_HEARTBEAT: Duration = Duration::from_millis(150);
 
+/// How long a follower waits to learn that it has all committed entries, before it sends a client to the leader instead.
+pub(crate) const CATCH_UP_TIMEOUT: Duration = LEADER_HEARTBEAT.saturating_mul(10);
+
 /// What a follower waits at least, after its leader's lease, before it asks for votes.
 pub(crate) const ELECTION_MIN: Duration = Duration::from_millis(500);
 

@@ -21,6 +21,9 @@ mod partitions;
 mod recovery;
 // All of it in random order, under load.
 mod soak;
+// A leader whose machine sleeps.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod suspend;
 // How long clients wait when their leader goes.
 mod takeover;
 // What nodes say to each other, and whom they take for a node.

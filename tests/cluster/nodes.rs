@@ -40,6 +40,8 @@ pub(crate) struct Nodes {
     advertised: BTreeMap<u64, SocketAddr>,
     /// Small disks on which some have their data.
     disks: BTreeMap<u64, SmallDisk>,
+    /// Libraries that some nodes load before all others.
+    preloaded: BTreeMap<u64, PathBuf>,
     /// Flags of all nodes that are started from now on.
     flags: Vec<String>,
     /// What the nodes demand of whoever connects to them. `None`: nothing.
@@ -61,6 +63,7 @@ impl Nodes {
             members: (1..=members).collect(),
             advertised: BTreeMap::new(),
             disks: BTreeMap::new(),
+            preloaded: BTreeMap::new(),
             flags: Vec::new(),
             protection: None,
         }
@@ -119,6 +122,12 @@ impl Nodes {
         self.disks.insert(id, disk);
     }
 
+    /// Has a node that has not started yet load a library before all others.
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    pub(crate) fn preload(&mut self, id: u64, library: PathBuf) {
+        self.preloaded.insert(id, library);
+    }
+
     /// The disk that a node was given.
     pub(crate) fn disk(&self, id: u64) -> &SmallDisk {
         &self.disks[&id]
@@ -171,7 +180,7 @@ impl Nodes {
         let advertised = self.advertised.get(&id).map_or_else(|| "127.0.0.1:1".to_owned(), SocketAddr::to_string);
         command.args(["--cluster-advertise", &advertised]);
         command.arg("--cluster-node-id").arg(id.to_string()).arg("--data-dir").arg(self.data(id)).args(&self.flags).args(flags);
-        command.env_remove("QWERQ_AUTH_TOKEN").env_remove("RUST_LOG");
+        command.env_remove("QWERQ_AUTH_TOKEN").env_remove("RUST_LOG").envs(self.preloaded.get(&id).map(|library| ("LD_PRELOAD", library)));
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log.expect("a log"));
         command
     }

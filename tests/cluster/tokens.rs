@@ -34,7 +34,7 @@ fn a_token_lets_its_owner_in_on_all_nodes_until_it_is_revoked() {
     let leader = nodes.leader();
     for id in 1..=3 {
         until("the node knows the token", || status(&nodes, id, &billing) == 200);
-        assert_eq!(status(&nodes, id, "guessed"), 401);
+        until("the node is sure that the token is wrong", || status(&nodes, id, "guessed") == 401);
     }
     // The leader serves its owner; the others speak with him of the cluster.
     let open = |id, features: &[&str]| Session::open_by_tls(nodes.client(id), features, &nodes.protection().certificates, &billing);
@@ -52,8 +52,42 @@ fn a_token_lets_its_owner_in_on_all_nodes_until_it_is_revoked() {
     }
     for id in 1..=3 {
         until("the node does not know the token any more", || status(&nodes, id, &billing) == 401);
-        assert!(matches!(open(id, &["any-node"]), Err(Ended::Error(error)) if error.name == "unauthorized"));
+        until("HELLO is refused", || matches!(open(id, &["any-node"]), Err(Ended::Error(error)) if error.name == "unauthorized"));
     }
+}
+
+#[test]
+fn a_node_that_may_lack_a_token_does_not_call_it_wrong() {
+    let mut nodes = Nodes::protected(3, 3);
+    nodes.form();
+    let leader = nodes.leader();
+    let behind = nodes.followers(leader)[0];
+    nodes.isolate(behind);
+    let billing = nodes.succeed(leader, &["token", "create", "billing", "--consume", "orders"]).trim().to_owned();
+    let hello = |nodes: &Nodes| Session::open_by_tls(nodes.client(behind), &["any-node"], &nodes.protection().certificates, &billing);
+    let is_unsure = |nodes: &Nodes| {
+        assert_eq!(status(nodes, behind, &billing), 503);
+        until("the node answers", || match hello(nodes) {
+            Err(Ended::Error(error)) => {
+                assert_eq!(error.name, "not-leader");
+                true
+            }
+            Err(Ended::Gone) => false,
+            Ok(_) => panic!("a node that is cut off knows a new token"),
+        });
+    };
+    is_unsure(&nodes);
+    nodes.kill(behind);
+    nodes.lose_disk(behind);
+    nodes.start(behind);
+    is_unsure(&nodes);
+
+    nodes.mend_all();
+    until("the node has caught up", || {
+        let status = status(&nodes, behind, &billing);
+        assert_ne!(status, 401, "a valid token is refused while the node catches up");
+        status == 200
+    });
 }
 
 #[test]

@@ -13,7 +13,7 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use qwerq_broker::front_end::{Caller, Way};
+use qwerq_broker::front_end::{Broker, Caller, Way};
 use qwerq_broker::token::{Tokens, Who};
 use qwerq_proto::ErrorCode;
 
@@ -32,7 +32,7 @@ const CORS_MAX_AGE_S: &str = "600";
 /// The access rules of the port.
 #[derive(Debug)]
 pub(crate) struct Access {
-    tokens: Arc<Tokens>,
+    broker: Broker,
     /// Lower case, without ports.
     allowed_hosts: Vec<String>,
     /// Lower case, without a slash at the end.
@@ -43,10 +43,10 @@ pub(crate) struct Access {
 impl Access {
     /// `allowed_hosts` are names without ports, in any case; they matter only without a token. `allowed_origins` are those of other
     /// sites whose pages may use this port, such as `https://app.example`.
-    pub(crate) fn new(tokens: Arc<Tokens>, allowed_hosts: &[String], allowed_origins: &[String]) -> Access {
+    pub(crate) fn new(broker: Broker, allowed_hosts: &[String], allowed_origins: &[String]) -> Access {
         let origin = |origin: &String| origin.trim_end_matches('/').to_ascii_lowercase();
         Access {
-            tokens,
+            broker,
             allowed_hosts: allowed_hosts.iter().map(|host| host.to_ascii_lowercase()).collect(),
             allowed_origins: allowed_origins.iter().map(origin).collect(),
             logins: Logins::default(),
@@ -55,7 +55,7 @@ impl Access {
 
     /// The broker's tokens.
     pub(crate) fn tokens(&self) -> &Tokens {
-        &self.tokens
+        self.broker.tokens()
     }
 
     /// The logins of browsers.
@@ -68,10 +68,10 @@ impl Access {
     fn check_token(&self, request: &Request) -> Result<Who, Problem> {
         let headers = request.headers();
         let known = match headers.contains_key(header::AUTHORIZATION) {
-            true => self.tokens.whose(bearer(headers).unwrap_or_default())?,
+            true => self.tokens().whose(bearer(headers).unwrap_or_default())?,
             false => match self.logins.whose(headers) {
                 Some(who) => Some(who),
-                None => self.tokens.whose("")?,
+                None => self.tokens().whose("")?,
             },
         };
         known.ok_or_else(|| Problem::new(ErrorCode::Unauthorized, "send the broker's token as `Authorization: Bearer TOKEN`"))
@@ -79,7 +79,7 @@ impl Access {
 
     /// If the broker has no tokens, anyone may ask, but only under an allowed host name.
     fn check_name(&self, request: &Request) -> Result<(), Problem> {
-        if self.tokens.are_none() { self.check_host(request) } else { Ok(()) }
+        if self.tokens().are_none() { self.check_host(request) } else { Ok(()) }
     }
 
     /// Refuses a request from a page of another site if it changes something or opens a WebSocket.
@@ -149,11 +149,8 @@ impl Access {
 
 /// Middleware for scrapers: it requires the token if one is set, and does not check the host name.
 pub(crate) async fn require_token(State(access): State<Arc<Access>>, mut request: Request, next: Next) -> Response {
-    match access.check_token(&request) {
-        Ok(who) => {
-            introduce(&mut request, who);
-            next.run(request).await
-        }
+    match decide(&access, &mut request, |access, request| access.check_token(request).map(Some)).await {
+        Ok(()) => next.run(request).await,
         Err(problem) => {
             let address = presented_from(&request);
             refused(&access, address, problem).await
@@ -180,23 +177,30 @@ pub(crate) async fn guard(State(access): State<Arc<Access>>, request: Request, n
     guarded(&access, request, next, checks).await
 }
 
-/// Runs `checks` on a request. Checks that look for a token return its owner.
-async fn guarded(
-    access: &Access,
-    mut request: Request,
-    next: Next,
-    checks: fn(&Access, &Request) -> Result<Option<Who>, Problem>,
-) -> Response {
+/// The checks of a group of routes. Those that look for a token return its owner.
+type Checks = fn(&Access, &Request) -> Result<Option<Who>, Problem>;
+
+/// Runs `checks`. A node of a cluster refuses a request with a token only after it has learned the newest tokens.
+async fn decide(access: &Access, request: &mut Request, checks: Checks) -> Result<(), Problem> {
+    let mut decided = checks(access, request);
+    let is_stranger = |problem: &Problem| problem.code() == ErrorCode::Unauthorized.name() || access.tokens().are_none();
+    if let Some(address) = presented_from(request).filter(|_| decided.as_ref().is_err_and(is_stranger)) {
+        access.broker.learn_tokens(Some(address)).await?;
+        decided = checks(access, request);
+    }
+    if let Some(who) = decided? {
+        introduce(request, who);
+    }
+    Ok(())
+}
+
+/// Answers a request of a page or a client that `checks` let in.
+async fn guarded(access: &Access, mut request: Request, next: Next, checks: Checks) -> Response {
     let foreign = access.allowed_origin(&request);
-    let response = match checks(access, &request) {
+    let response = match decide(access, &mut request, checks).await {
         // A browser sends no token with a preflight, so the preflight is answered before the token is checked. It only tells who may ask.
         _ if foreign.is_some() && is_preflight(&request) => preflight(),
-        Ok(who) => {
-            if let Some(who) = who {
-                introduce(&mut request, who);
-            }
-            next.run(request).await
-        }
+        Ok(()) => next.run(request).await,
         Err(problem) => {
             let address = presented_from(&request);
             refused(access, address, problem).await
@@ -223,7 +227,7 @@ fn presented_from(request: &Request) -> Option<IpAddr> {
 /// Makes the response to a refused request. A 401 says how to authenticate, and is delayed if the address has presented many wrong tokens.
 async fn refused(access: &Access, address: Option<IpAddr>, problem: Problem) -> Response {
     if problem.code() == ErrorCode::Unauthorized.name() {
-        access.tokens.refuse(address).await;
+        access.tokens().refuse(address).await;
     }
     let mut response = problem.into_response();
     if response.status() == StatusCode::UNAUTHORIZED {

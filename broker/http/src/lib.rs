@@ -81,7 +81,7 @@ struct HttpState {
 impl HttpState {
     fn new(broker: Broker, proto_text: Arc<dyn ProtoText>) -> HttpState {
         let config = broker.config();
-        let access = Arc::new(Access::new(Arc::clone(broker.tokens()), &config.allowed_hosts, &config.allowed_origins));
+        let access = Arc::new(Access::new(broker.clone(), &config.allowed_hosts, &config.allowed_origins));
         HttpState { leaders: Arc::default(), access, broker, feed: events::Feed::default(), contracts: Arc::default(), proto_text }
     }
 

@@ -166,6 +166,9 @@ pub(crate) async fn login(
     JsonBody(login): JsonBody<Login>,
 ) -> Result<Response, Problem> {
     let access: &Arc<Access> = state.access();
+    if !matches!(access.tokens().whose(&login.token), Ok(Some(Who::Admin | Who::Token(_)))) {
+        state.broker.learn_tokens(peer.as_ref().map(|Extension(peer)| peer.address.ip())).await?;
+    }
     match access.tokens().whose(&login.token)? {
         Some(Who::Anybody(_)) => Ok(StatusCode::NO_CONTENT.into_response()),
         Some(who) => {

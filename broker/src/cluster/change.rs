@@ -15,6 +15,7 @@ use super::known_members::KnownMembers;
 use super::lease::Lease;
 use super::link::Standing;
 use super::log::{Log, chain};
+use super::moment::Moment;
 use super::network::{Identity, Left, leave_to, probe, tell_to_elect};
 use super::node::LOOK_FOR_INVITED;
 use super::raft::{Address, Raft};
@@ -223,7 +224,7 @@ impl Changer {
         if since.get_or_insert_with(Instant::now).elapsed() < LOW_DISK_TIMEOUT {
             return;
         }
-        let Some(id) = status.successors().into_iter().find(|id| self.lease.has_ample_room(*id, Instant::now())) else { return };
+        let Some(id) = status.successors().into_iter().find(|id| self.lease.has_ample_room(*id, Moment::now())) else { return };
         tracing::warn!(node = id, "the disk of this node is almost full, so it refuses publishes; it hands over to a node with more space");
         if let Err(error) = self.transfer(&status, id).await {
             tracing::warn!(node = id, %error, "this node still leads, although its disk is almost full");

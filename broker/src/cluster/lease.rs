@@ -1,14 +1,16 @@
 //! The leader's lease: until when no other node can have been elected, because a quorum of them has promised so.
 //!
 //! A follower refuses its vote for [`ELECTION_MAX`](crate::limits::ELECTION_MAX) after each request of its leader, and after a start. So
-//! what counts is when a request was sent that a quorum has answered; the leader itself is part of it at any time.
+//! what counts is when a request was sent that a quorum has answered; the leader itself is part of it at any time. The time that the leader's
+//! machine sleeps counts too (`moment.rs`).
 //!
 //! With their answers members also say whether their disks are low, since a quorum must have room for what is published.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use super::moment::Moment;
 use super::network::Led;
 use super::raft::Membership;
 use crate::limits::{LEADER_LEASE, NODE_ALIVE};
@@ -28,9 +30,9 @@ struct Inner {
     /// The term that the promises are for.
     term: u64,
     /// When the first request of the term was sent that was answered.
-    since: Option<Instant>,
+    since: Option<Moment>,
     /// When the last request was sent that the member has answered.
-    answered: BTreeMap<u64, Instant>,
+    answered: BTreeMap<u64, Moment>,
     /// The voters, of both configurations while they change.
     voters: Vec<BTreeSet<u64>>,
     /// Where the members are reached.
@@ -44,7 +46,7 @@ struct Inner {
 struct Disk {
     is_low: bool,
     /// When it was so last.
-    was_low: Option<Instant>,
+    was_low: Option<Moment>,
 }
 
 impl Lease {
@@ -75,17 +77,17 @@ impl Lease {
     }
 
     /// What this node says of its cluster as a leader.
-    pub(crate) fn led(&self, now: Instant) -> Led {
+    pub(crate) fn led(&self, now: Moment) -> Led {
         let inner = self.lock();
         let needs_others = inner.voters.iter().any(|voters| voters.iter().any(|id| *id != self.node_id));
         let has_majority = needs_others && inner.holds(self.node_id, inner.term, now);
-        let led_for = inner.since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since));
+        let led_for = inner.since.map_or(Duration::ZERO, |since| now.since(since));
         let for_ms = u64::try_from(led_for.as_millis()).unwrap_or(u64::MAX);
         Led { voters: inner.voters.clone(), members: inner.members.clone(), has_majority, for_ms }
     }
 
     /// Takes note of an answer to a request of this term that was sent at `sent`.
-    pub(crate) fn answered(&self, term: u64, node: u64, sent: Instant) {
+    pub(crate) fn answered(&self, term: u64, node: u64, sent: Moment) {
         let mut inner = self.lock();
         if term < inner.term {
             return;
@@ -100,7 +102,7 @@ impl Lease {
     }
 
     /// Takes note of what a member says of its disk in an answer to a request that was sent at `sent`; says whether that has changed.
-    pub(crate) fn notes_disk(&self, node: u64, is_low: bool, sent: Instant) -> bool {
+    pub(crate) fn notes_disk(&self, node: u64, is_low: bool, sent: Moment) -> bool {
         let mut inner = self.lock();
         let disk = inner.disks.entry(node).or_default();
         if is_low {
@@ -115,17 +117,17 @@ impl Lease {
     }
 
     /// Whether a member has had room for so long that it will not be low again at once.
-    pub(crate) fn has_ample_room(&self, node: u64, now: Instant) -> bool {
+    pub(crate) fn has_ample_room(&self, node: u64, now: Moment) -> bool {
         let was_low = self.lock().disks.get(&node).and_then(|disk| disk.was_low);
-        was_low.is_none_or(|at| now.saturating_duration_since(at) >= AMPLE)
+        was_low.is_none_or(|at| now.since(at) >= AMPLE)
     }
 
     /// Whether disks are low that a quorum needs, given whether this node's is: what was published then could end them, and with them the
     /// cluster.
-    pub(crate) fn needs_room(&self, own_is_low: bool, now: Instant) -> bool {
+    pub(crate) fn needs_room(&self, own_is_low: bool, now: Moment) -> bool {
         let inner = self.lock();
         let is_low = |node: u64| if node == self.node_id { own_is_low } else { inner.is_low(node) };
-        let answers = |node: u64| inner.answered.get(&node).is_some_and(|sent| now.saturating_duration_since(*sent) < NODE_ALIVE);
+        let answers = |node: u64| inner.answered.get(&node).is_some_and(|sent| now.since(*sent) < NODE_ALIVE);
         inner.voters.iter().any(|voters| {
             let able = voters.iter().filter(|node| !is_low(**node) && (**node == self.node_id || answers(**node))).count();
             able <= voters.len() / 2 && voters.iter().any(|node| is_low(*node))
@@ -133,13 +135,13 @@ impl Lease {
     }
 
     /// When a member was last known to follow; if it never was, when others began to.
-    pub(crate) fn last_contact(&self, node: u64) -> Option<Instant> {
+    pub(crate) fn last_contact(&self, node: u64) -> Option<Moment> {
         let inner = self.lock();
         inner.answered.get(&node).copied().or(inner.since)
     }
 
     /// Whether the leader of `term` may serve at `now`.
-    pub(crate) fn holds(&self, term: u64, now: Instant) -> bool {
+    pub(crate) fn holds(&self, term: u64, now: Moment) -> bool {
         self.lock().holds(self.node_id, term, now)
     }
 }
@@ -149,16 +151,14 @@ impl Inner {
         self.disks.get(&node).is_some_and(|disk| disk.is_low)
     }
 
-    fn holds(&self, own: u64, term: u64, now: Instant) -> bool {
+    fn holds(&self, own: u64, term: u64, now: Moment) -> bool {
         if self.voters.is_empty() {
             return false;
         }
         self.voters.iter().all(|voters| {
             let others_needed = (voters.len() / 2 + 1).saturating_sub(usize::from(voters.contains(&own)));
             let fresh = |node: &&u64| {
-                **node != own
-                    && self.term == term
-                    && self.answered.get(node).is_some_and(|sent| now.saturating_duration_since(*sent) < LEADER_LEASE)
+                **node != own && self.term == term && self.answered.get(node).is_some_and(|sent| now.since(*sent) < LEADER_LEASE)
             };
             voters.iter().filter(fresh).count() >= others_needed
         })
@@ -179,13 +179,13 @@ mod tests {
     #[test]
     fn a_lease_holds_while_a_quorum_has_answered_of_late() {
         let lease = lease(&[&[1, 2, 3, 4, 5]]);
-        let start = Instant::now();
+        let start = Moment::now();
         assert!(!lease.holds(7, start));
         lease.answered(7, 2, start);
         assert!(!lease.holds(7, start));
         lease.answered(7, 3, start);
         assert!(lease.holds(7, start));
-        assert!(lease.holds(7, start + LEADER_LEASE - Duration::from_millis(1)));
+        assert!(lease.holds(7, start + LEADER_LEASE.saturating_sub(Duration::from_millis(1))));
         assert!(!lease.holds(7, start + LEADER_LEASE));
         // An answer to an older request takes nothing back.
         lease.answered(7, 2, start + LEADER_LEASE);
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn answers_to_another_term_do_not_count() {
         let lease = lease(&[&[1, 2, 3]]);
-        let start = Instant::now();
+        let start = Moment::now();
         lease.answered(7, 2, start);
         assert!(!lease.holds(8, start));
         lease.answered(8, 3, start);
@@ -209,7 +209,7 @@ mod tests {
     #[test]
     fn one_that_has_never_answered_is_silent_for_as_long_as_others_have() {
         let lease = lease(&[&[1, 2, 3]]);
-        let start = Instant::now();
+        let start = Moment::now();
         assert_eq!(lease.last_contact(3), None);
         lease.answered(7, 2, start);
         lease.answered(7, 2, start + LEADER_LEASE);
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn a_quorum_needs_room_when_too_few_others_have_some() {
         let lease = lease(&[&[1, 2, 3]]);
-        let start = Instant::now();
+        let start = Moment::now();
         assert!(!lease.needs_room(false, start), "that they are silent does not mean that they are low");
         lease.answered(7, 2, start);
         lease.answered(7, 3, start);
@@ -240,7 +240,7 @@ mod tests {
     #[test]
     fn while_members_change_both_quorums_count() {
         let lease = lease(&[&[1, 2, 3], &[3, 4, 5]]);
-        let start = Instant::now();
+        let start = Moment::now();
         lease.answered(1, 2, start);
         lease.answered(1, 4, start);
         assert!(!lease.holds(1, start));
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn one_that_is_alone_needs_nobody_and_one_without_a_cluster_holds_nothing() {
-        assert!(lease(&[&[1]]).holds(3, Instant::now()));
-        assert!(!lease(&[]).holds(3, Instant::now()));
+        assert!(lease(&[&[1]]).holds(3, Moment::now()));
+        assert!(!lease(&[]).holds(3, Moment::now()));
     }
 }

@@ -15,9 +15,11 @@ use super::hard_state::HardState;
 use super::lease::Lease;
 use super::log::Log;
 use super::mark::Mark;
+use super::moment::Moment;
 use super::raft::{Raft, Turn};
 use super::record;
 use super::runtime::{now, sleep};
+use super::status::Announced;
 use crate::files::{DiskFiles, Files};
 use crate::journal::Position;
 use crate::limits::{ELECTION_MAX, QUORUM_TIMEOUT};
@@ -43,6 +45,8 @@ pub(crate) struct Standing {
     pub(crate) failed: AtomicBool,
     /// Its files count no more: a snapshot is ready to take their place, or another cluster does.
     pub(crate) replaced: AtomicBool,
+    /// What leaders have said to be committed.
+    announced: Mutex<Announced>,
     /// When a leader was last heard.
     heard: Mutex<Option<Instant>>,
     /// When the node started, if it may have followed a leader until then.
@@ -78,6 +82,17 @@ impl Standing {
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// What leaders have said to be committed.
+    pub(crate) fn announced(&self) -> Announced {
+        *self.announced.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A leader says that the entries below this index are committed.
+    pub(crate) fn announce(&self, committed_index: u64) {
+        let mut announced = self.announced.lock().unwrap_or_else(PoisonError::into_inner);
+        *announced = Announced { times: announced.times + 1, committed_index: committed_index.max(announced.committed_index) };
+    }
+
     /// A leader is heard, this moment.
     pub(crate) fn hear(&self) {
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(now());
@@ -94,7 +109,7 @@ pub(crate) struct TermFence {
 
 impl Fence for TermFence {
     fn is_open(&self) -> bool {
-        self.standing.led.load(Ordering::Acquire) == self.term && self.lease.holds(self.term, now())
+        self.standing.led.load(Ordering::Acquire) == self.term && self.lease.holds(self.term, Moment::now())
     }
 }
 
@@ -152,7 +167,7 @@ impl<F: Files> Link<F> {
 
     /// Whether the leader of `term` may serve right now.
     pub(crate) fn may_serve(&self, term: u64) -> bool {
-        self.leads() == Some(term) && self.lease.holds(term, now())
+        self.leads() == Some(term) && self.lease.holds(term, Moment::now())
     }
 
     /// The fence of a connection that is served in `term`.
@@ -186,7 +201,7 @@ impl<F: Files> Link<F> {
     /// Whether nothing may be published, given whether this node's disk is low, which the others hear from now on.
     pub(crate) fn needs_room(&self, is_low: bool) -> bool {
         self.standing.low.store(is_low, Ordering::Release);
-        is_low || self.lease.needs_room(is_low, now())
+        is_low || self.lease.needs_room(is_low, Moment::now())
     }
 
     /// Says whether the shard serves.

@@ -6,6 +6,7 @@
 mod asking;
 mod beginning;
 mod campaign;
+mod catch_up;
 mod change;
 mod committed;
 mod config;
@@ -21,6 +22,7 @@ mod log;
 mod log_throttle;
 mod machine;
 mod mark;
+mod moment;
 mod network;
 mod node;
 mod on_wire;

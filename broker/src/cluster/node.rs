@@ -28,9 +28,11 @@ use super::log::{Log, Synced, chain, next};
 use super::log_throttle::LogThrottle;
 use super::machine::Machine;
 use super::mark::Mark;
+use super::moment::Moment;
 use super::network::{Answering, Dialler, Heart, Identity, Whereabouts, pass_on_refusals, pre_vote, serve};
 use super::raft::{Address, LogId, Membership, Metrics, Raft, StoredMembership, config};
 use super::state::State;
+use super::status::Announced;
 use super::status::{Change, Cluster, ClusterError, ClusterStatus, Member, Role};
 use super::succession::{self, Successor};
 use super::watch::Watch;
@@ -534,7 +536,7 @@ impl View {
         let Some(Running { metrics, log, lease, standing }) = running else { return unknown(node_id, waits.as_ref()) };
         let metrics = metrics.borrow().clone();
         let hard_state = log.hard_state();
-        let now = Instant::now();
+        let now = Moment::now();
         let state = State::of(&log, &standing, &lease);
         let serves = state.rights().serves && standing.serving.load(Ordering::Acquire) != 0;
         // One that is not heard any more is not named: clients would wait for it.
@@ -556,7 +558,7 @@ impl View {
                 true => Some(last_log_index),
                 false => matched.map(|matched| matched.index + 1),
             };
-            let contact = lease.last_contact(*id).filter(|_| serves && *id != node_id).map(|at| now.saturating_duration_since(at));
+            let contact = lease.last_contact(*id).filter(|_| serves && *id != node_id).map(|at| now.since(at));
             Member {
                 id: *id,
                 raft_address: address.raft.clone(),
@@ -589,6 +591,7 @@ impl View {
             last_log_term: log.last().map_or(0, |last| last.leader_id.term),
             committed_index: applied_index.max(metrics.last_applied.map_or(0, |last| last.index + 1)),
             applied_index,
+            announced: standing.announced(),
             snapshot_index: metrics.snapshot.map_or(0, |last| last.index + 1),
             purged_index: metrics.purged.map_or(0, |last| last.index + 1),
             healing: hard_state.healing.is_some(),
@@ -610,6 +613,7 @@ fn unknown(node_id: u64, waits: Option<&Waits>) -> ClusterStatus {
         last_log_term: 0,
         committed_index: 0,
         applied_index: 0,
+        announced: Announced::default(),
         snapshot_index: 0,
         purged_index: 0,
         healing: false,

@@ -1,8 +1,6 @@
 //! What a node adds to Raft's requests on either side, whatever they travel on: what is committed only where it is synced, the lease, and
 //! no votes of a node that has lost its log.
 
-use std::time::Instant;
-
 use openraft::AsyncRuntime;
 use openraft::error::{Fatal, RaftError};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
@@ -10,6 +8,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, V
 use super::lease::Lease;
 use super::link::Standing;
 use super::log::{Log, LogError, next};
+use super::moment::Moment;
 use super::raft::{LogId, Raft};
 use super::runtime::{Runtime, now};
 use super::state::State;
@@ -48,7 +47,7 @@ pub(crate) fn is_whole(request: &AppendEntriesRequest<Raft>) -> bool {
 }
 
 /// A follower has answered a request that was sent at `sent` in `term`.
-pub(crate) fn appended(lease: &Lease, term: u64, follower: u64, sent: Instant, response: &AppendEntriesResponse<u64>) {
+pub(crate) fn appended(lease: &Lease, term: u64, follower: u64, sent: Moment, response: &AppendEntriesResponse<u64>) {
     if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
         lease.answered(term, follower, sent);
     }
@@ -68,6 +67,9 @@ pub(crate) async fn append<F: Files>(
     let response = raft.append_entries(request).await?;
     if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
         standing.hear();
+        if let Some(commit) = commit {
+            standing.announce(commit.index + 1);
+        }
         // Not of one that was deposed: what it knows to be committed is not all that is.
         healing::heard(log, vote, commit).await?;
     }

@@ -7,7 +7,7 @@ use super::campaign;
 use super::lease::Lease;
 use super::link::Standing;
 use super::log::Log;
-use super::runtime::now;
+use super::moment::Moment;
 use crate::files::Files;
 
 /// What a member is.
@@ -52,7 +52,7 @@ impl State {
         } else if log.is_healing() {
             State::Filling
         } else if led > 0 {
-            if lease.holds(led, now()) { State::Leading } else { State::Deposed }
+            if lease.holds(led, Moment::now()) { State::Leading } else { State::Deposed }
         } else if campaign::hears(standing) {
             State::Following
         } else if standing.is_starting() {

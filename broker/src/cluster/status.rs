@@ -65,6 +65,8 @@ pub struct ClusterStatus {
     pub committed_index: u64,
     /// The last entry that it has applied.
     pub applied_index: u64,
+    /// What leaders have told it to be committed.
+    pub(crate) announced: Announced,
     /// The last entry that its store includes.
     pub snapshot_index: u64,
     /// The last entry that is gone from its log.
@@ -77,6 +79,15 @@ pub struct ClusterStatus {
     pub state: Option<State>,
     /// All nodes, by id.
     pub members: Vec<Member>,
+}
+
+/// What leaders have told a node to be committed since its start.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Announced {
+    /// How often they have.
+    pub(crate) times: u64,
+    /// The last committed entry.
+    pub(crate) committed_index: u64,
 }
 
 /// A node of the cluster.
@@ -331,6 +342,7 @@ mod tests {
             last_log_term: 0,
             committed_index: 0,
             applied_index: 0,
+            announced: Announced::default(),
             snapshot_index: 0,
             purged_index: 0,
             healing: false,

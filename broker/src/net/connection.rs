@@ -270,11 +270,17 @@ async fn greet(
     }
     let hello = wire::Hello::decode(payload)
         .map_err(|error| Ending::protocol(ErrorCode::MalformedMessage.with(format!("HELLO does not decode as qwerq.v1.Hello: {error}"))))?;
-    let (who, ack) = match hello::check(shared, session, &hello) {
+    let address = peer.parse().ok().map(|peer: SocketAddr| peer.ip());
+    let is_wrong_token = |error: &wire::Error| error.known_code() == Some(ErrorCode::Unauthorized) && !hello.token.is_empty();
+    let mut checked = hello::check(shared, session, &hello);
+    if checked.as_ref().is_err_and(is_wrong_token) {
+        checked = Box::pin(shared.learn_tokens(address)).await.and_then(|()| hello::check(shared, session, &hello));
+    }
+    let (who, ack) = match checked {
         Ok(checked) => checked,
         Err(error) => {
-            if error.known_code() == Some(ErrorCode::Unauthorized) && !hello.token.is_empty() {
-                shared.tokens.refuse(peer.parse().ok().map(|peer: SocketAddr| peer.ip())).await;
+            if is_wrong_token(&error) {
+                shared.tokens.refuse(address).await;
             }
             return Err(Ending::protocol(error));
         }

@@ -4,6 +4,7 @@
 //! module knows no protocol of a front end. Read on in `local.rs`.
 
 use std::future::Future;
+use std::net::IpAddr;
 use std::os::fd::RawFd;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -85,6 +86,15 @@ impl Broker {
     /// `forbidden`.
     pub fn demand(&self, caller: &Caller, action: &str, right: Right, queue: &str) -> Result<(), wire::Error> {
         caller.who.demand(right, queue).inspect_err(|error| self.shared.denied(caller, action, error))
+    }
+
+    /// Waits until this node knows every token that was created before the call. Call it before you refuse the token of `peer`, and then
+    /// look the token up again.
+    ///
+    /// # Errors
+    /// `not-leader`: this node of a cluster is empty, behind or cut off, so the token may be valid.
+    pub async fn learn_tokens(&self, peer: Option<IpAddr>) -> Result<(), wire::Error> {
+        self.shared.learn_tokens(peer).await
     }
 
     /// Notes in the audit trail that a client was refused because of its token or its origin. It ignores other errors.

@@ -14,6 +14,7 @@ mod requests;
 mod transport;
 mod websocket;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
@@ -24,13 +25,14 @@ use qwerq_proto::{ErrorCode, Excerpt, wire};
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::task::TaskTracker;
 
 use crate::accept::{Descriptors, Entrance};
 use crate::calls::Calls;
 use crate::cluster::Cluster;
 use crate::config::Config;
+use crate::limits::CATCH_UP_TIMEOUT;
 use crate::metrics::{Denied, Metrics};
 use crate::policies::Policies;
 use crate::session::{Budget, Caller, Outbox, Way};
@@ -151,6 +153,24 @@ impl Shared {
     fn note_denied(&self, denied: Denied, error: &wire::Error) {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         self.metrics.denials.note(u64::try_from(since.as_millis()).unwrap_or(u64::MAX), denied, error);
+    }
+
+    /// Waits until this node knows every token that was created before the call. Whoever is about to refuse a token calls this, and then
+    /// looks the token up again.
+    ///
+    /// # Errors
+    /// `not-leader`: this node cannot know them.
+    async fn learn_tokens(&self, peer: Option<IpAddr>) -> Result<(), wire::Error> {
+        let Some(cluster) = &self.cluster else { return Ok(()) };
+        if let Err(error) = cluster.catch_up().await {
+            // Guessing must not be faster here than at the leader.
+            self.tokens.refuse(peer).await;
+            return Err(error);
+        }
+        // The shard may still be applying the last entry that it has taken. It drops the mark afterwards.
+        let (mark, passed) = oneshot::channel();
+        self.send(Command::Mark(mark));
+        timeout(CATCH_UP_TIMEOUT, passed).await.map(drop).map_err(|_| cluster.status().not_leader())
     }
 
     fn new_outbox(&self) -> Arc<Outbox> {

@@ -78,7 +78,7 @@ impl Tracer {
 }
 
 async fn export(mut received: mpsc::Receiver<Sent>, endpoint: Endpoint, metrics: Arc<Metrics>) {
-    let (epoch, instance) = (Epoch::now(), format!("{:032x}", rand::random::<u128>()));
+    let (mut epoch, instance) = (Epoch::now(), format!("{:032x}", rand::random::<u128>()));
     let mut exporter = Exporter::new(endpoint, metrics);
     let mut waiting = Vec::new();
     let mut open = true;
@@ -86,6 +86,7 @@ async fn export(mut received: mpsc::Receiver<Sent>, endpoint: Endpoint, metrics:
         let mut spans = Vec::new();
         open = collect(&mut received, &mut spans, &mut waiting).await;
         if !spans.is_empty() {
+            epoch.renew();
             let body = otlp::request(&spans, epoch, &instance).encode_to_vec();
             exporter.export(body.into(), spans.len() as u64).await;
         }

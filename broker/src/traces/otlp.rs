@@ -135,6 +135,16 @@ impl Epoch {
         Epoch { instant: Instant::now(), unix_nanos: u64::try_from(since.as_nanos()).unwrap_or(u64::MAX) }
     }
 
+    /// Takes a new reading if the two clocks no longer agree: the machine has slept, or somebody has set the wall clock. Otherwise the
+    /// reading stays, so that the spans of one trace fit together exactly.
+    pub(super) fn renew(&mut self) {
+        const AGREED_NANOS: u64 = 100_000_000;
+        let now = Epoch::now();
+        if self.unix_nanos(now.instant).abs_diff(now.unix_nanos) > AGREED_NANOS {
+            *self = now;
+        }
+    }
+
     fn unix_nanos(&self, at: Instant) -> u64 {
         let nanos = |duration: std::time::Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         match at.checked_duration_since(self.instant) {
@@ -188,4 +198,18 @@ fn on_wire(span: &Span, epoch: Epoch) -> OtlpSpan {
 
 fn text(key: &str, value: &str) -> KeyValue {
     KeyValue { key: key.to_owned(), value: Some(AnyValue { value: Some(Value::Text(value.to_owned())) }) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spans_are_not_early_after_a_suspend() {
+        const HOUR_NANOS: u64 = 3_600_000_000_000;
+        let now = Epoch::now();
+        let mut before_suspend = Epoch { unix_nanos: now.unix_nanos - HOUR_NANOS, ..now };
+        before_suspend.renew();
+        assert!(before_suspend.unix_nanos(now.instant).abs_diff(now.unix_nanos) < HOUR_NANOS / 2);
+    }
 }

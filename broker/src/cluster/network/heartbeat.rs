@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::raft::AppendEntriesRequest;
 use tokio::task::JoinHandle;
@@ -16,6 +16,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use super::super::lease::Lease;
 use super::super::link::Standing;
 use super::super::log::Log;
+use super::super::moment::Moment;
 use super::super::raft::Vote;
 use super::super::rpc;
 use super::peer::log_wire;
@@ -83,7 +84,7 @@ impl<F: Files> Heart<F> {
     /// Sends heartbeats on a connection until it breaks or this node is not to lead any more. None waits for the answer to the one before.
     async fn converse(&self, node: u64, address: &str) -> io::Result<()> {
         let mut wire = log_wire(&self.identity, &self.log, &self.lease, node, address).await?;
-        let mut unanswered: VecDeque<(Vote, Instant)> = VecDeque::new();
+        let mut unanswered: VecDeque<(Vote, Moment)> = VecDeque::new();
         let mut due = interval(LEADER_HEARTBEAT);
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -98,14 +99,14 @@ impl<F: Files> Heart<F> {
                 }
                 _ = due.tick() => {
                     let Some(vote) = self.vote() else { return Ok(()) };
-                    if unanswered.front().is_some_and(|(_, sent)| sent.elapsed() > HEARTBEAT_ANSWER_TIMEOUT) {
+                    if unanswered.front().is_some_and(|(_, sent)| Moment::now().since(*sent) > HEARTBEAT_ANSWER_TIMEOUT) {
                         return Err(io::ErrorKind::TimedOut.into());
                     }
                     let request = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
                     let mut frame = Vec::new();
                     begin(&mut frame, kind::APPEND);
                     append::encode(&request, &mut frame);
-                    unanswered.push_back((vote, Instant::now()));
+                    unanswered.push_back((vote, Moment::now()));
                     wire.send_frame(&end(frame)?).await?;
                 }
             }

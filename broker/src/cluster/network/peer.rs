@@ -18,6 +18,7 @@ use tokio::time::timeout;
 
 use super::super::lease::Lease;
 use super::super::log::{Log, next};
+use super::super::moment::Moment;
 use super::super::raft::{Address, LogId, Raft, Vote};
 use super::super::snapshot;
 use super::super::{promises, rpc};
@@ -82,7 +83,7 @@ pub(crate) struct Peer<F: Files> {
 /// disk, take longer than that. So they are sent on, and the answer counts for the next attempt.
 struct UnderWay {
     request: Range,
-    sent: Instant,
+    sent: Moment,
     task: JoinHandle<(Option<Wire>, io::Result<Bytes>)>,
 }
 
@@ -168,7 +169,7 @@ async fn connect_for_log(address: &str) -> io::Result<TcpStream> {
 
 /// A connection by which the leader speaks to a node as such.
 pub(super) async fn log_wire<F: Files>(identity: &Identity, log: &Log<F>, lease: &Lease, to: u64, address: &str) -> io::Result<Wire> {
-    let mut led = lease.led(Instant::now());
+    let mut led = lease.led(Moment::now());
     for (id, address) in &mut led.members {
         *address = identity.whereabouts.of(*id, address);
     }
@@ -256,7 +257,7 @@ impl<F: Files> Peer<F> {
     }
 
     /// Sends entries, or waits for the answer to the same ones that were sent before; also returns when that was.
-    async fn append(&mut self, request: Range, frame: Vec<u8>) -> io::Result<(Instant, Bytes)> {
+    async fn append(&mut self, request: Range, frame: Vec<u8>) -> io::Result<(Moment, Bytes)> {
         let frame = end(frame)?;
         let mut again = self.wire.is_some() || self.under_way.is_some();
         loop {
@@ -276,7 +277,7 @@ impl<F: Files> Peer<F> {
             }
             let mut wire = self.log_wire().await?;
             let frame = frame.clone();
-            let sent = Instant::now();
+            let sent = Moment::now();
             let task = tokio::spawn(async move {
                 let answer = async {
                     wire.send_in_parts(&frame, APPEND).await?;

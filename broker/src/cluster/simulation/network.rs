@@ -22,6 +22,7 @@ use super::super::committed::Queue;
 use super::super::lease::Lease;
 use super::super::link::Standing;
 use super::super::log::{Log, next};
+use super::super::moment::Moment;
 use super::super::network::{Led, append};
 use super::super::raft::{Address, LogId, Raft, Vote};
 use super::super::snapshot::{self, Incoming};
@@ -236,7 +237,7 @@ pub(super) struct Peer {
 
 impl Peer {
     fn sends<T>(&self, sent: T) -> FromLeader<T> {
-        FromLeader { led: self.lease.led(instant()), net: self.net.clone(), sent }
+        FromLeader { led: self.lease.led(Moment::now()), net: self.net.clone(), sent }
     }
 }
 
@@ -328,7 +329,7 @@ impl RaftNetwork<Raft> for Peer {
         request.leader_commit = rpc::committed(&self.log, request.leader_commit);
         let mut bytes = Vec::new();
         append::encode(&request, &mut bytes);
-        let sent = instant();
+        let sent = Moment::now();
         let request_bytes = self.sends(Bytes::from(bytes));
         let answered = self.net.ask(self.node, self.target, request_bytes, answer_append).await;
         let (response, is_low) = answered.map_err(|error| failed(&error))?;

@@ -91,6 +91,7 @@ fn status(node_id: u64) -> ClusterStatus {
         snapshot_index: 0,
         purged_index: 0,
         healing: false,
+        announced: super::super::status::Announced::default(),
         waits: None,
         state: None,
         members: Vec::new(),

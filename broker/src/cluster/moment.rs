@@ -1,0 +1,33 @@
+//! A point in time on the clock that counts sleep. `Instant` stands still while the machine sleeps, so a lease that is measured with it
+//! would outlast its promises.
+//!
+//! It does not know which clock that is: `runtime.rs` reads it. Read on in `lease.rs`.
+
+use std::ops::Add;
+use std::time::Duration;
+
+use super::runtime;
+
+/// A point in time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Moment(Duration);
+
+impl Moment {
+    #[inline]
+    pub(crate) fn now() -> Moment {
+        Moment(runtime::steady())
+    }
+
+    /// The time since an earlier moment; 0 if that one is later.
+    pub(crate) fn since(self, earlier: Moment) -> Duration {
+        self.0.saturating_sub(earlier.0)
+    }
+}
+
+impl Add<Duration> for Moment {
+    type Output = Moment;
+
+    fn add(self, duration: Duration) -> Moment {
+        Moment(self.0 + duration)
+    }
+}
