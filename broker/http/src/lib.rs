@@ -15,6 +15,7 @@ mod deadline;
 mod events;
 mod extract;
 mod generators;
+mod half_close;
 mod json_lists;
 mod json_text;
 mod login;

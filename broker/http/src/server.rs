@@ -17,12 +17,13 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use qwerq_broker::front_end::{Accepted, Entrance, Port, Tls, keep_little_unsent, speaks_tls};
 use qwerq_proto::ErrorCode;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
+use super::half_close::{Probing, Waiting};
 use super::problem::Problem;
 use super::visit::{Resting, Socket, Visit};
 
@@ -53,6 +54,7 @@ pub(crate) struct Peer {
     pub(crate) is_encrypted: bool,
     stream: Arc<TcpStream>,
     visit: Arc<Visit>,
+    waiting: Arc<Waiting>,
     _slot: Arc<(OwnedSemaphorePermit, Option<OwnedSemaphorePermit>)>,
 }
 
@@ -87,11 +89,18 @@ impl Peer {
         self.visit.waits(body_bytes as u64);
     }
 
-    /// Completes when the client has closed its sending side. It may have left, or wait for its answer.
-    pub(crate) async fn has_said_all(&self) {
-        if self.stream.peek(&mut [0]).await.is_ok_and(|more| more > 0) {
-            // The client has sent another request already, which hides the end of the stream.
-            std::future::pending().await
+    /// Waits for an answer that depends on another client, unless this client leaves first. It may close its sending side meanwhile. The
+    /// request must have been read whole.
+    ///
+    /// # Errors
+    /// `cancelled`: the client has left.
+    pub(crate) async fn while_there<T>(peer: Option<&Peer>, answer: impl Future<Output = T>) -> Result<T, Problem> {
+        let Some(peer) = peer else { return Ok(answer.await) };
+        let _wait = peer.waiting.begin();
+        tokio::select! {
+            biased;
+            answer = answer => Ok(answer),
+            _ = peer.stream.ready(Interest::ERROR) => Err(Problem::new(ErrorCode::Cancelled, "the client has closed its connection")),
         }
     }
 }
@@ -163,7 +172,8 @@ pub(crate) async fn serve(port: Port, router: Router, connections_max: usize) {
             (accepted, slot) = door.next() => {
                 let visit = Arc::new(Visit::new(&door.resting, &budget));
                 let Accepted { socket, address, descriptor } = accepted;
-                let peer = Peer { address, is_encrypted: false, stream: Arc::new(socket), visit, _slot: Arc::new((slot, descriptor)) };
+                let (stream, waiting) = (Arc::new(socket), Arc::default());
+                let peer = Peer { address, is_encrypted: false, stream, visit, waiting, _slot: Arc::new((slot, descriptor)) };
                 let (router, stopped) = (router.clone(), stopped.clone());
                 match tls.clone() {
                     None => connections.spawn(serve_plain(peer, router, stopped)),
@@ -223,8 +233,7 @@ where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let visit = Arc::clone(&peer.visit);
-    // A plain client that has closed its sending side may still wait for the response. With TLS a close means that the client is gone.
-    let half_close = !peer.is_encrypted;
+    let stream = Probing::new(stream, Arc::clone(&peer.waiting));
     let router = TowerToHyperService::new(router);
     let with_peer = service_fn(move |mut request: Request<Incoming>| {
         peer.visit.begin();
@@ -236,7 +245,7 @@ where
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
         .max_buf_size(HEAD_BYTES_MAX)
-        .half_close(half_close)
+        .half_close(true)
         .serve_connection(TokioIo::new(stream), with_peer)
         .with_upgrades();
     let mut connection = pin!(connection);

@@ -25,7 +25,6 @@ use super::{Broker, requests};
 #[derive(Debug)]
 pub struct LocalSession {
     broker: Broker,
-    name: String,
     client: Client,
     outbox: Arc<Outbox>,
     received: BytesMut,
@@ -51,20 +50,11 @@ impl LocalSession {
         shared.send(opened);
         LocalSession {
             broker,
-            name: name.to_owned(),
             client: Client { session, caller, window: Arc::default() },
             outbox,
             received: BytesMut::new(),
             last_request: 0,
         }
-    }
-
-    /// A new session in place of this one: nobody waits any more for what it asked for.
-    #[must_use]
-    pub fn again(self) -> LocalSession {
-        let (broker, caller, name) = (self.broker.clone(), Arc::clone(&self.client.caller), self.name.clone());
-        drop(self);
-        LocalSession::open(broker, caller, &name)
     }
 
     /// Who asks.

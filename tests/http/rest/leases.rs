@@ -1,13 +1,15 @@
 //! Fetching and settling: leases that belong to no connection.
 
-use std::io::Write;
+use std::io::{Read, Write};
+use std::net::Shutdown;
 
 use serde_json::{Value, json};
 
 use super::{get, post, register_order, send};
 use crate::support::broker::Broker;
+use crate::support::certificates::Certificates;
 use crate::support::http::ask;
-use crate::support::patience::{connect, until};
+use crate::support::patience::{Patient, connect, until};
 use crate::support::raw::Raw;
 
 fn fetch(broker: &Broker, request: &Value) -> Vec<Value> {
@@ -80,16 +82,68 @@ fn a_client_that_leaves_while_it_waits_takes_nothing() {
     post(&broker, "/api/v1/queues/q/messages", &json!({"payload_text": "first"})).ok();
     let first = fetch(&broker, &json!({})).remove(0);
     post(&broker, "/api/v1/queues/q/ack", &lease(&first)).ok();
-    let waits = r#"{"wait_ms": 60000}"#;
     let mut client = connect(broker.http);
-    let head = "POST /api/v1/queues/q/fetch HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length:";
-    write!(client, "{head} {}\r\n\r\n{waits}", waits.len()).expect("the broker reads");
+    client.write_all(waiting_fetch().as_bytes()).expect("the broker reads");
     until("the fetch waits", || broker.metric("qwerq_consumers") > 0.0);
     drop(client);
     until("the fetch is given up", || broker.metric("qwerq_consumers") == 0.0);
     post(&broker, "/api/v1/queues/q/messages", &json!({"payload_text": "second"})).ok();
     let second = fetch(&broker, &json!({})).remove(0);
     assert_eq!((&second["payload_text"], &second["attempt"]), (&json!("second"), &json!(1)));
+}
+
+/// A request for a fetch that waits.
+fn waiting_fetch() -> String {
+    let body = r#"{"wait_ms": 60000}"#;
+    let head = "POST /api/v1/queues/q/fetch HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length:";
+    format!("{head} {}\r\n\r\n{body}", body.len())
+}
+
+/// Publishes when the fetch waits, and reads until the broker closes the connection.
+fn answer_after_publish(broker: &Broker, mut client: impl Read) -> String {
+    until("the fetch waits", || broker.metric("qwerq_consumers") > 0.0);
+    post(broker, "/api/v1/queues/q/messages", &json!({"payload_text": "work"})).ok();
+    let mut answer = String::new();
+    client.read_to_string(&mut answer).expect("an answer");
+    answer
+}
+
+#[test]
+fn a_client_that_has_closed_its_sending_side_gets_what_its_fetch_waits_for() {
+    let certificates = Certificates::new();
+    let flags = certificates.flags();
+    let broker = Broker::start(&[flags.iter().map(String::as_str).collect(), vec!["--tls", "optional"]].concat());
+    for is_encrypted in [false, true] {
+        let socket = connect(broker.http);
+        let patient = Patient::new("the fetch is answered", socket.try_clone().expect("a descriptor"));
+        let mut client: Box<dyn Read> = if is_encrypted {
+            let mut client = certificates.speak(patient);
+            client.write_all(waiting_fetch().as_bytes()).expect("the broker reads");
+            client.conn.send_close_notify();
+            client.flush().expect("the broker reads");
+            Box::new(client)
+        } else {
+            (&socket).write_all(waiting_fetch().as_bytes()).expect("the broker reads");
+            Box::new(patient)
+        };
+        socket.shutdown(Shutdown::Write).expect("it is open");
+        // The broker has seen the end of the stream when it sends the first byte.
+        let mut first = [0];
+        client.read_exact(&mut first).expect("the broker probes");
+        let answer = answer_after_publish(&broker, first.chain(client));
+        assert!(answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.contains(r#""payload_text":"work""#), "{answer}");
+    }
+}
+
+#[test]
+fn a_request_behind_a_waiting_fetch_is_answered() {
+    let broker = Broker::start(&[]);
+    let mut client = connect(broker.http);
+    client.write_all(waiting_fetch().as_bytes()).expect("the broker reads");
+    until("the fetch waits", || broker.metric("qwerq_consumers") > 0.0);
+    client.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").expect("the broker reads");
+    let answer = answer_after_publish(&broker, Patient::new("both are answered", client));
+    assert!(answer.matches("HTTP/1.1 200 OK\r\n").count() == 2 && answer.ends_with("ok\n"), "{answer}");
 }
 
 #[test]

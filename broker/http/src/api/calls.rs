@@ -1,7 +1,6 @@
 //! /api/v1/queues/{queue}/call: a request and its reply.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
@@ -30,10 +29,6 @@ pub(crate) const TIMEOUT_MS_MAX: u64 = 300_000;
 
 /// The timeout of a call that does not set one.
 const TIMEOUT_MS: u64 = 30_000;
-
-/// How long a call goes on after the caller has closed its sending side. Most such callers have left, and the responder's work would be
-/// wasted.
-const MAY_HAVE_LEFT: Duration = Duration::from_secs(5);
 
 /// The route of calls, which waits for a reply.
 pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
@@ -126,20 +121,10 @@ pub(crate) async fn call(
     };
     let headers_of_request = request.headers.into_wire();
     let call = wire::Call { queue: queue.clone(), payload, headers: headers_of_request, timeout_ms, contract, ..wire::Call::default() };
-    let left = async {
-        match &peer {
-            Some(peer) => {
-                peer.waits(call.payload.len());
-                peer.has_said_all().await;
-                tokio::time::sleep(MAY_HAVE_LEFT).await;
-            }
-            None => std::future::pending().await,
-        }
-    };
-    let reply: wire::CallResponse = tokio::select! {
-        reply = session.ask(Opcode::Call, &call) => reply?,
-        () = left => return Err(Problem::new(ErrorCode::Cancelled, "the caller has closed its connection")),
-    };
+    if let Some(peer) = &peer {
+        peer.waits(call.payload.len());
+    }
+    let reply: wire::CallResponse = Peer::while_there(peer.as_deref(), session.ask(Opcode::Call, &call)).await??;
     if let Some(error) = reply.error {
         return Err(failed(&queue, error));
     }

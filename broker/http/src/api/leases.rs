@@ -104,25 +104,7 @@ pub(crate) async fn fetch(
         contract: Bytes::new(),
         reads: None,
     };
-    let has_said_all = async {
-        match &peer {
-            Some(peer) if fetch.wait_ms > 0 => peer.has_said_all().await,
-            _ => std::future::pending().await,
-        }
-    };
-    let waited: Option<wire::Fetched> = tokio::select! {
-        fetched = session.ask(Opcode::Fetch, &fetch) => Some(fetched?),
-        () = has_said_all => None,
-    };
-    let fetched = match waited {
-        Some(fetched) => fetched,
-        None => {
-            // The client may have left, so stop waiting: nobody would receive a later message. If it is still there, it gets what is ready
-            // now.
-            session = session.again();
-            session.ask(Opcode::Fetch, &wire::Fetch { wait_ms: 0, ..fetch }).await?
-        }
-    };
+    let fetched: wire::Fetched = Peer::while_there(peer.as_deref(), session.ask(Opcode::Fetch, &fetch)).await??;
     let messages = match wanted {
         Wanted::Json => Message::all(&mut session, &state.contracts, &queue, &fetched.messages).await,
         Wanted::Raw => Vec::new(),
