@@ -102,7 +102,7 @@ impl Dispatch {
         for seq in seqs {
             if let Some(counter) = run.leased.remove(&seq) {
                 self.leases.end(run, &mut self.subscriptions, &mut self.closed, counter);
-                self.retention.lease_ended(key.queue);
+                self.retention.lease_ended(key, run);
             }
             if let Some(at) = run.forget(seq, group) {
                 self.retries.remove(&(at, key, seq));
@@ -208,7 +208,7 @@ impl Dispatch {
             self.isolations.remove(&(until, key));
         }
         self.retention.forget_group(key);
-        self.retention.lease_ended(key.queue);
+        self.retention.leases_gone(key.queue);
         if run.consumers > 0 {
             let of_group = self.subscriptions.iter().filter(|(_, subscription)| subscription.group == key);
             for subscription in of_group.map(|(key, _)| *key).collect::<Vec<_>>() {

@@ -245,7 +245,7 @@ impl Dispatch {
         let run = self.groups.get_mut(&group).expect("the leases of a group end with it");
         let lease = self.leases.end(run, &mut self.subscriptions, &mut self.closed, counter);
         run.leased.remove(&lease.seq);
-        self.retention.lease_ended(group.queue);
+        self.retention.lease_ended(group, run);
         lease
     }
 }

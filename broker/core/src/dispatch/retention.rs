@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use super::group_run::GroupRun;
 use super::{Dispatch, Ending, GroupKey, Proposal};
 use crate::entry::MESSAGES_PER_ENTRY_MAX;
 use crate::ids::{Millis, QueueId, Seq};
@@ -51,8 +52,16 @@ impl Retention {
         self.grew(queue);
     }
 
-    /// A lease of a queue's message has ended.
-    pub(super) fn lease_ended(&mut self, queue: QueueId) {
+    /// A lease of a group has ended. `run` no longer has it.
+    pub(super) fn lease_ended(&mut self, key: GroupKey, run: &GroupRun) {
+        self.leases_gone(key.queue);
+        if !is_used(run) {
+            self.use_changed(key);
+        }
+    }
+
+    /// Messages of a queue are no longer leased.
+    pub(super) fn leases_gone(&mut self, queue: QueueId) {
         if !self.holding.is_empty() && self.holding.contains(&queue) {
             self.due.insert(queue);
         }
@@ -95,6 +104,11 @@ impl Retention {
         let idle = self.idle.first().map(|(at, _)| *at);
         age.into_iter().chain(idle).min()
     }
+}
+
+/// A worker that has fetched messages is no consumer while it handles them, so leases count too.
+fn is_used(run: &GroupRun) -> bool {
+    run.consumers > 0 || !run.leased.is_empty()
 }
 
 fn makes_room(queue: &Queue) -> bool {
@@ -233,7 +247,7 @@ impl Dispatch {
             let Some(run) = self.groups.get_mut(&key) else { continue };
             run.idle_since = (run.consumers == 0).then(|| run.idle_since.unwrap_or(now));
             let expiry = state.queue(key.queue).map_or(0, |queue| queue.options.group_expiry_ms);
-            if run.consumers == 0 && expiry != 0 {
+            if !is_used(run) && expiry != 0 {
                 let at = now.saturating_add(expiry);
                 self.retention.idle.insert((at, key));
                 self.retention.idle_of.insert(key, at);

@@ -133,6 +133,17 @@ fn a_message_is_removed_when_every_group_has_settled_it() {
 }
 
 #[test]
+fn a_group_that_holds_a_lease_does_not_expire() {
+    let options = || QueueOptions { group_expiry_ms: 9_000, ..QueueOptions::default() };
+    for pull in ["pull 60s x1", "pull 60s x1 detached"] {
+        let steps = format!("publish a; {pull}; +50s; groups; ack a; +8999ms; groups; +1ms; groups");
+        check_with(options(), &steps, "deliver a #1; groups g; groups g; groups");
+        let steps = format!("publish a; {pull}; +60s; +8999ms; groups; +1ms; groups");
+        check_with(options(), &steps, "deliver a #1; groups g; groups");
+    }
+}
+
+#[test]
 fn one_message_of_a_key_is_in_flight_and_the_next_waits_for_it() {
     check("publish a/k b/k c; lease 60s; ack a", "deliver a #1; deliver c #1; deliver b #1");
     check("publish a/k b/k; lease 60s; nack a 5s; +5s; ack a", "deliver a #1; deliver a #2; deliver b #1");

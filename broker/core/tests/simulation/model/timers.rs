@@ -83,11 +83,11 @@ impl Model {
         expiring
     }
 
-    /// Groups that had no consumer for `group_expiry`, as far as dispatch has looked at them.
+    /// Groups that had no consumer and no lease for `group_expiry`, as far as dispatch has looked at them.
     fn end_idle_groups(&mut self, now: Millis) -> Vec<Expected> {
         let mut expected = Vec::new();
         for key in self.group_keys() {
-            let is_used = self.consumers(key) > 0;
+            let is_used = self.consumers(key) > 0 || self.leases.iter().any(|lease| lease.group == key);
             let queue = self.queues.get_mut(&key.queue).unwrap();
             let expiry = queue.options.group_expiry_ms;
             let group = queue.groups.get_mut(&key.group).unwrap();
