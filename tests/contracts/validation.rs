@@ -219,3 +219,22 @@ fn descriptor_sets_that_are_none_are_refused_and_the_broker_goes_on() {
     }
     assert!(raw.publish_payloads("fine", &[b"x"])[0].error.is_none());
 }
+
+#[test]
+fn messages_of_a_contract_that_was_never_registered_are_counted() {
+    let broker = Broker::start(&[]);
+    register(&broker, "orders", "order.proto", "t.Order");
+    let mut raw = Raw::hello(broker.address);
+    let known = raw.info("orders").contract.expect("a contract").fingerprint;
+    let unknown = Bytes::from(vec![7; 32]);
+    for (queue, contract) in [("orders", &known), ("orders", &Bytes::new()), ("orders", &unknown), ("plain", &unknown), ("", &unknown)] {
+        let items = vec![wire::PublishItem::default(); 2];
+        raw.publish(&wire::Publish { queue: queue.to_owned(), items, contract: contract.clone(), atomic: false });
+    }
+    let call = wire::Call { queue: "pricing".to_owned(), contract: unknown, ..wire::Call::default() };
+    raw.send(Opcode::Call, Some(1), &call);
+    raw.expect_error("no-responders");
+    let (_, page) = broker.get("/metrics");
+    let counts: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("qwerq_messages_unknown_contract_total")).collect();
+    assert_eq!(counts, [r#"{queue="orders"} 2"#, r#"{queue="plain"} 2"#, r#"{queue="pricing"} 1"#]);
+}

@@ -236,6 +236,19 @@ fn what_a_login_or_a_token_has_opened_ends_with_it() {
 }
 
 #[test]
+fn the_totals_count_the_groups_that_a_token_may_see() {
+    let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", "s3cret")]);
+    let admin = |args: &[&str]| crate::support::cli::done(&broker, &[args, &["--auth-token", "s3cret"]].concat());
+    for queue in ["mine", "other"] {
+        admin(&["queue", "create", queue]);
+        admin(&["group", "create", "billing", "-q", queue]);
+    }
+    let bearer = format!("Bearer {}", admin(&["token", "create", "team", "--look", "mine"]).trim());
+    let snapshot = Watcher::connect(&broker, &[("authorization", &bearer)]).expect("the token is valid").next().expect("a snapshot");
+    assert_eq!((&snapshot["totals"]["queues"], &snapshot["totals"]["groups"]), (&json!(1), &json!(1)));
+}
+
+#[test]
 fn a_broker_that_stops_closes_and_does_not_wait_for_watchers() {
     let mut broker = Broker::start(&[]);
     let mut watcher = Watcher::open(&broker);

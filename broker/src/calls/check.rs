@@ -6,6 +6,7 @@ use qwerq_core::options::SchemaMode;
 use qwerq_proto::{ErrorCode, excerpt, name, wire};
 
 use crate::limits::PREFETCH_MAX;
+use crate::metrics::Metrics;
 use crate::policies::{Policies, contract_required};
 use crate::session::check_headers;
 use qwerq_contracts::registry::{ContractVersion, Registry};
@@ -14,6 +15,7 @@ use qwerq_contracts::registry::{ContractVersion, Registry};
 pub(super) struct Checker {
     pub(super) registry: Arc<Registry>,
     pub(super) policies: Arc<Policies>,
+    pub(super) metrics: Arc<Metrics>,
     pub(super) max_message_bytes: u32,
 }
 
@@ -23,12 +25,14 @@ impl Checker {
         check_queue(&call.queue)?;
         check_headers(&call.headers)?;
         self.check_size("request", &call.payload, &call.headers)?;
-        let Some(version) = self.version(&call.queue, &call.contract)? else { return Ok(0) };
-        version
-            .contract
-            .validate(&call.payload, self.policies.unknown(&call.queue))
-            .map_err(|violation| violation.to_error(version.version).detail("side", "request"))?;
-        Ok(version.version)
+        let version = self.version(&call.queue, &call.contract)?;
+        if let Some(version) = &version {
+            version
+                .contract
+                .validate(&call.payload, self.policies.unknown(&call.queue))
+                .map_err(|violation| violation.to_error(version.version).detail("side", "request"))?;
+        }
+        Ok(self.accepted(&call.queue, &call.contract, version.as_deref()))
     }
 
     /// Checks a reply by the version that its responder declared, or the active one.
@@ -39,12 +43,22 @@ impl Checker {
         check_headers(&response.headers)?;
         self.check_size("reply", &response.payload, &response.headers)?;
         let declared = contract.as_ref().map_or(&[][..], |fingerprint| fingerprint);
-        let Some(version) = self.version(queue, declared)? else { return Ok(0) };
-        version
-            .contract
-            .validate_reply(&response.payload, self.policies.unknown(queue))
-            .map_err(|violation| violation.to_error(version.version))?;
-        Ok(version.version)
+        let version = self.version(queue, declared)?;
+        if let Some(version) = &version {
+            version
+                .contract
+                .validate_reply(&response.payload, self.policies.unknown(queue))
+                .map_err(|violation| violation.to_error(version.version))?;
+        }
+        Ok(self.accepted(queue, declared, version.as_deref()))
+    }
+
+    /// The number of the version that has accepted a payload, 0 without one. Counts the payload if its sender declared another contract.
+    fn accepted(&self, queue: &str, declared: &[u8], version: Option<&ContractVersion>) -> u32 {
+        if !declared.is_empty() && version.is_none_or(|version| version.contract.fingerprint() != declared) {
+            self.metrics.unknown_contracts.add(queue, None, 1);
+        }
+        version.map_or(0, |version| version.version)
     }
 
     /// Checks whether a responder can serve.

@@ -78,7 +78,7 @@ impl Calls {
                 filled: Vec::new(),
                 uses: Uses::default(),
             }),
-            check: Checker { registry, policies, max_message_bytes },
+            check: Checker { registry, policies, metrics: Arc::clone(&metrics), max_message_bytes },
             metrics,
             started: Instant::now(),
             earlier: Notify::new(),

@@ -75,11 +75,10 @@ impl Stats {
         if self.queues.len() == all {
             return;
         }
-        let groups = || self.queues.iter().flat_map(|queue| &queue.groups);
-        let (count, lag) = (groups().count() as u64, groups().map(|group| group.lag).sum());
         let sum = |of: fn(&QueueStats) -> u64| self.queues.iter().map(of).sum();
         (self.in_flight, self.consumers) = (sum(|queue| queue.in_flight), sum(|queue| queue.consumers));
-        (self.groups, self.lag, self.credit, self.are_some_hidden) = (count, lag, 0, true);
+        (self.groups, self.lag) = (sum(|queue| queue.group_count), sum(|queue| queue.lag));
+        (self.credit, self.are_some_hidden) = (0, true);
     }
 }
 
@@ -126,6 +125,10 @@ pub struct QueueStats {
     pub schema_version: u32,
     /// What has happened since the broker's start.
     pub activity: Activity,
+    /// How many groups it has.
+    pub group_count: u64,
+    /// Messages that they have not settled, each group by itself.
+    pub lag: u64,
     /// Its groups by name, if they were asked for.
     pub groups: Vec<GroupFigures>,
 }
@@ -153,6 +156,8 @@ impl Default for QueueStats {
             refuses: false,
             schema_version: 0,
             activity: Activity::default(),
+            group_count: 0,
+            lag: 0,
             groups: Vec::new(),
         }
     }

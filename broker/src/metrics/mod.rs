@@ -10,6 +10,7 @@ mod figures;
 mod instrument;
 mod refusals;
 mod refused_publishes;
+mod unknown_contracts;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ pub use figures::{Activity, GroupFigures, GroupsOf, QueueStats, Stats};
 pub use instrument::{Counter, Gauge, Histogram, Tally};
 use refusals::{Refusals, Violations};
 use refused_publishes::RefusedPublishes;
+pub use unknown_contracts::UnknownContracts;
 
 /// What a client connects by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,6 +72,8 @@ pub struct Metrics {
     pub expired: Counter,
     /// Messages that the disk has damaged.
     pub damaged: Counter,
+    /// Accepted messages of clients whose contract the queue does not have.
+    pub unknown_contracts: UnknownContracts,
     /// Calls that wait for their reply.
     pub calls_in_flight: Gauge,
     calls: [Counter; CallOutcome::ALL.len()],
@@ -129,6 +133,7 @@ impl Default for Metrics {
             dropped: Counter::default(),
             expired: Counter::default(),
             damaged: Counter::default(),
+            unknown_contracts: UnknownContracts::default(),
             calls_in_flight: Gauge::default(),
             calls: Default::default(),
             refusals: Refusals::default(),

@@ -8,10 +8,10 @@ use qwerq_proto::{ErrorCode, Excerpt, excerpt, wire};
 use super::instrument::Counter;
 
 /// Queues that are told apart; what further ones refuse is counted together.
-const QUEUES_MAX: usize = 1_000;
+pub(super) const QUEUES_MAX: usize = 1_000;
 
 /// Stands for all queues that are not told apart. No queue has this name: names begin with a letter or a digit.
-const OTHER: &str = "_other";
+pub(super) const OTHER: &str = "_other";
 
 /// Counts of refusals by code.
 #[derive(Debug)]

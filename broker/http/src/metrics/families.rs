@@ -31,6 +31,7 @@ pub(crate) fn render(metrics: &Metrics, stats: &Stats, one_by_one: Option<bool>)
     queues(&mut page, stats, queues_apart);
     groups(&mut page, stats, groups_apart);
     refusals(&mut page, metrics, stats, queues_apart);
+    unknown_contracts(&mut page, metrics, stats, queues_apart);
     calls(&mut page, metrics);
     clients(&mut page, metrics, stats);
     tls(&mut page, metrics);
@@ -83,6 +84,19 @@ fn refusals(page: &mut Page, metrics: &Metrics, stats: &Stats, apart: bool) {
     metrics.violations(|_, code, count| *sums.entry(code.to_owned()).or_default() += count);
     for (code, count) in sums {
         page.sample(VIOLATIONS, &[("queue", ALL), ("code", &code)], count);
+    }
+}
+
+fn unknown_contracts(page: &mut Page, metrics: &Metrics, stats: &Stats, apart: bool) {
+    const NAME: &str = "qwerq_messages_unknown_contract_total";
+    page.family(NAME, "counter", "Accepted messages of clients whose contract the queue does not have.");
+    let mut counts = metrics.unknown_contracts.counts();
+    counts.retain(|(queue, _)| !stats.are_some_hidden || stats.queues.iter().any(|known| *known.name == **queue));
+    if !apart {
+        counts = vec![(ALL.to_owned(), counts.iter().map(|(_, count)| count).sum())];
+    }
+    for (queue, count) in counts {
+        page.sample(NAME, &[("queue", &queue)], count);
     }
 }
 

@@ -31,8 +31,8 @@ impl Shard {
         for queue in self.state.queues_after(after).take(QUEUES_AT_ONCE) {
             let figures = self.figures(queue, groups_of.wants(count));
             stats.consumers += figures.consumers;
-            stats.groups += queue.groups().len() as u64;
-            stats.lag += queue.groups().values().map(|group| queue.lag(group)).sum::<u64>();
+            stats.groups += figures.group_count;
+            stats.lag += figures.lag;
             stats.queues.push(figures);
         }
         stats.is_partial = stats.queues.len() == QUEUES_AT_ONCE;
@@ -58,11 +58,13 @@ impl Shard {
             refuses: queue.options.on_full == OnFull::Reject,
             schema_version: queue.schemas().active().map_or(0, |record| record.version),
             activity: self.activities.get(queue.id),
+            group_count: queue.groups().len() as u64,
             ..QueueStats::default()
         };
         let mut largest_lag = 0;
         for group in queue.groups().values() {
             let of_group = self.group_figures(queue, group);
+            figures.lag += of_group.lag;
             figures.in_flight += of_group.in_flight;
             figures.backing_off += of_group.backing_off;
             figures.blocked_keys += of_group.blocked_keys;

@@ -252,6 +252,12 @@ impl Shard {
     fn reply_publish(&mut self, command: &mut PublishCommand, items: Vec<ItemReply>) {
         let refused = items.iter().filter(|item| matches!(item, ItemReply::Refused(_))).count();
         self.parts.metrics.publishes_refused(&command.publish.queue, refused as u64);
+        // A queue without a contract knows no fingerprint either.
+        let is_unknown = command.contract_unknown || (command.schema_version == 0 && !command.publish.contract.is_empty());
+        if is_unknown && refused < items.len() {
+            let client = self.sessions.get(command.asker.session).map(|session| session.client.as_str());
+            self.parts.metrics.unknown_contracts.add(&command.publish.queue, client, (items.len() - refused) as u64);
+        }
         let traced = std::mem::take(&mut command.traced);
         let traced = (!traced.is_empty()).then(|| (command.publish.queue.as_str().into(), traced));
         self.replies.push(Reply::Publish(PublishReply {
