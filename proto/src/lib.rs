@@ -12,6 +12,7 @@ pub mod name;
 pub mod opcode;
 pub mod printable;
 pub mod queue_option;
+pub mod queue_update;
 pub mod secret;
 pub mod size;
 

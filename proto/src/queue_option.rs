@@ -248,7 +248,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("group-expiry"),
         kind: ValueKind::DurationOrNone,
         default: "none",
-        sentence: "Time after which a consumer group without consumers is removed.",
+        sentence: "Time after which a consumer group without consumers and leases is removed.",
         field: Field::U64(|options| &mut options.group_expiry_ms),
     },
     QueueOption {

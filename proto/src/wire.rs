@@ -433,9 +433,20 @@ pub struct SubscriptionEnded {
 /// HEARTBEAT: the sender is alive.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Heartbeat {}
-/// DONE: the reply to a request that has no result of its own.
+/// DONE: the reply to a request that has no result of its own. After GROUP_DELETE, SEEK and GROUP_PREVIEW it has counts of messages. Older
+/// brokers send none.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Done {}
+pub struct Done {
+    /// Messages that the group has not settled and no longer gets.
+    #[prost(uint64, optional, tag = "1")]
+    pub dropped: ::core::option::Option<u64>,
+    /// Messages that leave the queue, because no group waits for them any more.
+    #[prost(uint64, optional, tag = "2")]
+    pub removed: ::core::option::Option<u64>,
+    /// Messages that the group has settled or skipped, and now gets.
+    #[prost(uint64, optional, tag = "3")]
+    pub repeated: ::core::option::Option<u64>,
+}
 /// GOAWAY: the broker will close the connection.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GoAway {
@@ -825,7 +836,7 @@ pub struct QueueCreate {
     #[prost(message, optional, tag = "2")]
     pub options: ::core::option::Option<QueueOptions>,
 }
-/// QUEUE_UPDATE: changes options of a queue.
+/// QUEUE_UPDATE: changes options of a queue. Stored messages keep their time to live, their delay and the time of their next attempt.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueUpdate {
     /// The name of the queue.
@@ -947,7 +958,8 @@ pub struct Purged {
     #[prost(uint64, optional, tag = "2")]
     pub next_seq: ::core::option::Option<u64>,
 }
-/// GROUP_CREATE, GROUP_DELETE and SEEK: creates, deletes or moves a consumer group.
+/// GROUP_CREATE, GROUP_DELETE and SEEK: creates, deletes or moves a consumer group. GROUP_PREVIEW changes nothing. It gives the counts of a
+/// SEEK, or without `start_at` those of a GROUP_DELETE.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupRequest {
     /// The queue or stream.
@@ -1013,7 +1025,8 @@ pub struct DeadLetters {
     /// How many at most. 0: 100 for DEAD_LETTERS, no limit otherwise.
     #[prost(uint32, tag = "7")]
     pub max: u32,
-    /// The position in the dead letter queue to begin at.
+    /// The position in the dead letter queue to begin at. A redrive or purge that continues at the `next_seq` of its last reply, on the same
+    /// connection, takes only the dead letters that were there at its first request.
     #[prost(uint64, tag = "8")]
     pub from_seq: u64,
 }

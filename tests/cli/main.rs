@@ -10,6 +10,8 @@ mod client_text;
 mod commands;
 // The variable by which tests choose how the broker commits.
 mod commit_modes;
+// What commands say about the messages that a change concerns.
+mod effects;
 // Text, addresses and variables in the forms in which people have them.
 mod forms;
 // The options of `publish` and `consume`.

@@ -162,7 +162,7 @@ fn groups_begin_where_they_are_told_and_are_listed_and_deleted() {
     contains_all(&done(&broker, &["group", "info", "two", "-q", "orders"]), &["ACK FLOOR", "two"]);
 
     contains_all(&fails(&broker, 1, &["group", "create", "all", "-q", "orders"]), &["group-exists", "next: "]);
-    assert_eq!(done(&broker, &["group", "delete", "all", "-q", "orders"]), "group all of orders is deleted\n");
+    contains_all(&done(&broker, &["group", "delete", "all", "-q", "orders"]), &["group all of orders is deleted\n"]);
     for verb in ["info", "delete"] {
         contains_all(
             &fails(&broker, 1, &["group", verb, "all", "-q", "orders"]),
@@ -203,10 +203,8 @@ fn a_group_of_a_stream_is_moved_by_seek() {
     let consume = |n: &str| texts(&json_lines(&broker, &["consume", "-q", "events", "-g", "audit", "-n", n]));
     assert_eq!(consume("3"), ["a", "b", "c"]);
     for (from, next) in [("beginning", "a"), ("offset=2", "c"), ("time=1970-01-01T00:00:00Z", "a")] {
-        assert_eq!(
-            done(&broker, &["group", "seek", "audit", "-q", "events", "--from", from]),
-            "group audit of events goes on from there\n"
-        );
+        let said = done(&broker, &["group", "seek", "audit", "-q", "events", "--from", from]);
+        assert_eq!(said.lines().next(), Some("group audit of events goes on from there"));
         assert_eq!(consume("1"), [next], "{from}");
     }
     done(&broker, &["group", "seek", "audit", "-q", "events", "--from", "end"]);

@@ -493,3 +493,38 @@ fn every_message_has_an_id_of_its_own_dead_letters_too() {
         }
     }
 }
+
+#[test]
+fn a_redrive_and_a_purge_take_only_the_dead_letters_that_were_there_when_they_began() {
+    const LETTERS: u64 = 2_500;
+    let broker = Broker::start(&[]);
+    let (mut admin, mut worker) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut reject_all = || {
+        let fetch = wire::Fetch { queue: "orders".to_owned(), max: 10_000, ..wire::Fetch::default() };
+        let fetched: wire::Fetched = worker.ask(Opcode::Fetch, &fetch, Opcode::Fetched);
+        let lease_ids = fetched.messages.into_iter().map(|message| message.lease_id).collect();
+        let _: wire::Settled = worker.ask(Opcode::Reject, &wire::Settle { lease_ids, confirm: true, ..reject("") }, Opcode::Settled);
+    };
+    admin.publish_payloads("orders", &[&b"x"[..]; 2_500]);
+    reject_all();
+
+    let (mut next, mut redriven, mut requests) = (Some(0), 0, 0);
+    while let Some(from_seq) = next {
+        let letters = Some(wire::DeadLetters { from_seq, ..of("orders") });
+        let piece = redrive(&mut admin, &wire::Redrive { letters, ..wire::Redrive::default() });
+        (next, redriven, requests) = (piece.next_seq, redriven + piece.redriven, requests + 1);
+        assert!(redriven <= LETTERS, "it takes its own new failures");
+        reject_all();
+    }
+    assert!(redriven == LETTERS && requests > 1, "{redriven} in {requests} requests");
+
+    let (mut next, mut later) = (Some(0), 0);
+    while let Some(from_seq) = next {
+        let purge = wire::DeadLetters { from_seq, ..of("orders") };
+        next = admin.ask::<wire::Purged>(Opcode::DeadLettersPurge, &purge, Opcode::QueuePurged).next_seq;
+        admin.publish_payloads("orders", &[b"later"]);
+        reject_all();
+        later += 1;
+    }
+    assert_eq!(admin.info("orders.dlq").depth, later);
+}

@@ -233,3 +233,26 @@ fn an_idle_group_is_told_of_what_is_still_delayed() {
     let (idle, _) = explain(&broker, &["-g", "billing"]);
     assert!(idle.contains("is idle") && idle.contains(in_delay), "{idle}");
 }
+
+#[test]
+fn a_message_gets_one_last_attempt_after_max_deliveries_is_lowered() {
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    publish(&mut raw, item(b"waits", ""));
+    publish(&mut raw, item(b"is ready", ""));
+    for (message, delay_ms) in fetch(&mut raw, "billing", 2).iter().zip([3_600_000, 0]) {
+        settle(&mut raw, Opcode::Nack, message, Some(delay_ms), "");
+    }
+    let update = |flags: &[&str]| assert!(broker.run(&[&["queue", "update", QUEUE], flags].concat()).status.success());
+    check(&broker, &["--seq", "0"], "backing-off", &["after attempt 1 of 5"]);
+    update(&["--max-deliveries", "1"]);
+    let told = check(&broker, &["--seq", "0"], "backing-off", &["after attempt 1; max_deliveries is now 1, so it gets one last attempt"]);
+    assert_eq!(told["details"]["last_attempt"], "true");
+    check(&broker, &["--seq", "1"], "no-consumer", &["one last attempt"]);
+    let last = fetch(&mut raw, "billing", 1).remove(0);
+    check(&broker, &["--seq", "1"], "leased", &["attempt 2; max_deliveries is now 1, so this is its last attempt"]);
+    settle(&mut raw, Opcode::Nack, &last, None, "");
+    check(&broker, &["--seq", "1"], "dead-lettered", &["max-deliveries"]);
+    update(&["--on-failure", "retry-forever"]);
+    assert!(explain(&broker, &["--seq", "0"]).0.ends_with("after attempt 1"));
+}

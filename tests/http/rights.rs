@@ -109,7 +109,7 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         Opcode::QueueCreate => raw.send(opcode, id, &wire::QueueCreate { name: queue, options: None }),
         Opcode::QueueUpdate => raw.send(opcode, id, &wire::QueueUpdate { name: queue, options: None }),
         Opcode::QueueList => raw.send(opcode, id, &wire::QueueList::default()),
-        Opcode::GroupCreate | Opcode::GroupDelete | Opcode::Seek => raw.send(opcode, id, &of_group),
+        Opcode::GroupCreate | Opcode::GroupDelete | Opcode::Seek | Opcode::GroupPreview => raw.send(opcode, id, &of_group),
         Opcode::CommitOffset => raw.send(opcode, id, &wire::CommitOffset { queue, group, offset: 1 }),
         Opcode::Peek => raw.send(opcode, id, &wire::Peek { queue, ..wire::Peek::default() }),
         Opcode::Explain => raw.send(opcode, id, &wire::Explain { queue, ..wire::Explain::default() }),

@@ -1,7 +1,8 @@
 // What every page has: theme, copying, and forms that act on the broker.
 //
 // A form with data-method and data-path is sent to the API as JSON; its answer is said in its own <output>, then the page's
-// <main> is fetched anew. Everything is delegated from the document, so that what is fetched anew works too.
+// <main> is fetched anew. Everything is delegated from the document, so that what is fetched anew works too. With data-preview the
+// question before the change has the counts that this path gives.
 
 import { send } from "./api.js";
 import { startCandidates } from "./candidate.js";
@@ -65,16 +66,18 @@ function sentence(template, answer) {
 
 async function act(form, submitter) {
   const data = { ...form.dataset, ...submitter?.dataset };
-  if (data.confirm && !(await confirmed(data.confirm, data.confirmText ?? ""))) return;
   const output = form.querySelector("output");
   const buttons = [...form.querySelectorAll("button")].filter((button) => !button.disabled);
   try {
+    const counts = data.preview ? await send("GET", data.preview) : null;
+    if (data.confirm && !(await confirmed(data.confirm, sentence(data.confirmText ?? "", counts)))) return;
     const body = collected(form);
     const path = filled(data.path, body);
     buttons.forEach((button) => (button.disabled = true));
     const answer = await send(data.method, path, body);
     if (data.then?.startsWith("/")) return location.assign(data.then.replace("{name}", encodeURIComponent(answer?.name ?? "")));
-    await done(sentence(data.done ?? "Done.", answer));
+    const notes = (answer?.notes ?? []).map((note) => `${note}.`);
+    await done([sentence(data.done ?? "Done.", { ...answer, ...answer?.effect }), ...notes].join(" "));
   } catch (problem) {
     if (output) {
       output.dataset.kind = "bad";

@@ -31,7 +31,7 @@ pub(super) fn change(shared: &Arc<Shared>, asker: Asker, caller: &Arc<Caller>, c
     let (shared, caller) = (Arc::clone(shared), Arc::clone(caller));
     tokio::spawn(async move {
         match carry_out(&shared, caller, change).await {
-            Ok(()) => reply(&shared, asker, Opcode::Done, &wire::Done {}),
+            Ok(()) => reply(&shared, asker, Opcode::Done, &wire::Done::default()),
             Err(error) => reply(&shared, asker, Opcode::Error, &error),
         }
     });

@@ -40,6 +40,17 @@ pub(super) fn start_of(queue: &Queue, clock: &Clock, start: Option<&wire::StartA
     }
 }
 
+/// Checks the name of a queue that a client is about to create.
+pub(super) fn check_new_queue(given: &str) -> Result<(), wire::Error> {
+    check_name("queue", given)?;
+    match given.strip_suffix(name::DLQ_SUFFIX) {
+        None => Ok(()),
+        Some(source) => Err(ErrorCode::ReservedQueue
+            .with(format!("`{given}`: names that end in `.dlq` are for dead letters; use `{source}` or another name"))
+            .detail("queue", given)),
+    }
+}
+
 /// Checks the name of a queue or a group; `what` says which.
 pub(super) fn check_name(what: &str, given: &str) -> Result<(), wire::Error> {
     if name::is_valid(given) {

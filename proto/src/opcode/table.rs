@@ -53,6 +53,7 @@ macro_rules! opcode_table {
                 QueueList = 0x32, "QUEUE_LIST", client, QueueList -> QueueListResponse { needs: Seen(Look), large: true };
                 Seek = 0x50, "SEEK", client, GroupRequest -> Done { needs: Right(Manage), queue: queue, audit: "group.seek" };
                 CommitOffset = 0x51, "COMMIT_OFFSET", client, CommitOffset -> Done { needs: Right(Consume), queue: queue };
+                GroupPreview = 0x52, "GROUP_PREVIEW", client, GroupRequest -> Done { needs: Right(Manage), queue: queue };
                 QueueCreate = 0x60, "QUEUE_CREATE", client, QueueCreate -> QueueInfoResponse
                     { needs: Right(Manage), queue: name, audit: "queue.create" };
                 QueueUpdate = 0x61, "QUEUE_UPDATE", client, QueueUpdate -> QueueInfoResponse

@@ -1,23 +1,20 @@
 //! `qwer-q group delete`.
 
 use clap::Args;
+use qwerq::GroupChange;
 
 use super::NameArgs;
-use crate::broker::{self, BrokerArgs};
+use super::change::{self, ChangeArgs};
 use crate::failure::Failure;
-use crate::output::say;
 
 #[derive(Debug, Args)]
 pub(super) struct DeleteArgs {
     #[command(flatten)]
     name: NameArgs,
     #[command(flatten)]
-    broker: BrokerArgs,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: DeleteArgs) -> Result<(), Failure> {
-    let (queue, group) = args.name.names();
-    let client = args.broker.connect().await?;
-    client.delete_group(queue, group).await.map_err(|error| broker::failure(error, Some(queue)))?;
-    say(format!("group {group} of {queue} is deleted"))
+    change::run(&args.name, GroupChange::Delete, args.change).await
 }

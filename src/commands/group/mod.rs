@@ -2,6 +2,7 @@
 //!
 //! One file a verb. How a group is shown is in `view.rs`.
 
+mod change;
 mod create;
 mod delete;
 mod info;
@@ -47,7 +48,7 @@ enum GroupCommand {
         qwer-q group seek audit -q events --from offset=1200")]
     Seek(seek::SeekArgs),
     /// Delete a consumer group with its progress
-    #[command(after_help = "Examples:\n  qwer-q group delete billing -q orders")]
+    #[command(after_help = "Examples:\n  qwer-q group delete billing -q orders --dry-run\n  qwer-q group delete billing -q orders")]
     Delete(delete::DeleteArgs),
 }
 

@@ -1,13 +1,12 @@
 //! `qwer-q group seek`.
 
 use clap::Args;
-use qwerq::StartAt;
+use qwerq::{GroupChange, StartAt};
 
 use super::NameArgs;
-use crate::broker::{self, BrokerArgs};
+use super::change::{self, ChangeArgs};
 use crate::failure::Failure;
 use crate::input::start_at;
-use crate::output::say;
 
 #[derive(Debug, Args)]
 pub(super) struct SeekArgs {
@@ -17,12 +16,9 @@ pub(super) struct SeekArgs {
     #[arg(long, value_name = start_at::FORMS, value_parser = start_at::parse)]
     from: StartAt,
     #[command(flatten)]
-    broker: BrokerArgs,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: SeekArgs) -> Result<(), Failure> {
-    let (queue, group) = args.name.names();
-    let client = args.broker.connect().await?;
-    client.seek_group(queue, group, args.from).await.map_err(|error| broker::failure(error, Some(queue)))?;
-    say(format!("group {group} of {queue} goes on from there"))
+    change::run(&args.name, GroupChange::Seek(args.from), args.change).await
 }

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use qwerq::QueueOptions;
+use qwerq_proto::queue_update;
 
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
@@ -28,7 +29,8 @@ pub(super) async fn run(args: UpdateArgs) -> Result<(), Failure> {
     }
     let is_aged = changes.max_age_ms.is_some_and(|age| age > 0);
     let client = args.broker.connect().await?;
-    let queue = client.update_queue(&args.queue, changes).await?;
+    let queue = client.update_queue(&args.queue, changes.clone()).await?;
     super::warn_of_age(&queue, is_aged);
-    say(format!("queue {} is updated", queue.name))
+    say(format!("queue {} is updated", queue.name))?;
+    queue_update::notes(&changes, &queue).into_iter().try_for_each(say)
 }

@@ -627,10 +627,11 @@ test("a group of a stream is moved and removed", async (t) => {
   const { page } = await visit(t, "/queues/log");
   await page.getByLabel(/^to: beginning/).fill("offset=7");
   await page.getByRole("button", { name: "Move", exact: true }).click();
-  await notice(page, "The group was moved.");
+  await notice(page, "The group was moved. Unsettled messages that it skips: 7.");
   // A tick from before the move may still be on its way; the next one is from after it.
   await page.waitForFunction(() => document.querySelector("[data-group=readers] [data-live=ack_floor]").textContent === "7");
   await page.getByRole("button", { name: "Remove the group readers" }).click();
+  await page.getByText("Messages that it has not settled: 2.").waitFor();
   await confirm(page, "readers");
   await notice(page, "The group is gone.");
   await page.goto("/queues/log/messages?from=7");

@@ -27,6 +27,26 @@ fn a_group_is_made_moved_committed_and_deleted() {
 }
 
 #[test]
+fn a_seek_a_deletion_and_an_update_say_what_they_do_to_messages() {
+    let broker = Broker::start(&[]);
+    post(&broker, "/api/v1/queues/q/messages", &json!(vec![json!({"payload_text": "x"}); 5])).ok();
+    send(&broker, "PUT", "/api/v1/queues/q/groups/billing", &json!({})).ok();
+    send(&broker, "PUT", "/api/v1/queues/q/groups/mail", &json!({"from": "offset=3"})).ok();
+    let updated = send(&broker, "PATCH", "/api/v1/queues/q", &json!({"message_ttl_ms": 1})).ok();
+    assert_eq!(updated["notes"], json!(["5 messages are stored: the new time to live holds for new messages only"]));
+
+    let billing = "/api/v1/queues/q/groups/billing";
+    assert_eq!(get(&broker, &format!("{billing}/preview")).ok(), json!({"dropped": 5, "removed": 3, "repeated": 0}));
+    let foretold = get(&broker, &format!("{billing}/preview?from=offset=1")).ok();
+    assert_eq!(foretold, json!({"dropped": 1, "removed": 1, "repeated": 0}));
+    ask(broker.http, "DELETE", &format!("{billing}?dry_run=true"), &[], b"").problem(400, "invalid-argument");
+    post(&broker, &format!("{billing}/seek?dry_run=true"), &json!({"from": "end"})).problem(400, "invalid-argument");
+    assert_eq!(post(&broker, &format!("{billing}/seek"), &json!({"from": "offset=1"})).ok()["effect"], foretold);
+    let deleted = ask(broker.http, "DELETE", billing, &[], b"");
+    assert_eq!((deleted.status, deleted.header("qwerq-dropped"), deleted.header("qwerq-removed")), (204, Some("4"), Some("2")));
+}
+
+#[test]
 fn explain_says_why_a_message_does_not_move() {
     let broker = Broker::start(&[]);
     post(&broker, "/api/v1/queues/q/messages", &json!({"payload_text": "a"})).ok();

@@ -167,3 +167,13 @@ fn a_service_is_registered_as_a_whole_or_not_at_all() {
     post(&broker, "/api/v1/schemas", &json!({"service": "shop.v1.Pricing"})).problem(400, "invalid-argument");
     post(&broker, "/api/v1/schemas", &json!({"files": {"pricing.proto": PRICING}})).problem(400, "invalid-argument");
 }
+
+#[test]
+fn a_contract_does_not_create_a_queue_with_a_reserved_name() {
+    let broker = Broker::start(&[]);
+    let contract = json!({"files": {"order.proto": "syntax = \"proto3\"; message Order {}"}});
+    for path in ["/api/v1/schemas/orders.dlq", "/api/v1/schemas/orders.dlq/check"] {
+        post(&broker, path, &contract).problem(403, "reserved-queue");
+    }
+    assert_eq!(get(&broker, "/api/v1/queues").ok()["queues"], json!([]));
+}

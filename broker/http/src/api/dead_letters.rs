@@ -1,5 +1,7 @@
 //! /api/v1/queues/{queue}/dlq: the dead letters of a queue, one, some or all of them.
 
+use std::collections::HashSet;
+
 use axum::Json;
 use axum::extract::State;
 use bytes::Bytes;
@@ -280,10 +282,13 @@ impl LetterChoice {
             until_ms: time("until", self.until)?,
             ..wire::DeadLetters::default()
         };
-        let ids = match self.ids {
+        let mut ids = match self.ids {
             None => vec![Bytes::new()],
             Some(ids) => ids.iter().map(|id| parse_id(id)).collect::<Result<_, _>>()?,
         };
+        // A second request for the same id would find the message again if it has failed meanwhile.
+        let mut seen = HashSet::new();
+        ids.retain(|id| seen.insert(id.to_vec()));
         // One at a time, because each has a copy of the other fields.
         Ok(ids.into_iter().map(move |id| wire::DeadLetters { id, ..common.clone() }))
     }

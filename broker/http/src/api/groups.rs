@@ -1,23 +1,26 @@
 //! /api/v1/queues/{queue}/groups: consumer groups, their progress and how to move them.
 
 use axum::Json;
+use axum::extract::RawQuery;
 use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
 use qwerq_proto::{ErrorCode, Opcode, wire};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::HttpState;
-use crate::extract::{JsonBody, Path, Session};
+use crate::extract::{JsonBody, Path, Query, Session};
 use crate::problem::Problem;
 
 use super::start_at;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
-    OpenApiRouter::new().routes(routes!(list)).routes(routes!(info, create, delete)).routes(routes!(seek)).routes(routes!(commit))
+    let groups = OpenApiRouter::new().routes(routes!(list)).routes(routes!(info, create, delete));
+    groups.routes(routes!(seek)).routes(routes!(preview)).routes(routes!(commit))
 }
 
 /// A consumer group, as it is now.
@@ -34,12 +37,32 @@ pub(crate) struct Group {
     consumers: u32,
     /// Ordering keys whose next message waits for the one before it.
     blocked_keys: u64,
+    /// Only after a seek: what it has done to messages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    effect: Option<GroupEffect>,
+}
+
+/// What a seek or the deletion of a group does to messages.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct GroupEffect {
+    /// Messages that the group has not settled and no longer gets.
+    dropped: u64,
+    /// Messages that leave the queue, because no group waits for them any more.
+    removed: u64,
+    /// Messages that the group has settled or skipped, and now gets.
+    repeated: u64,
+}
+
+impl From<wire::Done> for GroupEffect {
+    fn from(done: wire::Done) -> GroupEffect {
+        GroupEffect { dropped: done.dropped(), removed: done.removed(), repeated: done.repeated() }
+    }
 }
 
 impl From<wire::GroupInfo> for Group {
     fn from(group: wire::GroupInfo) -> Group {
         let wire::GroupInfo { name, ack_floor, lag, in_flight, backing_off, consumers, blocked_keys } = group;
-        Group { name, ack_floor, lag, in_flight, backing_off, consumers, blocked_keys }
+        Group { name, ack_floor, lag, in_flight, backing_off, consumers, blocked_keys, effect: None }
     }
 }
 
@@ -133,12 +156,56 @@ pub(crate) async fn create(
 #[utoipa::path(
     delete, path = "/api/v1/queues/{queue}/groups/{group}", tag = "groups",
     params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
-    responses((status = 204, description = "It is gone"))
+    responses((status = 204, description = "It is gone", headers(
+        ("qwerq-dropped" = u64, description = "Messages that the group had not settled"),
+        ("qwerq-removed" = u64, description = "Messages that have left the queue, because no group waits for them any more"),
+    )))
 )]
-pub(crate) async fn delete(Session(mut session): Session, Path((queue, group)): Path<(String, String)>) -> Result<StatusCode, Problem> {
+pub(crate) async fn delete(
+    Session(mut session): Session,
+    Path((queue, group)): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+) -> Result<Response, Problem> {
+    refuse_dry_run(query.as_deref())?;
     let request = wire::GroupRequest { queue, group, start_at: None };
-    let _: wire::Done = session.ask(Opcode::GroupDelete, &request).await?;
-    Ok(StatusCode::NO_CONTENT)
+    let done: wire::Done = session.ask(Opcode::GroupDelete, &request).await?;
+    Ok((StatusCode::NO_CONTENT, [("qwerq-dropped", done.dropped()), ("qwerq-removed", done.removed())]).into_response())
+}
+
+/// Older brokers ignore the query and make the change, so a dry run is a route of its own.
+fn refuse_dry_run(query: Option<&str>) -> Result<(), Problem> {
+    match query.is_some_and(|query| query.split('&').any(|pair| pair.starts_with("dry"))) {
+        false => Ok(()),
+        true => Err(Problem::new(ErrorCode::InvalidArgument, "this route has no dry run; GET the group's path with `/preview` instead")),
+    }
+}
+
+/// The change to preview.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PreviewQuery {
+    /// A seek to `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`. Without it: the deletion of the group.
+    #[param(example = "end")]
+    from: Option<String>,
+}
+
+/// Count what a seek or the deletion of a group would do
+///
+/// It changes nothing.
+#[utoipa::path(
+    get, path = "/api/v1/queues/{queue}/groups/{group}/preview", tag = "groups",
+    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name"), PreviewQuery),
+    responses((status = 200, description = "The counts", body = GroupEffect))
+)]
+pub(crate) async fn preview(
+    Session(mut session): Session,
+    Path((queue, group)): Path<(String, String)>,
+    Query(query): Query<PreviewQuery>,
+) -> Result<Json<GroupEffect>, Problem> {
+    let start_at = query.from.as_deref().map(start_at::parse).transpose()?;
+    let done: wire::Done = session.ask(Opcode::GroupPreview, &wire::GroupRequest { queue, group, start_at }).await?;
+    Ok(Json(done.into()))
 }
 
 /// Move a group
@@ -153,12 +220,15 @@ pub(crate) async fn delete(Session(mut session): Session, Path((queue, group)): 
 pub(crate) async fn seek(
     Session(mut session): Session,
     Path((queue, group)): Path<(String, String)>,
+    RawQuery(query): RawQuery,
     JsonBody(to): JsonBody<SeekTo>,
 ) -> Result<Json<Group>, Problem> {
+    refuse_dry_run(query.as_deref())?;
     let start_at = Some(start_at::parse(&to.from)?);
     let request = wire::GroupRequest { queue: queue.clone(), group: group.clone(), start_at };
-    let _: wire::Done = session.ask(Opcode::Seek, &request).await?;
-    group_of(&mut session, queue, &group).await
+    let done: wire::Done = session.ask(Opcode::Seek, &request).await?;
+    let Json(group) = group_of(&mut session, queue, &group).await?;
+    Ok(Json(Group { effect: Some(done.into()), ..group }))
 }
 
 /// Settle everything up to an offset

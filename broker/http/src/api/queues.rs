@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use qwerq_broker::timestamp;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, Opcode, queue_update, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -50,6 +50,10 @@ pub(crate) struct Queue {
     groups: Vec<Group>,
     /// Every option, as in force.
     options: QueueOptions,
+    /// Only after a change of options: what it means for the messages that are stored already.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    notes: Vec<String>,
 }
 
 impl From<wire::QueueInfo> for Queue {
@@ -68,6 +72,7 @@ impl From<wire::QueueInfo> for Queue {
             contract: queue.contract.map(SchemaVersion::from),
             groups: queue.groups.into_iter().map(Group::from).collect(),
             options: queue.options.unwrap_or_default().into(),
+            notes: Vec::new(),
         }
     }
 }
@@ -153,9 +158,9 @@ pub(crate) async fn update(
     Path(name): Path<String>,
     JsonBody(options): JsonBody<QueueOptions>,
 ) -> Result<Json<Queue>, Problem> {
-    let update = wire::QueueUpdate { name, options: Some(options.into()) };
-    let queue: wire::QueueInfo = session.ask(Opcode::QueueUpdate, &update).await?;
-    Ok(Json(queue.into()))
+    let changes = wire::QueueOptions::from(options);
+    let queue: wire::QueueInfo = session.ask(Opcode::QueueUpdate, &wire::QueueUpdate { name, options: Some(changes.clone()) }).await?;
+    Ok(Json(Queue { notes: queue_update::notes(&changes, &queue), ..queue.into() }))
 }
 
 /// What goes with a queue.

@@ -184,12 +184,12 @@ impl Admin<'_> {
             }
             Body::GroupDeleted { queue, group } => about(queue, Action::GroupDelete.name(), &|queue| {
                 let group = queue.groups().get(group);
-                (group.map_or_else(String::new, |group| group.name.clone()), Vec::new())
+                (group.map_or_else(String::new, |group| group.name.clone()), self.audited_effect(body))
             }),
             Body::Sought { queue, group, to } => about(queue, Action::Seek.name(), &|queue| {
                 let group = queue.groups().get(group);
                 let (name, floor) = group.map_or_else(Default::default, |group| (group.name.clone(), group.ack_floor()));
-                (name, vec![value("position", floor, to)])
+                (name, [vec![value("position", floor, to)], self.audited_effect(body)].concat())
             }),
             Body::SchemaVersion { queue, record } => about(queue, Action::SchemaRegister.name(), &|queue| {
                 (record.message_type.clone(), vec![value("version", active(queue), record.version)])

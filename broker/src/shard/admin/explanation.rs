@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use qwerq_core::dispatch::{Consumers, GroupStats, Head, Obstacle};
+use qwerq_core::options::OnFailure;
 use qwerq_core::{DelayedKey, Millis, Queue, Seq, SessionId};
 use qwerq_proto::wire;
 
@@ -39,6 +40,9 @@ impl<'a> Teller<'a> {
     pub(super) fn message(&self, group: &str, seq: Seq, obstacle: &Obstacle) -> wire::Explanation {
         let mut details = vec![("seq", seq.to_string())];
         self.add_details(obstacle, &mut details);
+        if self.has_one_attempt_left(group, seq, obstacle) {
+            details.push(("last_attempt", true.to_string()));
+        }
         explanation(group, obstacle.name(), self.message_text(group, seq, obstacle), details)
     }
 
@@ -122,8 +126,30 @@ impl<'a> Teller<'a> {
         explanation(group, Obstacle::NotFound.name(), text, Vec::new())
     }
 
+    /// Whether a message waits for its last attempt, or is in it, because `max_deliveries` was lowered to its attempts or below.
+    fn has_one_attempt_left(&self, group: &str, seq: Seq, obstacle: &Obstacle) -> bool {
+        let attempts = self.queue.group(group).and_then(|group| group.attempts().get(&seq));
+        attempts.is_some_and(|attempts| attempts.ended >= self.queue.options.max_deliveries)
+            && self.queue.on_failure() != OnFailure::RetryForever
+            && !matches!(obstacle, Obstacle::Expired | Obstacle::Settling { .. })
+    }
+
     fn message_text(&self, group: &str, seq: Seq, obstacle: &Obstacle) -> String {
+        let (text, most) = (self.obstacle_text(group, seq, obstacle), self.queue.options.max_deliveries);
+        match (self.has_one_attempt_left(group, seq, obstacle), obstacle) {
+            (false, _) => text,
+            (true, Obstacle::Leased { .. }) => format!("{text}; max_deliveries is now {most}, so this is its last attempt"),
+            (true, _) => format!("{text}; max_deliveries is now {most}, so it gets one last attempt"),
+        }
+    }
+
+    /// Names an attempt. It names the limit too, unless the `open` attempt, which runs or comes next, is beyond it.
+    fn attempt(&self, attempt: u32, open: u32) -> String {
         let most = self.queue.options.max_deliveries;
+        if open <= most { format!("attempt {attempt} of {most}") } else { format!("attempt {attempt}") }
+    }
+
+    fn obstacle_text(&self, group: &str, seq: Seq, obstacle: &Obstacle) -> String {
         match obstacle {
             Obstacle::NotFound => format!("queue `{}` has no message {seq}", self.queue.name),
             Obstacle::Settled => format!("message {seq} is settled for group `{group}`: acknowledged, dropped, expired or purged"),
@@ -132,13 +158,14 @@ impl<'a> Teller<'a> {
                 let how = if *is_detached { "detached by" } else { "by" };
                 let alone = if *is_alone { ", alone since it is a suspect" } else { "" };
                 let (who, remaining) = (self.who(*session), duration(*remaining_ms));
-                format!("message {seq} is leased {how} {who} with {remaining} remaining, attempt {attempt} of {most}{alone}")
+                format!("message {seq} is leased {how} {who} with {remaining} remaining, {}{alone}", self.attempt(*attempt, *attempt))
             }
             Obstacle::Settling { attempt } => {
                 format!("message {seq} is being settled: the end of attempt {attempt} is on its way to the disk")
             }
             Obstacle::BackingOff { attempts, remaining_ms } => {
-                format!("message {seq} is in backoff for another {} after attempt {attempts} of {most}", duration(*remaining_ms))
+                let attempt = self.attempt(*attempts, attempts.saturating_add(1));
+                format!("message {seq} is in backoff for another {} after {attempt}", duration(*remaining_ms))
             }
             Obstacle::KeyBlocked { by, because } => {
                 format!("message {seq} has its key blocked by message {by}: {}", self.message_text(group, *by, because))

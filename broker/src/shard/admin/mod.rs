@@ -11,6 +11,7 @@ mod explain;
 mod explanation;
 mod groups;
 mod known_clients;
+mod passes;
 pub(super) mod queues;
 mod redrive;
 pub(super) mod schema_check;
@@ -30,6 +31,7 @@ use super::Fault;
 use super::connections::reply;
 use clients::Clients;
 use explain::Explaining;
+use passes::Passes;
 use view::Admin;
 
 /// The state that only administration reads. The rest of the shard reports to it.
@@ -43,6 +45,8 @@ pub(super) struct AdminState {
     pub(super) answered: usize,
     /// EXPLAIN requests that still search for their message.
     searches: VecDeque<Explaining>,
+    /// Redrives and purges of dead letters that need further requests.
+    passes: Passes,
 }
 
 impl AdminState {
@@ -70,7 +74,7 @@ impl Admin<'_> {
         let reply = match planned {
             Ok(body) => {
                 self.commit_alone(body)?;
-                reply::frame(asker, Opcode::Done, &wire::Done {})
+                reply::frame(asker, Opcode::Done, &wire::Done::default())
             }
             Err(error) => reply::error(asker, &error),
         };

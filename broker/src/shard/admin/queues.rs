@@ -4,7 +4,7 @@ use prost::Message;
 use qwerq_core::options::{Mode, UnknownWord};
 use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions};
 use qwerq_proto::wire;
-use qwerq_proto::{ErrorCode, Opcode, name};
+use qwerq_proto::{ErrorCode, Opcode};
 
 use crate::limits::{GROUPS_LISTED_MAX, LISTED_BYTES_MAX, LISTED_WHOLE_BYTES_MAX};
 use crate::queue_options::{merged, options_on_wire};
@@ -15,7 +15,7 @@ use super::Admin;
 use super::schemas;
 use crate::shard::command::Command;
 use crate::shard::connections::reply;
-use crate::shard::lookup::{check_name, queue_of};
+use crate::shard::lookup::{check_new_queue, queue_of};
 use crate::shard::{Fault, Parts};
 
 /// Tag and length of a queue in a list.
@@ -48,10 +48,7 @@ impl Admin<'_> {
     }
 
     pub(in crate::shard) fn plan_create(&self, create: &wire::QueueCreate) -> Result<Option<Body>, wire::Error> {
-        check_name("queue", &create.name)?;
-        if name::is_dlq(&create.name) {
-            return Err(ErrorCode::ReservedQueue.with(format!("`{}`: names that end in `.dlq` are for dead letters", create.name)));
-        }
+        check_new_queue(&create.name)?;
         let given = create.options.clone().unwrap_or_default();
         match self.state().queue_named(&create.name) {
             None => {

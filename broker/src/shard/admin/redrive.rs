@@ -17,6 +17,7 @@ use crate::shard::lookup::{group_of, queue_of};
 
 use super::Admin;
 use super::audit::value;
+use super::passes::Continuation;
 use crate::shard::Fault;
 use crate::shard::commit::log::MovedMessage;
 use crate::shard::connections::reply;
@@ -66,7 +67,7 @@ fn check_payload(redrive: &wire::Redrive, wanted: &wire::DeadLetters) -> Result<
 impl Admin<'_> {
     pub(in crate::shard) fn dead_letters(&mut self, asker: Asker, wanted: &wire::DeadLetters) -> Result<(), Fault> {
         let wanted = wire::DeadLetters { max: if wanted.max == 0 { LISTED_DEFAULT } else { wanted.max }, ..wanted.clone() };
-        let reply = match self.choose(&wanted)? {
+        let reply = match self.choose(&wanted, Seq::MAX)? {
             Ok(chosen) => {
                 let next_seq = chosen.next_page;
                 let messages =
@@ -81,7 +82,7 @@ impl Admin<'_> {
 
     pub(in crate::shard) fn dead_letters_purge(&mut self, asker: Asker, wanted: &wire::DeadLetters) -> Result<(), Fault> {
         self.commit()?;
-        let reply = match self.choose(wanted)? {
+        let reply = match self.choose_in_pass(asker, wanted)? {
             Ok(Chosen { queue, dead_letters, next, .. }) => {
                 let messages = dead_letters.len() as u64;
                 if !dead_letters.is_empty() {
@@ -138,7 +139,7 @@ impl Admin<'_> {
         self.commit()?;
         let wanted = redrive.letters.clone().unwrap_or_default();
         let chosen = match check_payload(redrive, &wanted).and_then(|()| self.redrive_target(redrive, &wanted.queue)) {
-            Ok(to) => self.choose(&wanted)?.map(|chosen| (to, chosen)),
+            Ok(to) => self.choose_in_pass(asker, &wanted)?.map(|chosen| (to, chosen)),
             Err(error) => Err(error),
         };
         let reply = match chosen {
@@ -259,8 +260,20 @@ impl Admin<'_> {
         }
     }
 
-    /// The dead letters that match a request, as many as one request handles.
-    fn choose(&mut self, wanted: &wire::DeadLetters) -> Result<Result<Chosen, wire::Error>, Fault> {
+    /// Chooses for a redrive or a purge, among the dead letters that were there when it began.
+    fn choose_in_pass(&mut self, asker: Asker, wanted: &wire::DeadLetters) -> Result<Result<Chosen, wire::Error>, Fault> {
+        let Some(dlq) = self.state().queue_named(&format!("{}.dlq", wanted.queue)) else { return self.choose(wanted, 0) };
+        let (request, end) = (Continuation { session: asker.session, dlq: dlq.id, from_seq: wanted.from_seq }, dlq.next_seq());
+        let end = self.own_mut().passes.resume(request).unwrap_or(end);
+        let chosen = self.choose(wanted, end)?;
+        if let Ok(Chosen { next: Some(from_seq), .. }) = chosen {
+            self.own_mut().passes.pause(Continuation { from_seq, ..request }, end);
+        }
+        Ok(chosen)
+    }
+
+    /// The dead letters below the position `end` that match a request, as many as one request handles.
+    fn choose(&mut self, wanted: &wire::DeadLetters, end: Seq) -> Result<Result<Chosen, wire::Error>, Fault> {
         if name::is_dlq(&wanted.queue) {
             let source = wanted.queue.trim_end_matches(".dlq");
             return Ok(Err(ErrorCode::InvalidArgument.with(format!("name the queue that the letters come from: `{source}`"))));
@@ -275,7 +288,7 @@ impl Admin<'_> {
                 next_page: None,
             }));
         };
-        let queue = (queue.id, queue.messages().next_at(wanted.from_seq));
+        let queue = (queue.id, queue.messages().next_at(wanted.from_seq).filter(|seq| *seq < end));
         let (id, mut next) = queue;
         let max = if wanted.max == 0 { usize::MAX } else { wanted.max as usize };
         let (mut dead_letters, mut looked_at, mut bytes) = (Vec::new(), 0, 0);
@@ -285,7 +298,7 @@ impl Admin<'_> {
             if !dead_letters.is_empty() && bytes + facts.size as usize > LISTED_BYTES_MAX {
                 break;
             }
-            next = messages.next_at(seq + 1);
+            next = messages.next_at(seq + 1).filter(|seq| *seq < end);
             looked_at += 1;
             let dead_letter = self.read_message((id, Space::Live), seq, |stored| {
                 wire::Delivered::decode(stored).expect("what is stored was encoded by us")

@@ -117,7 +117,7 @@ impl Admin<'_> {
             Ok(id) => {
                 self.commit_alone(Body::SchemaDeleted { queue: id })?;
                 self.parts().registry.remove(name);
-                self.reply(reply::frame(asker, Opcode::Done, &wire::Done {}));
+                self.reply(reply::frame(asker, Opcode::Done, &wire::Done::default()));
             }
             Err(error) => self.reply(reply::error(asker, &error)),
         }

@@ -12,7 +12,7 @@ use qwerq_contracts::{Contract, Fingerprint, SchemaError, StoredFiles, descripto
 use rustc_hash::FxHashMap;
 
 use crate::session::Asker;
-use crate::shard::lookup::{check_name, queue_of};
+use crate::shard::lookup::{check_new_queue, queue_of};
 
 use super::Admin;
 use super::schema_check::{Progress, refusal};
@@ -65,7 +65,7 @@ impl Admin<'_> {
         }
         let id = match self.state().queue_named(&command.queue) {
             Some(queue) => queue.id,
-            None => match check_name("queue", &command.queue) {
+            None => match check_new_queue(&command.queue) {
                 Err(error) => return Ok(Outcome::refused(error)),
                 Ok(()) if command.dry_run => return Ok(Outcome::done(self.first_version(command))),
                 Ok(()) => self.create_queue(&command.queue)?,

@@ -30,6 +30,7 @@ impl Shard {
             Proposal::Settle { ending: Ending::Expired, .. } => self.parts.metrics.expired.add(1),
             Proposal::Remove { ending: Ending::Expired, seqs, .. } => self.parts.metrics.expired.add(seqs.len() as u64),
             Proposal::DeadLetter(dead_letter) if dead_letter.reason == Reason::Expired => self.parts.metrics.expired.add(1),
+            Proposal::DeleteGroup { group } => return self.admin().expire_group(*group),
             _ => {}
         }
         self.log.propose(now, proposal);

@@ -230,7 +230,9 @@ class SubscriptionEnded:
 
 @dataclass
 class Done:
-    pass
+    dropped: int | None = None
+    removed: int | None = None
+    repeated: int | None = None
 
 
 @dataclass

@@ -7,6 +7,7 @@ use crate::client::Client;
 use crate::delivery::Peeked;
 use crate::delivery_decoder::Fetched;
 use crate::error::Error;
+use crate::group_change::GroupChange;
 use crate::request::Repeat;
 use crate::subscription::StartAt;
 
@@ -156,7 +157,7 @@ impl Client {
     /// # Errors
     /// `group-not-found`, `queue-not-found`; see [`Error`].
     pub async fn delete_group(&self, queue: &str, group: &str) -> Result<(), Error> {
-        self.command(Opcode::GroupDelete, &group_request(queue, group, None), Repeat::Unsafe).await
+        self.change_group(queue, group, GroupChange::Delete).await.map(drop)
     }
 
     /// Moves a group; its leases, attempts and key locks end. On a queue it sees again at most what is still stored.
@@ -164,7 +165,7 @@ impl Client {
     /// # Errors
     /// `group-not-found`, `queue-not-found`; see [`Error`].
     pub async fn seek_group(&self, queue: &str, group: &str, to: StartAt) -> Result<(), Error> {
-        self.command(Opcode::Seek, &group_request(queue, group, Some(to)), Repeat::Safe).await
+        self.change_group(queue, group, GroupChange::Seek(to)).await.map(drop)
     }
 
     /// Settles everything up to and including `offset` for a group of a stream.
@@ -332,6 +333,6 @@ impl Client {
     }
 }
 
-fn group_request(queue: &str, group: &str, start_at: Option<StartAt>) -> wire::GroupRequest {
+pub(crate) fn group_request(queue: &str, group: &str, start_at: Option<StartAt>) -> wire::GroupRequest {
     wire::GroupRequest { queue: queue.to_owned(), group: group.to_owned(), start_at: start_at.map(StartAt::into_wire) }
 }

@@ -279,7 +279,7 @@ async fn a_change_that_costs_its_leader_the_lead_is_asked_of_the_next_one() {
     let (_, mut peer) = lead(&mut broker).await;
     let (id, again) = peer.expect::<wire::ClusterChange>(Opcode::ClusterChange).await;
     assert_eq!(again, change);
-    peer.send(Opcode::Done, id, &wire::Done {}).await;
+    peer.send(Opcode::Done, id, &wire::Done::default()).await;
     transferring.await.unwrap().unwrap();
 }
 

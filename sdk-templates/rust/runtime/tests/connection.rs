@@ -626,7 +626,7 @@ async fn close_without_a_connection_says_what_is_lost() {
 async fn nonsense_from_the_broker_ends_the_connection() {
     let (_client, mut peer, mut broker) = connected().await;
     // A reply to nothing is ignored, an unknown opcode too; a MESSAGE that is none is not.
-    peer.send(Opcode::Done, Some(999), &wire::Done {}).await;
+    peer.send(Opcode::Done, Some(999), &wire::Done::default()).await;
     peer.send(Opcode::Message, None, &wire::GoAway { reason: "\u{7}".into(), ..Default::default() }).await;
     peer.expect_end().await;
     let mut peer = broker.accept_with(wire::HelloAck { max_frame_bytes: 100, ..hello_ack() }).await;

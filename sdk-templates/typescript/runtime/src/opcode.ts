@@ -32,6 +32,7 @@ export const Hello = 0x40;
 export const HelloAck = 0x41;
 export const Seek = 0x50;
 export const CommitOffset = 0x51;
+export const GroupPreview = 0x52;
 export const Recall = 0x57;
 export const Credit = 0x58;
 export const Release = 0x59;

@@ -3,6 +3,7 @@
 use qwerq_core::{Applied, Body, Entry, Millis};
 
 use super::World;
+use super::foretold::Foretold;
 
 /// An entry that is not durable yet.
 pub(super) struct Waiting {
@@ -47,7 +48,11 @@ impl World {
         for waiting in entries {
             let entry = self.journalled(waiting);
             let (now, body) = (entry.now, entry.body.clone());
+            let foretold = Foretold::of(&self.state, &body);
             let applied = self.state.apply(entry);
+            if let Some(foretold) = foretold {
+                foretold.check(&self.state);
+            }
             say!(self, "applied {body:?}: {applied:?}");
             let expected = self.model_applies(now, &body);
             assert_eq!(applied, expected, "what {body:?} did");

@@ -16,6 +16,7 @@ mod checkpoint;
 mod consuming;
 mod covered;
 mod drain;
+mod foretold;
 mod moving;
 mod publishing;
 mod settling;

@@ -1,0 +1,37 @@
+//! What a change of options means for the messages that a queue holds already. The command line and REST show the same sentences.
+//!
+//! It needs only the request and the reply of QUEUE_UPDATE, so it works with brokers of every version. The options are in
+//! [`queue_option`](crate::queue_option).
+
+use crate::wire::{QueueInfo, QueueOptions};
+
+/// One sentence for each of `changes` that does not reach stored messages, or that removes some. `queue` is the reply to the update.
+#[must_use]
+pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
+    let options = queue.options.clone().unwrap_or_default();
+    let exceeds = |held: u64, max: u64| max != 0 && held > max;
+    let is_over = exceeds(queue.depth, options.max_messages()) || exceeds(queue.bytes, options.max_bytes());
+    let has_new_limit = changes.max_messages.is_some() || changes.max_bytes.is_some() || changes.on_full.is_some();
+    let has_new_backoff = changes.retry_backoff_first_ms.is_some() || changes.retry_backoff_max_ms.is_some();
+    let rows = [
+        (changes.message_ttl_ms.is_some(), queue.depth, "stored", "the new time to live holds for new messages only"),
+        (changes.delay_ms.is_some(), queue.delayed, "delayed", "the new delay holds for new messages only"),
+        (has_new_backoff, queue.backing_off, "in backoff", "the new backoff holds from the next failure on"),
+        (
+            changes.max_deliveries.is_some() && options.on_failure() != "retry-forever",
+            queue.backing_off,
+            "in backoff",
+            "a message that has used up the new number of deliveries gets one last attempt",
+        ),
+        (
+            has_new_limit && is_over && options.on_full() == "drop-oldest",
+            queue.depth,
+            "stored",
+            "that is above the limit, so the broker removes the oldest now",
+        ),
+        (changes.max_age_ms() > 0 && options.mode() == "stream", queue.depth, "stored", "the broker removes those above the new age now"),
+    ];
+    let told = rows.into_iter().filter(|(applies, count, ..)| *applies && *count > 0);
+    told.map(|(_, count, state, what)| format!("{count} {} {state}: {what}", if count == 1 { "message is" } else { "messages are" }))
+        .collect()
+}

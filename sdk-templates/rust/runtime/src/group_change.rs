@@ -1,0 +1,69 @@
+//! Deletes or moves a consumer group and counts the messages that this concerns, or only counts them.
+//!
+//! A preview is a request of its own, so a broker that does not know it refuses it and changes nothing. `admin.rs` has the other requests
+//! about groups.
+
+use qwerq_proto::{Opcode, wire};
+
+use crate::admin::group_request;
+use crate::client::Client;
+use crate::error::Error;
+use crate::request::Repeat;
+use crate::subscription::StartAt;
+
+/// A change of a consumer group. See [`Client::change_group`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum GroupChange {
+    /// Delete it with its progress.
+    Delete,
+    /// Move it there.
+    Seek(StartAt),
+}
+
+/// What a [`GroupChange`] does to messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupEffect {
+    /// Messages that the group has not settled and no longer gets.
+    pub dropped: u64,
+    /// Messages that leave the queue, because no group waits for them any more.
+    pub removed: u64,
+    /// Messages that the group has settled or skipped, and now gets.
+    pub repeated: u64,
+}
+
+impl GroupChange {
+    fn request(self, queue: &str, group: &str) -> wire::GroupRequest {
+        group_request(queue, group, if let GroupChange::Seek(to) = self { Some(to) } else { None })
+    }
+}
+
+impl GroupEffect {
+    fn of(done: wire::Done) -> Option<GroupEffect> {
+        Some(GroupEffect { dropped: done.dropped?, removed: done.removed?, repeated: done.repeated? })
+    }
+}
+
+impl Client {
+    /// Does what [`Client::delete_group`] or [`Client::seek_group`] does, and gives the counts. `None`: the broker is too old to count.
+    ///
+    /// # Errors
+    /// `group-not-found`, `queue-not-found`; see [`Error`].
+    pub async fn change_group(&self, queue: &str, group: &str, change: GroupChange) -> Result<Option<GroupEffect>, Error> {
+        let (opcode, repeat) = match change {
+            GroupChange::Delete => (Opcode::GroupDelete, Repeat::Unsafe),
+            GroupChange::Seek(_) => (Opcode::Seek, Repeat::Safe),
+        };
+        self.request(opcode, &change.request(queue, group), Opcode::Done, repeat).await.map(GroupEffect::of)
+    }
+
+    /// Counts what [`Client::change_group`] would do, and changes nothing.
+    ///
+    /// # Errors
+    /// `group-not-found`, `queue-not-found`, and `unsupported` if the broker is too old to count; see [`Error`].
+    pub async fn preview_group_change(&self, queue: &str, group: &str, change: GroupChange) -> Result<GroupEffect, Error> {
+        let done = self.request(Opcode::GroupPreview, &change.request(queue, group), Opcode::Done, Repeat::Safe).await?;
+        GroupEffect::of(done).ok_or_else(|| Error::protocol("the reply to GROUP_PREVIEW has no counts"))
+    }
+}

@@ -1,0 +1,55 @@
+//! What `group delete` and `group seek` share: `--dry-run`, and the counts of messages. They never ask, because scripts use them.
+
+use clap::Args;
+use qwerq::{ErrorCode, GroupChange, GroupEffect};
+
+use super::NameArgs;
+use crate::broker::{self, BrokerArgs};
+use crate::failure::Failure;
+use crate::output::say;
+
+#[derive(Debug, Args)]
+pub(super) struct ChangeArgs {
+    /// Say how many messages this concerns, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    broker: BrokerArgs,
+}
+
+pub(super) async fn run(name: &NameArgs, change: GroupChange, args: ChangeArgs) -> Result<(), Failure> {
+    let (queue, group) = name.names();
+    let client = args.broker.connect().await?;
+    let effect = match args.dry_run {
+        true => client.preview_group_change(queue, group, change).await.map(Some),
+        false => client.change_group(queue, group, change).await,
+    };
+    let effect = effect.map_err(|error| match error.code() {
+        Some(ErrorCode::Unsupported) if args.dry_run => {
+            Failure::failed("unsupported: this broker is too old for --dry-run; nothing has changed")
+                .next_step(format!("`qwer-q group info {group} -q {queue}` shows the messages that the group has not settled, as LAG"))
+        }
+        _ => broker::failure(error, Some(queue)),
+    })?;
+    let outcome = match (change, args.dry_run) {
+        (GroupChange::Delete, false) => "is deleted",
+        (GroupChange::Delete, true) => "would be deleted",
+        (_, false) => "goes on from there",
+        (_, true) => "would go on from there",
+    };
+    say(format!("group {group} of {queue} {outcome}"))?;
+    effect.map_or(Ok(()), |effect| say(counts(effect, args.dry_run)))
+}
+
+fn counts(effect: GroupEffect, dry_run: bool) -> String {
+    let messages = |count: u64| if count == 1 { "1 message".to_owned() } else { format!("{count} messages") };
+    let [drops, removes, gets] = if dry_run { ["would drop", "would remove", "would get"] } else { ["drops", "removes", "gets"] };
+    let mut text = format!("it {drops} {} that it has not settled", messages(effect.dropped));
+    if effect.repeated > 0 {
+        text.push_str(&format!(", and {gets} {} again", messages(effect.repeated)));
+    }
+    if effect.dropped > 0 || effect.removed > 0 {
+        text.push_str(&format!("; the queue {removes} {}", messages(effect.removed)));
+    }
+    text
+}
