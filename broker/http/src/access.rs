@@ -24,7 +24,7 @@ use super::server::Peer;
 /// What pages of allowed origins may send and read. A test compares the headers with those of the OpenAPI document.
 const CORS_METHODS: &str = "GET, POST, PUT, PATCH, DELETE";
 const CORS_REQUEST_HEADERS: &str = "authorization, content-type, accept, qwerq-message";
-const CORS_RESPONSE_HEADERS: &str = "location, retry-after, qwerq-message";
+const CORS_RESPONSE_HEADERS: &str = "location, retry-after, qwerq-message, qwerq-dropped, qwerq-removed";
 
 /// How long a browser may remember the answer to a preflight, in seconds.
 const CORS_MAX_AGE_S: &str = "600";
