@@ -7,13 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use qwerq_proto::excerpt;
+
 use super::refusals::{OTHER, QUEUES_MAX};
 
 /// The shortest time between two warnings about one queue.
 const WARN_AGAIN: Duration = Duration::from_secs(600);
-
-/// Characters of a client's name that a warning has.
-const CLIENT_CHARS_MAX: usize = 64;
 
 /// The counts by queue. Only clients with an unknown contract take the lock.
 #[derive(Debug, Default)]
@@ -38,7 +37,7 @@ impl UnknownContracts {
         };
         queues.insert(key.to_owned(), Seen { messages: so_far, warned: Instant::now() });
         drop(queues);
-        let client = client.map(|name| name.chars().take(CLIENT_CHARS_MAX).collect::<String>());
+        let client = client.map(|name| String::from(excerpt(name)));
         tracing::warn!(
             queue,
             client,

@@ -255,7 +255,7 @@ impl Shard {
         // A queue without a contract knows no fingerprint either.
         let is_unknown = command.contract_unknown || (command.schema_version == 0 && !command.publish.contract.is_empty());
         if is_unknown && refused < items.len() {
-            let client = self.sessions.get(command.asker.session).map(|session| session.client.as_str());
+            let client = self.sessions.get(command.asker.session).map(|session| &*session.client);
             self.parts.metrics.unknown_contracts.add(&command.publish.queue, client, (items.len() - refused) as u64);
         }
         let traced = std::mem::take(&mut command.traced);
