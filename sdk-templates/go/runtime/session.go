@@ -47,6 +47,7 @@ type session struct {
 	calls           int // that wait for this side's answer
 	notes           []*note
 	noted, notedOut uint64        // things ever said about leases, and how many of them are written
+	caughtUp        time.Duration // since began: the last write, or when a message was last taken with nothing left to write
 	turn            chan struct{} // closed after the next write; nil: nobody waits for that
 	sweepDue        time.Time     // zero: nothing is to be renewed
 	unconfirmed     bool          // leases were settled without asking for a confirmation since the last one
@@ -196,13 +197,20 @@ func (s *session) writeAll(buf []byte, noted uint64, now time.Time) error {
 	s.written += uint64(n)
 	s.notedOut = noted
 	s.saidAt = time.Now()
+	s.caughtUp = s.saidAt.Sub(s.began)
 	return err
 }
 
 // nextTurn is what a message waits for before the program gets it: the write of the settlements before it. Else a message that ends the process
 // would take them along. nil: it need not wait. Under the client's lock.
 func (s *session) nextTurn(suspect bool) chan struct{} {
-	if s.noted == s.notedOut || !suspect && time.Since(s.saidAt) < turnEvery {
+	now := time.Since(s.began)
+	if s.noted == s.notedOut {
+		// The time before, in which the client may have waited for messages, does not count.
+		s.caughtUp = now
+		return nil
+	}
+	if !suspect && now-s.caughtUp < turnEvery {
 		return nil
 	}
 	if s.turn == nil {
