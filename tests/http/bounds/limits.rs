@@ -39,6 +39,18 @@ fn a_list_above_its_limit_is_refused_with_the_limit_and_a_payload_may_have_longe
 }
 
 #[test]
+fn the_definitions_of_a_contract_are_counted_before_they_are_decoded() {
+    let broker = Broker::start(&[]);
+    let (mut raw, before) = (Raw::hello(broker.address), peak_bytes(&broker));
+    // One file with two million empty messages.
+    let mut descriptor_set = Vec::new();
+    prost::encoding::bytes::encode(1, &[0x22, 0].repeat(2_000_000), &mut descriptor_set);
+    raw.send(Opcode::SchemaRegister, None, &wire::SchemaRegister { descriptor_set: descriptor_set.into(), ..contract("orders") });
+    assert!(raw.expect_error("schema-invalid").message.contains("the limit is 1000000"));
+    assert!(peak_bytes(&broker) - before < BUDGET_BYTES);
+}
+
+#[test]
 fn a_long_text_is_not_copied_for_each_entry_of_a_list() {
     let broker = Broker::start(&[]);
     let (mut raw, before, long) = (Raw::hello(broker.address), peak_bytes(&broker), "x".repeat(1 << 20));

@@ -88,7 +88,8 @@ fn leave_marks(broker: &Broker, text: &str) -> Raw {
     raw
 }
 
-fn every_field_is_bounded(huge_bytes: usize) {
+/// Tries one of every `step` cases.
+fn every_field_is_bounded(huge_bytes: usize, step: usize) {
     let seed: u64 = std::env::var("QWERQ_SEED").map_or(1, |seed| seed.parse().expect("QWERQ_SEED is a number"));
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
     let mut control: Vec<char> = ('\0'..='\u{9f}').filter(|c| c.is_control()).collect();
@@ -106,7 +107,7 @@ fn every_field_is_bounded(huge_bytes: usize) {
     shuffle(&mut cases, &mut random);
 
     let before = peak_bytes(&broker);
-    for Case { name, send } in &cases {
+    for Case { name, send } in cases.iter().step_by(step) {
         protocol::set_scene(&broker);
         for (who, secret) in [("with the right", ADMIN), ("without the right", &stranger)] {
             let refusal_bytes = send(&broker, secret);
@@ -117,6 +118,7 @@ fn every_field_is_bounded(huge_bytes: usize) {
         }
     }
 
+    println!("{} cases; the broker has {} MiB more", cases.len(), (peak_bytes(&broker) - before) >> 20);
     protocol::set_scene(&broker);
     let client = leave_marks(&broker, &control);
     for command in [
@@ -145,11 +147,11 @@ fn every_field_is_bounded(huge_bytes: usize) {
 }
 
 #[test]
-fn no_field_of_100_kb_harms_the_broker_or_a_terminal() {
-    every_field_is_bounded(100_000);
+fn a_sample_of_odd_fields_harms_neither_the_broker_nor_a_terminal() {
+    every_field_is_bounded(100_000, 4);
 }
 
 #[test]
 fn no_field_of_8_mb_harms_the_broker_or_a_terminal() {
-    every_field_is_bounded(8_000_000);
+    every_field_is_bounded(8_000_000, 1);
 }

@@ -15,7 +15,7 @@ use super::{
     not_a_set,
 };
 use crate::descriptor_proto::{EnumDescriptor, FieldDescriptor, FileDescriptor, MessageDescriptor};
-use crate::raw_fields::{RawFields, RawValue};
+use crate::raw_fields::{RawField, RawFields, RawValue};
 
 /// Most files of a contract.
 pub const FILES_MAX: usize = 16_384;
@@ -31,6 +31,9 @@ const NAMES_BYTES_MAX: u64 = 128 << 20;
 
 /// How deep the value of an option may nest; protobuf's own libraries read no deeper.
 const OPTION_DEPTH_MAX: usize = 100;
+
+/// How deep messages nest at most when they are decoded.
+const NESTING_MAX: u32 = 100;
 
 /// Most comparisons of a number with a range, a default with a value, or a place with an option. `prost-reflect` makes them one by one.
 const COMPARISONS_MAX: u64 = 100_000_000;
@@ -50,9 +53,15 @@ const REPEATED_OPTIONS_BYTES_MAX: u64 = 256 << 20;
 /// [`SchemaError::TooMuch`], and bytes that are no files.
 pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
     if let Some(raw) = raw_files.get(FILES_MAX) {
-        let file = FileDescriptor::decode(raw.clone()).map_err(not_a_set)?.name;
+        let file = name_of(raw);
         let what = format!("the contract has {} files", raw_files.len());
         return Err(SchemaError::TooMuch { file, what, max: format!("{FILES_MAX} files") });
+    }
+    // An empty definition has two bytes, and takes some hundred when it is decoded.
+    let mut counted = Size::default();
+    for raw in raw_files {
+        counted.definitions += definitions(raw, Part::File, NESTING_MAX);
+        counted.check().map_err(|(what, max)| SchemaError::TooMuch { file: name_of(raw), what, max })?;
     }
     let files = raw_files.iter().map(|raw| FileDescriptor::decode(raw.clone()).map_err(not_a_set)).collect::<Result<Vec<_>, _>>()?;
     let mut size = Size::default();
@@ -63,6 +72,39 @@ pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
         size.file(file, raw).map_err(|(what, max)| SchemaError::TooMuch { file: shortened(&file.name), what, max })?;
     }
     Ok(())
+}
+
+/// The name of a file that is not decoded, for an error.
+fn name_of(raw: &[u8]) -> String {
+    match RawFields::new(raw).filter(|field| field.number == 1).last().map(|field| field.value) {
+        Some(RawValue::Bytes(name)) => shortened(&String::from_utf8_lossy(name)),
+        _ => String::new(),
+    }
+}
+
+/// A part of a descriptor that has definitions in it.
+#[derive(Clone, Copy)]
+enum Part {
+    File,
+    Message,
+    /// An enum with its values, or a service with its methods.
+    List,
+}
+
+/// Counts the definitions in a part without decoding it. The numbers are those of descriptor.proto.
+fn definitions(raw: &[u8], part: Part, depth: u32) -> u64 {
+    let Some(depth) = depth.checked_sub(1) else { return 0 };
+    let count = |field: RawField<'_>| match (part, field.number, field.value) {
+        (Part::File, 4, RawValue::Bytes(inner)) | (Part::Message, 3, RawValue::Bytes(inner)) => {
+            1 + definitions(inner, Part::Message, depth)
+        }
+        (Part::File, 5 | 6, RawValue::Bytes(inner)) | (Part::Message, 4, RawValue::Bytes(inner)) => {
+            1 + definitions(inner, Part::List, depth)
+        }
+        (Part::File, 3 | 7, _) | (Part::Message, 2 | 5 | 6 | 8, _) | (Part::List, 2, _) => 1,
+        _ => 0,
+    };
+    RawFields::new(raw).map(count).sum()
 }
 
 /// What there is too much of, and the limit.

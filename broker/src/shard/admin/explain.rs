@@ -9,6 +9,7 @@ use qwerq_core::stored::key_hash;
 use qwerq_core::{DelayedKey, Queue, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
 
+use crate::limits::KEY_BYTES_MAX;
 use crate::session::Asker;
 use crate::shard::lookup::{group_of, queue_of};
 
@@ -83,6 +84,10 @@ impl Admin<'_> {
         if subjects > 1 {
             return Err(ErrorCode::InvalidArgument
                 .with("ask about a message by its id or its position, or about an ordering key, not about several"));
+        }
+        if request.ordering_key.len() > KEY_BYTES_MAX {
+            let text = format!("an ordering key has at most {KEY_BYTES_MAX} bytes, this one {}", request.ordering_key.len());
+            return Err(ErrorCode::InvalidArgument.with(text));
         }
         if !request.id.is_empty() && request.id.len() != MESSAGE_ID_BYTES {
             return Err(

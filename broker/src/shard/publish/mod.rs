@@ -10,7 +10,7 @@ use qwerq_core::options::{OnInvalid, SchemaMode};
 use qwerq_core::stored::{Content, key_hash};
 use qwerq_core::{Admission, MessageId, Millis, NewMessage, Obstacle, Properties, Queue, QueueId, QueueOptions, Rejection};
 use qwerq_proto::wire::{self, PublishItem};
-use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, name};
+use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, excerpt, name};
 
 use crate::limits::{BATCH_ITEM_BYTES, KEY_BYTES_MAX, MOVED_BYTES};
 use crate::policies::contract_required;
@@ -259,7 +259,7 @@ impl Shard {
             self.parts.metrics.unknown_contracts.add(&command.publish.queue, client, (items.len() - refused) as u64);
         }
         let traced = std::mem::take(&mut command.traced);
-        let traced = (!traced.is_empty()).then(|| (command.publish.queue.as_str().into(), traced));
+        let traced = (!traced.is_empty()).then(|| ((*excerpt(&command.publish.queue)).into(), traced));
         self.replies.push(Reply::Publish(PublishReply {
             asker: command.asker,
             place: command.place.take(),
