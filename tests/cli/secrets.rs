@@ -203,6 +203,7 @@ fn wrong_requests(scene: &mut Scene, files: &Certificates, key: &str) -> Vec<Str
     for secret in [&revoked, OTHER] {
         run(&["queue", "list", "--auth-token", secret], false, "unauthorized");
     }
+    run(&["queue", "purge", &valid, "--yes", "--auth-token", &valid], false, "forbidden");
     run(&["queue", "create", "orders", "--auth-token", &valid], false, "forbidden");
     run(&["queue", "list", &format!("QWERQ_TLS_CA={key}"), &format!("QWERQ_BROKER=qwerqs://{}", ports[0])], false, "the name of a file");
     run(&["publish", "orders", "x", "-H", "traceparent=00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"], true, "");

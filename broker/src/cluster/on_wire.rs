@@ -84,6 +84,9 @@ fn add(id: u64, raft_address: String) -> Result<Change, wire::Error> {
     if id == 0 {
         return Err(ErrorCode::InvalidArgument.with("node numbers begin with 1; use the --cluster-node-id of the node"));
     }
+    if raft_address.contains(['@', '?']) {
+        return Err(ErrorCode::InvalidArgument.with("the address of a node has no user, password or query; write HOST:PORT"));
+    }
     let is_host = |host: &str| (1..=HOST_BYTES_MAX).contains(&host.len()) && host.bytes().all(|byte| byte.is_ascii_graphic());
     let is_port = |port: &str| port.len() <= "65535".len() && port.parse::<u16>().is_ok_and(|port| port != 0);
     if !raft_address.rsplit_once(':').is_some_and(|(host, port)| is_host(host) && is_port(port)) {
@@ -120,9 +123,17 @@ mod tests {
             change(wire::ClusterChange { change: Some(wire::cluster_change::Change::Add(node)) })
         };
         assert_eq!(add(4, "[::1]:9878").unwrap(), Change::Add { id: 4, raft_address: "[::1]:9878".to_owned() });
-        for (id, address) in
-            [(0, "a:1"), (4, ""), (4, "a"), (4, ":1"), (4, "a:0"), (4, "a:99999"), (4, "a\nb:1"), (4, &format!("{}:1", "a".repeat(256)))]
-        {
+        for (id, address) in [
+            (0, "a:1"),
+            (4, ""),
+            (4, "a"),
+            (4, ":1"),
+            (4, "a:0"),
+            (4, "me:pw@a:1"),
+            (4, "a:99999"),
+            (4, "a\nb:1"),
+            (4, &format!("{}:1", "a".repeat(256))),
+        ] {
             assert_eq!(add(id, address).unwrap_err().known_code(), Some(ErrorCode::InvalidArgument), "{id} {address}");
         }
         assert!(change(wire::ClusterChange::default()).is_err());

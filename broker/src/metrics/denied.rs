@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use qwerq_proto::{Class, Excerpt, wire};
+use qwerq_proto::{Class, Excerpt, secret, wire};
 
 /// How long refusals of a kind are summed up, in milliseconds.
 const SUMMED_MS: u64 = 60_000;
@@ -74,7 +74,9 @@ impl Denials {
 
     /// Counts a refusal at that time, in milliseconds since 1970.
     pub fn note(&self, at: u64, denied: Denied, error: &wire::Error) {
-        let reason = error.message.replace(char::is_control, "").into();
+        // A refusal quotes what the client has sent, and that may be a secret in the wrong place.
+        let denied = Denied { queue: secret::hidden(&denied.queue).as_ref().into(), ..denied };
+        let reason = secret::hidden(&error.message).replace(char::is_control, "").into();
         self.add((denied, error.name.as_str().into()), Sum { reason, count: 1, first: at, last: at });
     }
 
