@@ -188,7 +188,11 @@ fn a_cluster_is_shown_and_changed_from_every_side() {
     // The command line: any node answers, and asks the leader unless told not to.
     for id in 1..=3 {
         let text = ended(&nodes.node(id).run(&["cluster", "status"]), 0);
-        contains_all(&text, &[&format!("node {leader} leads; seen by node {leader}"), "follower", "LAG"]);
+        contains_all(&text, &[&format!("node {leader} leads; seen by node {leader}"), "follower", "LAG", "VERSION"]);
+        until("each node has said its version", || {
+            let text = ended(&nodes.node(id).run(&["cluster", "status"]), 0);
+            text.lines().filter(|row| row.contains(concat!(" ", env!("CARGO_PKG_VERSION"), " "))).count() == 3
+        });
         let local = ended(&nodes.node(id).run(&["cluster", "status", "--local", "--json"]), 0);
         let local: serde_json::Value = serde_json::from_str(&local).expect("JSON");
         assert_eq!((&local["node_id"], &local["leader"]), (&id.into(), &leader.into()));

@@ -1,6 +1,6 @@
 //! `qwer-q cluster status`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
@@ -15,6 +15,12 @@ use crate::output::{self, Output};
 
 /// How long a node may take to answer.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A node that runs answers the leader sooner than this.
+const SILENT_MS: u64 = 1_000;
+
+/// The versions of the nodes that have answered, by their numbers.
+type Versions = BTreeMap<u64, String>;
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
@@ -33,17 +39,26 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
         true => None,
         false => best_answer(&args.broker).await,
     };
+    let mut versions = Versions::new();
     let status = match status {
-        Some(status) => status,
+        Some(status) => {
+            versions = ask_versions(&args.broker, &status).await;
+            status
+        }
         // It says why nobody answers.
-        None => args.broker.builder().any_node().connect().await?.cluster_status().await?,
+        None => {
+            let client = args.broker.builder().any_node().connect().await?;
+            let status = client.cluster_status().await?;
+            versions.insert(status.node_id, client.broker_version());
+            status
+        }
     };
     let mut output = Output::stdout();
     if args.json {
-        output.json(&to_json(&status))?;
+        output.json(&to_json(&status, &versions))?;
     } else {
         output.line(headline(&status))?;
-        table(&status).print(&mut output)?;
+        table(&status, &versions).print(&mut output)?;
     }
     output.flush()?;
     if status.healing {
@@ -96,6 +111,34 @@ async fn best_answer(broker: &BrokerArgs) -> Option<ClusterStatus> {
     best
 }
 
+/// Asks each node for its version, at the addresses that were given and at those that the members have. A node that the leader does not
+/// hear is not waited for.
+async fn ask_versions(broker: &BrokerArgs, status: &ClusterStatus) -> Versions {
+    let is_heard = |member: &&ClusterMember| member.last_contact_ms.is_none_or(|ms| ms < SILENT_MS);
+    let (heard, silent): (Vec<_>, Vec<_>) = status.members.iter().partition(is_heard);
+    let mut addresses: BTreeSet<String> = heard.iter().map(|member| member.client_address.clone()).chain(broker.addresses()).collect();
+    addresses.retain(|address| !address.is_empty() && silent.iter().all(|member| member.client_address != *address));
+    let mut answers = JoinSet::new();
+    for address in addresses {
+        let builder = broker.builder_for(&address).any_node();
+        answers.spawn(tokio::time::timeout(NODE_TIMEOUT, async move {
+            let client = builder.connect().await?;
+            client.cluster_status().await.map(|own| (own, client.broker_version()))
+        }));
+    }
+    let mut versions = Versions::new();
+    while versions.len() < heard.len()
+        && let Some(answer) = answers.join_next().await
+    {
+        if let Ok(Ok(Ok((own, version)))) = answer
+            && heard.iter().any(|member| member.id == own.node_id)
+        {
+            versions.insert(own.node_id, version);
+        }
+    }
+    versions
+}
+
 /// What makes one answer better than another. Before a cluster begins, the node that is to begin it says what is missing; the others only wait for it.
 fn knows(status: &ClusterStatus) -> (bool, u64, bool) {
     (status.leader.is_some(), status.term, status.state.starts_with("waiting"))
@@ -107,9 +150,9 @@ fn headline(status: &ClusterStatus) -> String {
     format!("{name}, term {}, {leader}; seen by node {}", status.term, status.node_id)
 }
 
-fn table(status: &ClusterStatus) -> Table {
+fn table(status: &ClusterStatus, versions: &Versions) -> Table {
     let ways = [("NODES", Way::Out), ("CLIENTS", Way::KeepStart(20)), ("LAST CONTACT", Way::Out)];
-    let mut table = Table::new(&[">NODE", "ROLE", "VOTES", "CLIENTS", "NODES", ">LAG", ">LAST CONTACT"]).giving_way(&ways);
+    let mut table = Table::new(&[">NODE", "ROLE", "VOTES", "CLIENTS", "NODES", "VERSION", ">LAG", ">LAST CONTACT"]).giving_way(&ways);
     for member in &status.members {
         table.row(vec![
             member.id.to_string(),
@@ -117,6 +160,7 @@ fn table(status: &ClusterStatus) -> Table {
             if member.voter { "yes" } else { "no" }.to_owned(),
             or_dash(&member.client_address),
             or_dash(&member.raft_address),
+            or_dash(versions.get(&member.id).map_or("", String::as_str)),
             member.lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
             member.last_contact_ms.map_or_else(|| "-".to_owned(), last_contact),
         ]);
@@ -126,7 +170,6 @@ fn table(status: &ClusterStatus) -> Table {
 
 /// How long ago a node answered, and whether that is longer than a node takes that runs.
 fn last_contact(ms: u64) -> String {
-    const SILENT_MS: u64 = 1_000;
     if ms < SILENT_MS { format!("{ms} ms") } else { format!("{ms} ms: no answer") }
 }
 
@@ -144,8 +187,8 @@ fn or_dash(text: &str) -> String {
     if text.is_empty() { "-" } else { text }.to_owned()
 }
 
-fn to_json(status: &ClusterStatus) -> Value {
-    let members: Vec<Value> = status.members.iter().map(|member| member_json(status, member)).collect();
+fn to_json(status: &ClusterStatus, versions: &Versions) -> Value {
+    let members: Vec<Value> = status.members.iter().map(|member| member_json(status, member, versions)).collect();
     json!({
         "cluster_id": status.cluster_id,
         "node_id": status.node_id,
@@ -164,7 +207,7 @@ fn to_json(status: &ClusterStatus) -> Value {
     })
 }
 
-fn member_json(status: &ClusterStatus, member: &ClusterMember) -> Value {
+fn member_json(status: &ClusterStatus, member: &ClusterMember, versions: &Versions) -> Value {
     let known = |text: &str| (!text.is_empty() && text != "-").then(|| text.to_owned());
     json!({
         "id": member.id,
@@ -176,5 +219,6 @@ fn member_json(status: &ClusterStatus, member: &ClusterMember) -> Value {
         "matched_index": member.matched_index,
         "lag": member.lag,
         "last_contact_ms": member.last_contact_ms,
+        "version": versions.get(&member.id),
     })
 }

@@ -18,6 +18,12 @@ impl Client {
         self.request(Opcode::ClusterStatus, &wire::ClusterStatus {}, Opcode::ClusterStatusResponse, Repeat::Safe).await
     }
 
+    /// The version of the broker or node that this client is connected to, or was last.
+    #[must_use]
+    pub fn broker_version(&self) -> String {
+        self.shared().broker_version.lock().clone()
+    }
+
     /// Takes up a node that was started with that id and listens for other nodes at that `host:port`. Returns when it has copied what there
     /// is and votes; asking again goes on where it was left.
     ///

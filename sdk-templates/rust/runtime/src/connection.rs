@@ -405,6 +405,7 @@ async fn hello(shared: &Shared, address: &str, mut stream: Box<dyn Stream>) -> R
             let agreed = agree(&ack, settings.heartbeat);
             // Before anybody can publish on this connection.
             shared.set_cluster(agreed.cluster);
+            shared.broker_version.lock().clone_from(&ack.broker_version);
             debug!(session = ack.session, broker = ack.broker_version, "connected");
             Ok(Link { address: address.to_owned(), stream, input, agreed })
         }

@@ -48,6 +48,8 @@ pub(crate) struct Shared {
     frame_room: AtomicUsize,
     /// Whether the broker, when last heard, was a node of a cluster.
     cluster: AtomicBool,
+    /// The version that it gave.
+    pub(crate) broker_version: Unpoisoned<String>,
     pub(crate) connection: watch::Sender<ConnectionState>,
     /// How closing the client went, once that is over.
     closed_with: OnceLock<Result<(), Error>>,
@@ -125,6 +127,7 @@ impl Shared {
             calls_held: AtomicUsize::new(0),
             frame_room: AtomicUsize::new((MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as usize),
             cluster: AtomicBool::new(false),
+            broker_version: Unpoisoned::new(String::new()),
             connection: watch::Sender::new(ConnectionState::Connected),
             closed_with: OnceLock::new(),
             retry_keys: RetryKeys::new(),
