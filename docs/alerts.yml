@@ -30,6 +30,16 @@ groups:
         annotations:
           summary: "The disk of QWER-Q will be full in a day"
           description: "{{ $labels.instance }} has {{ $value | humanize1024 }}B left a day from now at this pace."
+      # All nodes of a cluster have the time, so only the leader alerts.
+      - alert: QwerqBackupOld
+        expr: >-
+          time() - (qwerq_last_backup_timestamp_seconds > 0) > 26 * 3600 unless (qwerq_cluster_is_leader == 0)
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The last backup of QWER-Q is old"
+          description: "{{ $labels.instance }} has had no whole backup for more than 26 hours. Check the job that runs `qwer-q backup`."
       - alert: QwerqDeadLetters
         expr: >-
           increase(qwerq_messages_dead_lettered_total[10m]) > 0

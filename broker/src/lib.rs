@@ -7,6 +7,7 @@
 extern crate self as qwerq_broker;
 
 mod accept;
+pub mod backup;
 pub mod calls;
 mod checksum;
 mod cluster;
@@ -20,6 +21,7 @@ pub mod metrics;
 mod net;
 pub mod policies;
 pub mod queue_options;
+pub mod restore;
 mod serve;
 pub mod session;
 pub mod shard;

@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 
 /// The layers, topmost first. A module imports from the layers below its own, and nothing from its own layer.
 const LAYERS: [&[&str]; 11] = [
-    &["doctor", "serve"],
+    &["doctor", "restore", "serve"],
     &["front_end"],
     &["net"],
     &["shard"],
-    &["config"],
+    &["backup", "config"],
     &["cluster"],
     &["calls", "store"],
     &["policies", "traces", "journal", "tls"],

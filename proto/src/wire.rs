@@ -1386,6 +1386,26 @@ pub struct Token {
     #[prost(bool, tag = "6")]
     pub declared: bool,
 }
+/// BACKUP: asks for the next part of a backup's file. It must be correlated.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Backup {
+    /// The bytes of the file that the client has got so far. 0 begins a backup.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// The client has stored the whole file. The broker records that, and replies with an empty part.
+    #[prost(bool, tag = "2")]
+    pub stored: bool,
+}
+/// BACKUP_PART: the reply to BACKUP.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupPart {
+    /// The next bytes of the file.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub data: ::prost::bytes::Bytes,
+    /// The file ends with these bytes.
+    #[prost(bool, tag = "2")]
+    pub last: bool,
+}
 /// What a message has survived when the broker acknowledges it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -4,6 +4,7 @@
 //! A file or folder beside them is what only that command needs.
 
 mod audit;
+mod backup;
 mod bench;
 mod call;
 mod cert;
@@ -20,6 +21,7 @@ mod man;
 mod peek;
 mod publish;
 mod queue;
+mod restore;
 mod schema;
 mod serve;
 #[cfg(test)]
@@ -101,6 +103,12 @@ pub(crate) enum Command {
     /// Check whether a broker is ready
     #[command(after_help = health::EXAMPLES)]
     Health(health::HealthArgs),
+    /// Write all data of a running broker or cluster to a file
+    #[command(after_help = backup::EXAMPLES)]
+    Backup(backup::BackupArgs),
+    /// Check a backup, or make a data directory of it
+    #[command(after_help = restore::EXAMPLES)]
+    Restore(restore::RestoreArgs),
     /// Find damage in the data directory of a stopped broker, and repair it
     #[command(after_help = doctor::EXAMPLES)]
     Doctor(doctor::DoctorArgs),
@@ -133,6 +141,8 @@ impl Command {
             Command::Cert(args) => cert::run(args),
             Command::Bench(args) => bench::run(args),
             Command::Health(args) => health::run(args),
+            Command::Backup(args) => backup::run(args),
+            Command::Restore(args) => restore::run(args),
             Command::Doctor(args) => doctor::run(args),
             Command::Completions(args) => completions::run(args),
             Command::Man(args) => man::run(args),

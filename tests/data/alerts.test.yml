@@ -16,6 +16,23 @@ tests:
               summary: "A QWER-Q broker does not answer"
               description: "b cannot be scraped. See /healthz, /readyz and the broker's log."
 
+  - name: an old backup; not before the first one, and not on a follower
+    interval: 5m
+    input_series:
+      - { series: 'qwerq_last_backup_timestamp_seconds{instance="b"}', values: "60x330" }
+      - { series: 'qwerq_last_backup_timestamp_seconds{instance="never"}', values: "0x330" }
+      - { series: 'qwerq_last_backup_timestamp_seconds{instance="follower"}', values: "60x330" }
+      - { series: 'qwerq_cluster_is_leader{instance="follower"}', values: "0x330" }
+    alert_rule_test:
+      - { eval_time: 25h, alertname: QwerqBackupOld }
+      - eval_time: 27h
+        alertname: QwerqBackupOld
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: b }
+            exp_annotations:
+              summary: "The last backup of QWER-Q is old"
+              description: "b has had no whole backup for more than 26 hours. Check the job that runs `qwer-q backup`."
+
   - name: no room
     interval: 1m
     input_series:

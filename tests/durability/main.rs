@@ -2,6 +2,10 @@
 
 // Any bit that flips, any file that is cut short or gone.
 mod any_damage;
+// Backups and restores.
+mod backup;
+// Backups at random moments under load, of a broker and of a cluster.
+mod backup_load;
 // Publishing faster than checkpoints are written.
 mod checkpoints;
 // Damaged files, and what the doctor makes of them.

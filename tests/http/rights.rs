@@ -125,6 +125,7 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         Opcode::TokenRotate => raw.send(opcode, id, &wire::TokenRotate::default()),
         Opcode::TokenRevoke => raw.send(opcode, id, &wire::TokenRevoke::default()),
         Opcode::TokenList => raw.send(opcode, id, &wire::TokenList {}),
+        Opcode::Backup => raw.send(opcode, id, &wire::Backup::default()),
         Opcode::Audit => raw.send(opcode, id, &wire::Audit::default()),
         // They are about leases, calls and subscriptions that the connection was given, or about itself.
         Opcode::Ack | Opcode::Nack | Opcode::Reject | Opcode::Release | Opcode::ExtendVisibility => {

@@ -38,8 +38,22 @@ pub(crate) fn ask(address: SocketAddr, method: &str, path: &str, headers: &[(&st
     let status = head.split(' ').nth(1).expect("a status line").parse().expect("a number");
     let body = bytes.split_off(end + 4);
     let chunked = head.to_ascii_lowercase().contains("transfer-encoding: chunked");
-    assert!(!chunked, "{method} {path}: answers are sent whole");
-    Answer { status, head, body }
+    assert!(!chunked || path == "/api/v1/backup", "{method} {path}: answers are sent whole");
+    Answer { status, head, body: if chunked { joined(&body) } else { body } }
+}
+
+/// The data of a chunked body, which must have its last chunk.
+fn joined(mut chunks: &[u8]) -> Vec<u8> {
+    let mut data = Vec::new();
+    loop {
+        let line = chunks.windows(2).position(|window| window == b"\r\n").expect("the body is not cut");
+        let length = usize::from_str_radix(&String::from_utf8_lossy(&chunks[..line]), 16).expect("the length of a chunk");
+        if length == 0 {
+            return data;
+        }
+        data.extend_from_slice(&chunks[line + 2..][..length]);
+        chunks = &chunks[line + length + 4..];
+    }
 }
 
 impl Answer {

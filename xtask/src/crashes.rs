@@ -1,6 +1,6 @@
 //! `cargo xtask crashes`: a real broker that is killed, loses its power and finds its files damaged, as often as wanted.
 //!
-//! The tests themselves are `kill`, `power` and `any_damage` in `tests/durability`; CI runs a few rounds of each.
+//! The tests themselves are `kill`, `power`, `any_damage` and `backup_load` in `tests/durability`; CI runs a few rounds of each.
 
 use std::path::PathBuf;
 
@@ -21,6 +21,9 @@ pub(crate) struct Args {
     /// How often a stopped broker's files are damaged.
     #[arg(long, default_value_t = 300)]
     damages: u64,
+    /// How many backups are taken under load and restored, of one broker and of three nodes.
+    #[arg(long, default_value_t = 50)]
+    backups: u64,
     /// Decides what happens, as far as processes are on time [default: another one each time].
     #[arg(long)]
     seed: Option<u64>,
@@ -38,6 +41,18 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         ("kills", args.kills, "QWERQ_CRASH_KILLS", "kill::nothing_acknowledged_is_lost_and_nothing_settled_returns_at_any_moment"),
         ("power cuts", args.power_cuts, "QWERQ_CRASH_POWER_CUTS", "power::nothing_acknowledged_is_lost_when_the_power_goes"),
         ("damages", args.damages, "QWERQ_CRASH_DAMAGES", "any_damage::whatever_the_disk_damages_is_found_and_said_and_repaired"),
+        (
+            "backups",
+            args.backups,
+            "QWERQ_CRASH_BACKUPS",
+            "backup_load::each_backup_of_a_broker_has_what_was_acknowledged_and_nothing_settled",
+        ),
+        (
+            "backups of a cluster",
+            args.backups,
+            "QWERQ_CRASH_BACKUPS",
+            "backup_load::each_backup_of_a_cluster_has_the_same_and_a_cluster_begins_with_it",
+        ),
     ];
     let mut failed = Vec::new();
     for (name, rounds, variable, test) in tests.into_iter().filter(|(_, rounds, _, _)| *rounds > 0) {

@@ -141,7 +141,7 @@ fn refusals(path: &str, method: &Method) -> Vec<StatusCode> {
         if path.ends_with("/call") {
             statuses.push(S::FAILED_DEPENDENCY);
         }
-        if *method != Method::GET {
+        if *method != Method::GET || path == "/api/v1/backup" {
             statuses.extend([S::UNPROCESSABLE_ENTITY, S::TOO_MANY_REQUESTS, S::INSUFFICIENT_STORAGE]);
         }
     }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::hard_state::{self, HardState, HardStateError};
+use super::known_members;
 use super::mark::Mark;
 use crate::files::DiskFiles;
 use crate::store::{Store, StoreError, StoreOptions, begin_journal};
@@ -137,6 +138,11 @@ pub(crate) fn replace_damaged(data_dir: &Path) -> Result<PathBuf, HomeError> {
         settle(data_dir, &files)?;
     }
     Ok(place)
+}
+
+/// Whether the directory has files that only a node of a cluster makes.
+pub(crate) fn has_node_files(data_dir: &Path) -> bool {
+    [hard_state::NAME, known_members::NAME, INCOMING].iter().any(|name| data_dir.join(name).exists())
 }
 
 /// Whether a broker has kept its data here.

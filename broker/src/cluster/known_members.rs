@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::hard_state::HardState;
 
 /// The file's name, in the data directory.
-const NAME: &str = "members.json";
+pub(super) const NAME: &str = "members.json";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KnownMembers {

@@ -50,6 +50,8 @@ pub struct Stats {
     pub store_bytes_max: u64,
     /// What may still be written on the store's disk.
     pub disk_free_bytes: u64,
+    /// When the last whole backup ended, in milliseconds since 1970; 0: there was none.
+    pub last_backup_ms: u64,
     /// Publishes are refused, since room is short.
     pub storage_full: bool,
     /// There are more queues behind the last one.

@@ -89,6 +89,11 @@ impl Clock {
     }
 }
 
+/// The logical time of a broker that would start on this state now.
+pub(crate) fn logical_now(state: &State) -> Millis {
+    Clock::after(state).now()
+}
+
 fn wall_clock() -> Millis {
     millis(runtime::wall())
 }

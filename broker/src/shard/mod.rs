@@ -39,6 +39,7 @@ use crate::store::Store;
 
 pub(crate) use admin::audit::denied_to;
 pub use admin::schema_check::compare;
+pub(crate) use clock::logical_now;
 pub use command::{ActivateCommand, Check, Command, Compare, ConsumerInfo, Protected, PublishCommand, RegisterCommand};
 pub(crate) use commit::apply::apply_entry;
 pub(crate) use connections::reply::for_each_item;
@@ -67,6 +68,7 @@ use monitoring::latencies::Latencies;
 use monitoring::traces::Traces;
 use publish::new_queues::NewQueues;
 use replication::InCluster;
+use storage::backup::Backups;
 use storage::checkpoint::{Checkpoints, Syncs};
 use storage::free_space::FreeSpace;
 use storage::payloads::Payloads;
@@ -93,6 +95,7 @@ pub struct Shard {
     pipeline: Pipeline,
     payloads: Payloads,
     checkpoints: Checkpoints,
+    backups: Backups,
     sessions: Sessions,
     replies: Vec<Reply>,
     admin: AdminState,

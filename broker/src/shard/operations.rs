@@ -40,6 +40,7 @@ impl Shard {
             Operation::TokenRotate(rotate) => self.admin().token_rotate(asker, rotate)?,
             Operation::TokenRevoke(revoke) => self.admin().token_revoke(asker, revoke)?,
             Operation::TokenList(_) => self.admin().token_list(asker),
+            Operation::Backup(backup) => self.backup(asker, backup)?,
         }
         Ok(())
     }

@@ -34,6 +34,8 @@ enum Timer {
     Delayed,
     /// An EXPLAIN request has not found its message yet.
     Searches,
+    /// A backup may send its next part, or has to end.
+    Backup,
     /// The last turn has left messages that it could deliver.
     Deliveries,
     /// The journal is to be synced, in the durability mode `interval`.
@@ -112,6 +114,7 @@ impl Timer {
         Timer::Denials,
         Timer::Delayed,
         Timer::Searches,
+        Timer::Backup,
         Timer::Deliveries,
         Timer::Sync,
         Timer::Checkpoint,
@@ -181,6 +184,13 @@ impl Timer {
             Timer::Searches => Row {
                 due: |shard| shard.admin.is_searching().then_some(Due::Now),
                 action: Action::Batch(|shard, _| shard.admin().search_further()),
+            },
+            Timer::Backup => Row {
+                due: |shard| shard.backups.until_due().map(Due::In),
+                action: Action::Batch(|shard, _| {
+                    shard.serve_backup();
+                    Ok(())
+                }),
             },
             Timer::Deliveries => Row { due: |shard| shard.frames.has_more.then_some(Due::Now), action: Action::Wake },
             Timer::Sync => Row {

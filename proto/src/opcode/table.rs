@@ -82,6 +82,7 @@ macro_rules! opcode_table {
                 TokenRotate = 0x81, "TOKEN_ROTATE", client, TokenRotate -> Done { needs: Right(Admin), audit: "token.rotate" };
                 TokenRevoke = 0x82, "TOKEN_REVOKE", client, TokenRevoke -> Done { needs: Right(Admin), audit: "token.revoke" };
                 TokenList = 0x83, "TOKEN_LIST", client, TokenList -> TokenListResponse { needs: Right(Admin) };
+                Backup = 0x88, "BACKUP", client, Backup -> BackupPart { needs: Right(Admin), audit: "backup.begin" };
             }
             // Only the broker sends these.
             replies {
@@ -109,6 +110,7 @@ macro_rules! opcode_table {
                 AuditRecords = 0x76, "AUDIT_RECORDS", broker, AuditRecords;
                 ClusterStatusResponse = 0x79, "CLUSTER_STATUS_RESPONSE", broker, ClusterStatusResponse;
                 TokenListResponse = 0x84, "TOKEN_LIST_RESPONSE", broker, TokenListResponse;
+                BackupPart = 0x89, "BACKUP_PART", broker, BackupPart;
             }
         }
     };

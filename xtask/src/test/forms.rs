@@ -41,6 +41,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "delivery::crowds::",
             "durability::any_damage::",
             "http::bounds::no_field_of_8_mb",
+            "durability::backup_load::each_backup_of_a_cluster",
         ],
     ),
     (

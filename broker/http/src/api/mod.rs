@@ -4,6 +4,7 @@
 //! The JSON is that of the command line's `--json`: names as on the wire, times in RFC 3339, durations in milliseconds.
 
 mod audit;
+mod backup;
 mod calls;
 mod candidate;
 pub(super) mod clients;
@@ -58,7 +59,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     .fold(queues::routes(), OpenApiRouter::merge)
 }
 
-/// The routes that wait for a message, a reply or another node.
+/// The routes that wait for a message, a reply, a checkpoint or another node.
 pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
-    leases::long_poll_routes().merge(calls::long_poll_routes()).merge(cluster::long_poll_routes())
+    leases::long_poll_routes().merge(calls::long_poll_routes()).merge(cluster::long_poll_routes()).merge(backup::long_poll_routes())
 }

@@ -234,6 +234,7 @@ fn storage(page: &mut Page, stats: &Stats) {
     page.gauge("qwerq_store_bytes_max", "What the store can grow to.", stats.store_bytes_max);
     page.gauge("qwerq_disk_free_bytes", "What may still be written on the disk of the data.", stats.disk_free_bytes);
     page.gauge("qwerq_storage_full", "1: publishes are refused since room is short.", u64::from(stats.storage_full));
+    page.gauge("qwerq_last_backup_timestamp_seconds", "When the last whole backup ended; 0: there was none.", stats.last_backup_ms / 1_000);
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 //! it allows. Read on there, then in `tokens.rs`, the shortest example.
 
 pub(super) mod audit;
+mod backups;
 mod client_impact;
 pub(super) mod clients;
 mod explain;
@@ -29,6 +30,7 @@ use crate::session::Asker;
 
 use super::Fault;
 use super::connections::reply;
+use backups::LastBackup;
 use clients::Clients;
 use explain::Explaining;
 use passes::Passes;
@@ -43,6 +45,8 @@ pub(super) struct AdminState {
     pub(super) asking: Option<SessionId>,
     /// How many replies the shard has sent.
     pub(super) answered: usize,
+    /// When the last whole backup was.
+    pub(super) last_backup: LastBackup,
     /// EXPLAIN requests that still search for their message.
     searches: VecDeque<Explaining>,
     /// Redrives and purges of dead letters that need further requests.

@@ -107,6 +107,7 @@ impl Shard {
         let now = self.clock.now();
         self.admin().client_gone(session, now);
         self.forget_fetches(session);
+        self.backups.closed(session);
         for proposal in self.dispatch.disconnect(&self.state, now, session, graceful) {
             self.propose(now, proposal);
         }

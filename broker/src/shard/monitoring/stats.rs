@@ -25,6 +25,7 @@ impl Shard {
             store_bytes: self.space.room.map_used,
             store_bytes_max: self.space.room.map_bytes,
             disk_free_bytes: self.space.room.disk_free,
+            last_backup_ms: self.admin.last_backup.at_ms(&self.state),
             storage_full: self.space.is_low,
             ..Stats::default()
         };

@@ -31,6 +31,7 @@ use super::connections::large_replies::LargeReplies;
 use super::delivery::fetch::Fetches;
 use super::fault::Fault;
 use super::publish::new_queues::NewQueues;
+use super::storage::backup::Backups;
 use super::timers::Stage;
 use super::{Shard, apply_entry};
 use observers::{Observers, turn_away};
@@ -282,6 +283,7 @@ impl Shard {
         self.new_queues = NewQueues::default();
         self.firsts.clear();
         self.admin = AdminState::default();
+        self.backups = Backups::default();
         self.fetches = Fetches::default();
         self.large_replies = LargeReplies::default();
         self.dispatch = Dispatch::new(&State::default(), 0);

@@ -43,6 +43,7 @@ use super::monitoring::traces::Traces;
 use super::publish::new_queues::NewQueues;
 use super::replication::InCluster;
 use super::replication::waiting::Waiting;
+use super::storage::backup::Backups;
 use super::storage::checkpoint::{Checkpoints, JournalPayloads, Syncs, generation_bytes_max, messages_of};
 use super::storage::free_space::FreeSpace;
 use super::storage::payloads::{Locations, Payloads};
@@ -239,6 +240,7 @@ impl Shard {
             pipeline: Pipeline::new(parts.config.commits),
             payloads,
             checkpoints,
+            backups: Backups::default(),
             sessions: Sessions::new(in_cluster.is_some()),
             replies: Vec::new(),
             admin: AdminState::default(),

@@ -41,6 +41,8 @@ pub(in crate::shard) struct Checkpoints {
     writing: usize,
     since: Instant,
     running: bool,
+    /// A backup waits for the next one, so it begins as soon as it can.
+    pub(super) is_wanted: bool,
 }
 
 /// The most journal bytes that a generation of few messages may have on this disk.
@@ -53,7 +55,17 @@ impl Checkpoints {
     /// `bytes` of the journal are not in the store yet; few messages may fill up to `bytes_max`.
     pub(in crate::shard) fn new(checkpointer: Checkpointer, bytes: usize, bytes_max: usize) -> Checkpoints {
         let now = runtime::now();
-        Checkpoints { checkpointer, age: GENERATION_AGE, bytes, messages: 0, bytes_max, writing: 0, since: now, running: false }
+        Checkpoints {
+            checkpointer,
+            age: GENERATION_AGE,
+            bytes,
+            messages: 0,
+            bytes_max,
+            writing: 0,
+            since: now,
+            running: false,
+            is_wanted: false,
+        }
     }
 
     /// Has generations end earlier.
@@ -75,7 +87,11 @@ impl Checkpoints {
 
     /// How long until the next checkpoint should begin, if nothing more is written.
     pub(in crate::shard) fn until_due(&self) -> Option<Duration> {
-        (self.bytes > 0 && !self.running).then(|| self.age.saturating_sub(runtime::since(self.since)))
+        (self.bytes > 0 && !self.running).then(|| self.until_old())
+    }
+
+    fn until_old(&self) -> Duration {
+        if self.is_wanted { Duration::ZERO } else { self.age.saturating_sub(runtime::since(self.since)) }
     }
 
     /// Bytes for which the store must still find room.
@@ -90,7 +106,7 @@ impl Checkpoints {
 
     /// Whether the next checkpoint should begin.
     pub(in crate::shard) fn is_due(&self) -> bool {
-        !self.running && self.bytes > 0 && (self.bytes >= self.full_at() || runtime::since(self.since) >= self.age)
+        !self.running && self.bytes > 0 && (self.bytes >= self.full_at() || self.until_old().is_zero())
     }
 
     /// Whether the next generation is full while the last one is still being written. `for_little` allows some more bytes.
@@ -208,6 +224,8 @@ impl Shard {
         self.checkpoints.writing = std::mem::take(&mut self.checkpoints.bytes);
         self.checkpoints.messages = 0;
         self.checkpoints.running = true;
+        self.checkpoints.is_wanted = false;
+        self.backup_checkpoint_begins();
         // The store must never be ahead of what is synced in the journal.
         self.sync_then(Some(Box::new(checkpoint)))
     }
@@ -245,12 +263,14 @@ impl Shard {
         }
     }
 
-    pub(in crate::shard) fn checkpointed(&mut self, done: Checkpointed) -> Result<(), Fault> {
+    pub(in crate::shard) fn checkpointed(&mut self, mut done: Checkpointed) -> Result<(), Fault> {
         self.parts.metrics.checkpoint_us.observe_duration(done.duration);
         tracing::debug!(messages = done.messages, bytes = done.bytes, commits = done.commits, ?done.duration, "checkpoint");
         self.checkpoints.running = false;
         self.checkpoints.writing = 0;
         self.payloads.locations.thaw();
+        self.backup_checkpoint_ended(&done.kept);
+        done.kept.extend(self.backups.kept());
         match (self.log.journal(), &self.in_cluster) {
             (Some(journal), _) => journal.recycle_through(done.applied.index, &done.kept),
             (None, Some(in_cluster)) => in_cluster.link.checkpointed(),

@@ -13,6 +13,7 @@ use crate::files::{DiskFiles, Files};
 use crate::journal::{Appended, Applied, JournalError, Position, Reader};
 use crate::store::{Location, MessageKey, MessageRun, StoreError, StoreReader};
 
+use super::checkpoint::JournalPayloads;
 use super::prefetch::Prefetch;
 use super::tail::Tail;
 use crate::shard::command::Command;
@@ -202,6 +203,11 @@ impl Payloads {
     /// What a checkpoint keeps of the journal's record at `index`.
     pub(in crate::shard) fn applied(&self, index: u64) -> Result<Applied, Fault> {
         Ok(self.journal.applied(index)?)
+    }
+
+    /// The journal, for a reader on another thread.
+    pub(super) fn journal(&self) -> JournalPayloads {
+        JournalPayloads(self.journal.clone())
     }
 
     /// Bytes of the last batches in memory.

@@ -52,6 +52,7 @@ mod addresses;
 mod admin;
 mod app;
 mod backoff;
+mod backup;
 mod builder;
 mod call;
 mod client;

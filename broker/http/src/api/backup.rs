@@ -1,0 +1,75 @@
+//! /api/v1/backup: the file of a backup as the body of one response.
+//!
+//! A failure after the first byte closes the connection without the last chunk of HTTP, so that the client sees a cut response.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use axum::body::Body;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use hyper::body::Frame;
+use qwerq_broker::front_end::LocalSession;
+use qwerq_proto::{Opcode, wire};
+use tokio::sync::mpsc;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::HttpState;
+use crate::extract::Session;
+use crate::problem::Problem;
+
+/// The route waits for a checkpoint.
+pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
+    OpenApiRouter::new().routes(routes!(backup))
+}
+
+/// Download a backup of all data, for `qwer-q restore`
+#[utoipa::path(
+    get, path = "/api/v1/backup", tag = "operation",
+    responses((status = 200, description = "The file of the backup", body = Vec<u8>, content_type = "application/octet-stream"))
+)]
+pub(crate) async fn backup(Session(mut session): Session) -> Result<Response, Problem> {
+    let first = session.ask(Opcode::Backup, &wire::Backup::default()).await?;
+    let (sender, parts) = mpsc::channel(1);
+    tokio::spawn(async move {
+        if let Err(error) = send(session, first, &sender).await {
+            // The client may have left.
+            let _ = sender.send(Err(io::Error::other(error.message))).await;
+        }
+    });
+    let headers =
+        [(header::CONTENT_TYPE, "application/octet-stream"), (header::CONTENT_DISPOSITION, "attachment; filename=\"backup.qwerq\"")];
+    Ok((headers, Body::new(Parts(parts))).into_response())
+}
+
+/// Passes the parts on until the backup is whole or the client has left.
+async fn send(mut session: LocalSession, mut part: wire::BackupPart, body: &mpsc::Sender<io::Result<Bytes>>) -> Result<(), wire::Error> {
+    let mut offset = 0;
+    loop {
+        offset += part.data.len() as u64;
+        // There is room again when the connection has taken the part.
+        if body.send(Ok(part.data)).await.is_err() || body.reserve().await.is_err() {
+            return Ok(());
+        }
+        let next = session.ask(Opcode::Backup, &wire::Backup { offset, stored: part.last }).await;
+        if part.last {
+            // The file is whole, even if the broker could not record that.
+            return Ok(());
+        }
+        part = next?;
+    }
+}
+
+struct Parts(mpsc::Receiver<io::Result<Bytes>>);
+
+impl hyper::body::Body for Parts {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        self.0.poll_recv(context).map(|part| part.map(|part| part.map(Frame::data)))
+    }
+}

@@ -1,0 +1,104 @@
+//! The file of a backup: a manifest, the chunks of a snapshot, and an end record. docs/backup.md describes the bytes, which are a promise.
+//!
+//! This module knows neither the meaning of a row nor where the file goes. `shard/storage/backup.rs` sends it, and `restore.rs` uses it.
+//! `write` is below, and `read.rs` has the other direction.
+
+mod read;
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster;
+use crate::store::{Chunk, Piece, Snapshot, StoreError};
+
+pub use read::{Backup, ReadError};
+
+/// The broker ends a backup if its client does not ask for the next part for so long.
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The first bytes of the file.
+const MAGIC: &[u8; 8] = b"QWERQBAK";
+
+/// The format of the file that this version writes, and the newest one that it reads.
+pub(crate) const FORMAT: u32 = 1;
+
+/// The kinds of records.
+const MANIFEST: u8 = b'M';
+const CHUNK: u8 = b'C';
+const END: u8 = b'E';
+
+/// What a backup says of itself. The names of the fields are stored, so they must not change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Manifest {
+    /// The format of the file.
+    pub format: u32,
+    /// The moment whose data it has, in milliseconds since 1970.
+    pub created_at_ms: u64,
+    /// The version of the broker that wrote it.
+    pub broker_version: String,
+    /// The cluster that it is of. `None`: the broker ran alone.
+    pub cluster_id: Option<String>,
+    /// Queues, with streams and dead letter queues.
+    pub queues: u64,
+    /// Messages, with the delayed ones.
+    pub messages: u64,
+    /// Bytes of their payloads and headers.
+    pub bytes: u64,
+}
+
+/// The last record: how many items the chunks have.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct End {
+    pub(crate) rows: u64,
+    pub(crate) messages: u64,
+    pub(crate) damaged: u64,
+}
+
+impl End {
+    fn count(&mut self, piece: Piece<'_>) {
+        match piece {
+            Piece::Row(..) => self.rows += 1,
+            Piece::Message(..) => self.messages += 1,
+            Piece::Damaged(..) => self.damaged += 1,
+        }
+    }
+}
+
+/// Writes the file of a snapshot, and gives `send` one record after the other. Returns the end record, which the caller sends last.
+///
+/// The cluster's row stays out, so the file is that of a broker that runs alone.
+///
+/// # Errors
+/// When the store cannot be read, or `send` fails.
+pub(crate) fn write<E: From<StoreError>>(
+    manifest: &Manifest,
+    snapshot: &Snapshot,
+    mut send: impl FnMut(Vec<u8>) -> Result<(), E>,
+) -> Result<Vec<u8>, E> {
+    let mut crc = 0;
+    let mut record = |kind: u8, body: &[u8]| {
+        let length = u32::try_from(body.len()).expect("a chunk is smaller than 4 GiB").to_le_bytes();
+        crc = [&[kind][..], &length, body].into_iter().fold(crc, crc32c::crc32c_append);
+        [&[kind][..], &length, body, &crc.to_le_bytes()].concat()
+    };
+    send([&MAGIC[..], &record(MANIFEST, &json(manifest))].concat())?;
+    let (mut chunk, mut end) = (Chunk::default(), End::default());
+    snapshot.read(|piece| {
+        match piece {
+            Piece::Row(key, _) if cluster::is_own(key) => return Ok(()),
+            Piece::Damaged(key, _) => tracing::warn!(message = %key, "a message is damaged in the store, and so it is in the backup"),
+            Piece::Row(..) | Piece::Message(..) => {}
+        }
+        end.count(piece);
+        chunk.put(piece).map_or(Ok(()), |full| send(record(CHUNK, &full)))
+    })?;
+    if let Some(rest) = chunk.rest() {
+        send(record(CHUNK, &rest))?;
+    }
+    Ok(record(END, &json(&end)))
+}
+
+fn json(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("numbers and text")
+}

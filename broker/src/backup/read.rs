@@ -1,0 +1,166 @@
+//! [`Backup`]: reads the file of a backup from its first byte to its last, so a pipe will do. It gives out nothing that fails a checksum.
+
+use std::io::{self, Read};
+
+use serde::Deserialize;
+
+use super::{CHUNK, END, End, FORMAT, MAGIC, MANIFEST, Manifest};
+use crate::limits::NODE_FRAME_BYTES_MAX;
+use crate::store::{Chunk, Piece};
+
+/// The first bytes of files that have a backup inside, and the commands that unpack them.
+const WRAPPERS: [(&[u8], &str); 4] =
+    [(b"\x28\xb5\x2f\xfd", "zstd -dc"), (b"\x1f\x8b", "gzip -dc"), (b"\xfd7zXZ", "xz -dc"), (b"age-encr", "age -d")];
+
+/// Why bytes are not a whole backup.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    /// There are no bytes.
+    #[error("it is empty")]
+    Empty,
+    /// It does not begin as a backup does.
+    #[error("it is not a backup of QWER-Q: it does not begin with `QWERQBAK` at byte 0")]
+    Foreign,
+    /// It is compressed or encrypted. The text is the command that unpacks it.
+    #[error("it is compressed or encrypted; pass it through `{0}`, and read the pipe with `--from -`")]
+    Wrapped(&'static str),
+    /// A newer version wrote it.
+    #[error("it has format {0}, and this version reads up to {FORMAT}; use the version of the broker that wrote it")]
+    Newer(u32),
+    /// It ends too early.
+    #[error("it is cut: it ends at byte {end}, and the last whole record ends at byte {whole}")]
+    Cut {
+        /// Its length.
+        end: u64,
+        /// The length of the part that is sound.
+        whole: u64,
+    },
+    /// Bytes are not as they were written.
+    #[error("it is damaged at byte {at}: {what}")]
+    Damaged {
+        /// Where the record begins that has the damage.
+        at: u64,
+        /// What is wrong.
+        what: &'static str,
+    },
+    /// The system cannot read it.
+    #[error("it cannot be read after byte {at}: {source}")]
+    Io {
+        /// The bytes that were read.
+        at: u64,
+        /// What the system said.
+        source: io::Error,
+    },
+}
+
+/// A backup whose manifest has been read.
+#[derive(Debug)]
+pub struct Backup<R> {
+    /// What it says of itself.
+    pub manifest: Manifest,
+    records: Records<R>,
+}
+
+#[derive(Debug)]
+struct Records<R> {
+    input: R,
+    /// Bytes that were read, and where the last record begins.
+    offset: u64,
+    start: u64,
+    /// The checksum of all records so far.
+    crc: u32,
+}
+
+/// What the manifest has in every format.
+#[derive(Deserialize)]
+struct Format {
+    format: u32,
+}
+
+impl<R: Read> Backup<R> {
+    /// Reads the manifest.
+    ///
+    /// # Errors
+    /// [`ReadError`]
+    pub fn open(input: R) -> Result<Backup<R>, ReadError> {
+        let mut records = Records { input, offset: 0, start: 0, crc: 0 };
+        let mut bytes = Vec::new();
+        records.up_to(MAGIC.len(), &mut bytes)?;
+        if bytes.is_empty() {
+            return Err(ReadError::Empty);
+        }
+        if !MAGIC.starts_with(&bytes) {
+            let wrapper = WRAPPERS.iter().find(|(magic, _)| bytes.starts_with(magic));
+            return Err(wrapper.map_or(ReadError::Foreign, |(_, command)| ReadError::Wrapped(command)));
+        }
+        let kind = records.next(&mut bytes)?;
+        if let Ok(Format { format }) = serde_json::from_slice(&bytes)
+            && format > FORMAT
+        {
+            return Err(ReadError::Newer(format));
+        }
+        let manifest = serde_json::from_slice(&bytes).ok().filter(|_| kind == MANIFEST);
+        Ok(Backup { manifest: manifest.ok_or_else(|| records.damaged("the first record is no manifest"))?, records })
+    }
+
+    /// Gives `each` all rows and then all messages, and checks the end. Returns the length of the file.
+    ///
+    /// # Errors
+    /// [`ReadError`], or what `each` fails with.
+    pub(crate) fn read<E: From<ReadError>>(self, mut each: impl FnMut(Piece<'_>) -> Result<(), E>) -> Result<u64, E> {
+        let mut records = self.records;
+        let (mut body, mut counted) = (Vec::new(), End::default());
+        let last = loop {
+            let kind = records.next(&mut body)?;
+            if kind != CHUNK {
+                break kind;
+            }
+            for piece in Chunk::pieces(&body) {
+                let piece = piece.map_err(|_| records.damaged("the chunk does not decode"))?;
+                counted.count(piece);
+                each(piece)?;
+            }
+        };
+        if last != END || serde_json::from_slice(&body).ok() != Some(counted) {
+            return Err(records.damaged("the record is neither a chunk nor the end of these chunks").into());
+        }
+        records.start = records.offset;
+        records.up_to(1, &mut body)?;
+        if body.is_empty() { Ok(records.offset) } else { Err(records.damaged("other bytes follow the end record").into()) }
+    }
+}
+
+impl<R: Read> Records<R> {
+    /// Reads the next record into `body`, and returns its kind.
+    fn next(&mut self, body: &mut Vec<u8>) -> Result<u8, ReadError> {
+        self.start = self.offset;
+        self.exactly(5, body)?;
+        let (kind, length) = (body[0], u32::from_le_bytes(body[1..].try_into().expect("four bytes")));
+        if ![MANIFEST, CHUNK, END].contains(&kind) || length > NODE_FRAME_BYTES_MAX {
+            return Err(self.damaged("no record begins there"));
+        }
+        let head = crc32c::crc32c_append(self.crc, body);
+        self.exactly(length as usize + 4, body)?;
+        let stored = body.split_off(length as usize);
+        self.crc = crc32c::crc32c_append(head, body);
+        if stored == self.crc.to_le_bytes() { Ok(kind) } else { Err(self.damaged("the record that begins there fails its checksum")) }
+    }
+
+    fn exactly(&mut self, length: usize, bytes: &mut Vec<u8>) -> Result<(), ReadError> {
+        self.up_to(length, bytes)?;
+        if bytes.len() == length { Ok(()) } else { Err(ReadError::Cut { end: self.offset, whole: self.start }) }
+    }
+
+    /// Replaces `bytes` by the next `length` bytes, or by fewer at the end.
+    fn up_to(&mut self, length: usize, bytes: &mut Vec<u8>) -> Result<(), ReadError> {
+        bytes.clear();
+        bytes.reserve(length);
+        let read = self.input.by_ref().take(length as u64).read_to_end(bytes);
+        self.offset += bytes.len() as u64;
+        read.map(drop).map_err(|source| ReadError::Io { at: self.offset, source })
+    }
+
+    fn damaged(&self, what: &'static str) -> ReadError {
+        ReadError::Damaged { at: self.start, what }
+    }
+}

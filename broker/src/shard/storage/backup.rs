@@ -1,0 +1,345 @@
+//! The backup that runs. It waits for a checkpoint that begins after its request, and then a thread reads that checkpoint's snapshot. The
+//! client asks for one part of the file after the other.
+//!
+//! The snapshot keeps the store and the journal from reusing space. So the backup ends when its client stalls or the disk gets low. Nothing
+//! here is a fault of the shard. The bytes of the file are in `backup/`, and docs/adr/0040 gives the reasons.
+
+use std::collections::BTreeSet;
+use std::sync::mpsc::{Receiver, Sender, TryRecvError, sync_channel};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use qwerq_core::SessionId;
+use qwerq_proto::{ErrorCode, Opcode, wire};
+use tokio::sync::oneshot;
+
+use crate::backup::{self, Manifest, STALL_TIMEOUT};
+use crate::cluster::runtime;
+use crate::limits::SNAPSHOT_CHUNK_BYTES;
+use crate::session::Asker;
+use crate::shard::connections::reply;
+use crate::shard::{Command, Fault, Shard};
+use crate::store::{Snapshot, StoreError};
+
+/// Most bytes of a part. A chunk of small messages fits.
+const PART_BYTES: usize = SNAPSHOT_CHUNK_BYTES + (128 << 10);
+
+/// The speed of a backup while clients publish or consume, in bytes a second. Otherwise it is as fast as its client.
+const BUSY_BYTES_PER_SECOND: f64 = (48 << 20) as f64;
+
+/// The backups of a shard.
+#[derive(Default)]
+pub(in crate::shard) struct Backups {
+    running: Option<Running>,
+    /// Why the last one has ended, if its client has not been told yet.
+    failed: Option<(SessionId, wire::Error)>,
+}
+
+struct Running {
+    session: SessionId,
+    stage: Stage,
+    /// The request that waits for the next part.
+    asker: Option<Asker>,
+    /// Bytes that were sent.
+    offset: u64,
+    /// When the last part was sent, and how long after that the next one may be.
+    sent_at: Instant,
+    pause: Duration,
+    /// How many messages had been published and delivered by then.
+    traffic: u64,
+}
+
+enum Stage {
+    /// Its checkpoint has not begun.
+    Asked,
+    /// Its checkpoint runs.
+    Checkpointing(Manifest),
+    Reading(Reading),
+    /// All parts were sent, and the client has yet to say that it has stored them.
+    Sent,
+}
+
+/// The thread that reads the snapshot. Dropping this ends it.
+struct Reading {
+    /// Each part comes with whether it is the last one.
+    parts: Option<Receiver<Result<(Bytes, bool), StoreError>>>,
+    thread: Option<JoinHandle<()>>,
+    /// Segments of the journal in which the snapshot has messages.
+    kept: BTreeSet<u32>,
+}
+
+impl Backups {
+    /// Segments of the journal that must not be reused.
+    pub(super) fn kept(&self) -> impl Iterator<Item = u32> {
+        let kept = self.running.iter().filter_map(|running| match &running.stage {
+            Stage::Reading(reading) => Some(&reading.kept),
+            _ => None,
+        });
+        kept.flatten().copied()
+    }
+
+    /// How long until the backup needs a turn. A checkpoint and the thread wake the shard by themselves.
+    pub(in crate::shard) fn until_due(&self) -> Option<Duration> {
+        /// A backup that waits for a checkpoint must notice a full disk, for which the checkpoint may wait.
+        const LOOK_AGAIN: Duration = Duration::from_secs(1);
+        let running = self.running.as_ref()?;
+        let is_pausing = running.asker.is_some() && !running.pause.is_zero();
+        Some(if is_pausing { running.pause.saturating_sub(runtime::since(running.sent_at)) } else { LOOK_AGAIN })
+    }
+
+    /// Ends the backup of a connection that is gone.
+    pub(in crate::shard) fn closed(&mut self, session: SessionId) {
+        if self.running.take_if(|running| running.session == session).is_some() {
+            tracing::warn!("the client of a backup has left before the backup was whole");
+        }
+    }
+}
+
+impl Shard {
+    /// BACKUP.
+    pub(in crate::shard) fn backup(&mut self, asker: Asker, request: &wire::Backup) -> Result<(), Fault> {
+        let failed = self.backups.failed.take_if(|(session, _)| *session == asker.session);
+        let is_begin = request.offset == 0 && !request.stored;
+        let refusal = match &mut self.backups.running {
+            Some(_) if is_begin => ErrorCode::Overloaded.with("another backup is running, and only one runs at a time"),
+            None if is_begin && self.space.is_low => disk_is_low(),
+            None if is_begin => return self.begin_backup(asker),
+            Some(running) if running.session == asker.session => {
+                let is_next = running.asker.is_none() && request.offset == running.offset;
+                if !is_next || request.stored != matches!(running.stage, Stage::Sent) {
+                    let text = "ask for one part after the other, and set `stored` after the last one";
+                    ErrorCode::InvalidArgument.with(text).detail("offset", running.offset)
+                } else if request.stored {
+                    return self.end_backup(asker, request.offset);
+                } else {
+                    running.asker = Some(asker);
+                    return Ok(());
+                }
+            }
+            _ => failed.map_or_else(|| ErrorCode::InvalidArgument.with("this connection has no backup; begin at offset 0"), |(_, why)| why),
+        };
+        self.replies.push(reply::error(asker, &refusal));
+        Ok(())
+    }
+
+    fn begin_backup(&mut self, asker: Asker) -> Result<(), Fault> {
+        // The record also gives the checkpoint something to write.
+        self.admin().record_backup_begin()?;
+        self.checkpoints.is_wanted = true;
+        self.backups.running = Some(Running {
+            session: asker.session,
+            stage: Stage::Asked,
+            asker: Some(asker),
+            offset: 0,
+            sent_at: runtime::now(),
+            pause: Duration::ZERO,
+            traffic: 0,
+        });
+        tracing::info!("a backup begins");
+        Ok(())
+    }
+
+    fn end_backup(&mut self, asker: Asker, bytes: u64) -> Result<(), Fault> {
+        self.backups.running = None;
+        self.admin().record_backup_end(bytes)?;
+        self.replies.push(reply::frame(asker, Opcode::BackupPart, &wire::BackupPart { data: Bytes::new(), last: true }));
+        tracing::info!(bytes, "the backup is whole");
+        Ok(())
+    }
+
+    /// A checkpoint begins, with the state as it is now.
+    pub(super) fn backup_checkpoint_begins(&mut self) {
+        let Some(Running { stage: stage @ Stage::Asked, .. }) = &mut self.backups.running else { return };
+        *stage = Stage::Checkpointing(Manifest {
+            format: backup::FORMAT,
+            created_at_ms: self.clock.wall(),
+            broker_version: env!("CARGO_PKG_VERSION").to_owned(),
+            cluster_id: self.parts.cluster.as_ref().map(|cluster| cluster.status().cluster_id),
+            queues: self.state.queue_count() as u64,
+            messages: self.state.queues().map(|queue| queue.messages().count() + queue.delayed().count()).sum(),
+            bytes: self.state.queues().map(|queue| queue.messages().bytes() + queue.delayed().bytes()).sum(),
+        });
+    }
+
+    /// A checkpoint has ended, and has left messages in these segments of the journal.
+    pub(super) fn backup_checkpoint_ended(&mut self, kept: &BTreeSet<u32>) {
+        let Some(running) = &mut self.backups.running else { return };
+        let Stage::Checkpointing(manifest) = &running.stage else { return };
+        let snapshot = self.store.snapshot().map(|snapshot| snapshot.beside(self.payloads.journal())).map_err(|error| error.to_string());
+        match snapshot.and_then(|snapshot| Reading::begin(manifest.clone(), snapshot, kept.clone(), self.parts.back.clone())) {
+            Ok(reading) => running.stage = Stage::Reading(reading),
+            Err(why) => self.fail_backup(unreadable(&why)),
+        }
+    }
+
+    /// Sends the next part if it is wanted and ready, or ends a backup that must not go on.
+    pub(in crate::shard) fn serve_backup(&mut self) {
+        let Some(running) = &mut self.backups.running else { return };
+        let waited = runtime::since(running.sent_at);
+        if self.space.is_low && !matches!(running.stage, Stage::Sent) {
+            return self.fail_backup(disk_is_low());
+        }
+        let Some(asker) = running.asker else {
+            if waited >= STALL_TIMEOUT {
+                let text = format!("the backup has ended, because its reader took nothing for {} s", STALL_TIMEOUT.as_secs());
+                self.fail_backup(ErrorCode::Timeout.with(text));
+            }
+            return;
+        };
+        let Stage::Reading(Reading { parts: Some(parts), .. }) = &running.stage else { return };
+        if waited < running.pause {
+            return;
+        }
+        running.pause = Duration::ZERO;
+        let (data, last) = match parts.try_recv() {
+            Ok(Ok(part)) => part,
+            Ok(Err(error)) => return self.fail_backup(unreadable(&error.to_string())),
+            Err(TryRecvError::Disconnected) => return self.fail_backup(unreadable("its thread has ended")),
+            Err(TryRecvError::Empty) => return,
+        };
+        let traffic = self.parts.metrics.published.get() + self.parts.metrics.consumed.get();
+        let is_busy = std::mem::replace(&mut running.traffic, traffic) != traffic;
+        running.pause = if is_busy { Duration::from_secs_f64(data.len() as f64 / BUSY_BYTES_PER_SECOND) } else { Duration::ZERO };
+        (running.asker, running.sent_at) = (None, runtime::now());
+        running.offset += data.len() as u64;
+        if last {
+            running.stage = Stage::Sent;
+        }
+        self.replies.push(reply::frame(asker, Opcode::BackupPart, &wire::BackupPart { data, last }));
+    }
+
+    /// Ends the backup. Its client learns why now, or with its next request.
+    fn fail_backup(&mut self, error: wire::Error) {
+        let Some(running) = self.backups.running.take() else { return };
+        tracing::warn!(why = error.message, "a backup has failed");
+        match running.asker {
+            Some(asker) => self.replies.push(reply::error(asker, &error)),
+            None => self.backups.failed = Some((running.session, error)),
+        }
+    }
+}
+
+fn disk_is_low() -> wire::Error {
+    let text = "the broker's disk is almost full, and during a backup it cannot reuse space; make room on it, and back up again";
+    ErrorCode::StorageFull.with(text)
+}
+
+fn unreadable(why: &str) -> wire::Error {
+    ErrorCode::Internal.with(format!("the broker cannot read its data for the backup: {why}"))
+}
+
+impl Reading {
+    fn begin(manifest: Manifest, snapshot: Snapshot, kept: BTreeSet<u32>, shard: Sender<Command>) -> Result<Reading, String> {
+        let (sender, parts) = sync_channel(1);
+        let read = move || {
+            // An error of `None` means that the backup has ended.
+            let send = |part| {
+                sender.send(part).map_err(|_| None)?;
+                shard.send(Command::Mark(oneshot::channel().0)).map_err(|_| None)
+            };
+            let written = backup::write(&manifest, &snapshot, |record| {
+                let record = Bytes::from(record);
+                record.chunks(PART_BYTES).try_for_each(|part| send(Ok((record.slice_ref(part), false))))
+            });
+            drop(snapshot);
+            let _: Result<(), Option<StoreError>> = match written {
+                Ok(end) => send(Ok((end.into(), true))),
+                Err(error) => error.map_or(Ok(()), |error| send(Err(error))),
+            };
+        };
+        let thread = std::thread::Builder::new().name("backup".to_owned()).spawn(read).map_err(|error| error.to_string())?;
+        Ok(Reading { parts: Some(parts), thread: Some(thread), kept })
+    }
+}
+
+impl Drop for Reading {
+    /// Waits for the thread, which reads one more chunk at most. It holds the store open, and a node may have to replace its store.
+    fn drop(&mut self) {
+        drop(self.parts.take());
+        // A thread that panicked has said so.
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+
+    use super::*;
+    use crate::backup::Backup;
+    use crate::session::Operation;
+    use crate::shard::tests::{CLIENT, Stepped};
+
+    impl Stepped {
+        /// Sends BACKUP, and takes turns until it is answered.
+        async fn ask_backup(&mut self, offset: usize, stored: bool) -> Result<wire::BackupPart, wire::Error> {
+            let request = Operation::Backup(wire::Backup { offset: offset as u64, stored });
+            self.send(Command::operation(Asker::in_tests(CLIENT.session, Some(9)), request));
+            while self.is_silent() {
+                self.turn();
+                std::thread::yield_now();
+            }
+            let answer = self.frames().await.remove(0);
+            match answer.opcode == Opcode::Error as u8 {
+                true => Err(wire::Error::decode(answer.payload).unwrap()),
+                false => Ok(wire::BackupPart::decode(answer.payload).unwrap()),
+            }
+        }
+
+        /// Publishes 30 MiB of large messages.
+        async fn fill(&mut self, byte: u8) {
+            for number in 0..60 {
+                self.publish(number, "orders", wire::PublishItem { payload: vec![byte; 512 << 10].into(), ..wire::PublishItem::default() });
+                self.turn();
+            }
+            self.checkpoint();
+            self.frames().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn the_journal_keeps_the_messages_of_a_backup_that_are_purged_meanwhile() {
+        let data = tempfile::tempdir().unwrap();
+        let mut stepped = Stepped::start(data.path());
+        stepped.fill(1).await;
+        let mut file = stepped.ask_backup(0, false).await.unwrap().data.to_vec();
+        assert!(stepped.shard.backups.kept().count() > 0, "the messages stay in the journal");
+        stepped.send(Command::operation(CLIENT, Operation::QueuePurge(wire::QueueName { name: "orders".to_owned() })));
+        stepped.turn();
+        stepped.checkpoint();
+        stepped.fill(2).await;
+        loop {
+            let part = stepped.ask_backup(file.len(), false).await.unwrap();
+            file.extend_from_slice(&part.data);
+            if part.last {
+                break;
+            }
+        }
+        let mut sound = 0;
+        let read = Backup::open(&file[..]).unwrap().read(|piece| {
+            sound += u32::from(matches!(piece, crate::store::Piece::Message(_, stored) if stored.ends_with(&[1; 100])));
+            Ok::<_, backup::ReadError>(())
+        });
+        assert_eq!((read.unwrap(), sound), (file.len() as u64, 60));
+    }
+
+    #[tokio::test]
+    async fn a_backup_ends_with_the_reason_when_its_reader_stalls_or_the_disk_gets_low() {
+        type Trouble = fn(&mut Shard);
+        let stalls: Trouble = |shard| shard.backups.running.as_mut().unwrap().sent_at -= STALL_TIMEOUT;
+        let fills: Trouble = |shard| (shard.space.is_low, shard.space.looked) = (true, runtime::now() + Duration::from_secs(3_600));
+        let data = tempfile::tempdir().unwrap();
+        let mut stepped = Stepped::start(data.path());
+        for (trouble, code) in [(stalls, "timeout"), (fills, "storage-full")] {
+            let offset = stepped.ask_backup(0, false).await.unwrap().data.len();
+            assert_eq!(stepped.ask_backup(0, false).await.unwrap_err().name, "overloaded");
+            assert_eq!(stepped.ask_backup(offset, true).await.unwrap_err().name, "invalid-argument", "it is not whole");
+            trouble(&mut stepped.shard);
+            stepped.turn();
+            assert!(stepped.shard.backups.running.is_none(), "{code}: the snapshot is released");
+            assert_eq!(stepped.ask_backup(offset, false).await.unwrap_err().name, code);
+        }
+        assert_eq!(stepped.ask_backup(0, false).await.unwrap_err().name, "storage-full");
+    }
+}

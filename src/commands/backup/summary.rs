@@ -1,0 +1,52 @@
+//! What `backup` and `restore` say of a backup: in words, as JSON, and as a progress bar.
+
+use indicatif::{HumanBytes, ProgressBar};
+use qwerq_broker::backup::Manifest;
+use qwerq_broker::restore::{Contents, DamagedMessages};
+use qwerq_broker::timestamp::format_ms;
+use serde_json::{Value, json};
+
+use crate::output::progress;
+
+/// Counts the messages of a backup.
+pub(in crate::commands) fn bar(doing: &str, manifest: &Manifest) -> ProgressBar {
+    let bar = progress::counter(&format!("{doing} {{wide_bar}} {{human_pos}} of {{human_len}} messages, {{eta}} left"), true);
+    bar.set_length(manifest.messages);
+    bar
+}
+
+/// Such as `3 queues with 1 message (20 B)`.
+pub(in crate::commands) fn counts(manifest: &Manifest) -> String {
+    format!("{} with {} ({})", counted(manifest.queues, "queue"), counted(manifest.messages, "message"), HumanBytes(manifest.bytes))
+}
+
+/// Such as `1 queue` or `2 queues`.
+pub(in crate::commands) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// A line for each run of damaged messages.
+pub(in crate::commands) fn damaged(contents: &Contents) -> impl Iterator<Item = String> {
+    contents.damaged.iter().map(|DamagedMessages { queue, delayed, first, last }| {
+        let kind = if *delayed { "delayed message" } else { "message" };
+        let which = if first == last { format!("{kind} {first}") } else { format!("{kind}s {first} to {last}") };
+        format!("damaged on the broker's disk: queue {queue}, {which}")
+    })
+}
+
+pub(in crate::commands) fn json(contents: &Contents) -> Value {
+    let Contents { manifest, file_bytes, tokens, expiring, damaged } = contents;
+    json!({
+        "format": manifest.format,
+        "created_at": format_ms(manifest.created_at_ms),
+        "broker_version": manifest.broker_version,
+        "cluster_id": manifest.cluster_id,
+        "queues": manifest.queues,
+        "messages": manifest.messages,
+        "bytes": manifest.bytes,
+        "file_bytes": file_bytes,
+        "tokens": tokens,
+        "expiring": expiring,
+        "damaged": damaged,
+    })
+}

@@ -1,0 +1,105 @@
+//! Where a backup goes. A file gets its name only when it is whole, and only its owner may read it. A pipe gets the bytes as they come.
+//!
+//! This module does not know what the bytes are.
+
+use std::fs::{self, File};
+use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use tempfile::TempPath;
+
+use crate::failure::Failure;
+
+/// Bytes after which a file is synced. One long sync at the end would hold up a broker on the same disk.
+const SYNC_BYTES: usize = 4 << 20;
+
+/// The place of a backup. Dropping it removes an unfinished file.
+pub(super) struct Target {
+    path: PathBuf,
+    /// The name of the file until it is whole. `None`: the bytes go to stdout, a pipe or a device.
+    unfinished: Option<TempPath>,
+    is_stdout: bool,
+}
+
+/// Takes the bytes.
+pub(super) struct Sink {
+    file: File,
+    is_on_disk: bool,
+    unsynced: usize,
+}
+
+impl Target {
+    /// Opens `path`; `-` is stdout.
+    pub(super) fn open(path: &Path) -> Result<(Target, Sink), Failure> {
+        let stdout = io::stdout().as_fd().try_clone_to_owned().map(File::from).map_err(|error| Failure::stdout(&error))?;
+        let found = fs::metadata(path).ok();
+        let identity = |file: &fs::Metadata| (file.dev(), file.ino());
+        let names_stdout = path.starts_with("/dev") && found.as_ref().map(identity) == stdout.metadata().ok().as_ref().map(identity);
+        let mut target = Target { path: path.to_owned(), unfinished: None, is_stdout: path == Path::new("-") || names_stdout };
+        let file = match found {
+            _ if target.is_stdout => Ok(stdout),
+            Some(found) if found.is_dir() => {
+                let example = path.join("backup.qwerq");
+                return Err(Failure::usage(format!("{} is a directory", path.display()))
+                    .next_step(format!("name a file, such as {}", example.display())));
+            }
+            Some(found) if !found.is_file() => File::options().write(true).open(path),
+            _ => target.create(),
+        };
+        let file = file.map_err(|error| target.unwritable(&error))?;
+        if file.is_terminal() {
+            return Err(Failure::usage("a backup is not text, so it cannot go to a terminal").next_step("name a file, or use a pipe"));
+        }
+        let is_on_disk = file.metadata().is_ok_and(|file| file.is_file());
+        Ok((target, Sink { file, is_on_disk, unsynced: 0 }))
+    }
+
+    /// Creates a file beside the final one. If that is a link, the file that it points to is the final one.
+    fn create(&mut self) -> io::Result<File> {
+        self.path = self.path.canonicalize().or_else(|_| std::path::absolute(&self.path))?;
+        let (file, name) = tempfile::Builder::new().prefix(".qwerq-backup-").suffix(".part").tempfile_in(self.folder())?.into_parts();
+        self.unfinished = Some(name);
+        Ok(file)
+    }
+
+    fn folder(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
+    }
+
+    pub(super) fn is_stdout(&self) -> bool {
+        self.is_stdout
+    }
+
+    /// Gives the file its name. The sink must be synced.
+    pub(super) fn finish(mut self) -> Result<(), Failure> {
+        let Some(unfinished) = self.unfinished.take() else { return Ok(()) };
+        unfinished.persist(&self.path).map_err(|error| self.unwritable(&error.error))?;
+        // Some file systems cannot sync a folder, and a folder may be writable but not readable.
+        let _ = File::open(self.folder()).and_then(|folder| folder.sync_all());
+        Ok(())
+    }
+
+    pub(super) fn unwritable(&self, error: &io::Error) -> Failure {
+        let name = if self.is_stdout { "stdout".to_owned() } else { self.path.display().to_string() };
+        Failure::failed(format!("cannot write the backup to {name}: {error}")).next_step(match error.kind() {
+            io::ErrorKind::BrokenPipe => "see why the program that reads it has ended",
+            _ => "name a file in a folder that you may write to, on a disk with enough room",
+        })
+    }
+}
+
+impl Sink {
+    pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all(bytes)?;
+        self.unsynced += bytes.len();
+        if self.unsynced >= SYNC_BYTES { self.sync() } else { Ok(()) }
+    }
+
+    /// Makes what was written durable, if it goes to a file.
+    pub(super) fn sync(&mut self) -> io::Result<()> {
+        self.unsynced = 0;
+        if self.is_on_disk { self.file.sync_data() } else { Ok(()) }
+    }
+}

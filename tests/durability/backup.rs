@@ -1,0 +1,227 @@
+//! `qwer-q backup` and `qwer-q restore`: what a backup holds, where it goes, and what is refused. `backup_load.rs` has backups under load.
+
+use std::fs;
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+
+use serde_json::{Value, json};
+
+use crate::damage::{doctor, findings, places, spoil};
+use crate::support::broker::{Broker, binary};
+use crate::support::child::Finish;
+use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout};
+use crate::support::http::{Answer, ask};
+use crate::support::patience::until;
+use crate::support::raw::{Raw, header};
+
+const LAST_BACKUP: &str = "qwerq_last_backup_timestamp_seconds";
+
+/// The admin token of the brokers that have tokens.
+const ADMIN: &str = "s3cret";
+
+/// A hundred years.
+const LONG_MS: u64 = 100 * 365 * 24 * 3_600_000;
+
+/// Runs `qwer-q restore` with these bytes on its stdin.
+fn restore(file: &[u8], args: &[&str]) -> Output {
+    let mut command = Command::new(binary());
+    command.args(["restore", "--from", "-"]).args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().expect("the binary starts");
+    // It may refuse before it has read everything.
+    let _ = child.stdin.take().expect("stdin is piped").write_all(file);
+    child.finish()
+}
+
+fn refused(file: &[u8], args: &[&str]) -> String {
+    let output = restore(file, args);
+    assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(1), ""), "{}", stderr(&output));
+    stderr(&output)
+}
+
+/// What `restore --json` says.
+fn contents(file: &[u8], args: &[&str]) -> Value {
+    let output = restore(file, &[args, &["--json"]].concat());
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", stderr(&output)))
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("a temporary directory has a plain name")
+}
+
+fn piped(broker: &Broker) -> Vec<u8> {
+    let output = broker.run(&["backup", "--to", "-"]);
+    assert!(output.status.success(), "{}", stderr(&output));
+    output.stdout
+}
+
+fn rest(broker: &Broker, token: &str, method: &str, path: &str, body: &Value) -> Answer {
+    let (bearer, body) = (format!("Bearer {token}"), if body.is_null() { String::new() } else { body.to_string() });
+    let headers = [("content-type", "application/json"), ("authorization", &bearer)];
+    ask(broker.http, method, &format!("/api/v1{path}"), &headers, body.as_bytes())
+}
+
+/// A broker with something of every kind that is stored, and the secret of its token `shop`.
+fn furnished() -> (Broker, String) {
+    let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", ADMIN)]);
+    let send = |method, path: &str, body: Value| rest(&broker, ADMIN, method, path, &body).ok();
+    send("PUT", "/queues/orders", json!({"dedup_window_ms": LONG_MS, "retry_backoff_first_ms": 1, "retry_backoff_max_ms": 1}));
+    send("POST", "/schemas/orders", json!({"files": {"o.proto": "syntax = \"proto3\"; message Order { string id = 1; }"}}));
+    send("PUT", "/queues/orders/groups/billing", json!({}));
+    for id in ["acked", "rejected", "failed", "waiting"] {
+        send("POST", "/queues/orders/messages", json!({"body": {"id": id}, "idempotency_key": id}));
+    }
+    for how in ["ack", "reject", "nack"] {
+        let fetched = send("POST", "/queues/orders/fetch", json!({"group": "billing", "max": 1}));
+        send("POST", &format!("/queues/orders/{how}"), json!({"lease_ids": [fetched["messages"][0]["lease_id"]]}));
+    }
+    send("POST", "/queues/later/messages", json!({"payload_text": "delayed", "delay_ms": LONG_MS}));
+    send("PUT", "/queues/log", json!({"mode": "stream", "max_age_ms": 0}));
+    send("POST", "/queues/log/messages", json!({"payload_text": "x".repeat(2_000)}));
+    let token = send("POST", "/tokens", json!({"name": "shop", "rights": [{"right": "publish", "queues": "orders"}]}));
+    let secret = token["secret"].as_str().expect("a secret").to_owned();
+    (broker, secret)
+}
+
+/// Restores a backup of [`furnished`], and finds everything in it.
+fn restores_whole(file: &[u8]) {
+    let home = tempfile::tempdir().expect("a temporary directory");
+    // The root of a new file system.
+    fs::create_dir(home.path().join("lost+found")).expect("writable");
+    let said = contents(file, &["--data-dir", text(home.path())]);
+    let counts = ["queues", "messages", "tokens", "expiring", "damaged"].map(|name| said[name].clone());
+    assert_eq!(counts, [json!(4), json!(5), json!(1), json!(0), json!([])], "{said}");
+    assert_eq!(findings(&doctor(home.path(), &[], 0)), &[] as &[Value]);
+
+    let broker = Broker::start_by(crate::run::runner(&format!("--auth-token {ADMIN}")), home.path().to_owned());
+    let get = |path: &str| rest(&broker, ADMIN, "GET", path, &Value::Null).ok();
+    let post = |path: &str, body: Value| rest(&broker, ADMIN, "POST", path, &body);
+    let fetched = post("/queues/orders/fetch", json!({"group": "billing", "max": 1})).ok();
+    let (first, other) = (&fetched["messages"][0], &post("/queues/orders/fetch", json!({"group": "billing", "wait_ms": 60_000})).ok());
+    let mut delivered = [first, &other["messages"][0]].map(|message| format!("{} {}", message["body"]["id"], message["attempt"]));
+    delivered.sort();
+    assert_eq!(delivered, ["\"failed\" 2", "\"waiting\" 1"]);
+    assert_eq!(get("/queues/orders")["depth"], 2);
+    contains_all(&get("/queues/orders/dlq").to_string(), &["rejected", "billing"]);
+    assert_eq!(post("/queues/orders/messages", json!({"body": {"id": "x"}, "idempotency_key": "acked"})).ok()["duplicate"], true);
+    assert_eq!(post("/queues/orders/messages", json!({"payload_text": "no protobuf"})).status, 422);
+    assert_eq!((&get("/queues/later")["delayed"], &get("/queues/log")["bytes"]), (&json!(1), &json!(2_000)));
+    assert_eq!(get("/tokens/shop")["name"], "shop");
+    contains_all(&get("/audit").to_string(), &["contract.register", "token.create", "backup.begin"]);
+}
+
+#[test]
+fn a_backup_by_rest_needs_an_admin_and_holds_everything() {
+    let (broker, shop) = furnished();
+    rest(&broker, &shop, "GET", "/backup", &Value::Null).problem(403, "forbidden");
+    let backup = rest(&broker, ADMIN, "GET", "/backup", &Value::Null);
+    assert_eq!((backup.status, backup.header("content-type")), (200, Some("application/octet-stream")));
+    contains_all(&rest(&broker, ADMIN, "GET", "/audit", &Value::Null).ok().to_string(), &["backup.end", &backup.body.len().to_string()]);
+    restores_whole(&backup.body);
+}
+
+#[test]
+fn the_backup_of_the_first_format_restores_whole() {
+    let sample = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/data/stored/format-1.qwerq");
+    if !sample.exists() && std::env::var_os("QWERQ_BLESS").is_some() {
+        fs::write(&sample, rest(&furnished().0, ADMIN, "GET", "/backup", &Value::Null).body).expect("writable");
+    }
+    restores_whole(&fs::read(sample).expect("the sample is there"));
+}
+
+#[test]
+fn a_file_appears_whole_and_private_and_the_time_of_it_outlives_a_restart() {
+    let mut broker = Broker::start(&[]);
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let file = home.path().join("shop.qwerq");
+    Raw::hello(broker.address).publish_payloads("orders", &[b"one"]);
+    assert_eq!(broker.metric(LAST_BACKUP), 0.0);
+    contains_all(&done(&broker, &["backup", "--to", text(&file)]), &["1 queue with 1 message", "shop.qwerq"]);
+    assert_eq!(fs::metadata(&file).expect("it is there").permissions().mode() & 0o777, 0o600);
+    contains_all(&done(&broker, &["restore", "--from", text(&file), "--check"]), &["1 message", "0 messages will expire", "is whole"]);
+    let (at, whole) = (broker.metric(LAST_BACKUP), fs::read(&file).expect("it is there"));
+    assert!(at > 1.7e9, "{at}");
+
+    // Somebody else's backup runs, so this one fails. It leaves nothing, and the last file stays.
+    let mut other = Raw::hello(broker.address);
+    other.send(qwerq_proto::Opcode::Backup, Some(1), &qwerq_proto::wire::Backup::default());
+    other.next().expect("the first part");
+    contains_all(&fails(&broker, 1, &["backup", "--to", text(&file)]), &["another backup is running"]);
+    assert_eq!((fs::read_dir(home.path()).expect("a folder").count(), fs::read(&file).expect("it is there")), (1, whole));
+    contains_all(&fails(&broker, 2, &["backup", "--to", text(home.path())]), &["is a directory"]);
+    contains_all(&fails(&broker, 1, &["backup", "--to", text(&file.join("x"))]), &["cannot write the backup"]);
+
+    broker.kill();
+    broker.restart();
+    assert_eq!(broker.metric(LAST_BACKUP), at, "a backup that has not ended does not count");
+    let actions: Vec<Value> = json_lines(&broker, &["audit", "--json"]).iter().map(|record| record["action"].clone()).collect();
+    assert_eq!(actions[..3], ["backup.begin", "backup.end", "backup.begin"]);
+}
+
+#[test]
+fn a_bad_file_is_refused_with_the_place_and_no_broker_starts_on_an_unfinished_restore() {
+    let broker = Broker::start(&[]);
+    Raw::hello(broker.address).publish_payloads("orders", &[&[7_u8; 700_000][..]; 4]);
+    let file = piped(&broker);
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let data = home.path().join("data");
+    let into = ["--data-dir", text(&data)];
+    contains_all(&refused(b"", &into), &["it is empty"]);
+    contains_all(&refused(b"{\"detail\": \"forbidden\"}", &into), &["not a backup"]);
+    contains_all(&refused(b"\x28\xb5\x2f\xfd and so on", &into), &["zstd -dc"]);
+    assert!(!data.exists());
+    let mut damaged = file.clone();
+    damaged[2_000_000] ^= 4;
+    contains_all(&refused(&damaged, &["--check"]), &["damaged at byte 140"]);
+    contains_all(&refused(&file[..2_000_000], &into), &["cut", "byte 2000000"]);
+
+    let serve = Command::new(binary()).args(["serve", "--port", "0", "--metrics-port", "0"]).args(into).finish();
+    assert_eq!(serve.status.code(), Some(1));
+    contains_all(&stderr(&serve), &["is unfinished", "qwer-q restore"]);
+    assert_eq!(contents(&file, &into)["messages"], 4);
+    contains_all(&refused(&file, &into), &["has the data of a broker"]);
+    contains_all(&refused(&file, &["--data-dir", text(broker.data())]), &["in use"]);
+    assert_eq!(Raw::hello(Broker::start_by(Vec::new(), data).address).stored("orders").len(), 4);
+}
+
+#[test]
+fn a_damaged_message_is_listed_and_becomes_a_dead_letter_and_one_flipped_bit_is_corrected() {
+    let mut broker = Broker::start(&[]);
+    let payloads: [&[u8]; 3] = [b"a sound message", b"one with a flipped bit", b"one that is beyond repair"];
+    Raw::hello(broker.address).publish_payloads("orders", &payloads);
+    // Its checkpoint moves the messages to the store.
+    piped(&broker);
+    assert_eq!(broker.terminate().code(), Some(0));
+    for (payload, mask) in [(payloads[1], 0x01), (payloads[2], 0xff)] {
+        places(&broker.data().join("store"), payload).into_iter().for_each(|(path, at)| spoil(&path, at as u64, mask));
+    }
+    broker.restart();
+    let backup = broker.run(&["backup", "--to", "-"]);
+    assert!(backup.status.success(), "{}", stderr(&backup));
+    contains_all(&stderr(&backup), &["damaged", "queue orders, message 2"]);
+
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let said = contents(&backup.stdout, &["--data-dir", text(home.path())]);
+    assert_eq!(said["damaged"], json!([{"queue": "orders", "delayed": false, "first": 2, "last": 2}]));
+    let restored = Broker::start_by(Vec::new(), home.path().to_owned());
+    let mut raw = Raw::hello(restored.address);
+    assert_eq!(raw.stored("orders").iter().map(|message| &message.payload[..]).collect::<Vec<_>>(), payloads[..2]);
+    until("the damaged message is a dead letter", || raw.letters("orders").len() == 1);
+    assert_eq!(header(&raw.letters("orders")[0], "qwerq-reason"), Some("damaged"));
+}
+
+#[test]
+fn the_check_counts_the_messages_that_have_expired_since_the_backup() {
+    let broker = Broker::start(&[]);
+    // A slow machine needs longer for the backup.
+    let with_both = (0..).find_map(|doubled| {
+        let messages = json!([{"payload_text": "brief", "ttl_ms": 500 << doubled}, {"payload_text": "lasting", "ttl_ms": LONG_MS}]);
+        rest(&broker, "", "POST", "/queues/orders/messages", &messages).ok();
+        let file = piped(&broker);
+        done(&broker, &["queue", "purge", "orders", "--yes"]);
+        (contents(&file, &["--check"])["messages"] == 2).then_some(file)
+    });
+    let file = with_both.expect("it went on until the backup had both");
+    until("the brief one counts as expired", || contents(&file, &["--check"])["expiring"] == 1);
+}
