@@ -211,7 +211,9 @@ fn a_cluster_is_shown_and_changed_from_every_side() {
     let shown = node.get("/api/v1/cluster").ok();
     assert_eq!((&shown["role"], &shown["leader"]), (&"follower".into(), &leader.into()));
     let body = serde_json::json!({ "id": follower }).to_string();
-    for (method, path, body) in [("POST", "/api/v1/cluster/transfer", body.as_str()), ("GET", "/api/v1/queues", "")] {
+    for (method, path, body) in
+        [("POST", "/api/v1/cluster/transfer", body.as_str()), ("GET", "/api/v1/queues", ""), ("GET", "/api/v1/consumers", "")]
+    {
         let problem = ask(node.http, method, path, &[JSON], body.as_bytes()).problem(503, "not-leader");
         assert_eq!(problem["details"]["leader_http"], leader_http.as_str(), "{path}");
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use qwerq_broker::front_end::{Caller, ConsumerInfo};
+use qwerq_broker::front_end::{Caller, ConsumerInfo, Role};
 use qwerq_broker::timestamp;
 use qwerq_broker::token::Right;
 use qwerq_proto::{ErrorCode, wire};
@@ -95,6 +95,10 @@ pub(crate) async fn consumers(
     Extension(caller): Extension<Arc<Caller>>,
     Query(query): Query<ConsumersQuery>,
 ) -> Result<Json<Consumers>, Problem> {
+    // Only the leader has consumers, so the empty list of another node would mislead.
+    if let Some(status) = state.broker.cluster_status().filter(|status| status.role != Role::Leader) {
+        return Err(status.not_leader().into());
+    }
     Ok(Json(Consumers { consumers: all(&state, &caller, query.queue.as_deref()).await? }))
 }
 
