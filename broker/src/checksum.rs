@@ -2,7 +2,7 @@
 //!
 //! The CRC is linear: a flipped bit changes it by a value that depends on the bit's distance from the end alone. Two bits of data as long as
 //! ours never change it alike, so one flipped bit can be put right. Worse damage looks like one flipped bit with a chance of one in 500
-//! million for each byte of the data, so long data is given up.
+//! million for each byte of the data, so long data is given up. A checksum whose bits were all turned on purpose never looks like that.
 
 /// CRC-32C's polynomial, reflected.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
@@ -34,22 +34,30 @@ pub(crate) fn flipped_bit(stored: u32, computed: u32, bytes: usize) -> Option<Fl
     if bytes > BYTES_MAX {
         return None;
     }
-    let mut changes = [0_u32; 8];
-    for (bit, change) in changes.iter_mut().enumerate() {
-        *change = advance(1 << bit);
-    }
+    let mut change = difference;
     for byte in (0..bytes).rev() {
-        if let Some(bit) = changes.iter().position(|change| *change == difference) {
-            return Some(Flipped::Data { byte, mask: 1 << bit });
+        change = retreat(change);
+        if let Some(mask) = u8::try_from(change).ok().filter(|mask| mask.is_power_of_two()) {
+            return Some(Flipped::Data { byte, mask });
         }
-        changes = changes.map(advance);
     }
     None
 }
 
-/// What a change of the CRC becomes with another byte behind it.
-fn advance(change: u32) -> u32 {
-    (0..8).fold(change, |change, _| if change & 1 == 1 { change >> 1 ^ POLYNOMIAL } else { change >> 1 })
+/// `data` as it was written, if one bit of it or of its checksum is wrong. `computed` covers `data`, and may cover other bytes before it.
+#[must_use]
+pub(crate) fn corrected(data: &[u8], stored: u32, computed: u32) -> Option<Vec<u8>> {
+    let flipped = flipped_bit(stored, computed, data.len())?;
+    let mut data = data.to_vec();
+    if let Flipped::Data { byte, mask } = flipped {
+        data[byte] ^= mask;
+    }
+    Some(data)
+}
+
+/// What a change of the CRC was one byte earlier.
+fn retreat(change: u32) -> u32 {
+    (0..8).fold(change, |change, _| if change >> 31 == 1 { (change ^ POLYNOMIAL) << 1 | 1 } else { change << 1 })
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ pub mod backup;
 pub mod calls;
 mod checksum;
 mod cluster;
+pub mod compaction;
 pub mod config;
 pub mod doctor;
 pub mod files;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 /// The layers, topmost first. A module imports from the layers below its own, and nothing from its own layer.
 const LAYERS: [&[&str]; 11] = [
-    &["doctor", "restore", "serve"],
+    &["compaction", "doctor", "restore", "serve"],
     &["front_end"],
     &["net"],
     &["shard"],

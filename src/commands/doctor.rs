@@ -1,9 +1,12 @@
 //! `qwer-q doctor`: what is damaged in a data directory, while no broker uses it, and how to go on without it.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use qwerq_broker::doctor::{self, DoctorError, Finding, Report};
+use qwerq_broker::doctor::{self, DoctorError, Finding, Published, Report};
+use qwerq_broker::timestamp::format_ms;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -14,6 +17,12 @@ Examples:
   qwer-q doctor --data-dir /var/lib/qwerq
   qwer-q doctor --data-dir /var/lib/qwerq --repair
   qwer-q doctor --json | jq '.findings[] | select(.lost)'";
+
+/// Lines about damage that are printed at most.
+const LINES_MAX: usize = 50;
+
+/// Ranges of messages that a line names at most.
+const RANGES_MAX: usize = 5;
 
 #[derive(Debug, Args)]
 pub(crate) struct DoctorArgs {
@@ -29,14 +38,21 @@ pub(crate) struct DoctorArgs {
 }
 
 pub(crate) fn run(args: DoctorArgs) -> Result<(), Failure> {
+    // The doctor has all files of the journal open, and there may be thousands. If the limit stays, an error names it.
+    let limit = getrlimit(Resource::Nofile);
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
     let report = if args.repair { doctor::repair(&args.data_dir) } else { doctor::examine(&args.data_dir) };
     let report = report.map_err(|error| failure(&error))?;
     let mut output = Output::stdout();
     if args.json {
         output.json(&report)?;
     } else {
-        for finding in &report.findings {
-            output.line(line(finding))?;
+        let groups = alike(&report.findings);
+        for group in groups.iter().take(LINES_MAX) {
+            output.line(line(group))?;
+        }
+        if groups.len() > LINES_MAX {
+            output.line(format!("{} more lines are left out; --json lists all findings", groups.len() - LINES_MAX))?;
         }
         output.line(summary(&report))?;
     }
@@ -44,9 +60,7 @@ pub(crate) fn run(args: DoctorArgs) -> Result<(), Failure> {
     if report.findings.is_empty() || report.set_aside.is_some() {
         return Ok(());
     }
-    let count = report.findings.len();
-    let failure =
-        Failure::failed(format!("{} is damaged in {count} {}", args.data_dir.display(), if count == 1 { "place" } else { "places" }));
+    let failure = Failure::failed(format!("{} is damaged", args.data_dir.display()));
     Err(failure.next_step("copy the directory if you can, then run the command with --repair"))
 }
 
@@ -54,23 +68,63 @@ fn failure(error: &DoctorError) -> Failure {
     Failure::failed(error.to_string())
 }
 
+/// Findings that differ only in their places and their messages, together. Those that lose something come first.
+fn alike(findings: &[Finding]) -> Vec<Vec<&Finding>> {
+    let (mut groups, mut known) = (Vec::<Vec<&Finding>>::new(), BTreeMap::new());
+    for finding in findings {
+        let Finding { file, queue, what, lost, published, offset: _, message: _ } = finding;
+        let at = *known.entry((file, queue, what, lost, published.map(|range| range.from_ms))).or_insert(groups.len());
+        groups.resize_with(groups.len().max(at + 1), Vec::new);
+        groups[at].push(finding);
+    }
+    groups.sort_by_key(|group| group[0].lost.is_none());
+    groups
+}
+
 /// Where, what, and what is lost.
-fn line(finding: &Finding) -> String {
+fn line(group: &[&Finding]) -> String {
+    let first = group[0];
     let mut parts = Vec::new();
-    if let Some(file) = &finding.file {
-        parts.push(match finding.offset {
-            Some(offset) => format!("{file} at byte {offset}"),
-            None => file.clone(),
+    if let Some(file) = &first.file {
+        parts.push(match (first.offset, group.len() - 1) {
+            (None, _) => file.clone(),
+            (Some(offset), 0) => format!("{file} at byte {offset}"),
+            (Some(offset), more) => format!("{file} at byte {offset} and {more} more"),
         });
     }
-    match (&finding.queue, finding.message) {
-        (Some(queue), Some(message)) => parts.push(format!("queue {queue}, message {message}")),
-        (Some(queue), None) => parts.push(format!("queue {queue}")),
-        _ => {}
+    if let Some(queue) = &first.queue {
+        parts.push(format!("queue {queue}{}", messages(group.iter().filter_map(|finding| finding.message).collect())));
     }
-    parts.push(finding.what.clone());
-    let lost = finding.lost.as_ref().map_or_else(|| "nothing is lost".to_owned(), |lost| format!("lost: {lost}"));
+    parts.push(first.what.clone());
+    let lost = match &first.lost {
+        None => "nothing is lost".to_owned(),
+        Some(lost) if group.len() > 1 && first.message.is_some() => format!("lost in each case: {lost}"),
+        Some(lost) => format!("lost: {lost}{}", first.published.map(when).unwrap_or_default()),
+    };
     format!("{}; {lost}", parts.join(": "))
+}
+
+/// `, message 7`, or `, 12 messages (3 to 9, 20 to 24)`.
+fn messages(mut numbers: Vec<u64>) -> String {
+    numbers.sort_unstable();
+    let range = |run: &[u64]| if run.len() == 1 { run[0].to_string() } else { format!("{} to {}", run[0], run[run.len() - 1]) };
+    let mut runs = numbers.chunk_by(|number, next| number + 1 == *next);
+    let named = runs.by_ref().take(RANGES_MAX).map(range).collect::<Vec<_>>().join(", ");
+    match (&numbers[..], runs.next()) {
+        ([], _) => String::new(),
+        ([number], _) => format!(", message {number}"),
+        (_, None) => format!(", {} messages ({named})", numbers.len()),
+        ([.., last], Some(_)) => format!(", {} messages ({named}, and others up to {last})", numbers.len()),
+    }
+}
+
+fn when(Published { from_ms, to_ms }: Published) -> String {
+    match (from_ms, to_ms) {
+        (0, None) => String::new(),
+        (0, Some(to)) => format!(" (published until {})", format_ms(to)),
+        (from, None) => format!(" (published from {} on)", format_ms(from)),
+        (from, Some(to)) => format!(" (published from {} to {})", format_ms(from), format_ms(to)),
+    }
 }
 
 fn summary(report: &Report) -> String {

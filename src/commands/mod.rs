@@ -9,6 +9,7 @@ mod bench;
 mod call;
 mod cert;
 mod cluster;
+mod compact;
 mod completions;
 mod consume;
 mod dlq;
@@ -112,6 +113,9 @@ pub(crate) enum Command {
     /// Find damage in the data directory of a stopped broker, and repair it
     #[command(after_help = doctor::EXAMPLES)]
     Doctor(doctor::DoctorArgs),
+    /// Give the unused room of a stopped broker back to the disk, and write its data in the oldest format
+    #[command(after_help = compact::EXAMPLES)]
+    Compact(compact::CompactArgs),
     /// Print the completions of commands and flags for a shell
     #[command(after_help = completions::EXAMPLES)]
     Completions(completions::CompletionsArgs),
@@ -144,6 +148,7 @@ impl Command {
             Command::Backup(args) => backup::run(args),
             Command::Restore(args) => restore::run(args),
             Command::Doctor(args) => doctor::run(args),
+            Command::Compact(args) => compact::run(&args),
             Command::Completions(args) => completions::run(args),
             Command::Man(args) => man::run(args),
         }

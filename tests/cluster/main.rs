@@ -7,6 +7,8 @@ mod audit;
 mod beginning;
 // What is around a cluster: clients in three languages, the command line, REST, the dashboard.
 mod clients;
+// `qwer-q compact` on the directory of a node.
+mod compaction;
 // Nodes that lose files, and nodes that are far behind.
 mod damage;
 // Nodes whose disks are low.

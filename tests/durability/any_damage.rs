@@ -1,7 +1,8 @@
 //! Any bit that flips, any page that is lost, any file that is cut short or gone: the broker starts and says what it lacks, or refuses and names the
-//! file; the doctor finds it, and after its repair the broker starts. Nothing wrong is ever shown, and nothing is missing without a word.
+//! file. The doctor finds it and ends. After its repair the broker starts, takes new messages, and delivers every message that the doctor
+//! has not reported as lost, by its position or by a range of time. Nothing wrong is ever shown.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -9,9 +10,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use qwerq_proto::wire;
 use serde_json::Value;
 
+use crate::compaction::compact;
 use crate::load::{Contents, History};
+use crate::repair::delivered_with_a_new_one;
 use crate::rng::Rng;
 use crate::run::{Run, runner};
 use crate::support::broker::Broker;
@@ -22,8 +26,9 @@ use crate::support::patience::until;
 use crate::support::raw::Raw;
 
 const PAGE: u64 = 4_096;
-/// Answers that a client gets before a checkpoint, and after it.
+/// Answers that a client gets before a checkpoint, and after it. Many more later ones would purge all that the store has.
 const ANSWERS: u64 = 600;
+const LATER_ANSWERS: u64 = 150;
 
 /// What the broker says when the last write is damaged, or was cut off: the two cannot be told apart.
 const TAIL: &str = "the last write of the journal cannot be read";
@@ -33,8 +38,27 @@ struct Original {
     folder: PathBuf,
     /// Its files, and up to where something is in them.
     files: Vec<(PathBuf, u64)>,
+    /// Where the heads of the store and the pages of its trees begin.
+    tree_pages: Vec<u64>,
     client: History,
+    /// Its messages, each with its queue.
+    messages: Vec<(String, wire::Delivered)>,
 }
+
+/// How a directory came to be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Past {
+    /// It had a checkpoint, and was stopped in order.
+    Stopped,
+    /// It had a checkpoint that left large messages in the journal, and was killed.
+    Large,
+    /// Its journal has nothing of what the store has, and it was killed.
+    Compacted,
+}
+
+/// The queue of large messages, and how many it has.
+const SCANS: (&str, u8) = ("scans", 100);
+const STORE: &str = "store/data.mdb";
 
 #[derive(Debug, Clone, Copy)]
 enum Damage {
@@ -100,7 +124,7 @@ fn used(path: &Path) -> u64 {
     bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1)
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     if to.exists() {
         fs::remove_dir_all(to).expect("it is the test's own");
     }
@@ -113,27 +137,52 @@ fn copy(from: &Path, to: &Path) {
 
 impl Original {
     /// Has a broker store something, some of it in the store and some in the journal, and ends it in order or by a kill.
-    fn make(run: &mut Run, client: u64, in_order: bool) -> Original {
-        let folder = run.folder().join(format!("original-{client}"));
+    fn make(run: &mut Run, client: u64, past: Past) -> Original {
+        let folder = run.folder().join(format!("original-{past:?}"));
         let mut broker = Broker::start_by(runner(""), folder.clone());
+        for number in (0..SCANS.1).filter(|_| past == Past::Large) {
+            assert!(Raw::hello(broker.address).publish_payloads(SCANS.0, &[&vec![number + 1; 256 << 10]])[0].error.is_none());
+        }
         let mut client = History::new(client, run.rng.next());
-        let (mut raw, answered) = (Raw::hello(broker.address), AtomicU64::new(0));
-        let mut work_until = |answers| client.work(&mut raw, &answered, || answered.load(Ordering::Relaxed) >= answers);
-        work_until(ANSWERS);
-        until("a checkpoint has taken it over", || broker.metric("qwerq_checkpoint_seconds_count") > 0.5);
-        work_until(2 * ANSWERS);
+        let answered = AtomicU64::new(0);
+        let mut work_until = |broker: &Broker, answers| {
+            client.work(&mut Raw::hello(broker.address), &answered, || answered.load(Ordering::Relaxed) >= answers);
+        };
+        work_until(&broker, ANSWERS);
+        if past == Past::Compacted {
+            broker.kill();
+            compact(&folder);
+            broker.restart();
+        } else {
+            until("a checkpoint has taken it over", || broker.metric("qwerq_checkpoint_seconds_count") > 0.5);
+        }
+        work_until(&broker, ANSWERS + LATER_ANSWERS);
+        let mut raw = Raw::hello(broker.address);
+        let names = client.contents().keys().map(String::as_str).chain((past == Past::Large).then_some(SCANS.0));
+        let messages = names.flat_map(|name| raw.stored(name).into_iter().map(move |message| (name.to_owned(), message))).collect();
         drop(raw);
-        if in_order {
+        if past == Past::Stopped {
             assert_eq!(broker.terminate().code(), Some(0));
         } else {
             broker.kill();
         }
         let files = files(&folder).into_iter().map(|file| (file.clone(), used(&folder.join(file)))).collect();
-        Original { folder, files, client }
+        // A page begins with its number. The flags of a branch, a leaf and a head are 1, 2 and 8.
+        let store = fs::read(folder.join(STORE)).expect("a store");
+        let pages = (0_u64..).zip(store.chunks(usize::try_from(PAGE).expect("a page")));
+        let tree_pages = pages.filter(|(number, page)| page[..8] == number.to_le_bytes() && [1, 2, 8].contains(&page[10]));
+        Original { folder, files, tree_pages: tree_pages.map(|(number, _)| number * PAGE).collect(), client, messages }
     }
 
     /// Some file, and some damage to it.
     fn any_damage(&self, rng: &mut Rng) -> (&Path, Damage) {
+        // Few bytes of the store hold all the others together. Most of them are at the two ends of a page.
+        if rng.percent(35) {
+            let page = self.tree_pages[rng.below(self.tree_pages.len())];
+            let at = if page < 2 * PAGE { rng.next() % 152 } else { (PAGE - 400 + rng.next() % 450) % PAGE };
+            let damage = if rng.percent(40) { Damage::Page { at: page } } else { Damage::Bit { at: page + at, mask: 1 << rng.below(8) } };
+            return (Path::new(STORE), damage);
+        }
         // The large ones have most of it, and the small ones are as important.
         let (file, used) = if rng.percent(30) {
             &self.files[rng.below(self.files.len())]
@@ -217,8 +266,16 @@ fn doctor(data: &Path, args: &[&str]) -> (Option<i32>, Value) {
     (output.status.code(), report)
 }
 
-/// Has the doctor repair the damaged directory; whether it found anything. The broker starts, and what it lacks is in the report.
-fn repair(original: &Original, data: &Path) -> bool {
+/// Whether a finding says that this message is lost.
+fn reports(finding: &Value, queue: &str, message: &wire::Delivered) -> bool {
+    let is_its_queue = finding["queue"].as_str().is_some_and(|name| name == queue || name.starts_with("recovered-"));
+    let range = finding["published"]["from_ms"].as_u64().map(|from| from..=finding["published"]["to_ms"].as_u64().unwrap_or(u64::MAX));
+    let is_meant = is_its_queue && finding["message"] == message.seq || range.is_some_and(|range| range.contains(&message.published_at_ms));
+    is_meant && !finding["lost"].is_null()
+}
+
+/// Has the doctor repair the damaged directory; whether it found anything. A command that takes a minute fails the test.
+fn repair(original: &Original, data: &Path, damage: Damage) -> bool {
     let (code, report) = doctor(data, &[]);
     let findings = report["findings"].as_array().expect("a list").clone();
     assert_eq!(code, Some(i32::from(!findings.is_empty())), "{report}");
@@ -227,21 +284,31 @@ fn repair(original: &Original, data: &Path) -> bool {
     let (code, after) = doctor(data, &[]);
     assert_eq!((code, after["findings"].as_array().map(Vec::len)), (Some(0), Some(0)), "{after}");
     let broker = Broker::start_by(runner(""), data.to_owned());
-    let found = original.client.read(broker.address, &original.names());
-    let difference = Difference::between(original.client.contents(), &found);
-    let lost: Vec<_> = findings.iter().filter(|finding| !finding["lost"].is_null()).collect();
-    let named = lost.iter().filter(|finding| !finding["message"].is_null()).count();
-    // A part of a file may have had anything in it.
-    if named == lost.len() {
-        assert!(difference.missing <= named as u64 && !difference.is_other, "{} are missing: {report}", difference.missing);
+    if findings.iter().all(|finding| finding["lost"].is_null()) {
+        let difference = Difference::between(original.client.contents(), &original.client.read(broker.address, &original.names()));
+        assert!(difference.missing == 0 && !difference.is_other, "{} are missing: {report}", difference.missing);
     }
+    assert!(Raw::hello(broker.address).publish_payloads("new-queue", &[b"first"])[0].error.is_none());
+    let delivered = delivered_with_a_new_one(&broker);
+    let payloads: BTreeMap<_, _> = delivered.iter().map(|message| (&message.id, &message.payload)).collect();
+    let mut missing = 0;
+    for (queue, message) in &original.messages {
+        let seq = message.seq;
+        match payloads.get(&message.id) {
+            Some(payload) => assert!(**payload == message.payload, "message {seq} of {queue} has changed"),
+            None => assert!(findings.iter().any(|finding| reports(finding, queue, message)), "message {seq} of {queue} is gone: {report}"),
+        }
+        missing += u64::from(!payloads.contains_key(&message.id));
+    }
+    println!("   {} findings, {missing} of {} messages are lost", findings.len(), original.messages.len());
+    assert!(missing == 0 || !matches!(damage, Damage::Bit { .. }), "one flipped bit costs nothing: {report}");
     !findings.is_empty()
 }
 
 #[test]
 fn whatever_the_disk_damages_is_found_and_said_and_repaired() {
     let mut run = Run::begin("QWERQ_CRASH_DAMAGES", 16);
-    let mut originals = [true, false].map(|in_order| Original::make(&mut run, 1 + u64::from(in_order), in_order));
+    let mut originals = [Past::Stopped, Past::Large, Past::Compacted].map(|past| Original::make(&mut run, 1 + past as u64, past));
     let data = run.folder().join("data");
     for original in &mut originals {
         // What a kill has left unanswered is in the queues or is not.
@@ -262,7 +329,7 @@ fn whatever_the_disk_damages_is_found_and_said_and_repaired() {
             damaged();
             let starts = start_as_it_is(original, &data, file);
             damaged();
-            let is_found = repair(original, &data);
+            let is_found = repair(original, &data, damage);
             assert!(starts || is_found, "the doctor finds what keeps the broker from starting");
             (starts, is_found)
         }));

@@ -125,7 +125,7 @@ fn a_damaged_message_becomes_a_dead_letter_and_all_others_are_delivered() {
 }
 
 #[test]
-fn a_bit_that_flips_in_the_journal_while_the_broker_runs_is_never_delivered() {
+fn one_bit_that_flips_in_the_journal_while_the_broker_runs_is_corrected_and_two_are_never_delivered() {
     const LARGE: usize = 60_000;
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
@@ -134,8 +134,10 @@ fn a_bit_that_flips_in_the_journal_while_the_broker_runs_is_never_delivered() {
     for number in 0..300 {
         assert!(raw.publish_payloads("orders", &[&payload(number)])[0].error.is_none());
     }
-    let (segment, at) = places(&broker.data().join("journal"), &payload(3)).remove(0);
-    spoil(&segment, at as u64 + 30_000, 0x04);
+    for (number, mask) in [(2, 0x04), (3, 0x06)] {
+        let (segment, at) = places(&broker.data().join("journal"), &payload(number)).remove(0);
+        spoil(&segment, at as u64 + 30_000, mask);
+    }
     raw.consume_as(&wire::Consume { queue: "orders".to_owned(), prefetch: 1_000, prefetch_bytes: 1 << 30, ..wire::Consume::default() });
     for message in raw.take(299) {
         assert!(message.seq != 3 && message.payload == payload(message.seq), "message {}", message.seq);

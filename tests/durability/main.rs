@@ -8,6 +8,8 @@ mod backup;
 mod backup_load;
 // Publishing faster than checkpoints are written.
 mod checkpoints;
+// The disk comes back: by itself, and by `qwer-q compact`.
+mod compaction;
 // Damaged files, and what the doctor makes of them.
 mod damage;
 // kill -9 at random moments under load.
@@ -16,6 +18,8 @@ mod kill;
 mod large;
 // Power cuts under the same load, on a file system of its own.
 mod power;
+// What a repair keeps: sound messages, and the need for a token.
+mod repair;
 // SIGTERM while the broker recovers, has a full disk, or has clients that stay.
 mod stops;
 // What released versions have stored, and what they can read of today's.

@@ -21,7 +21,7 @@ use crate::support::raw::Raw;
 use crate::support::tool;
 
 /// Names the older binary, for `cargo xtask older`.
-const OLDER: &str = "QWERQ_OLDER_BINARY";
+pub(crate) const OLDER: &str = "QWERQ_OLDER_BINARY";
 
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/stored")
@@ -58,11 +58,14 @@ fn digest(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-/// What a broker has, a line for each queue. Later versions may say more of a queue, so that only what every version knows is in it.
-fn snapshot(broker: &Broker) -> String {
+/// What a broker has, a line for each wanted queue. Later versions may say more of a queue, so that only what every version knows is in it.
+pub(crate) fn snapshot(broker: &Broker, wants: fn(&str) -> bool) -> String {
     let mut text = String::new();
     for queue in all(broker, "/queues?limit=1000", "queues", "after") {
         let name = queue["name"].as_str().expect("a name");
+        if !wants(name) {
+            continue;
+        }
         let messages = all(broker, &format!("/queues/{name}/messages?limit=1000"), "messages", "from_seq");
         let mut contents = String::new();
         for message in &messages {
@@ -110,7 +113,7 @@ fn what_released_versions_have_stored_opens_whole() {
             let mut broker = Broker::start_by(older.as_deref().map(|binary| instead(binary, "")).unwrap_or_default(), data);
             until("what fell due meanwhile has moved", || get(&broker, "/queues/soon")["delayed"] == 0);
             let expected = PathBuf::from(format!("{kind}.txt"));
-            let found = snapshot(&broker);
+            let found = snapshot(&broker, |_| true);
             if older.is_some() {
                 fs::write(&expected, &found).expect("writable");
             }
@@ -118,7 +121,7 @@ fn what_released_versions_have_stored_opens_whole() {
             // What today's version writes is read again, too.
             assert_eq!(broker.terminate().code(), Some(0));
             broker.restart();
-            assert_eq!(snapshot(&broker), found, "{} after another start", archive.display());
+            assert_eq!(snapshot(&broker, |_| true), found, "{} after another start", archive.display());
             opened += 1;
         }
     }
@@ -126,7 +129,7 @@ fn what_released_versions_have_stored_opens_whole() {
 }
 
 /// Uses what the first release knows, so that every part of the stored state has something in it.
-fn use_everything(broker: &Broker) {
+pub(crate) fn use_everything(broker: &Broker) {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let proto = folder.path().join("order.proto");
     fs::write(&proto, "syntax = \"proto3\"; package shop.v1; message Order { string id = 1; }").expect("writable");
@@ -168,17 +171,17 @@ fn an_older_version_opens_what_this_one_has_stored_with_its_features() {
         let data = home.path().join("data");
         let mut broker = Broker::start_by(Vec::new(), data.clone());
         use_everything(&broker);
-        let stored = snapshot(&broker);
+        let stored = snapshot(&broker, |_| true);
         if kill {
             broker.kill();
         } else {
             assert_eq!(broker.terminate().code(), Some(0));
         }
         let mut broker = Broker::start_by(instead(&older, ""), data.clone());
-        assert_eq!(snapshot(&broker), stored, "killed: {kill}");
+        assert_eq!(snapshot(&broker, |_| true), stored, "killed: {kill}");
         assert_eq!(broker.terminate().code(), Some(0));
         // And back.
-        assert_eq!(snapshot(&Broker::start_by(Vec::new(), data)), stored, "killed: {kill}, and back");
+        assert_eq!(snapshot(&Broker::start_by(Vec::new(), data), |_| true), stored, "killed: {kill}, and back");
     }
 }
 

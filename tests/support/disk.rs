@@ -112,6 +112,11 @@ impl SmallDisk {
         self.mount.at.join("data")
     }
 
+    /// The same directory for the test itself.
+    pub(crate) fn data_outside(&self) -> PathBuf {
+        self.mount.path_outside().join("data")
+    }
+
     /// Leaves so many bytes free.
     pub(crate) fn fill_but(&self, left: u64) {
         let disk = rustix::fs::statvfs(self.mount.path_outside()).expect("the disk is there");

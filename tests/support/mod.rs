@@ -10,6 +10,7 @@ pub(crate) mod certificates;
 pub(crate) mod child;
 pub(crate) mod cli;
 pub(crate) mod collector;
+pub(crate) mod compaction;
 pub(crate) mod conversation;
 pub(crate) mod corpus;
 pub(crate) mod disk;

@@ -15,14 +15,15 @@ pub(crate) struct Args {
     binary: PathBuf,
 }
 
-/// Runs the test of `tests/durability/stored.rs` that needs the binary.
+/// Runs the tests of `tests/durability` that use the binary.
 ///
 /// # Errors
 /// When it does not open the directory, or finds something else in it.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let binary = args.binary.canonicalize().with_context(|| format!("there is no {}", args.binary.display()))?;
     let test = "stored::an_older_version_opens_what_this_one_has_stored_with_its_features";
-    let step = cargo_test("older", &["--test", "durability", "--", "--exact", test]);
+    let compacted = "compaction::a_compaction_writes_the_oldest_format_that_holds_the_data";
+    let step = cargo_test("older", &["--test", "durability", "--", "--exact", test, compacted]);
     let outcome = step.env("QWERQ_OLDER_BINARY", &binary).run()?;
     ensure!(outcome == Outcome::Passed, "{} does not open what this version has stored: see above", binary.display());
     Ok(())

@@ -54,4 +54,4 @@ pub use retries::RETRY_NUMBERS_MAX;
 pub use row::RowChange;
 pub use schema::{SchemaFile, SchemaRecord, Schemas};
 pub use sightings::ClientKey;
-pub use state::{Changes, Space, State, facts_key, facts_row};
+pub use state::{Changes, Space, State};

@@ -150,6 +150,11 @@ impl Messages {
         self.bytes
     }
 
+    /// The sequence after the last one that it knows of, whether that still has a message or not.
+    pub(crate) fn end(&self) -> Seq {
+        self.chunks.back().map_or(0, |chunk| chunk.number * CHUNK + chunk.length as u64)
+    }
+
     /// Where a chunk is, or where it would be.
     fn index(&self, number: u64) -> Result<usize, usize> {
         // Mostly none is missing in between.

@@ -12,8 +12,6 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-pub use mend::{facts_key, facts_row};
-
 use crate::audit::{Audit, Audited};
 use crate::delayed::{DelayedKey, DelayedMessage};
 use crate::entry::{Applied, AttemptEnded, Body, Cause, Entry, Item, Publish, Settle};

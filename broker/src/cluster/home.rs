@@ -108,15 +108,16 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), HomeError
     remove(&incoming)
 }
 
+/// A name for the folder of damaged files that the data directory does not have yet.
+pub(crate) fn name_for_damaged(data_dir: &Path) -> String {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let mut names = (1_u64..).map(|number| if number == 1 { format!("damaged-{now}") } else { format!("damaged-{now}-{number}") });
+    names.find(|name| !data_dir.join(name).exists()).expect("a directory has fewer entries than there are numbers")
+}
+
 /// Moves store and journal away, so that the node can begin empty; returns where to.
 pub(crate) fn set_aside(data_dir: &Path) -> Result<PathBuf, HomeError> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let mut place = data_dir.join(format!("damaged-{now}"));
-    let mut number = 1;
-    while place.exists() {
-        number += 1;
-        place = data_dir.join(format!("damaged-{now}-{number}"));
-    }
+    let place = data_dir.join(name_for_damaged(data_dir));
     fs::create_dir(&place).map_err(on(&place, "creating it"))?;
     for name in ["store", "journal"] {
         let from = data_dir.join(name);

@@ -51,7 +51,7 @@ mod watch;
 
 pub use config::ClusterConfig;
 pub(crate) use hard_state::HardState;
-pub(crate) use home::{HomeError, begin_incoming, has_node_files, replace_damaged};
+pub(crate) use home::{HomeError, begin_incoming, has_node_files, holds_data, name_for_damaged, replace_damaged};
 pub(crate) use known_members::KnownMembers;
 pub(crate) use leadership::{Consequence, LOOK_AGAIN, Leadership};
 pub(crate) use link::{Applicable, Interruption, Link};

@@ -4,17 +4,20 @@
 //! damaged is found in `examination.rs`; `rebuild.rs` writes what is left.
 
 mod examination;
+mod losses;
 mod rebuild;
+mod replay;
 mod report;
+mod stored;
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::cluster::{HomeError, KnownMembers, Mark};
 use crate::journal::JournalError;
-use crate::store::{StoreError, lock};
+use crate::store::{Replacement, StoreError, lock};
 
-pub use report::{Finding, Report};
+pub use report::{Finding, Published, Report};
 
 use examination::Examination;
 
@@ -91,5 +94,6 @@ fn hold(data_dir: &Path) -> Result<impl Sized, DoctorError> {
     if !store.exists() && !data_dir.join("journal").exists() {
         return Err(DoctorError::NoData(data_dir.to_owned()));
     }
+    Replacement::settle(data_dir)?;
     Ok(lock(&store)?)
 }

@@ -19,6 +19,25 @@ pub struct Finding {
     pub what: String,
     /// What a repair loses by it; absent: nothing.
     pub lost: Option<String>,
+    /// When the lost messages were published, if they cannot be named.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub published: Option<Published>,
+}
+
+/// A range of time, in milliseconds since 1970. Both ends belong to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct Published {
+    /// Its beginning; 0: since ever.
+    pub from_ms: u64,
+    /// Its end; absent: until the broker stopped.
+    pub to_ms: Option<u64>,
+}
+
+impl Finding {
+    /// The same with the range of time, if it loses something.
+    pub(super) fn published(self, from_ms: u64, to_ms: Option<u64>) -> Finding {
+        Finding { published: self.lost.as_ref().map(|_| Published { from_ms, to_ms }), ..self }
+    }
 }
 
 /// What is in a data directory, and what is wrong with it.

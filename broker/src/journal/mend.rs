@@ -76,6 +76,41 @@ pub(super) fn record(batch: &mut [u8], start: usize, previous: u32, last_crc: u3
     ends.then_some((raw, State::Damaged))
 }
 
+/// The sound records at the end of a damaged batch.
+#[derive(Clone, Copy)]
+pub(super) struct Rest {
+    /// Where the first one begins.
+    pub(super) start: usize,
+    /// The checksum of the record before it.
+    pub(super) previous: u32,
+    pub(super) records: u64,
+}
+
+/// Looks behind `from` for records that lead to the end of the batch. Each is checked with the checksum of the record before it, so the
+/// first header that is found proves the records behind it, but not its own.
+pub(super) fn rest(batch: &[u8], from: usize, last_crc: u32) -> Option<Rest> {
+    // Payloads may look like headers. They must not make the search take long.
+    let mut bytes_left = 16 * batch.len();
+    for at in from + 1..batch.len().saturating_sub(RECORD_HEADER) {
+        let first = record::at(batch, at);
+        let (mut start, mut previous, mut records) = (first.end, first.crc, 0);
+        while start <= batch.len() - RECORD_HEADER {
+            let next = record::at(batch, start);
+            // No record is empty.
+            if next.term != first.term || next.end > batch.len() || next.end == next.start {
+                break;
+            }
+            bytes_left = bytes_left.checked_sub(next.end - start)?;
+            let Some(next) = record::parse(batch, start, previous) else { break };
+            (start, previous, records) = (next.end, next.crc, records + 1);
+        }
+        if records > 0 && previous == last_crc {
+            return Some(Rest { start: first.end, previous: first.crc, records });
+        }
+    }
+    None
+}
+
 /// Puts one wrong bit of a batch right, whose header is known; whether it is whole then.
 pub(super) fn batch(bytes: &mut [u8], header: &BatchHeader, store_id: u128, offset: u32) -> bool {
     let (mut at, mut last) = (BATCH_HEADER, header.previous.crc);

@@ -39,6 +39,8 @@ pub struct Flaw {
 pub struct Salvaged<'a> {
     /// The record. Of a damaged one only the length is certain.
     pub record: Record<'a>,
+    /// Its checksum, as it stands in the file.
+    pub crc: u32,
     /// Whether it is what was written.
     pub is_sound: bool,
     /// Records that are missing between this one and the one before it.
@@ -80,12 +82,10 @@ impl<F: Files> Salvage<F> {
         Ok(salvage)
     }
 
-    /// The header of a segment; of a damaged one what its first batch says. `None`: the file holds nothing of this journal.
+    /// The header of a segment; of a damaged one what its first readable batch says. `None`: the file holds nothing of this journal.
     fn header_of(&mut self, slot: &Slot<F::File>) -> Result<Option<SegmentHeader>, JournalError> {
-        let mut bytes = [0; SEGMENT_HEADER + BATCH_HEADER];
-        let read = slot.file.read_at(0, &mut bytes).map_err(|error| slot.read_failed(error))?;
-        let (head, batch) = bytes.split_at(SEGMENT_HEADER);
-        let mut head: [u8; SEGMENT_HEADER] = head.try_into().expect("it was split there");
+        let mut head = [0; SEGMENT_HEADER];
+        let read = slot.file.read_at(0, &mut head).map_err(|error| slot.read_failed(error))?;
         match SegmentHeader::decode(&head, self.store_id) {
             Headed::Whole(header) => return Ok(Some(header)),
             Headed::Foreign(found) => {
@@ -97,16 +97,23 @@ impl<F: Files> Salvage<F> {
                 self.flaw(slot, 0, format!("it has journal format {found}, which a newer version wrote"), 0);
                 return Ok(None);
             }
-            Headed::Damaged if read < SEGMENT_HEADER || head.iter().all(|byte| *byte == 0) => return Ok(None),
+            Headed::Damaged if read < SEGMENT_HEADER => return Ok(None),
             Headed::Damaged => {}
         }
+        // A start wipes the header of a segment that it does not need. If this one is needed, the walk or a start says so.
+        let is_wiped = head.iter().all(|byte| *byte == 0);
         mend_segment_header(&mut head);
         if let Headed::Whole(header) = SegmentHeader::decode(&head, self.store_id) {
             self.flaw(slot, 0, "one bit of the segment's header is wrong".to_owned(), 0);
             return Ok(Some(header));
         }
-        let Some((first, _)) = mend::header(batch, self.store_id, HEADER_END) else { return Ok(None) };
-        self.flaw(slot, 0, "the segment's header is damaged".to_owned(), 0);
+        // The file may still have batches of the segment that it was before.
+        let batches = Scan::new(&slot.file, self.store_id).headers_above(HEADER_END, 0).map_err(|error| slot.read_failed(error))?;
+        let newest = batches.iter().map(|(_, batch)| batch.segment).max();
+        let Some((_, first)) = batches.iter().find(|(_, batch)| Some(batch.segment) == newest) else { return Ok(None) };
+        if !is_wiped {
+            self.flaw(slot, 0, "the segment's header is damaged".to_owned(), 0);
+        }
         let (number, previous) = (first.number - 1, first.previous);
         Ok(Some(SegmentHeader { segment: first.segment, cut: false, number, synced: 0, previous, file_bytes: 0 }))
     }
@@ -197,13 +204,17 @@ impl<F: Files> Salvage<F> {
         let read = slot.file.read_at(u64::from(offset), &mut bytes).map_err(|error| slot.read_failed(error))?;
         bytes.truncate(read);
         let (mut at, mut last) = (BATCH_HEADER, header.previous);
-        for index in header.first_index()..header.first_index() + u64::from(header.records) {
+        let (mut index, end) = (header.first_index(), header.previous.index + u64::from(header.records));
+        while index <= end {
             let place = u64::from(offset) + at as u64;
             let Some((raw, state)) = mend::record(&mut bytes, at, last.crc, header.last_crc) else {
-                let lost = walk.lost(index - 1, header.previous.index + u64::from(header.records));
-                self.flaw(slot, place, "the rest of a batch cannot be read".to_owned(), lost);
+                let rest = mend::rest(&bytes, at, header.last_crc).filter(|rest| rest.records <= end - index);
+                let lost = walk.lost(index - 1, end - rest.map_or(0, |rest| rest.records));
+                self.flaw(slot, place, "a part of a batch cannot be read".to_owned(), lost);
                 walk.missing += lost;
-                break;
+                let Some(rest) = rest else { break };
+                (at, last.crc, index) = (rest.start, rest.previous, end + 1 - rest.records);
+                continue;
             };
             let position =
                 |at: usize| Position { segment: header.segment, offset: offset + u32::try_from(at).expect("a batch fits a segment") };
@@ -222,12 +233,17 @@ impl<F: Files> Salvage<F> {
             if index > walk.after.index {
                 let payload = &bytes[raw.start..raw.end];
                 let record = Record { index, term: raw.term, kind: raw.kind, position: position(raw.start), payload };
-                (walk.each)(Salvaged { record, is_sound: state != State::Damaged, missing: std::mem::take(&mut walk.missing) });
+                (walk.each)(Salvaged {
+                    record,
+                    crc: raw.crc,
+                    is_sound: state != State::Damaged,
+                    missing: std::mem::take(&mut walk.missing),
+                });
             }
-            at = raw.end;
+            (at, index) = (raw.end, index + 1);
         }
         walk.number = header.number;
-        walk.last = Applied { index: header.previous.index + u64::from(header.records), crc: header.last_crc, ..last };
+        walk.last = Applied { index: end, crc: header.last_crc, ..last };
         walk.reached = walk.last.index;
         Ok(())
     }
@@ -237,8 +253,7 @@ impl<F: Files> Salvage<F> {
     /// # Errors
     /// When the segment is not there, or ends before.
     pub fn read_into(&self, position: Position, out: &mut [u8]) -> io::Result<()> {
-        let segment = self.segments.iter().find(|(header, _)| header.segment == position.segment);
-        let (_, slot) = segment.ok_or(io::ErrorKind::NotFound)?;
+        let slot = self.slot_of(position.segment).ok_or(io::ErrorKind::NotFound)?;
         if slot.file.read_at(u64::from(position.offset), out)? < out.len() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -251,6 +266,21 @@ impl<F: Files> Salvage<F> {
             }
         }
         Ok(())
+    }
+
+    /// Whether no segment is missing from the one with the record after `after` to the newest one.
+    pub fn has_segments_after(&self, after: Applied) -> bool {
+        let start = self.segments.iter().rposition(|(header, _)| header.first_index() <= after.index + 1);
+        start.is_some_and(|start| self.segments[start..].windows(2).all(|pair| pair[0].0.segment + 1 == pair[1].0.segment))
+    }
+
+    /// The file of a segment; `None`: it is not there.
+    pub fn path_of(&self, segment: u32) -> Option<&str> {
+        self.slot_of(segment).map(|slot| slot.path.as_str())
+    }
+
+    fn slot_of(&self, segment: u32) -> Option<&Slot<F::File>> {
+        self.segments.binary_search_by_key(&segment, |(header, _)| header.segment).ok().map(|at| &self.segments[at].1)
     }
 
     /// The last record that was found.

@@ -43,15 +43,16 @@ pub(crate) use clock::logical_now;
 pub use command::{ActivateCommand, Check, Command, Compare, ConsumerInfo, Protected, PublishCommand, RegisterCommand};
 pub(crate) use commit::apply::apply_entry;
 pub(crate) use connections::reply::for_each_item;
-pub(crate) use dead_letters::damage::{Damage, Step, dead_letter_steps};
+pub(crate) use dead_letters::damage::{Damage, Lost, Step, dead_letter_steps};
 pub use fault::Fault;
 pub use monitoring::traces::Traced;
 #[cfg(test)]
 pub(crate) use replication::simulated::Member;
 pub use start::StartError;
-pub(crate) use start::{Parts, Started};
-pub(crate) use storage::checkpoint::messages_of;
+pub(crate) use start::{CLUSTER_KINDS, Parts, Started, load, refuse_lone_journal, replay};
+pub(crate) use storage::checkpoint::{JournalPayloads, checkpoint_of};
 pub(crate) use storage::payloads::Locations;
+pub(crate) use storage::token_mark::{HOW_TO_GET_IN, LOCK_TOKEN, TokenMark};
 
 use admin::{AdminState, audit};
 use clock::Clock;
@@ -110,6 +111,7 @@ pub struct Shard {
     activities: Activities,
     traces: Traces,
     space: FreeSpace,
+    token_mark: TokenMark,
     /// Publishes that wait for a checkpoint, and what their connections sent after them.
     held: VecDeque<Command>,
     new_queues: NewQueues,

@@ -44,6 +44,8 @@ enum Timer {
     Checkpoint,
     /// A token expires.
     Tokens,
+    /// The first token was created, or the last one revoked, and the data directory is to say so.
+    TokenMark,
     /// The free space is to be checked.
     FreeSpace,
     /// A leader with proposals under way checks that a quorum still follows it.
@@ -119,6 +121,7 @@ impl Timer {
         Timer::Sync,
         Timer::Checkpoint,
         Timer::Tokens,
+        Timer::TokenMark,
         Timer::FreeSpace,
         Timer::Quorum,
         Timer::CommittedEntries,
@@ -204,6 +207,13 @@ impl Timer {
                 due: |shard| shard.parts.tokens.until_next_end().map(Due::In),
                 action: Action::End(|shard| {
                     shard.admin().expire_tokens();
+                    Ok(())
+                }),
+            },
+            Timer::TokenMark => Row {
+                due: |shard| shard.token_mark.is_stale(&shard.state).then_some(Due::Now),
+                action: Action::End(|shard| {
+                    shard.token_mark.follow(&shard.state);
                     Ok(())
                 }),
             },

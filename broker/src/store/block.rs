@@ -8,7 +8,10 @@
 //!
 //! Large messages may stay in the journal (`kept.rs`). A block of such ones has their places in it instead, and says so in `count`.
 
+use std::borrow::Cow;
+
 use super::{Location, MessageKey, StoreError};
+use crate::checksum::corrected;
 
 /// Size at which a block is closed: eight pages of 4 KiB less LMDB's page header, so that the
 /// pages of a full block have no slack.
@@ -18,10 +21,10 @@ pub(super) const BLOCK_BYTES: usize = 8 * 4096 - 16;
 const GAP_MAX: u64 = 64;
 
 /// Set in `count`: the block has places in the journal, and not messages.
-pub(super) const PLACES: u32 = 1 << 31;
+const PLACES: u32 = 1 << 31;
 
-pub(super) const HEAD: usize = 8;
-pub(super) const ENTRY: usize = 8;
+const HEAD: usize = 8;
+const ENTRY: usize = 8;
 
 /// Collects consecutive messages until a block is full.
 #[derive(Debug)]
@@ -158,24 +161,31 @@ pub(super) struct Block<'a> {
     first: MessageKey,
     count: u32,
     has_places: bool,
+    /// One bit of the head was wrong.
+    is_mended: bool,
     table: &'a [u8],
     payloads: &'a [u8],
 }
 
 impl<'a> Block<'a> {
-    /// Checks the head; each message is checked when it is read.
+    /// Checks the head, and corrects one flipped bit in it. Each message is checked when it is read.
     pub(super) fn parse(first: MessageKey, value: &'a [u8]) -> Result<Self, StoreError> {
         let corrupt = || StoreError::CorruptBlock(first);
         let (count, rest) = value.split_first_chunk::<4>().ok_or_else(corrupt)?;
         let (crc, rest) = rest.split_first_chunk::<4>().ok_or_else(corrupt)?;
-        if u32::from_le_bytes(*crc) != checksum(first, count) {
-            return Err(corrupt());
-        }
-        let count = u32::from_le_bytes(*count);
+        let (stored, computed) = (u32::from_le_bytes(*crc), checksum(first, count));
+        let is_mended = stored != computed;
+        let count = if is_mended { corrected(count, stored, computed).and_then(|count| count.try_into().ok()) } else { Some(*count) };
+        let count = u32::from_le_bytes(count.ok_or_else(corrupt)?);
         let (count, has_places) = (count & !PLACES, count & PLACES != 0);
         let table_bytes = usize::try_from(count).ok().and_then(|count| count.checked_mul(ENTRY));
         let (table, payloads) = table_bytes.and_then(|bytes| rest.split_at_checked(bytes)).ok_or_else(corrupt)?;
-        Ok(Self { first, count, has_places, table, payloads })
+        Ok(Self { first, count, has_places, is_mended, table, payloads })
+    }
+
+    /// Whether the head is as it was written, and the value ends where the last message does.
+    pub(super) fn is_whole(&self) -> bool {
+        !self.is_mended && self.count.checked_sub(1).is_some_and(|last| self.entry(last).1 as usize == self.payloads.len())
     }
 
     pub(super) fn first(&self) -> MessageKey {
@@ -190,7 +200,7 @@ impl<'a> Block<'a> {
     /// Where its messages are in the journal, one for each number that it covers. A gap is also what cannot be read. Nothing: they are in the
     /// block.
     pub(super) fn places(&self) -> Vec<Location> {
-        let place = |index| self.get(self.first.number + u64::from(index)).ok().flatten().and_then(Location::from_bytes);
+        let place = |index| self.get(self.first.number + u64::from(index)).ok().flatten().and_then(|place| Location::from_bytes(&place));
         let numbers = if self.has_places { 0..self.count } else { 0..0 };
         numbers.map(|index| place(index).unwrap_or(Location::GAP)).collect()
     }
@@ -224,16 +234,38 @@ impl<'a> Block<'a> {
         usize::try_from(end.saturating_sub(start)).expect("usize holds a u32")
     }
 
-    /// The message with this number, or its place, its checksum verified; `None` for a gap or a number
-    /// outside the block.
-    pub(super) fn get(&self, number: u64) -> Result<Option<&'a [u8]>, StoreError> {
+    /// The message with this number, or its place, as it was written; `None` for a gap or a number outside the block.
+    pub(super) fn get(&self, number: u64) -> Result<Option<Cow<'a, [u8]>>, StoreError> {
         let Some(index) = self.index(number) else {
             return Ok(None);
         };
         let key = self.first.at(number);
-        let payload = self.remains(number).filter(|payload| checksum(key, payload) == self.entry(index).2);
-        let payload = payload.ok_or(StoreError::CorruptMessage(key))?;
+        let payload = self.sound(index).ok_or(StoreError::CorruptMessage(key))?;
+        if matches!(payload, Cow::Owned(_)) {
+            tracing::warn!(stored = %key, "one bit of a message in the store was wrong, and is corrected. Check the disk");
+        }
         Ok((!payload.is_empty()).then_some(payload))
+    }
+
+    /// A message by its place in the block; a gap has no bytes. It is borrowed if it passes its checksum, and a copy if one flipped bit was
+    /// corrected. `None`: more is wrong.
+    pub(super) fn sound(&self, index: u32) -> Option<Cow<'a, [u8]>> {
+        let key = self.first.at(self.first.number + u64::from(index));
+        let (start, end, stored) = self.entry(index);
+        let part = |(start, end): (u32, u32)| self.payloads.get(start as usize..end as usize);
+        let passes = |payload: &&[u8]| checksum(key, payload) == stored;
+        if let Some(payload) = part((start, end)).filter(passes) {
+            return Some(payload.into());
+        }
+        // The bit may be in the table, where one message ends and the next one begins.
+        let bounds = (0..u32::BITS).flat_map(|bit| [(start ^ 1 << bit, end), (start, end ^ 1 << bit)]);
+        let in_payload = || part((start, end)).and_then(|payload| corrected(payload, stored, checksum(key, payload)));
+        bounds.filter_map(part).find(passes).map(<[u8]>::to_vec).or_else(in_payload).map(Cow::Owned)
+    }
+
+    /// Where a message begins in the value, in bytes.
+    pub(super) fn offset_of(&self, index: u32) -> usize {
+        HEAD + self.table.len() + self.payloads.len().min(self.entry(index).0 as usize)
     }
 
     /// What lies where the message should be, its checksum not looked at.
@@ -260,7 +292,7 @@ impl<'a> Block<'a> {
 }
 
 /// CRC-32C over a key and what is stored under it.
-pub(super) fn checksum(key: MessageKey, bytes: &[u8]) -> u32 {
+fn checksum(key: MessageKey, bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&key.to_bytes()), bytes)
 }
 
@@ -294,21 +326,23 @@ mod tests {
         assert_eq!((block.count(), block.end()), (5, 15));
         let read: Vec<_> = (9..=15).map(|number| block.get(number).unwrap()).collect();
         let expected = [None, Some("ten"), Some("eleven"), None, None, Some("fourteen"), None];
-        assert_eq!(read, expected.map(|text| text.map(str::as_bytes)));
+        assert_eq!(read, expected.map(|text| text.map(|text| Cow::from(text.as_bytes()))));
     }
 
     #[test]
-    fn any_flipped_byte_is_detected() {
+    fn one_flipped_bit_is_corrected_and_two_are_detected() {
         let value = sample();
+        let read = |value: &[u8]| -> Result<Vec<_>, StoreError> {
+            let block = Block::parse(key(10), value)?;
+            (10..15).map(|number| Ok(block.get(number)?.map(Cow::into_owned))).collect()
+        };
         for at in 0..value.len() {
             for bit in 0..8 {
                 let mut bad = value.clone();
                 bad[at] ^= 1 << bit;
-                let caught = match Block::parse(key(10), &bad) {
-                    Err(_) => true,
-                    Ok(block) => (10..15).any(|number| block.get(number).is_err()),
-                };
-                assert!(caught, "bit {bit} of byte {at}");
+                assert_eq!(read(&bad).unwrap(), read(&value).unwrap(), "bit {bit} of byte {at}");
+                bad[at] ^= 1 << ((bit + 1) % 8);
+                assert!(read(&bad).is_err(), "bit {bit} of byte {at}, and the next one");
             }
         }
     }

@@ -1,8 +1,9 @@
 //! Reads a block whose checksums do not all match: each message by itself, with one flipped bit put right.
 
+use std::borrow::Cow;
+
 use super::MessageKey;
-use super::block::{ENTRY, HEAD, PLACES, checksum};
-use crate::checksum::{Flipped, flipped_bit};
+use super::block::Block;
 
 /// What is wrong with a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,59 +28,27 @@ pub(super) struct BlockEntry<'a> {
 
 /// Gives `each` the messages of a block; `false`: nobody can say where they are.
 pub(super) fn read_block(first: MessageKey, value: &[u8], each: &mut dyn FnMut(BlockEntry<'_>)) -> bool {
-    let Some((first, count)) = head(first, value) else { return false };
-    let (count, is_place) = (count & !PLACES, count & PLACES != 0);
-    let table_end = HEAD + count as usize * ENTRY;
-    let Some(payloads) = value.get(table_end..) else { return false };
-    let word = |at: usize| u32::from_le_bytes(value[at..at + 4].try_into().expect("four bytes"));
-    let mut start = 0;
-    for index in 0..count {
-        let key = first.at(first.number + u64::from(index));
-        let at = HEAD + index as usize * ENTRY;
-        let (end, stored) = (word(at), word(at + 4));
-        let part = |end: u32| payloads.get(start as usize..end as usize);
-        // A flipped bit in the length makes this one and the next wrong.
-        let lengths = std::iter::once(end).chain((0..u32::BITS).map(|bit| end ^ 1 << bit));
-        let right = lengths.clone().find(|end| part(*end).is_some_and(|payload| checksum(key, payload) == stored));
-        let at = table_end + start as usize;
-        if let Some(payload) = right.and_then(part) {
-            let damaged = (right != Some(end)).then_some(Damaged::OneBit);
-            if !payload.is_empty() {
-                each(BlockEntry { key, payload, is_place, at, damaged });
-            }
-            start = right.unwrap_or(end);
-            continue;
-        }
-        let mut payload = part(end).unwrap_or_default().to_vec();
-        let mended = flipped_bit(stored, checksum(key, &payload), MessageKey::BYTES + payload.len());
-        let damaged = match mended {
-            Some(Flipped::Data { byte, mask }) if byte >= MessageKey::BYTES => {
-                payload[byte - MessageKey::BYTES] ^= mask;
-                Damaged::OneBit
-            }
-            Some(Flipped::Checksum) => Damaged::OneBit,
-            _ => Damaged::More,
+    let Some(block) = parse(first, value) else { return false };
+    for index in 0..block.count() {
+        let key = block.first().at(block.first().number + u64::from(index));
+        let sound = block.sound(index);
+        let (payload, damaged) = match &sound {
+            Some(payload) if payload.is_empty() => continue,
+            Some(Cow::Borrowed(payload)) => (*payload, None),
+            Some(Cow::Owned(payload)) => (payload.as_slice(), Some(Damaged::OneBit)),
+            None => (block.remains(key.number).unwrap_or_default(), Some(Damaged::More)),
         };
-        if !payload.is_empty() || damaged == Damaged::More {
-            each(BlockEntry { key, payload: &payload, is_place, at, damaged: Some(damaged) });
-        }
-        start = end.max(start);
+        each(BlockEntry { key, payload, is_place: block.has_places(), at: block.offset_of(index), damaged });
     }
     true
 }
 
-/// The block's key and how many messages it has, and of which kind, one flipped bit put right.
-fn head(first: MessageKey, value: &[u8]) -> Option<(MessageKey, u32)> {
-    let (count, rest) = value.split_first_chunk::<4>()?;
-    let stored = u32::from_le_bytes(*rest.first_chunk::<4>()?);
-    let (mut key, mut count) = (first.to_bytes(), *count);
-    let computed = checksum(first, &count);
-    if stored != computed {
-        match flipped_bit(stored, computed, key.len() + count.len())? {
-            Flipped::Data { byte, mask } if byte < key.len() => key[byte] ^= mask,
-            Flipped::Data { byte, mask } => count[byte - key.len()] ^= mask,
-            Flipped::Checksum => {}
-        }
-    }
-    Some((MessageKey::from_bytes(&key)?, u32::from_le_bytes(count)))
+/// A block whose key may have a flipped bit.
+pub(super) fn parse(first: MessageKey, value: &[u8]) -> Option<Block<'_>> {
+    let with_bit_flipped = |bit: usize| {
+        let mut key = first.to_bytes();
+        key[bit / 8] ^= 1 << (bit % 8);
+        Block::parse(MessageKey::from_bytes(&key)?, value).ok().filter(Block::is_whole)
+    };
+    Block::parse(first, value).ok().or_else(|| (0..8 * MessageKey::BYTES).find_map(with_bit_flipped))
 }

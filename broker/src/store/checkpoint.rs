@@ -171,8 +171,8 @@ impl<'a> Adder<'a> {
                     if !self.block.fits(key, payload.len()) {
                         txn = self.close_block(txn, payloads)?;
                     }
-                    if location.is_of(payload) {
-                        self.block.push(key, payload);
+                    if let Some(payload) = location.sound(payload) {
+                        self.block.push(key, &payload);
                     } else {
                         tracing::error!(message = %key, ?location, "A MESSAGE WAS DAMAGED IN THE JOURNAL; it will not be delivered");
                         self.block.push_damaged(key, payload);

@@ -1,4 +1,4 @@
-//! [`Checkpointer`]: the thread that writes checkpoints, so that the shard never waits for LMDB.
+//! [`Checkpointer`]: the thread that writes checkpoints, so that the shard never waits for LMDB. Between them it gives free pages back.
 //!
 //! It decides nothing: when to checkpoint, and what a failure means, is the shard's.
 
@@ -6,13 +6,14 @@ use std::cell::RefCell;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{self, SyncSender, TrySendError};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender, TrySendError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use crate::journal::{Background, Pace, Work};
 use crate::limits::GENERATION_BYTES;
 
+use super::free_pages::FreePages;
 use super::kept::LARGE_BYTES;
 use super::{Checkpoint, Checkpointed, Location, Payloads, Store, StoreError};
 
@@ -21,6 +22,9 @@ pub type WhenDone = Box<dyn FnOnce(Result<Checkpointed, StoreError>) + Send>;
 
 /// How often a checkpoint is tried again on a full disk.
 const FULL_DISK_RETRY: Duration = Duration::from_secs(1);
+
+/// How often the free pages are looked at between checkpoints: others may fill the disk, or a snapshot may end.
+const FREE_PAGES_LOOK: Duration = Duration::from_secs(2);
 
 struct Job {
     checkpoint: Checkpoint,
@@ -98,7 +102,8 @@ impl Checkpointer {
         let waits = Arc::clone(&waits_for_room);
         let run = move || {
             yield_to_the_shard();
-            for Job { mut checkpoint, when_done } in inbox {
+            let mut free_pages = FreePages::default();
+            while let Some(Job { mut checkpoint, when_done }) = next_job(&inbox, &store, &mut free_pages) {
                 let pace = RefCell::new(begin(&background, &checkpoint));
                 let payloads = Paced { payloads: &payloads, abandoned: &is_abandoned, pace };
                 let written = write(&store, &mut checkpoint, &payloads, &waits);
@@ -158,6 +163,23 @@ impl Checkpointer {
             Ok(()) => Ok(()),
             Err(TrySendError::Full(job)) => Err(CheckpointPending(Box::new(job.checkpoint))),
             Err(TrySendError::Disconnected(_)) => panic!("the checkpoint thread has died"),
+        }
+    }
+}
+
+/// Waits for the next checkpoint, and meanwhile gives free pages back to the disk. `None`: the checkpointer was dropped.
+fn next_job(inbox: &Receiver<Job>, store: &Store, free_pages: &mut FreePages) -> Option<Job> {
+    loop {
+        let mut next = Err(RecvTimeoutError::Timeout);
+        let mut is_idle_for = |pause| {
+            if matches!(next, Err(RecvTimeoutError::Timeout)) {
+                next = inbox.recv_timeout(pause);
+            }
+            matches!(next, Err(RecvTimeoutError::Timeout))
+        };
+        free_pages.give_back(&store.environment, &mut is_idle_for);
+        if !is_idle_for(FREE_PAGES_LOOK) {
+            return next.ok();
         }
     }
 }

@@ -29,6 +29,7 @@ use qwerq_core::Format;
 use super::address_space;
 use super::dir_lock::{DirLock, denied};
 use super::pages;
+use super::readers::{Readers, Reading};
 use super::{Applied, StoreError, StoreOptions};
 use crate::files::wait;
 
@@ -40,7 +41,15 @@ pub(super) const NEWEST_FORMAT: u32 = Format::NEWEST.0 as u32;
 
 pub(super) type Table = Database<'static, Bytes, Bytes>;
 
-const META: &str = "meta";
+pub(super) const META: &str = "meta";
+pub(super) const ROWS: &str = "rows";
+pub(super) const MESSAGES: &str = "messages";
+pub(super) const REMOVED: &str = "removed";
+pub(super) const UNFINISHED: &str = "unfinished";
+pub(super) const KEPT: &str = "kept";
+/// The names of all tables.
+pub(super) const TABLES: [&str; 6] = [META, ROWS, MESSAGES, REMOVED, UNFINISHED, KEPT];
+
 pub(super) const FORMAT_KEY: &[u8] = b"format";
 pub(super) const STORE_ID_KEY: &[u8] = b"store-id";
 pub(super) const APPLIED_KEY: &[u8] = b"applied";
@@ -64,6 +73,8 @@ pub(super) struct Environment {
     sync_delay: Duration,
     /// Size of the journal's segments.
     pub(super) segment_bytes: u32,
+    /// Every read transaction must begin here.
+    pub(super) readers: Readers,
     // Released last: the environment is closed by then.
     _lock: DirLock,
 }
@@ -88,7 +99,7 @@ impl Environment {
         let txn = env.write_txn().map_err(fail)?;
         let tables = env.create_databases_and_commit(txn, |opener, txn| {
             let mut table = |name| opener.create_database::<Bytes, Bytes>(txn, Some(name));
-            let tables = [table(META)?, table("rows")?, table("messages")?, table("removed")?, table("unfinished")?, table("kept")?];
+            let tables = [table(META)?, table(ROWS)?, table(MESSAGES)?, table(REMOVED)?, table(UNFINISHED)?, table(KEPT)?];
             let [meta, ..] = tables;
             if meta.get(txn, FORMAT_KEY)?.is_none() {
                 sync_dirs(dir)?;
@@ -100,9 +111,9 @@ impl Environment {
             Ok(CommitOrAbort::<_, ()>::Commit(tables))
         });
         let [meta, rows, messages, removed, unfinished, kept] = tables.map_err(fail)?.unwrap_commit();
-        let (dir, store_id) = (dir.to_owned(), [0; 16]);
+        let (dir, store_id, readers) = (dir.to_owned(), [0; 16], Readers::default());
         let mut environment =
-            Self { env, rows, messages, removed, unfinished, kept, meta, store_id, dir, sync_delay, segment_bytes, _lock: lock };
+            Self { env, rows, messages, removed, unfinished, kept, meta, store_id, dir, sync_delay, segment_bytes, readers, _lock: lock };
         let txn = environment.read()?;
         let store_id = environment.meta(&txn, STORE_ID_KEY)?;
         drop(txn);
@@ -169,8 +180,8 @@ impl Environment {
         [self.meta, self.rows, self.messages, self.removed, self.unfinished, self.kept]
     }
 
-    pub(super) fn read(&self) -> Result<RoTxn<'_, WithoutTls>, StoreError> {
-        self.env.read_txn().map_err(|error| self.fail(error))
+    pub(super) fn read(&self) -> Result<Reading<'_>, StoreError> {
+        self.readers.begin(|| self.env.read_txn()).map_err(|error| self.fail(error))
     }
 
     pub(super) fn write(&self) -> Result<RwTxn<'_>, StoreError> {

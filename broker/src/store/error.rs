@@ -73,7 +73,10 @@ pub enum StoreError {
     #[error("{0} is corrupt in the store, with the messages around it; `qwer-q doctor --data-dir DIR` says what else is")]
     CorruptBlock(MessageKey),
     /// A stored row fails its checksum.
-    #[error("the row {} is corrupt in the store's table {table}; `qwer-q doctor --data-dir DIR` says what is lost", hex(key))]
+    #[error(
+        "the row {} is corrupt in the store's table {table}, in store/data.mdb; `qwer-q doctor --data-dir DIR` says what is lost",
+        hex(key)
+    )]
     CorruptRow {
         /// The table.
         table: &'static str,

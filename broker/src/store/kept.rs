@@ -289,12 +289,12 @@ fn copied_blocks(
         if !fits {
             blocks.push(std::mem::replace(&mut builder, BlockBuilder::new()));
         }
-        match payload {
+        match payload.map(|read| location.sound(read).ok_or(read)) {
             None => builder.push_place(key, location),
-            Some(payload) if location.is_of(payload) => builder.push(key, payload),
-            Some(payload) => {
+            Some(Ok(payload)) => builder.push(key, &payload),
+            Some(Err(rest)) => {
                 tracing::error!(message = %key, ?location, "A MESSAGE WAS DAMAGED IN THE JOURNAL; it will not be delivered");
-                builder.push_damaged(key, payload);
+                builder.push_damaged(key, rest);
             }
         }
     }

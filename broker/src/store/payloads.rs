@@ -3,10 +3,12 @@
 //!
 //! The store does not know what a segment is; it asks for bytes by position.
 
+use std::borrow::Cow;
 use std::io;
 use std::ops::Range;
 
 use super::{MessageKey, StoreError};
+use crate::checksum::corrected;
 use crate::journal::Position;
 
 /// Where a payload lies in the journal.
@@ -56,6 +58,22 @@ impl Location {
     #[must_use]
     pub fn is_of(self, payload: &[u8]) -> bool {
         crc32c::crc32c(payload) == self.crc
+    }
+
+    /// The payload as it was written, from the bytes that were read here. One flipped bit is corrected. `None`: more is wrong.
+    #[must_use]
+    pub fn sound(self, read: &[u8]) -> Option<Cow<'_, [u8]>> {
+        let crc = crc32c::crc32c(read);
+        if crc == self.crc {
+            return Some(read.into());
+        }
+        let payload = corrected(read, self.crc, crc)?;
+        tracing::warn!(
+            segment = self.segment,
+            offset = self.offset,
+            "one bit of a message in the journal was wrong, and is corrected. Check the disk"
+        );
+        Some(payload.into())
     }
 
     pub(super) fn end(self) -> u64 {
@@ -117,16 +135,14 @@ impl<'a> SpanReader<'a> {
     }
 
     /// The same for one that must be as it was written.
-    pub(super) fn read_sound(&mut self, key: MessageKey, upcoming: &[Location]) -> Result<&[u8], StoreError> {
+    pub(super) fn read_sound(&mut self, key: MessageKey, upcoming: &[Location]) -> Result<Cow<'_, [u8]>, StoreError> {
         let wanted = upcoming.first().copied().unwrap_or(Location::GAP);
-        if !wanted.is_of(self.read(upcoming)?) {
-            // What is read wrong once may only have been damaged on its way here.
-            self.span = Location::GAP;
-            if !wanted.is_of(self.read(upcoming)?) {
-                return Err(StoreError::CorruptMessage(key));
-            }
+        if wanted.is_of(self.read(upcoming)?) {
+            return self.read(upcoming).map(Cow::Borrowed);
         }
-        self.read(upcoming)
+        // What is read wrong once may only have been damaged on its way here.
+        self.span = Location::GAP;
+        wanted.sound(self.read(upcoming)?).ok_or(StoreError::CorruptMessage(key))
     }
 
     fn holds(&self, wanted: Location) -> bool {

@@ -22,7 +22,7 @@ pub struct StoreReader {
 }
 
 /// What stands in for a journal where everything is in the store.
-pub(super) struct NoJournal;
+pub(crate) struct NoJournal;
 
 impl Payloads for NoJournal {
     fn read(&self, _: Location, _: &mut Vec<u8>) -> std::io::Result<()> {
@@ -56,9 +56,9 @@ impl StoreReader {
             return Ok(None);
         }
         let Some(entry) = block.get(key.number)? else { return Ok(None) };
-        match Location::from_bytes(entry).filter(|_| block.has_places()) {
-            Some(location) => SpanReader::new(&*self.journal).read_sound(key, &[location]).map(|payload| Some(payload.to_vec())),
-            None => Ok(Some(entry.to_vec())),
+        match Location::from_bytes(&entry).filter(|_| block.has_places()) {
+            Some(location) => SpanReader::new(&*self.journal).read_sound(key, &[location]).map(|payload| Some(payload.into_owned())),
+            None => Ok(Some(entry.into_owned())),
         }
     }
 
@@ -70,7 +70,7 @@ impl StoreReader {
         let txn = self.environment.read()?;
         match self.environment.block_from(&txn, key) {
             Ok(Some(block)) if block.has_places() => {
-                let location = block.get(key.number).ok().flatten().and_then(Location::from_bytes);
+                let location = block.get(key.number).ok().flatten().and_then(|place| Location::from_bytes(&place));
                 let mut bytes = Vec::new();
                 // What cannot be read leaves no rest.
                 let is_read = location.is_some_and(|location| self.journal.read(location, &mut bytes).is_ok());
@@ -190,7 +190,7 @@ fn scan_messages(
                 return Ok(Some(first.at(number)));
             }
             bytes += payload.len();
-            each(first.at(number), payload);
+            each(first.at(number), &payload);
         }
     }
     Ok(None)

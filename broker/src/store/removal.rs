@@ -145,13 +145,14 @@ fn rewritten(block: &Block<'_>, removed: &RemovedMap) -> Option<Vec<BlockBuilder
     let mut builder = BlockBuilder::new();
     for index in (0..block.count()).filter(|index| !removed.holds(*index)) {
         let key = block.first().at(block.first().number + u64::from(index));
-        let payload = block.get(key.number).ok()?.expect("what is not removed is there");
+        let Some(payload) = block.get(key.number).ok()? else { continue };
         if !builder.fits_as(block.has_places(), key, payload.len()) {
             blocks.push(std::mem::replace(&mut builder, BlockBuilder::new()));
         }
-        builder.push_as(block.has_places(), key, payload);
+        builder.push_as(block.has_places(), key, &payload);
     }
     blocks.push(builder);
+    blocks.retain(|block| !block.is_empty());
     Some(blocks)
 }
 
@@ -164,7 +165,9 @@ impl RemovedMap {
     fn of_gaps(block: &Block<'_>) -> Self {
         let bytes = usize::try_from(block.count().div_ceil(8)).expect("usize holds a u32");
         let mut map = Self(vec![0; bytes]);
-        for index in (0..block.count()).filter(|index| block.len_at(*index) == 0) {
+        // A flipped bit can make a message look like a gap.
+        let is_gap = |index: &u32| block.len_at(*index) == 0 && block.sound(*index).is_none_or(|payload| payload.is_empty());
+        for index in (0..block.count()).filter(is_gap) {
             map.set_index(index);
         }
         map

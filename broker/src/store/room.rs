@@ -21,7 +21,8 @@ pub struct Room {
     pub map_used: u64,
     /// What the map can grow to.
     pub map_bytes: u64,
-    /// What this user may still write on the disk, free pages of the store's file included.
+    /// What this user may still write on the disk. Free pages of the store do not count: the journal cannot use them, and neither can the
+    /// store while a snapshot is read. `free_pages.rs` gives them back to the disk.
     pub disk_free: u64,
     /// Size of the disk.
     pub disk_bytes: u64,
@@ -44,7 +45,6 @@ impl Room {
         }
         let bytes = |pages: usize| u64::try_from(pages).expect("a page count fits") * page_bytes;
         let map_used = bytes(used);
-        let file_bytes = bytes(info.last_page_number + 1);
         let disk = rustix::fs::statvfs(environment.dir()).map_err(|error| StoreError::Io {
             action: "ask for the free space of",
             path: environment.dir().to_owned(),
@@ -53,7 +53,7 @@ impl Room {
         Ok(Self {
             map_used,
             map_bytes: u64::try_from(info.map_size).expect("a map's size fits"),
-            disk_free: disk.f_bavail * disk.f_frsize + file_bytes.saturating_sub(map_used),
+            disk_free: disk.f_bavail * disk.f_frsize,
             disk_bytes: disk.f_blocks * disk.f_frsize,
         })
     }

@@ -1,31 +1,55 @@
 //! Reads a store without LMDB, as far as it can be read, for `qwer-q doctor`. One flipped bit is put right wherever a checksum tells which it was.
+//!
+//! `pages/` finds the entries, and this module knows what their values are. It does not know what a row means.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use super::block_salvage::{BlockEntry, Damaged, read_block};
-use super::environment::{APPLIED_KEY, FILE, FORMAT_KEY, JOURNAL_KEY, NEWEST_FORMAT, STORE_ID_KEY, applied_from, has_nothing};
-use super::pages::{Commit, Entry, read_all};
+use super::block::Block;
+use super::block_salvage::{self, BlockEntry, Damaged, read_block};
+use super::environment::{
+    APPLIED_KEY, FILE, FORMAT_KEY, JOURNAL_KEY, KEPT, MESSAGES, META, NEWEST_FORMAT, REMOVED, ROWS, STORE_ID_KEY, UNFINISHED, applied_from,
+    unseal,
+};
+use super::pages::{self, Commit, Entry, Judge, PageFile, Remains};
 use super::removal::is_removed;
 use super::{Applied, Location, MessageKey};
-use crate::checksum::{Flipped, flipped_bit};
+use crate::checksum::{Flipped, corrected, flipped_bit};
 use crate::files::DiskFiles;
 use crate::journal::{self, Position};
+
+/// Commits that a search gives at most.
+const FOUND_MAX: usize = 3;
 
 /// Something that is not as it was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreFlaw {
-    /// Where in LMDB's file, in bytes.
-    pub offset: u64,
+    /// LMDB's file, or the file of the journal in which a message stays.
+    pub file: String,
+    /// Where in that file, in bytes.
+    pub offset: Option<u64>,
     /// What is wrong.
     pub what: String,
-    /// The message that it is about.
-    pub message: Option<MessageKey>,
-    /// The row that it is about.
-    pub row: Option<Vec<u8>>,
+    /// What it is about.
+    pub about: About,
     /// Nothing is lost by it.
     pub mended: bool,
+}
+
+/// What a flaw is about.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum About {
+    /// This message.
+    Message(MessageKey),
+    /// The row that has this key, unless the key is damaged too.
+    Row(Vec<u8>),
+    /// Messages whose keys are not known.
+    Messages,
+    /// Rows whose keys are not known.
+    Rows,
+    /// What the store says of itself, and the order of its file.
+    Store,
 }
 
 /// What the store says of itself.
@@ -39,6 +63,8 @@ pub struct StoreHead {
     pub is_newer: bool,
     /// It has had a journal.
     pub has_journal: bool,
+    /// The segments of the journal that messages stay in.
+    pub kept: BTreeSet<u32>,
 }
 
 /// A piece of the store.
@@ -53,68 +79,130 @@ pub enum Piece<'a> {
 }
 
 /// A store that is read without LMDB.
-pub struct StoreSalvage<'a> {
-    dir: &'a Path,
-    commit: Commit,
+pub struct StoreSalvage {
+    dir: PathBuf,
+    /// `None`: it is missing or empty.
+    file: Option<PageFile>,
+    remains: Remains,
     head: StoreHead,
     /// Bitmaps of removed messages, by block.
     removed: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// First and last message of what no checkpoint has finished.
-    unfinished: Vec<(MessageKey, u64)>,
-    /// Messages stay in the journal beside it.
-    has_places: bool,
+    /// First message and last number of what no checkpoint has finished.
+    unfinished: BTreeMap<MessageKey, u64>,
     journal: Option<journal::Salvage<DiskFiles>>,
+    /// What is wrong outside of rows and messages.
+    flaws: Vec<StoreFlaw>,
 }
 
-impl<'a> StoreSalvage<'a> {
-    /// Reads what the store says of itself.
+impl StoreSalvage {
+    /// The commits that the heads of the file name, the one that LMDB would use first.
     ///
     /// # Errors
     /// When the system refuses to read the file.
-    pub fn open(dir: &'a Path, commit: Commit) -> io::Result<StoreSalvage<'a>> {
+    pub fn commits(dir: &Path) -> io::Result<Vec<Commit>> {
+        PageFile::open(&dir.join(FILE))?.map_or(Ok(Vec::new()), |file| file.commits())
+    }
+
+    /// Reads all of a damaged file for commits that no head names, and gives those that include most of the journal. A file whose pages
+    /// hold together is not searched.
+    ///
+    /// # Errors
+    /// When the system refuses to read the file.
+    pub fn search(dir: &Path) -> io::Result<Vec<Commit>> {
+        let path = dir.join(FILE);
+        let (Some(file), Some(_)) = (PageFile::open(&path)?, pages::check(&path)?) else { return Ok(Vec::new()) };
+        let mut found = Vec::new();
+        file.search(&mut |commit, meta| {
+            for entry in meta.iter().filter(|entry| entry.key == APPLIED_KEY) {
+                let sealed = file.value(entry)?;
+                let applied = unseal(&entry.key, &sealed).and_then(|value| value.try_into().ok()).map(applied_from);
+                found.extend(applied.map(|applied| (applied.index, commit)));
+            }
+            Ok(())
+        })?;
+        found.sort_by_key(|(index, _)| std::cmp::Reverse(*index));
+        Ok(found.into_iter().take(FOUND_MAX).map(|(_, commit)| commit).collect())
+    }
+
+    /// Finds the entries of a commit, and reads what the store says of itself.
+    ///
+    /// # Errors
+    /// When the system refuses to read the file.
+    pub fn open(dir: &Path, commit: Commit) -> io::Result<StoreSalvage> {
+        let file = PageFile::open(&dir.join(FILE))?;
+        let remains = file.as_ref().map(|file| Remains::of(file, commit, Judge { table: table_of })).transpose()?.unwrap_or_default();
         let mut salvage = StoreSalvage {
-            dir,
-            commit,
-            head: StoreHead::default(),
+            dir: dir.to_owned(),
+            file,
+            remains,
+            head: StoreHead { applied: (commit == Commit::NONE).then(Applied::default), ..StoreHead::default() },
             removed: BTreeMap::new(),
-            unfinished: Vec::new(),
-            has_places: false,
+            unfinished: BTreeMap::new(),
             journal: None,
+            flaws: Vec::new(),
         };
-        let few = |table: &[u8]| !matches!(table, b"messages" | b"rows");
-        read_all(&dir.join(FILE), commit, &few, &mut |entry| salvage.note(&entry))?;
+        for defect in &salvage.remains.defects {
+            let about = match defect.table {
+                Some(ROWS) => About::Rows,
+                Some(MESSAGES) => About::Messages,
+                _ => About::Store,
+            };
+            // What is removed is known from the rows as well, and what stays in the journal from the blocks.
+            let mended = !matches!(defect.table, Some(ROWS | MESSAGES | META));
+            salvage.flaws.push(salvage.flaw(defect.offset, &defect.what, about, mended));
+        }
+        for table in [META, REMOVED, UNFINISHED, KEPT] {
+            for entry in salvage.remains.entries(table).to_vec() {
+                salvage.note(table, &entry)?;
+            }
+        }
         let journal = dir.with_file_name("journal");
-        if let Some(id) = salvage.head.id.filter(|_| salvage.has_places && journal.exists()) {
+        if journal.exists() {
             // The lock of the store keeps brokers away from the journal, too.
-            salvage.journal = Some(journal::Salvage::open(DiskFiles::unlocked(&journal)?, id).map_err(io::Error::other)?);
+            let files = DiskFiles::unlocked(&journal)?;
+            if salvage.head.id.is_none() {
+                salvage.head.id = journal::store_of(&files).map_err(io::Error::other)?;
+            }
+            salvage.journal = salvage.head.id.map(|id| journal::Salvage::open(files, id)).transpose().map_err(io::Error::other)?;
         }
         Ok(salvage)
     }
 
-    fn note(&mut self, entry: &Entry<'_>) {
-        if entry.table == b"unfinished" {
-            let last = entry.value.try_into().map(u64::from_le_bytes);
-            self.unfinished.extend(MessageKey::from_bytes(entry.key).zip(last.ok()));
-            return;
+    /// Takes note of an entry that is neither a row nor a block.
+    fn note(&mut self, table: &str, entry: &Entry) -> io::Result<()> {
+        let value = self.value(entry)?;
+        if table == UNFINISHED {
+            self.unfinished.extend(MessageKey::from_bytes(&entry.key).zip(value.try_into().ok().map(u64::from_le_bytes)));
+            return Ok(());
         }
-        self.has_places |= entry.table == b"kept";
-        let Some(row) = unsealed(entry.key, entry.value) else { return };
-        match (entry.table, row.key.as_slice()) {
-            (b"removed", _) => drop(self.removed.insert(row.key, row.value)),
-            (b"meta", FORMAT_KEY) => {
-                self.head.is_newer = row.value.try_into().is_ok_and(|format| u32::from_le_bytes(format) > NEWEST_FORMAT)
-            }
-            (b"meta", STORE_ID_KEY) => self.head.id = row.value.try_into().ok().map(u128::from_be_bytes),
-            (b"meta", JOURNAL_KEY) => self.head.has_journal = true,
-            (b"meta", APPLIED_KEY) => self.head.applied = row.value.try_into().ok().map(applied_from),
+        let row = unsealed(&entry.key, &value);
+        if row.as_ref().is_none_or(|row| row.mended) {
+            let what = format!("a row of the table `{table}` fails its checksum");
+            self.flaws.push(self.flaw(entry.offset, &what, About::Store, table != META || row.is_some()));
+        }
+        let Some(row) = row else { return Ok(()) };
+        match (table, row.key.as_slice()) {
+            (REMOVED, _) => drop(self.removed.insert(row.key, row.value)),
+            (KEPT, key) => self.head.kept.extend(key.first_chunk().map(|segment| u32::from_be_bytes(*segment))),
+            (_, FORMAT_KEY) => self.head.is_newer = row.value.try_into().is_ok_and(|format| u32::from_le_bytes(format) > NEWEST_FORMAT),
+            (_, STORE_ID_KEY) => self.head.id = row.value.try_into().ok().map(u128::from_be_bytes),
+            (_, JOURNAL_KEY) => self.head.has_journal = true,
+            (_, APPLIED_KEY) => self.head.applied = row.value.try_into().ok().map(applied_from),
             _ => {}
         }
+        Ok(())
     }
 
     /// Whether LMDB's file is missing, or there is nothing in it.
     #[must_use]
     pub fn is_gone(&self) -> bool {
-        has_nothing(&self.dir.join(FILE))
+        self.file.is_none()
+    }
+
+    /// Whether the journal has every segment from the store's last checkpoint on.
+    #[must_use]
+    pub fn is_continued(&self) -> bool {
+        self.journal.as_ref().zip(self.head.applied).is_some_and(|(journal, applied)| journal.has_segments_after(applied))
     }
 
     /// What the store says of itself.
@@ -123,117 +211,115 @@ impl<'a> StoreSalvage<'a> {
         &self.head
     }
 
-    /// Gives `each` all rows and messages that are there, and returns what is wrong.
+    /// Gives `each` all rows and then all messages that are there, the messages in key order. Returns what is wrong.
     ///
     /// # Errors
     /// When the system refuses to read the file.
     pub fn read(&self, each: &mut dyn FnMut(Piece<'_>)) -> io::Result<Vec<StoreFlaw>> {
-        let mut flaws = Vec::new();
-        let defects = read_all(&self.dir.join(FILE), self.commit, &|_| true, &mut |entry| match entry.table {
-            b"rows" => row(&entry, each, &mut flaws),
-            b"messages" => self.block(&entry, each, &mut flaws),
-            b"meta" | b"removed" | b"kept" if unsealed(entry.key, entry.value).is_none_or(|row| row.mended) => flaws.push(StoreFlaw {
-                offset: entry.offset,
-                what: format!("a row of the table `{}` fails its checksum", String::from_utf8_lossy(entry.table)),
-                message: None,
-                row: None,
-                // What is removed is known from the rows as well, and what stays in the journal from the blocks.
-                mended: entry.table != b"meta" || unsealed(entry.key, entry.value).is_some(),
-            }),
-            _ => {}
-        })?;
-        let pages = defects.into_iter().map(|defect| StoreFlaw {
-            offset: defect.offset,
-            what: defect.what,
-            message: None,
-            row: None,
-            mended: defect.mended,
-        });
-        flaws.extend(pages);
+        let mut flaws = self.flaws.clone();
+        for entry in self.remains.entries(ROWS) {
+            match unsealed(&entry.key, &self.value(entry)?) {
+                Some(row) => {
+                    each(Piece::Row(&row.key, &row.value));
+                    flaws.extend(row.mended.then(|| self.flaw(entry.offset, "one bit of a row is wrong", About::Row(row.key), true)));
+                }
+                None => flaws.push(self.flaw(entry.offset, "a row fails its checksum", About::Row(entry.key.clone()), false)),
+            }
+        }
+        let mut last = None;
+        for entry in self.remains.entries(MESSAGES) {
+            let value = self.value(entry)?;
+            let Some(block) = MessageKey::from_bytes(&entry.key).and_then(|first| block_salvage::parse(first, &value)) else {
+                flaws.push(self.flaw(entry.offset, "a block of messages cannot be read", About::Messages, false));
+                continue;
+            };
+            let (first, flawed) = (block.first(), flaws.len());
+            let removed = self.removed.get(&first.to_bytes()[..]).map_or(&[][..], Vec::as_slice);
+            read_block(first, &value, &mut |found| {
+                let index = u32::try_from(found.key.number - first.number).unwrap_or(u32::MAX);
+                // Blocks of old pages may overlap.
+                if last < Some(found.key) && !is_removed(removed, index) && !self.is_unfinished(found.key) {
+                    last = Some(found.key);
+                    flaws.extend(self.message(entry, found, each));
+                }
+            });
+            if flaws.len() == flawed && (first.to_bytes()[..] != entry.key || !block.is_whole()) {
+                flaws.push(self.flaw(entry.offset, "the head of a block of messages is damaged", About::Store, true));
+            }
+        }
         Ok(flaws)
     }
 
-    fn block(&self, entry: &Entry<'_>, each: &mut dyn FnMut(Piece<'_>), flaws: &mut Vec<StoreFlaw>) {
-        let removed = self.removed.get(entry.key);
-        let Some(first) = MessageKey::from_bytes(entry.key) else { return };
-        let is_unfinished = |key: MessageKey| {
-            self.unfinished
-                .iter()
-                .any(|(start, last)| (start.queue, start.space) == (key.queue, key.space) && (start.number..=*last).contains(&key.number))
+    fn is_unfinished(&self, key: MessageKey) -> bool {
+        self.unfinished.range(..=key).next_back().is_some_and(|(first, last)| key <= first.at(*last))
+    }
+
+    /// Gives `each` a message of a block; returns what is wrong with it.
+    fn message(&self, entry: &Entry, found: BlockEntry<'_>, each: &mut dyn FnMut(Piece<'_>)) -> Option<StoreFlaw> {
+        let mended = found.damaged != Some(Damaged::More);
+        let what = if mended { ONE_BIT } else { FAILS };
+        let flaw = found.damaged.map(|_| self.flaw(entry.offset + found.at as u64, what, About::Message(found.key), mended));
+        match Location::from_bytes(found.payload) {
+            Some(location) if found.is_place && mended => return self.in_journal(found.key, location, each).or(flaw),
+            _ if found.is_place => each(Piece::Damaged(found.key, &[])),
+            _ if mended => each(Piece::Message(found.key, found.payload)),
+            _ => each(Piece::Damaged(found.key, found.payload)),
+        }
+        flaw
+    }
+
+    /// The same for a message that stays in the journal.
+    fn in_journal(&self, key: MessageKey, location: Location, each: &mut dyn FnMut(Piece<'_>)) -> Option<StoreFlaw> {
+        let Location { segment, offset, len, crc: stored } = location;
+        let about = About::Message(key);
+        let Some((journal, path)) = self.journal.as_ref().and_then(|journal| Some((journal, journal.path_of(segment)?))) else {
+            each(Piece::Damaged(key, &[]));
+            let (file, what) = (self.dir.with_file_name("journal").display().to_string(), format!("segment {segment} is missing"));
+            return Some(StoreFlaw { file, offset: None, what, about, mended: false });
         };
-        let is_read = read_block(first, entry.value, &mut |found: BlockEntry<'_>| {
-            let index = u32::try_from(found.key.number - first.number).unwrap_or(u32::MAX);
-            if removed.is_some_and(|bits| is_removed(bits, index)) || is_unfinished(found.key) {
-                return;
-            }
-            let offset = entry.offset + found.at as u64;
-            let mut flaw = |what: &str, mended| {
-                flaws.push(StoreFlaw { offset, what: what.to_owned(), message: Some(found.key), row: None, mended });
-            };
-            let in_journal;
-            let (payload, damaged, place) = match found.is_place {
-                false => (found.payload, found.damaged, String::new()),
-                true => {
-                    let location = Location::from_bytes(found.payload).filter(|_| found.damaged != Some(Damaged::More));
-                    in_journal = self.in_journal(location);
-                    let place = location.map_or_else(String::new, |Location { segment, offset, .. }| {
-                        format!(" in segment {segment} of the journal, at byte {offset}")
-                    });
-                    (&in_journal.0[..], in_journal.1, place)
-                }
-            };
-            match damaged {
-                None => each(Piece::Message(found.key, payload)),
-                Some(Damaged::OneBit) => {
-                    flaw(&format!("one bit of a message is wrong{place}"), true);
-                    each(Piece::Message(found.key, payload));
-                }
-                Some(Damaged::More) => {
-                    flaw(&format!("a message fails its checksum{place}"), false);
-                    each(Piece::Damaged(found.key, payload));
-                }
-            }
-        });
-        if !is_read {
-            let what = "a block of messages cannot be read".to_owned();
-            flaws.push(StoreFlaw { offset: entry.offset, what, message: Some(first), row: None, mended: false });
+        let flaw =
+            |what: &str, mended| StoreFlaw { file: path.to_owned(), offset: Some(offset.into()), what: what.to_owned(), about, mended };
+        let mut payload = vec![0; len as usize];
+        if journal.read_into(Position { segment, offset }, &mut payload).is_err() {
+            each(Piece::Damaged(key, &[]));
+            return Some(flaw("a message cannot be read, or the file ends before it", false));
         }
+        let computed = crc32c::crc32c(&payload);
+        if computed == stored {
+            each(Piece::Message(key, &payload));
+            return None;
+        }
+        let mended = corrected(&payload, stored, computed);
+        each(mended.as_ref().map_or(Piece::Damaged(key, &payload), |payload| Piece::Message(key, payload)));
+        Some(if mended.is_some() { flaw(ONE_BIT, true) } else { flaw(FAILS, false) })
+    }
+
+    fn value(&self, entry: &Entry) -> io::Result<Vec<u8>> {
+        self.file.as_ref().expect("a file that is gone has no entries").value(entry)
+    }
+
+    fn flaw(&self, offset: u64, what: &str, about: About, mended: bool) -> StoreFlaw {
+        StoreFlaw { file: self.dir.join(FILE).display().to_string(), offset: Some(offset), what: what.to_owned(), about, mended }
     }
 }
 
-impl StoreSalvage<'_> {
-    /// A message that stays in the journal, as far as it can be read there.
-    fn in_journal(&self, location: Option<Location>) -> (Vec<u8>, Option<Damaged>) {
-        let Some((location, journal)) = location.zip(self.journal.as_ref()) else { return (Vec::new(), Some(Damaged::More)) };
-        let mut payload = vec![0; location.len as usize];
-        let position = Position { segment: location.segment, offset: location.offset };
-        if journal.read_into(position, &mut payload).is_err() {
-            return (Vec::new(), Some(Damaged::More));
-        }
-        let crc = crc32c::crc32c(&payload);
-        if crc == location.crc {
-            return (payload, None);
-        }
-        match flipped_bit(location.crc, crc, payload.len()) {
-            Some(Flipped::Data { byte, mask }) => {
-                payload[byte] ^= mask;
-                (payload, Some(Damaged::OneBit))
-            }
-            Some(Flipped::Checksum) => (payload, Some(Damaged::OneBit)),
-            None => (payload, Some(Damaged::More)),
-        }
-    }
-}
+const ONE_BIT: &str = "one bit of a message is wrong";
+const FAILS: &str = "a message fails its checksum";
 
-fn row(entry: &Entry<'_>, each: &mut dyn FnMut(Piece<'_>), flaws: &mut Vec<StoreFlaw>) {
-    let found = unsealed(entry.key, entry.value);
-    if found.as_ref().is_none_or(|row| row.mended) {
-        let what = if found.is_some() { "one bit of a row is wrong" } else { "a row fails its checksum" };
-        let (row, mended) = (Some(entry.key.to_vec()), found.is_some());
-        flaws.push(StoreFlaw { offset: entry.offset, what: what.to_owned(), message: None, row, mended });
+/// The table that an entry is a sound one of. Without the value the key decides. The core's rows begin with a letter, and all other keys
+/// with the highest byte of a small number.
+fn table_of(key: &[u8], value: Option<&[u8]>) -> Option<&'static str> {
+    let is_sealed = value.is_none_or(|value| unseal(key, value).is_some());
+    if key.first()?.is_ascii_alphabetic() {
+        let is_meta = [FORMAT_KEY, STORE_ID_KEY, APPLIED_KEY, JOURNAL_KEY].contains(&key);
+        return is_sealed.then_some(if is_meta { META } else { ROWS });
     }
-    if let Some(row) = found {
-        each(Piece::Row(&row.key, &row.value));
+    match (MessageKey::from_bytes(key), value) {
+        (None, value) => (value.is_some() && is_sealed).then_some(KEPT),
+        (Some(_), None) => Some(MESSAGES),
+        (Some(_), Some(_)) if is_sealed => Some(REMOVED),
+        (Some(_), Some(value)) if value.len() == 8 => Some(UNFINISHED),
+        (Some(first), Some(value)) => Block::parse(first, value).is_ok_and(|block| block.is_whole()).then_some(MESSAGES),
     }
 }
 

@@ -6,19 +6,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use heed::{RoTxn, WithoutTls};
-
 use super::block_salvage::{Damaged, read_block};
 use super::environment::{Environment, unseal};
 use super::payloads::SpanReader;
 use super::reader::{NoJournal, scan_rows};
+use super::readers::Reading;
 use super::removal::is_removed;
 use super::{Applied, Location, MessageKey, Payloads, Piece, StoreError};
-use crate::checksum::{Flipped, flipped_bit};
 
 /// Everything in the store as of one moment. While it lives the store's file cannot reuse space.
 pub struct Snapshot {
-    txn: RoTxn<'static, WithoutTls>,
+    txn: Reading<'static>,
     environment: Arc<Environment>,
     /// Has the messages that stay there.
     journal: Box<dyn Payloads + Send + Sync>,
@@ -26,7 +24,7 @@ pub struct Snapshot {
 
 impl Snapshot {
     pub(super) fn new(environment: Arc<Environment>) -> Result<Self, StoreError> {
-        let txn = environment.env.clone().static_read_txn();
+        let txn = environment.readers.begin(|| environment.env.clone().static_read_txn());
         let txn = txn.map_err(|error| environment.fail(error))?;
         Ok(Self { txn, environment, journal: Box::new(NoJournal) })
     }
@@ -140,17 +138,8 @@ fn read_kept<E: From<StoreError>>(
         return each(Piece::Damaged(key, &[]));
     }
     let payload = journal.read(upcoming)?;
-    let crc = crc32c::crc32c(payload);
-    if crc == place.crc {
-        return each(Piece::Message(key, payload));
-    }
-    match flipped_bit(place.crc, crc, payload.len()) {
-        Some(Flipped::Data { byte, mask }) => {
-            let mut payload = payload.to_vec();
-            payload[byte] ^= mask;
-            each(Piece::Message(key, &payload))
-        }
-        Some(Flipped::Checksum) => each(Piece::Message(key, payload)),
+    match place.sound(payload) {
+        Some(payload) => each(Piece::Message(key, &payload)),
         None => each(Piece::Damaged(key, payload)),
     }
 }

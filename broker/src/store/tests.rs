@@ -341,7 +341,7 @@ fn a_flipped_byte_is_detected_and_named() {
         let found: Vec<_> = bytes.windows(text.len()).enumerate().filter(|(_, w)| *w == text.as_bytes()).collect();
         assert!(!found.is_empty());
         for at in found.into_iter().map(|(at, _)| at).collect::<Vec<_>>() {
-            bytes[at + 3] ^= 0x10;
+            bytes[at + 3] ^= 0x11;
         }
         std::fs::write(path, bytes).unwrap();
     };
@@ -367,7 +367,9 @@ fn what_was_damaged_before_a_checkpoint_is_damaged_after_it() {
     let mut segment = Segment::default();
     let store = open(dir.path());
     let messages = vec![run(&mut segment, live(7, 0), &[300; 20])];
-    segment.0[300 * 5 + 100] ^= 4;
+    // Two bits are damage, and one bit is corrected.
+    segment.0[300 * 5 + 100] ^= 6;
+    segment.0[300 * 19 + 100] ^= 4;
     store.checkpoint(Checkpoint { messages, ..Checkpoint::default() }, &segment).unwrap();
     let reader = store.reader();
     for number in 0..20 {

@@ -3,12 +3,14 @@
 //! The feature `portable` takes the substitutes on Linux too, so that the tests can run with them.
 
 mod file_cache;
+mod holes;
 mod remote;
 mod steady_clock;
 mod unsent;
 mod write_through;
 
 pub(crate) use file_cache::forget_cache;
+pub(crate) use holes::punch_hole;
 pub(crate) use remote::remote_file_system;
 pub(crate) use steady_clock::STEADY;
 pub use unsent::keep_little_unsent;

@@ -42,6 +42,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "durability::any_damage::",
             "http::bounds::no_field_of_8_mb",
             "durability::backup_load::each_backup_of_a_cluster",
+            "durability::compaction::the_room_of_a_purged",
         ],
     ),
     (

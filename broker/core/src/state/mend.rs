@@ -5,61 +5,143 @@
 use std::sync::Arc;
 
 use super::State;
+use crate::delayed::{DelayedKey, DelayedMessage};
 use crate::ids::{Millis, QueueId, Seq};
-use crate::messages::{CHUNK, Facts};
-use crate::options::QueueOptions;
+use crate::messages::Facts;
+use crate::options::{Mode, QueueOptions};
 use crate::queue::Queue;
-use crate::row::{self, RowChange};
-
-/// The key of the row that says what is known of a message.
-#[must_use]
-pub fn facts_key(queue: QueueId, seq: Seq) -> Vec<u8> {
-    row::keyed(queue, 3, &(seq / CHUNK).to_be_bytes())
-}
-
-/// Such a row, made anew of what its messages say themselves; they come in order.
-#[must_use]
-pub fn facts_row(id: QueueId, messages: &[(Seq, Facts)]) -> Option<RowChange> {
-    let (first, _) = messages.first()?;
-    let mut queue = Queue::new(id, "".into(), QueueOptions::default(), 0);
-    messages.iter().for_each(|(seq, facts)| queue.messages.push(*seq, *facts));
-    Some(row::chunk(&queue, first / CHUNK))
-}
 
 impl State {
-    /// Makes a queue whose own row is lost, before its other rows are loaded.
-    pub fn adopt_queue(&mut self, now: Millis, id: QueueId, name: &str) {
-        let name: Arc<str> = name.into();
+    /// Makes a queue named `recovered-N` for one whose own row is lost, unless the queue is there. Load the other queues' own rows first.
+    pub fn adopt_queue(&mut self, now: Millis, id: QueueId) {
+        if self.queues.contains_key(&id) {
+            return;
+        }
+        let name = self.free_name(id);
         self.names.insert(Arc::clone(&name), id);
-        self.queues.insert(id, Queue::new(id, name, QueueOptions::default(), now));
+        // Its limits are not known, and it may hold more than the usual ones allow.
+        let options = QueueOptions { max_messages: 0, max_bytes: 0, ..QueueOptions::default() };
+        self.queues.insert(id, Queue::new(id, name, options, now));
+        self.next_queue = self.next_queue.max(id.0.saturating_add(1));
+        self.dirty.queues.insert(id);
     }
 
-    /// Raises a queue's next sequence above a message that is stored.
-    pub fn raise_next_seq(&mut self, id: QueueId, stored: Seq) {
-        if let Some(queue) = self.queues.get_mut(&id) {
-            queue.next_seq = queue.next_seq.max(stored + 1);
+    fn free_name(&self, id: QueueId) -> Arc<str> {
+        let mut name = format!("recovered-{}", id.0);
+        while self.names.contains_key(name.as_str()) {
+            name.push_str("-again");
+        }
+        name.into()
+    }
+
+    /// Takes in stored messages that no row names, except those that all groups of a queue have settled. Call [`State::mend`] afterwards.
+    pub fn adopt_messages(&mut self, id: QueueId, mut found: Vec<(Seq, Facts)>) {
+        let Some(queue) = self.queues.get_mut(&id) else { return };
+        if queue.options.mode == Mode::Queue && !queue.groups.is_empty() {
+            found.retain(|(seq, _)| !queue.groups.values().all(|group| group.is_settled(*seq)));
+        }
+        let known = std::mem::take(&mut queue.messages);
+        queue.next_seq = queue.next_seq.max(known.end());
+        let seqs = std::iter::successors(known.next_at(0), |seq| known.next_at(seq + 1));
+        found.extend(seqs.filter_map(|seq| Some((seq, known.get(seq)?))));
+        found.sort_by_key(|(seq, _)| *seq);
+        found.dedup_by_key(|(seq, _)| *seq);
+        for (seq, facts) in found {
+            queue.messages.push(seq, facts);
+            self.dirty.added(id, seq..seq + 1);
+        }
+    }
+
+    /// Takes in a stored delayed message that no row names. Its time was in that row, so it is due at once.
+    pub fn adopt_delayed(&mut self, id: QueueId, number: u64, facts: Facts) {
+        let Some(queue) = self.queues.get_mut(&id) else { return };
+        let key = DelayedKey { due: facts.at.max(1), number };
+        queue.delayed.insert(key, DelayedMessage { size: facts.size, properties: facts.properties });
+        self.dirty.delayed.insert((id, key));
+    }
+
+    /// Makes the rows that were loaded agree, in place of [`State::loaded`].
+    pub fn mend(&mut self) {
+        let mut ids: Vec<QueueId> = self.queues.keys().copied().collect();
+        ids.sort_unstable();
+        for id in ids {
+            // Rows of different commits may give two queues one name.
+            if self.names.get(&self.queues[&id].name) != Some(&id) {
+                let name = self.free_name(id);
+                self.names.insert(Arc::clone(&name), id);
+                self.queues.get_mut(&id).expect("it was just listed").name = name;
+            }
+            let queue = self.queues.get_mut(&id).expect("it was just listed");
+            queue.mend();
+            self.next_queue = self.next_queue.max(id.0.saturating_add(1));
+            self.next_group = queue.groups.keys().map(|group| group.0.saturating_add(1)).fold(self.next_group, u32::max);
             self.dirty.queues.insert(id);
+            self.dirty.groups.extend(queue.groups.keys().map(|group| (id, *group)));
+        }
+        self.loaded();
+    }
+}
+
+impl Queue {
+    fn mend(&mut self) {
+        self.group_names.clear();
+        for group in self.groups.values_mut() {
+            while self.group_names.contains_key(&group.name) {
+                group.name.push_str("-again");
+            }
+            self.group_names.insert(group.name.clone(), group.id);
+        }
+        let settled = self.groups.values().map(|group| group.settled_end());
+        self.next_seq = settled.fold(self.next_seq.max(self.messages.end()), Seq::max);
+        self.next_delayed = self.delayed.iter().map(|(key, _)| key.number + 1).fold(self.next_delayed, u64::max);
+        // Whatever a group has not settled must be stored.
+        for group in self.groups.values_mut() {
+            self.messages.gaps(group.floor, self.next_seq).into_iter().for_each(|gap| group.settled.insert(gap));
+            group.raise_floor(group.next_unsettled(group.floor));
+            group.attempts.retain(|seq, _| self.messages.get(*seq).is_some());
+        }
+        if self.schemas.active == 0 {
+            self.schemas.active = self.schemas.versions.last().map_or(0, |record| record.version);
         }
     }
+}
 
-    /// Makes the rows that were loaded agree, before [`State::loaded`].
-    pub fn mend(&mut self, now: Millis) {
-        if self.clock == 0 {
-            self.clock = now;
-        }
-        if self.epoch == 0 {
-            // Higher than any that was counted: leases of former epochs must stay stale.
-            self.epoch = now;
-        }
-        for id in self.names.values() {
-            let queue = self.queues.get_mut(id).expect("a name is a queue's");
-            let floors = queue.groups.values().map(|group| group.floor);
-            queue.next_seq = floors.chain([queue.next_seq, queue.messages.next_at(0).map_or(0, |first| first + 1)]).max().unwrap_or(0);
-            let delayed = queue.delayed.iter().map(|(key, _)| key.number + 1).max().unwrap_or(0);
-            queue.next_delayed = queue.next_delayed.max(delayed);
-            self.next_queue = self.next_queue.max(queue.id.0 + 1);
-            self.next_group = queue.groups.keys().map(|group| group.0 + 1).fold(self.next_group, u32::max);
-            self.dirty.queues.insert(queue.id);
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::entry::{Item, Publish};
+    use crate::{Body, Entry, Properties, RowChange};
+
+    const ORDERS: QueueId = QueueId(0);
+
+    fn publish(state: &mut State, count: usize) {
+        let item = Item { size: 1, properties: Properties { key: 0, expires_at: 0 }, due: 0, stored: 0..1, dedup: None };
+        state.apply(Entry { now: 5, body: Body::Publish(Publish { queue: ORDERS, items: vec![item; count] }) });
+    }
+
+    #[test]
+    fn whichever_row_is_lost_a_group_gets_all_that_is_left_and_all_that_comes_later() {
+        let mut whole = State::default();
+        whole.apply(Entry { now: 5, body: whole.create_queue("orders", QueueOptions::default()) });
+        whole.apply(Entry { now: 5, body: whole.create_group(ORDERS, "billing", 0) });
+        publish(&mut whole, 2_500);
+        let put = |row| if let RowChange::Put { key, value } = row { Some((key, value)) } else { None };
+        let mut rows: Vec<_> = whole.take_changes().rows.into_iter().filter_map(put).collect();
+        rows.sort();
+        for (lost, _) in &rows {
+            let mut state = State::default();
+            for (key, value) in rows.iter().filter(|(key, _)| key != lost) {
+                if key.len() > 6 {
+                    state.adopt_queue(5, ORDERS);
+                }
+                state.load(key, value).unwrap();
+            }
+            state.mend();
+            publish(&mut state, 5);
+            let queue = state.queue(ORDERS).unwrap();
+            assert_eq!(queue.next_seq(), 2_505, "without {lost:?}");
+            assert!(queue.groups().values().all(|group| queue.lag(group) == queue.messages().count()), "without {lost:?}");
+            assert!(matches!(state.create_queue("next", QueueOptions::default()), Body::QueueCreated { queue: QueueId(1), .. }));
         }
     }
 }

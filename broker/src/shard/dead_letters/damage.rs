@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::{ItemHead, Origin};
 use qwerq_core::stored::{Content, Fields};
-use qwerq_core::{Body, MessageId, Millis, Properties, QueueId, Seq, Space, State};
+use qwerq_core::{Body, DelayedKey, MessageId, Millis, Properties, QueueId, Seq, Space, State};
 
 use crate::limits::DEAD_LETTER_OVERHEAD_BYTES;
 
@@ -63,7 +63,9 @@ impl Shard {
 
     fn dead_letter_one(&mut self, id: QueueId, space: Space, number: u64, damage: &Damage) {
         let now = self.clock.now();
-        let steps = dead_letter_steps(&self.state, self.clock.wall(), (id, space), number, damage);
+        let delayed = || self.state.queue(id)?.delayed().iter().find(|(key, _)| key.number == number).map(|(key, _)| Lost::Delayed(key));
+        let Some(lost) = (if space == Space::Live { Some(Lost::Live(number)) } else { delayed() }) else { return };
+        let steps = dead_letter_steps(&self.state, self.clock.wall(), id, lost, damage);
         let Some(queue) = self.state.queue(id).filter(|_| !steps.is_empty()) else { return };
         tracing::error!(
             queue = %queue.name,
@@ -81,6 +83,13 @@ impl Shard {
     }
 }
 
+/// Where a damaged message stands in its queue.
+#[derive(Clone, Copy)]
+pub(crate) enum Lost {
+    Live(Seq),
+    Delayed(DelayedKey),
+}
+
 /// An entry of those that take a damaged message away.
 pub(crate) enum Step {
     /// A message moves, and this arrives.
@@ -91,14 +100,13 @@ pub(crate) enum Step {
 
 /// The entries that replace a damaged message; none if it no longer exists. `wall` is the time of the wall clock. The entries must be the
 /// first ones of one batch.
-pub(crate) fn dead_letter_steps(state: &State, wall: Millis, (id, space): (QueueId, Space), number: u64, damage: &Damage) -> Vec<Step> {
+pub(crate) fn dead_letter_steps(state: &State, wall: Millis, id: QueueId, lost: Lost, damage: &Damage) -> Vec<Step> {
     let Some(queue) = state.queue(id) else { return Vec::new() };
     let mut steps = Vec::new();
-    let seq = match space {
-        Space::Live if queue.messages().get(number).is_some() => number,
-        Space::Live => return steps,
-        Space::Delayed => {
-            let Some((key, _)) = queue.delayed().iter().find(|(key, _)| key.number == number) else { return steps };
+    let seq = match lost {
+        Lost::Live(seq) if queue.messages().get(seq).is_some() => seq,
+        Lost::Live(_) => return steps,
+        Lost::Delayed(key) => {
             // It has no position yet, so it gets one, and leaves it in the same batch.
             steps.push(Step::Move(Origin::Due { queue: id, keys: vec![key] }, substitute(&queue.name, None, damage, wall)));
             queue.next_seq()

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use qwerq_core::{Body, Entry};
 
+use super::CLUSTER_KINDS;
 use crate::cluster::turn::Turn;
 use crate::journal::{Ending, Unread};
 
@@ -28,9 +29,6 @@ pub(super) fn report(ending: &Ending) {
         );
     }
 }
-
-/// Kinds of records from here on are a cluster's.
-const CLUSTER_KINDS: u8 = 64;
 
 /// No stored message is shorter, in bytes: it has an id and a time.
 const MESSAGE_BYTES_MIN: usize = 25;

@@ -15,11 +15,11 @@ use crate::cluster::runtime;
 use crate::cluster::{self, Cluster, HardState, Link, Mark, MemberError, Node, Opened};
 use crate::config::{Config, Durability};
 use crate::files::DiskFiles;
-use crate::journal::{self, Journal, JournalError};
+use crate::journal::{self, Journal, JournalError, Record, ReplayError};
 use crate::limits::GENERATION_BYTES;
 use crate::metrics::Metrics;
 use crate::policies::Policies;
-use crate::store::{self, Applied, Checkpoint, Checkpointer, Location, Store, StoreError, StoreOptions};
+use crate::store::{self, Applied, Checkpointer, Location, Store, StoreError, StoreOptions};
 use crate::system::remote_file_system;
 use crate::token::Tokens;
 use crate::traces::Tracer;
@@ -44,10 +44,14 @@ use super::publish::new_queues::NewQueues;
 use super::replication::InCluster;
 use super::replication::waiting::Waiting;
 use super::storage::backup::Backups;
-use super::storage::checkpoint::{Checkpoints, JournalPayloads, Syncs, generation_bytes_max, messages_of};
+use super::storage::checkpoint::{Checkpoints, JournalPayloads, Syncs, checkpoint_of, generation_bytes_max};
 use super::storage::free_space::FreeSpace;
 use super::storage::payloads::{Locations, Payloads};
+use super::storage::token_mark::TokenMark;
 use super::{Ended, Shard, apply_entry};
+
+/// Kinds of records from here on are a cluster's.
+pub(crate) const CLUSTER_KINDS: u8 = 64;
 
 /// Why a shard does not start.
 #[derive(Debug, thiserror::Error)]
@@ -229,6 +233,7 @@ impl Shard {
         let coming = checkpoints.coming();
         Ok(Shard {
             clock: Clock::after(&state),
+            token_mark: TokenMark::at_start(&parts.config.data_dir, &state),
             // There is one shard.
             ids: MessageIds::of_shard(0),
             dispatch: Dispatch::new(&State::default(), 0),
@@ -267,17 +272,24 @@ impl Shard {
 }
 
 /// A broker makes its store before its journal. A store that is gone must not be replaced by an empty one.
-fn refuse_lone_journal(data_dir: &Path) -> Result<(), StoreError> {
+pub(crate) fn refuse_lone_journal(data_dir: &Path) -> Result<(), StoreError> {
     let path = data_dir.join("store").join(store::FILE);
     if journal::has_segments(&data_dir.join("journal")) && store::has_nothing(&path) { Err(StoreError::Gone { path }) } else { Ok(()) }
 }
 
 /// The state as of the last checkpoint.
-pub(super) fn load(store: &Store) -> Result<State, StoreError> {
+pub(crate) fn load(store: &Store) -> Result<State, StoreError> {
     let mut state = State::default();
     store.load(|key, value| if cluster::is_own(key) { Ok(()) } else { state.load(key, value) })?;
     state.loaded();
     Ok(state)
+}
+
+/// Applies a record of a lone broker's journal.
+pub(crate) fn replay(state: &mut State, locations: &mut Locations, record: &Record<'_>) -> Result<(), ReplayError> {
+    let entry = Entry::decode(record.kind, record.payload)?;
+    apply_entry(state, locations, entry.now, entry.body, |range| Location::within(record.position, record.payload, range));
+    Ok(())
 }
 
 /// Opens store and journal. What a cluster's journal holds above the checkpoint is left to Raft.
@@ -292,7 +304,7 @@ fn open(parts: &Parts, opening: As<'_>) -> Result<Found, StartError> {
     }
     refuse_lone_journal(&config.data_dir)?;
     let store_options = StoreOptions { sync_delay: config.sync_delay, ..StoreOptions::default() };
-    let store = Arc::new(Store::open(&config.data_dir.join("store"), store_options)?);
+    let store = Store::open(&config.data_dir.join("store"), store_options)?;
     let member = match opening {
         As::Alone if Mark::of(&store)?.is_some() => return Err(MemberError::Member.into()),
         As::Founder if Mark::of(&store)?.is_some_and(|mark| !mark.is_first()) => return Err(MemberError::NoVotes.into()),
@@ -323,16 +335,33 @@ fn open(parts: &Parts, opening: As<'_>) -> Result<Found, StartError> {
             return Ok(());
         }
         bytes += record.payload.len();
-        let entry = Entry::decode(record.kind, record.payload)?;
-        let locate = |range: &_| Location::within(record.position, record.payload, range);
-        apply_entry(&mut state, &mut locations, entry.now, entry.body, locate);
-        Ok(())
+        replay(&mut state, &mut locations, &record)
     })?;
     if !store.has_journal()? {
         store.note_journal()?;
     }
     last_run::report(journal.found());
+    let store = Arc::new(compact_if_mostly_empty(&config.data_dir, store, store_options, &journal)?);
     Ok(Found { store, state, journal, locations, bytes, last })
+}
+
+/// Gives the room of a mostly empty store back to the disk. Without room for a copy, the store stays as it is.
+fn compact_if_mostly_empty(
+    data_dir: &Path,
+    store: Store,
+    options: StoreOptions,
+    journal: &Journal<DiskFiles>,
+) -> Result<Store, StoreError> {
+    if !store.is_mostly_empty()? {
+        return Ok(store);
+    }
+    match store.compact(data_dir, JournalPayloads(journal.reader()), true, &mut |_| {}) {
+        Ok(()) => tracing::info!("the store was mostly empty, and is compacted"),
+        Err(error) => tracing::warn!(%error, "the store is mostly empty, but this start does not compact it"),
+    }
+    drop(store);
+    store::Replacement::settle(data_dir)?;
+    Store::open(&data_dir.join("store"), options)
 }
 
 /// Turns a single broker's data, or an empty directory, into the first node of a cluster. A checkpoint stores its state together with the
@@ -342,17 +371,8 @@ fn begin_cluster(parts: &Parts, node: &Node) -> Result<HardState, StartError> {
     let last = journal.last();
     // The entry before the first of the cluster's log has an index of its own.
     let applied = if last.index == 0 { Applied { index: 1, ..last } } else { last };
-    let mut changes = state.take_changes();
-    changes.rows.push(node.first_mark(applied).row());
-    let removed = messages_of(changes.removed);
-    let checkpoint = Checkpoint {
-        rows: changes.rows,
-        messages: locations.freeze(),
-        removed,
-        dropped_queues: changes.dropped.into_iter().map(|queue| queue.0).collect(),
-        applied,
-        open_segment: None,
-    };
+    let mut checkpoint = checkpoint_of(&mut state, &mut locations, applied);
+    checkpoint.rows.push(node.first_mark(applied).row());
     // The other nodes get whole stores.
     store.copy_kept(&JournalPayloads(journal.reader()))?;
     store.checkpoint(checkpoint, &JournalPayloads(journal.reader()))?;

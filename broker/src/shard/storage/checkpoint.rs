@@ -4,20 +4,19 @@
 //! One checkpoint runs at a time. If the next generation fills before it ends, publishes wait, but acks do not. Connections that publish
 //! little are held much later than those that filled the generation.
 
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use qwerq_core::{QueueId, Space};
+use qwerq_core::{QueueId, State};
 
 use crate::cluster::runtime;
 use crate::config::Durability;
 use crate::files::{DiskFiles, Files};
-use crate::journal::{self, Journal, Synced, Syncer};
+use crate::journal::{self, Applied, Journal, Synced, Syncer};
 use crate::limits::{GENERATION_BYTES, GENERATION_BYTES_MAX, GENERATION_MESSAGES, LITTLE_BYTES_MAX};
 use crate::session::Place;
 use crate::store::{self, Checkpoint, Checkpointed, Checkpointer, RemovedRun, Room};
 
-use super::payloads::store_space;
+use super::payloads::{Locations, store_space};
 use crate::shard::command::Command;
 use crate::shard::{Fault, Shard};
 
@@ -185,8 +184,7 @@ impl Shard {
     }
 
     pub(in crate::shard) fn check_space_if_due(&mut self) -> Result<(), Fault> {
-        if self.space.until_look().is_zero() {
-            self.space.looked = runtime::now();
+        if self.space.begins_look(self.checkpoints.coming()) {
             let room = self.store.room()?;
             let low = room.is_low(self.checkpoints.coming()) || self.checkpoints.checkpointer.waits_for_room();
             // In a cluster others must have room, too.
@@ -204,23 +202,14 @@ impl Shard {
     }
 
     fn begin_checkpoint(&mut self) -> Result<(), Fault> {
-        let mut changes = self.state.take_changes();
         let applied = match &self.in_cluster {
-            Some(in_cluster) => {
-                changes.rows.push(in_cluster.link.row());
-                self.payloads.applied(in_cluster.link.applied())?
-            }
+            Some(in_cluster) => self.payloads.applied(in_cluster.link.applied())?,
             None => self.log.journal().expect("a broker that runs alone has its journal").last(),
         };
-        let checkpoint = Checkpoint {
-            rows: changes.rows,
-            messages: self.payloads.locations.freeze(),
-            removed: messages_of(changes.removed),
-            dropped_queues: changes.dropped.into_iter().map(|queue| queue.0).collect(),
-            applied,
-            // A cluster's nodes send each other whole stores.
-            open_segment: self.log.journal().map(|journal| journal.segment()),
-        };
+        let mut checkpoint = checkpoint_of(&mut self.state, &mut self.payloads.locations, applied);
+        checkpoint.rows.extend(self.in_cluster.as_ref().map(|in_cluster| in_cluster.link.row()));
+        // A cluster's nodes send each other whole stores.
+        checkpoint.open_segment = self.log.journal().map(|journal| journal.segment());
         self.checkpoints.writing = std::mem::take(&mut self.checkpoints.bytes);
         self.checkpoints.messages = 0;
         self.checkpoints.running = true;
@@ -300,13 +289,22 @@ impl Shard {
     }
 }
 
-/// Removed messages, as the store names them.
-pub(crate) fn messages_of(removed: Vec<(QueueId, Space, Range<u64>)>) -> Vec<RemovedRun> {
-    removed.into_iter().map(|(queue, space, numbers)| RemovedRun { queue: queue.0, space: store_space(space), numbers }).collect()
+/// What has changed since the last checkpoint, up to the record `applied`. It copies all messages into the store.
+pub(crate) fn checkpoint_of(state: &mut State, locations: &mut Locations, applied: Applied) -> Checkpoint {
+    let changes = state.take_changes();
+    let run = |(queue, space, numbers): (QueueId, _, _)| RemovedRun { queue: queue.0, space: store_space(space), numbers };
+    Checkpoint {
+        rows: changes.rows,
+        messages: locations.freeze(),
+        removed: changes.removed.into_iter().map(run).collect(),
+        dropped_queues: changes.dropped.into_iter().map(|queue| queue.0).collect(),
+        applied,
+        open_segment: None,
+    }
 }
 
 /// The journal as the store reads payloads from it.
-pub(in crate::shard) struct JournalPayloads(pub(in crate::shard) journal::Reader<<DiskFiles as Files>::File>);
+pub(crate) struct JournalPayloads(pub(crate) journal::Reader<<DiskFiles as Files>::File>);
 
 impl store::Payloads for JournalPayloads {
     fn read(&self, location: store::Location, out: &mut Vec<u8>) -> std::io::Result<()> {

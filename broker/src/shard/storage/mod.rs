@@ -10,3 +10,4 @@ pub(super) mod free_space;
 pub(super) mod payloads;
 mod prefetch;
 mod tail;
+pub(super) mod token_mark;

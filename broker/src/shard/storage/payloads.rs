@@ -1,6 +1,6 @@
 //! Finds payloads: in the tail cache, in the journal, or in the store. Memory holds their positions only until the next checkpoint. Bytes
-//! from the disk are checked against their checksum. A damaged message is noted, and the caller goes on without it;
-//! `dead_letters/damage.rs` then makes it a dead letter.
+//! from the disk are checked against their checksum, and one flipped bit is corrected. A message with worse damage is noted, and the caller
+//! goes on without it; `dead_letters/damage.rs` then makes it a dead letter.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -237,8 +237,10 @@ impl Payloads {
         let read = || self.journal.read(position, location.len as usize);
         // The first read may have been damaged in transfer, so it is repeated once.
         let damage = match read().and_then(|bytes| if location.is_of(&bytes) { Ok(bytes) } else { read() }) {
-            Ok(bytes) if location.is_of(&bytes) => return Ok(Some(each(&bytes))),
-            Ok(bytes) => Damage { what: "it fails its checksum in the journal".to_owned(), rest: bytes },
+            Ok(bytes) => match location.sound(&bytes) {
+                Some(stored) => return Ok(Some(each(&stored))),
+                None => Damage { what: "it fails its checksum in the journal".to_owned(), rest: bytes },
+            },
             Err(error @ JournalError::Misplaced { .. }) => Damage { what: error.to_string(), rest: Vec::new() },
             // A read error is no damage: the disk may work again after a restart.
             Err(error) => return Err(error.into()),

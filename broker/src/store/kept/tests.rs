@@ -40,7 +40,7 @@ impl Journal {
     }
 
     fn flip(&self, location: Location) {
-        self.0.lock().unwrap().get_mut(&location.segment).unwrap()[location.offset as usize] ^= 1;
+        self.0.lock().unwrap().get_mut(&location.segment).unwrap()[location.offset as usize] ^= 3;
     }
 }
 

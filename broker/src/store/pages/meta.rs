@@ -1,62 +1,97 @@
 //! The two heads of LMDB's file: where its trees begin as of the last two commits. Commit N writes head N % 2.
+//!
+//! A head has no checksum. So a damaged one is still read, and whoever follows it finds out what it is worth.
 
-use std::fs::File;
 use std::io;
 
+use super::Defect;
+use super::file::PageFile;
 use super::layout::{u16_at, u32_at, u64_at};
 use super::page::HEAD;
-use super::read_at;
+
+/// Pages 0 and 1 are heads.
+pub(super) const METAS: u64 = 2;
+/// Where an empty tree begins.
+pub(super) const NOWHERE: u64 = u64::MAX;
+/// Bytes of the description of a tree.
+pub(super) const TREE_BYTES: usize = 48;
+/// Where a head has the size of a page. The description of the tree of free pages begins with it.
+pub(super) const PAGE_BYTES_AT: usize = HEAD + 24;
 
 const IS_META: u16 = 0x08;
 const MAGIC: u32 = 0xbeef_c0de;
 const DATA_VERSION: u32 = 1;
-/// Bytes of a head's page that carry meaning.
-const USED: usize = HEAD + 136;
+/// The flags that change how LMDB reads a tree, and the one that says that its keys are numbers.
+const TREE_KINDS: u16 = 0x7f;
+const HAS_NUMBERS: u16 = 0x08;
+/// No tree is so deep.
+pub(super) const DEPTH_MAX: u16 = 32;
 
-/// One head.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Meta {
-    pub(super) commit: u64,
-    pub(super) page_bytes: usize,
-    /// The last page that was ever given out.
-    pub(super) last: u64,
-    /// Where the tree of free pages begins.
-    pub(super) free: u64,
+/// A state of the store that its file holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Commit {
+    pub(super) number: u64,
     /// Where the list of tables begins.
     pub(super) main: u64,
+    /// Where the tree of free pages begins; `None`: it is not known.
+    pub(super) free: Option<u64>,
+    /// The last page that was ever given out.
+    pub(super) last: u64,
 }
 
-/// Both heads; `None` for one that cannot be read.
-pub(super) fn both(file: &File) -> io::Result<[Option<Meta>; 2]> {
-    let first = at(file, 0)?;
-    // The second one begins where the first page ends. Without the first, the sizes of common machines are tried.
-    let sizes = first.as_ref().map_or(vec![4_096, 16_384, 65_536], |meta| vec![meta.page_bytes]);
-    for size in sizes {
-        let second = at(file, size as u64)?.filter(|meta| meta.page_bytes == size);
-        if second.is_some() {
-            return Ok([first, second]);
+impl Commit {
+    /// The state before the first commit: no tables.
+    pub const NONE: Commit = Commit { number: 0, main: NOWHERE, free: None, last: METAS - 1 };
+}
+
+/// The description of a tree.
+pub(super) struct Tree {
+    pub(super) root: u64,
+    pub(super) entries: u64,
+    /// Its flags and counts are possible.
+    pub(super) is_whole: bool,
+}
+
+impl Tree {
+    /// A tree whose keys are bytes, in a file whose last page is `last`.
+    pub(super) fn read(bytes: &[u8], last: u64) -> Tree {
+        Tree::of_kind(bytes, last, 0)
+    }
+
+    fn of_kind(bytes: &[u8], last: u64, kind: u16) -> Tree {
+        let fits = [8, 16, 24].into_iter().all(|at| u64_at(bytes, at) <= last);
+        let is_whole = u16_at(bytes, 4) & TREE_KINDS == kind && u16_at(bytes, 6) < DEPTH_MAX && fits;
+        Tree { root: u64_at(bytes, 40), entries: u64_at(bytes, 32), is_whole }
+    }
+}
+
+/// The commits that the heads name, the later one first, and what is wrong with the heads.
+pub(super) fn heads(file: &PageFile) -> io::Result<(Vec<Commit>, Vec<Defect>)> {
+    let (mut commits, mut defects) = (Vec::new(), Vec::new());
+    let defect = |head, what: &str| Defect { offset: file.offset(head), what: what.to_owned(), table: None };
+    for head in 0..METAS {
+        let page = file.page(head)?;
+        let (last, number) = (u64_at(&page, HEAD + 120), u64_at(&page, HEAD + 128));
+        let free = Tree::of_kind(&page[PAGE_BYTES_AT..], last, HAS_NUMBERS);
+        let main = Tree::read(&page[PAGE_BYTES_AT + TREE_BYTES..], last);
+        let is_whole = u16_at(&page, 10) & IS_META != 0
+            && u32_at(&page, HEAD) == MAGIC
+            && u32_at(&page, HEAD + 4) == DATA_VERSION
+            && u32_at(&page, PAGE_BYTES_AT) as usize == file.page_bytes
+            && free.is_whole
+            && main.is_whole
+            // Both begin with commit 0.
+            && (number == 0 || number % METAS == head);
+        if !is_whole {
+            defects.push(defect(head, "a head of the file is damaged"));
+        }
+        if main.root >= METAS {
+            commits.push(Commit { number, main: main.root, free: Some(free.root), last });
         }
     }
-    Ok([first, None])
-}
-
-fn at(file: &File, offset: u64) -> io::Result<Option<Meta>> {
-    let mut page = [0; USED];
-    if read_at(file, offset, &mut page)? < USED {
-        return Ok(None);
+    commits.sort_by_key(|commit| std::cmp::Reverse(commit.number));
+    if defects.is_empty() && !matches!(commits[..], [later, former] if later.number - former.number <= 1) {
+        defects.push(defect(0, "the heads of the file do not name two commits that follow each other"));
     }
-    let page_bytes = u32_at(&page, HEAD + 24) as usize;
-    let is_whole = u16_at(&page, 10) & IS_META != 0
-        && u32_at(&page, HEAD) == MAGIC
-        && u32_at(&page, HEAD + 4) == DATA_VERSION
-        && page_bytes.is_power_of_two()
-        && (512..=65_536).contains(&page_bytes);
-    let meta = Meta {
-        page_bytes,
-        free: u64_at(&page, HEAD + 64),
-        main: u64_at(&page, HEAD + 112),
-        last: u64_at(&page, HEAD + 120),
-        commit: u64_at(&page, HEAD + 128),
-    };
-    Ok(is_whole.then_some(meta))
+    Ok((commits, defects))
 }

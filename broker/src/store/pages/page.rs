@@ -3,6 +3,8 @@
 //! LMDB packs the nodes of a page without gaps and in any order, and lists their places in the order of their keys. So a flipped bit in a
 //! place, a length or a flag shows, and only one bit puts it right.
 
+use std::collections::BTreeSet;
+
 use super::layout::{u16_at, u32_at, u64_at};
 
 /// Bytes of a page before its contents.
@@ -71,56 +73,73 @@ impl Page {
     /// Reads a page whose number is known; or says what is wrong with it.
     pub(super) fn parse(bytes: Vec<u8>, number: u64) -> Result<Page, (Vec<u8>, &'static str)> {
         match look(&bytes, number) {
-            Ok((is_branch, nodes)) => Ok(Page { bytes, is_branch, nodes }),
+            Ok((is_branch, nodes)) if is_in_order(&bytes, is_branch, &nodes) => Ok(Page { bytes, is_branch, nodes }),
+            Ok(_) => Err((bytes, "entries of a page are not in order")),
             Err(what) => Err((bytes, what)),
         }
     }
 
-    /// Finds the one bit whose change makes a whole page of these bytes. `suits` knows more of what a page here must be.
-    pub(super) fn mend(mut bytes: Vec<u8>, number: u64, suits: impl Fn(&Page) -> bool) -> Option<Page> {
-        let mut mended = None;
-        for bit in 0..bytes.len() * 8 {
-            bytes[bit / 8] ^= 1 << (bit % 8);
-            if look(&bytes, number).is_ok()
-                && let Ok(page) = Page::parse(bytes.clone(), number)
-                && suits(&page)
-                && mended.replace(page).is_some()
-            {
-                return None;
-            }
-            bytes[bit / 8] ^= 1 << (bit % 8);
+    /// What is left of a page that does not hold together: the whole page if one bit was wrong, or else the nodes that can be read.
+    /// Keys are not put right here, because the checksum of a value covers its key.
+    pub(super) fn salvage(mut bytes: Vec<u8>, number: u64) -> Option<Page> {
+        if let Ok((is_branch, nodes)) = look(&bytes, number) {
+            return Some(Page { bytes, is_branch, nodes });
         }
-        mended
+        let places = places(&bytes);
+        let heads = places.iter().flat_map(|at| *at..at + NODE).filter(|at| *at < bytes.len());
+        let suspects: BTreeSet<usize> = (0..HEAD + 2 * places.len()).chain(heads).collect();
+        for (at, bit) in suspects.into_iter().flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+            bytes[at] ^= 1 << bit;
+            if let Some((is_branch, nodes)) = look(&bytes, number).ok().filter(|(is_branch, nodes)| is_in_order(&bytes, *is_branch, nodes))
+            {
+                return Some(Page { bytes, is_branch, nodes });
+            }
+            bytes[at] ^= 1 << bit;
+        }
+        let is_branch = kind(&bytes, number)? == IS_BRANCH;
+        let nodes = places.into_iter().filter_map(|at| Node::read(&bytes, at, is_branch)).map(|(node, _)| node);
+        let nodes = nodes.filter(|node| is_branch || node.value > node.key).collect();
+        Some(Page { bytes, is_branch, nodes })
     }
 }
 
+/// [`IS_BRANCH`] or [`IS_LEAF`]; `None`: this is not the page of a tree with that number.
+fn kind(page: &[u8], number: u64) -> Option<u16> {
+    Some(u16_at(page, 10) & KINDS).filter(|kind| u64_at(page, 0) == number && [IS_BRANCH, IS_LEAF].contains(kind))
+}
+
+/// Where the nodes are, as far as the page says.
+fn places(page: &[u8]) -> Vec<usize> {
+    let lower = usize::from(u16_at(page, 12)).min(page.len());
+    page.get(HEAD..lower).unwrap_or_default().chunks_exact(2).map(|place| usize::from(u16_at(place, 0))).collect()
+}
+
+/// Whether the page is a branch, and its nodes. They fill it without gaps, and none is listed twice.
 fn look(page: &[u8], number: u64) -> Result<(bool, Vec<Node>), &'static str> {
-    let kind = u16_at(page, 10) & KINDS;
-    if u64_at(page, 0) != number || (kind != IS_BRANCH && kind != IS_LEAF) {
-        return Err("a page of a tree is none");
-    }
-    let is_branch = kind == IS_BRANCH;
+    let is_branch = kind(page, number).ok_or("a page of a tree cannot be read")? == IS_BRANCH;
     let (lower, upper) = (usize::from(u16_at(page, 12)), usize::from(u16_at(page, 14)));
     if lower < HEAD || lower > upper || upper > page.len() || !lower.is_multiple_of(2) {
         return Err("a page does not say how full it is");
     }
     let mut nodes = Vec::with_capacity((lower - HEAD) / 2);
-    let mut used = 0;
+    // If each node begins where another one ends, all these numbers cancel out.
+    let (mut used, mut edges) = (0, upper ^ page.len());
     for place in (HEAD..lower).step_by(2) {
         let at = usize::from(u16_at(page, place));
         let (node, bytes) = Node::read(page, at, is_branch).filter(|_| at >= upper).ok_or("an entry does not fit its page")?;
         used += bytes;
-        // The first key of a branch counts as the least, whatever it is.
-        let is_first = nodes.len() <= usize::from(is_branch);
-        if !is_first && nodes.last().is_some_and(|former: &Node| !follows(former.key(page), node.key(page))) {
-            return Err("entries of a page are not in order");
-        }
+        edges ^= at ^ (at + bytes);
         nodes.push(node);
     }
-    match used == page.len() - upper {
+    match used == page.len() - upper && edges == 0 {
         true => Ok((is_branch, nodes)),
         false => Err("the entries of a page do not fill it"),
     }
+}
+
+fn is_in_order(page: &[u8], is_branch: bool, nodes: &[Node]) -> bool {
+    // The first key of a branch counts as the least, whatever it is.
+    nodes.windows(2).skip(usize::from(is_branch)).all(|pair| follows(pair[0].key(page), pair[1].key(page)))
 }
 
 /// Keys of eight bytes may be those of the list of free pages, which are numbers.

@@ -1,0 +1,90 @@
+//! `qwer-q compact`: writes the data of a stopped broker anew, as small as it can be, and in the oldest format that holds it.
+//!
+//! A lone broker's journal goes into the store first, so that no entry and no message stays in it. A node keeps its log, because only its
+//! cluster can say which entries count. `store/compaction.rs` makes the copy. This module repairs nothing; `doctor/` does.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use qwerq_core::Format;
+use serde::Serialize;
+
+use crate::cluster::{self, Mark};
+use crate::files::DiskFiles;
+use crate::journal::{self, Journal, JournalError};
+use crate::shard::{CLUSTER_KINDS, JournalPayloads, Locations, checkpoint_of, load, refuse_lone_journal, replay};
+use crate::store::{NoJournal, Replacement, Store, StoreError, StoreOptions};
+
+pub use crate::store::Step;
+
+/// Why a data directory is not compacted.
+#[derive(Debug, thiserror::Error)]
+pub enum CompactionError {
+    /// There is nothing to compact.
+    #[error("no broker has kept its data in {}; name the data directory with --data-dir", .0.display())]
+    NoData(PathBuf),
+    /// A broker uses the directory, the disk has no room for a copy, or the store is damaged.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The journal cannot be read.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+}
+
+/// What a compaction has done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct Compacted {
+    /// What the store and the journal took on the disk before.
+    pub bytes_before: u64,
+    /// What they take now.
+    pub bytes_after: u64,
+    /// The format of the data now; absent for a node of a cluster, whose log stays as it was.
+    pub format: Option<u8>,
+}
+
+/// Compacts a data directory that no broker uses. `on_step` hears how far it is.
+///
+/// # Errors
+/// [`CompactionError`]. Nothing is lost, as after a kill at any moment.
+pub fn compact(data_dir: &Path, on_step: &mut dyn FnMut(Step)) -> Result<Compacted, CompactionError> {
+    if !cluster::holds_data(data_dir) {
+        return Err(CompactionError::NoData(data_dir.to_owned()));
+    }
+    Replacement::settle(data_dir)?;
+    refuse_lone_journal(data_dir)?;
+    let bytes_before = disk_bytes(data_dir);
+    let store = Store::open(&data_dir.join("store"), StoreOptions::default())?;
+    let is_node = cluster::has_node_files(data_dir) || Mark::of(&store)?.is_some();
+    let format = match if is_node { None } else { take_over_journal(data_dir, &store)? } {
+        Some((journal, format)) => store.compact(data_dir, JournalPayloads(journal.reader()), false, on_step).map(|()| Some(format.0))?,
+        None => store.compact(data_dir, NoJournal, true, on_step).map(|()| None)?,
+    };
+    Ok(Compacted { bytes_before, bytes_after: disk_bytes(data_dir), format })
+}
+
+/// Has the store include all of the journal, and says which format the data needs. `None`: the journal is the log of a node that has had
+/// no checkpoint yet, and whose votes are elsewhere.
+fn take_over_journal(data_dir: &Path, store: &Store) -> Result<Option<(Journal<DiskFiles>, Format)>, CompactionError> {
+    let path = data_dir.join("journal");
+    let files = DiskFiles::open(&path).map_err(|source| StoreError::Io { action: "open", path, source })?;
+    let id = u128::from_be_bytes(store.store_id());
+    let options = journal::Options { has_begun: store.has_journal()?, kept: store.kept_segments()?, ..journal::Options::new(id) };
+    let (mut state, mut locations, mut is_log) = (load(store)?, Locations::default(), false);
+    let journal = Journal::open(files, options, store.applied()?, &mut |record| {
+        is_log |= record.kind >= CLUSTER_KINDS;
+        if is_log { Ok(()) } else { replay(&mut state, &mut locations, &record) }
+    })?;
+    if is_log {
+        return Ok(None);
+    }
+    store.checkpoint(checkpoint_of(&mut state, &mut locations, journal.last()), &JournalPayloads(journal.reader()))?;
+    let format = if state.tokens().next().is_some() { Format::TOKENS } else { Format::FIRST };
+    Ok(Some((journal, format)))
+}
+
+/// What the store and the journal take on the disk.
+fn disk_bytes(data_dir: &Path) -> u64 {
+    let files = ["store", "journal"].into_iter().filter_map(|name| fs::read_dir(data_dir.join(name)).ok()).flatten();
+    files.filter_map(|file| file.ok()?.metadata().ok()).map(|file| file.blocks() * 512).sum()
+}

@@ -1,0 +1,261 @@
+//! Applies what is left of the journal to the state of the store.
+//!
+//! Records name messages by their positions. After a missing record or a lost row these may be other messages. So from there on a record
+//! counts for what it adds, not for what it takes away: a message may come again, but none goes.
+
+use std::path::Path;
+
+use qwerq_core::entry::{Moved, Origin, Publish};
+use qwerq_core::{Body, DecodeError, Entry, Millis};
+
+use super::examination::{Examination, Known};
+use super::report::Finding;
+use super::{DoctorError, on};
+use crate::cluster::Leadership;
+use crate::cluster::turn::Turn;
+use crate::files::DiskFiles;
+use crate::journal::{Applied, Flaw, JournalError, Options, Position, Salvage, Salvaged, has_segments, refusal};
+use crate::shard::{CLUSTER_KINDS, apply_entry};
+use crate::store::Location;
+
+/// How the replay has gone so far.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// Positions are uncertain, so records only add.
+    pub(super) only_adds: bool,
+    /// Records that are gone.
+    pub(super) lost_records: u64,
+    /// The journal has the first record that the broker ever wrote.
+    pub(super) is_from_birth: bool,
+    /// The wall-clock time of the first sound entry, and of the last one.
+    pub(super) first_time: Option<Millis>,
+    last_time: Millis,
+    /// The times between which something is lost. The last gap may have no end.
+    gaps: Vec<(Millis, Option<Millis>)>,
+    /// Records that were missing before others.
+    skipped: u64,
+    /// Records that are too damaged.
+    undecoded: u64,
+    /// Acknowledgements and the like that are not taken for granted.
+    passed_over: u64,
+    /// A newer version wrote a record.
+    is_newer: bool,
+}
+
+impl Progress {
+    fn begin_gap(&mut self) {
+        self.only_adds = true;
+        if self.gaps.last().is_none_or(|(_, end)| end.is_some()) {
+            self.gaps.push((self.last_time, None));
+        }
+    }
+
+    fn cannot_decode(&mut self) {
+        self.begin_gap();
+        self.undecoded += 1;
+    }
+
+    fn reach(&mut self, time: Millis) {
+        self.first_time.get_or_insert(time);
+        self.last_time = time;
+        if let Some((_, end @ None)) = self.gaps.last_mut() {
+            *end = Some(time);
+        }
+    }
+}
+
+impl Examination {
+    pub(super) fn read_journal(&mut self, data_dir: &Path, known: Known) -> Result<(), DoctorError> {
+        let directory = data_dir.join("journal");
+        let whole =
+            |what: String, lost: Option<String>| Finding { file: Some(directory.display().to_string()), what, lost, ..Finding::default() };
+        self.progress.last_time = self.wall(self.state.clock());
+        if !directory.exists() || (known.has_journal && !has_segments(&directory)) {
+            self.may_lack_tokens = true;
+            let finding = whole("the journal is missing".to_owned(), Some("everything since the last checkpoint".to_owned()));
+            self.find(finding.published(self.progress.last_time, None));
+            return Ok(());
+        }
+        let Some(id) = self.store.head().id else { return Ok(()) };
+        if self.store.head().applied.is_none() {
+            self.applied = self.guess_applied(data_dir)?;
+            self.progress.only_adds = true;
+        }
+        // The lock of the store keeps brokers away from the journal, too.
+        let files = DiskFiles::unlocked(&directory).map_err(on(&directory))?;
+        let options = Options { has_begun: known.has_journal, kept: self.store.head().kept.clone(), ..Options::new(id) };
+        let refusal = if self.mark.is_none() && !self.store.is_gone() { refusal(&files, &options, self.applied) } else { None };
+        let mut journal = Salvage::open(files, id)?;
+        journal.walk(self.applied, known.reached, &mut |salvaged| self.replay(&salvaged))?;
+        if self.progress.is_newer || matches!(refusal, Some(JournalError::Version { .. })) {
+            return Err(DoctorError::Newer(data_dir.to_owned()));
+        }
+        match (refusal, journal.flaws()) {
+            // The messages that stay in that segment are named one by one.
+            (Some(refusal @ (JournalError::KeptGone { .. } | JournalError::Cut { .. })), []) => self.find(whole(refusal.defect(), None)),
+            // What can be read holds together, and a start has a reason to expect more or something else.
+            (Some(refusal), []) => {
+                self.progress.begin_gap();
+                let lost = format!("everything that was written after record {}, if there was anything", journal.last().index);
+                self.find(whole(refusal.defect(), Some(lost)));
+            }
+            _ => {}
+        }
+        self.note_journal_flaws(journal.flaws());
+        self.applied = journal.last();
+        self.journal = Some(journal);
+        Ok(())
+    }
+
+    /// Gives `each` the sound entries of a lone broker's whole journal.
+    pub(super) fn skim(&self, data_dir: &Path, each: &mut dyn FnMut(Applied, Entry)) -> Result<(), DoctorError> {
+        let directory = data_dir.join("journal");
+        let Some(id) = self.store.head().id.filter(|_| directory.exists()) else { return Ok(()) };
+        let mut journal = Salvage::open(DiskFiles::unlocked(&directory).map_err(on(&directory))?, id)?;
+        Ok(journal.walk(Applied::default(), 0, &mut |Salvaged { record, crc, is_sound, .. }| {
+            if let Some(entry) = Entry::decode(record.kind, record.payload).ok().filter(|_| is_sound) {
+                each(Applied { term: record.term, index: record.index, crc }, entry);
+            }
+        })?)
+    }
+
+    /// A record that the store certainly includes, for one that does not say: the last one before the time of its rows.
+    fn guess_applied(&self, data_dir: &Path) -> Result<Applied, DoctorError> {
+        let mut applied = Applied::default();
+        self.skim(data_dir, &mut |at, entry| applied = if entry.now < self.state.clock() { at } else { applied })?;
+        Ok(applied)
+    }
+
+    fn note_journal_flaws(&mut self, flaws: &[Flaw]) {
+        for Flaw { file, offset, what, lost, may_be_more } in flaws {
+            self.progress.lost_records += lost;
+            let lost = match (*lost, *may_be_more) {
+                (0, false) => None,
+                (0, true) => Some("everything after that place; it is not known how much".to_owned()),
+                (lost, _) => Some(format!("{lost} records of the journal, with the messages and acknowledgements in them")),
+            };
+            self.find(Finding { file: Some(file.clone()), offset: Some(*offset), what: what.clone(), lost, ..Finding::default() });
+        }
+        if self.progress.lost_records > self.progress.skipped || flaws.iter().any(|flaw| flaw.may_be_more) {
+            self.progress.begin_gap();
+        }
+        let Progress { undecoded, passed_over, .. } = self.progress;
+        if undecoded > 0 {
+            let what = format!("{undecoded} damaged records of the journal cannot be understood");
+            self.find(Finding { what, lost: Some("the messages and acknowledgements in them".to_owned()), ..Finding::default() });
+        }
+        for (from, to) in std::mem::take(&mut self.progress.gaps) {
+            self.may_lack_tokens = true;
+            let lost = Some("the messages and changes in it".to_owned());
+            self.find(Finding { what: "the journal has a gap".to_owned(), lost, ..Finding::default() }.published(from, to));
+        }
+        if passed_over > 0 {
+            let what = format!(
+                "later records that acknowledge or remove messages are ignored, because positions are uncertain ({passed_over} in all)"
+            );
+            let lost = "these acknowledgements: their messages may be delivered again, and later messages may have other positions";
+            self.find(Finding { what, lost: Some(lost.to_owned()), ..Finding::default() });
+        }
+    }
+
+    /// Applies a record of the journal, as far as it can be trusted.
+    fn replay(&mut self, salvaged: &Salvaged<'_>) {
+        if salvaged.missing > 0 {
+            self.progress.skipped += salvaged.missing;
+            self.progress.begin_gap();
+        }
+        let record = salvaged.record;
+        let Some(mark) = &mut self.mark else {
+            self.replay_entry(record.kind, record.payload, record.position, salvaged.is_sound);
+            self.progress.is_from_birth |= record.index == 1 && self.state.epoch() == 1;
+            return;
+        };
+        // A damaged record must not change the members.
+        let turn = match if salvaged.is_sound { mark.follow(&record) } else { mark.clone().follow(&record) } {
+            Ok(None) if salvaged.is_sound => return,
+            Ok(Some(bytes)) => Turn::read(&bytes),
+            Ok(None) | Err(_) => None,
+        };
+        let Some(mut turn) = turn else { return self.progress.cannot_decode() };
+        if !Leadership::counts(turn.term, record.term) {
+            if !salvaged.is_sound {
+                self.progress.cannot_decode();
+            }
+            return;
+        }
+        while let Some(next) = turn.next_entry() {
+            let Some((kind, at, payload)) = next else { return self.progress.cannot_decode() };
+            let offset = record.position.offset + u32::try_from(at).expect("a record fits a segment");
+            self.replay_entry(kind, &payload, Position { offset, ..record.position }, salvaged.is_sound);
+        }
+    }
+
+    /// Applies an entry whose payload begins at `position` of the journal.
+    fn replay_entry(&mut self, kind: u8, payload: &[u8], position: Position, is_sound: bool) {
+        let (now, mut body) = match Entry::decode(kind, payload) {
+            Ok(Entry { now, body }) if is_sound => (now, body),
+            // Its messages become dead letters and keep their positions. Nothing else of a damaged record can be believed.
+            Ok(Entry { body: Body::Publish(mut publish), .. }) if self.is_plausible(&publish) => {
+                publish.items.iter_mut().for_each(|item| item.dedup = None);
+                (self.state.clock(), Body::Publish(publish))
+            }
+            found => {
+                self.progress.is_newer |= is_sound && kind < CLUSTER_KINDS && matches!(found, Err(DecodeError::Newer { .. }));
+                return self.progress.cannot_decode();
+            }
+        };
+        if is_sound {
+            self.progress.reach(self.wall(now));
+        }
+        if let Body::Epoch { epoch } = &mut body
+            && self.mark.is_some()
+        {
+            // Whoever proposed it may not have known the last one.
+            *epoch = self.state.epoch() + 1;
+        }
+        let body = if self.progress.only_adds { what_it_adds(body) } else { Some(body) };
+        let Some(body) = body else {
+            self.progress.passed_over += 1;
+            return;
+        };
+        match &body {
+            Body::Publish(Publish { queue, .. }) => self.state.adopt_queue(now, *queue),
+            Body::Moved(Moved { origin: Origin::Invalid { queue, .. }, .. }) if self.progress.only_adds => {
+                self.state.adopt_queue(now, *queue)
+            }
+            _ => {}
+        }
+        apply_entry(&mut self.state, &mut self.locations, now, body, |range| {
+            let location = Location::within(position, payload, range);
+            // Which message of the record is damaged is not known.
+            Location { crc: if is_sound { location.crc } else { !location.crc }, ..location }
+        });
+    }
+
+    /// Whether a damaged record still says how many messages it had, and of which queue.
+    fn is_plausible(&self, publish: &Publish) -> bool {
+        self.state.queue(publish.queue).is_some() && publish.items.iter().all(|item| (item.size as usize) < item.stored.len())
+    }
+}
+
+/// The part of an entry that is right whatever came before it.
+fn what_it_adds(body: Body) -> Option<Body> {
+    match body {
+        Body::Moved(Moved { origin, items }) => Some(match origin {
+            Origin::Due { queue, .. } | Origin::Redriven { to: queue, .. } => Body::Publish(Publish { queue, items }),
+            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } => {
+                Body::Moved(Moved { origin: Origin::Invalid { queue, count: items.len() }, items })
+            }
+        }),
+        Body::GroupCreated { queue, group, name, .. } => Some(Body::GroupCreated { queue, group, name, floor: 0 }),
+        Body::Settle(_)
+        | Body::AttemptEnded(_)
+        | Body::Floor { .. }
+        | Body::Removed { .. }
+        | Body::Purged { .. }
+        | Body::Sought { .. }
+        | Body::SettledThrough { .. }
+        | Body::GroupDeleted { .. } => None,
+        body => Some(body),
+    }
+}

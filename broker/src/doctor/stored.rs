@@ -1,0 +1,212 @@
+//! Makes a state of what is left of the store. Messages whose rows are lost are taken in again, because a message says most of what its
+//! row did.
+//!
+//! It does not know the journal. `losses.rs` reports the flaws that are found here.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use prost::Message as _;
+use qwerq_core::stored::key_hash;
+use qwerq_core::{Body, DecodeError, DelayedKey, Facts, Millis, Properties, QueueId, Space, State};
+use qwerq_proto::wire;
+
+use super::examination::Examination;
+use super::report::Finding;
+use super::{DoctorError, on};
+use crate::cluster::{self, KnownMembers, Mark};
+use crate::store::{About, MessageKey, Piece, StoreFlaw};
+
+/// Bytes of a stored message in which its id is.
+pub(super) const ID_BYTES: usize = 64;
+
+/// What the store has, besides its rows.
+#[derive(Default)]
+pub(super) struct Stored {
+    /// The numbers of its messages by queue and numbering, in order.
+    numbers: BTreeMap<(QueueId, Space), Vec<Range<u64>>>,
+    pub(super) flaws: Vec<StoreFlaw>,
+    /// The beginnings of damaged messages.
+    pub(super) rests: BTreeMap<MessageKey, Vec<u8>>,
+}
+
+impl Stored {
+    fn add(&mut self, key: MessageKey) {
+        let runs = self.numbers.entry(numbering(key)).or_default();
+        match runs.last_mut() {
+            Some(run) if run.end == key.number => run.end += 1,
+            _ => runs.push(key.number..key.number + 1),
+        }
+    }
+
+    pub(super) fn has(&self, at: (QueueId, Space), number: u64) -> bool {
+        let Some(runs) = self.numbers.get(&at) else { return false };
+        let after = runs.partition_point(|run| run.start <= number);
+        after.checked_sub(1).is_some_and(|at| runs[at].contains(&number))
+    }
+
+    /// What the flaws are about that lose something.
+    pub(super) fn lost(&self) -> impl Iterator<Item = &About> {
+        self.flaws.iter().filter(|flaw| !flaw.mended).map(|flaw| &flaw.about)
+    }
+}
+
+/// Finds the messages of a state by their keys in the store.
+pub(super) struct Index(BTreeMap<(QueueId, u64), DelayedKey>);
+
+impl Index {
+    pub(super) fn of(state: &State) -> Index {
+        Index(state.queues().flat_map(|queue| queue.delayed().iter().map(|(key, _)| ((queue.id, key.number), key))).collect())
+    }
+
+    pub(super) fn delayed(&self, queue: QueueId, number: u64) -> Option<DelayedKey> {
+        self.0.get(&(queue, number)).copied()
+    }
+
+    pub(super) fn has(&self, state: &State, key: MessageKey) -> bool {
+        match numbering(key) {
+            (queue, Space::Live) => state.queue(queue).is_some_and(|queue| queue.messages().get(key.number).is_some()),
+            (queue, Space::Delayed) => self.delayed(queue, key.number).is_some(),
+        }
+    }
+}
+
+pub(super) fn numbering(key: MessageKey) -> (QueueId, Space) {
+    (QueueId(key.queue), if key.space == MessageKey::LIVE { Space::Live } else { Space::Delayed })
+}
+
+impl Examination {
+    pub(super) fn read_store(&mut self, data_dir: &Path) -> Result<Stored, DoctorError> {
+        let (mut stored, store_dir) = (Stored::default(), data_dir.join("store"));
+        let flaws = self.store.read(&mut |piece| match piece {
+            Piece::Row(key, value) if cluster::is_own(key) => self.mark = Some(Mark::read(value).unwrap_or_default()),
+            Piece::Row(key, value) => drop(self.rows.insert(key.to_vec(), value.to_vec())),
+            Piece::Message(key, _) => stored.add(key),
+            Piece::Damaged(key, rest) => {
+                stored.add(key);
+                stored.rests.insert(key, rest[..rest.len().min(ID_BYTES)].to_vec());
+            }
+        });
+        stored.flaws = flaws.map_err(on(&store_dir))?;
+        if self.mark.is_none() && KnownMembers::of(data_dir).is_some() {
+            self.mark = Some(Mark::default());
+        }
+        let lacks_rows =
+            stored.lost().any(|about| matches!(about, About::Rows) || matches!(about, About::Row(key) if gives_positions(key)));
+        let lacks_rows = !self.load(data_dir)? || lacks_rows;
+        self.state.mend();
+        let has_adopted = self.adopt(&stored, lacks_rows).map_err(on(&store_dir))?;
+        self.progress.only_adds = lacks_rows || has_adopted;
+        self.is_ruin = lacks_rows && stored.lost().any(|about| *about == About::Messages);
+        if lacks_rows && self.state.epoch() == 0 {
+            // Higher than any that was counted: leases of former epochs must stay stale.
+            self.decide(Body::Epoch { epoch: now() });
+        }
+        Ok(stored)
+    }
+
+    /// Loads the rows; whether all of them can be read.
+    fn load(&mut self, data_dir: &Path) -> Result<bool, DoctorError> {
+        let mut unreadable = Vec::new();
+        // The queues come first, so that a made-up name is not that of a later queue.
+        let (queues, others): (Vec<_>, Vec<_>) = self.rows.iter().partition(|(key, _)| matches!(part_of(key), Some((_, 0))));
+        for (key, value) in queues.into_iter().chain(others) {
+            if let Some((queue, 1..)) = part_of(key) {
+                self.state.adopt_queue(now(), queue);
+            }
+            match self.state.load(key, value) {
+                Ok(()) => {}
+                Err(DecodeError::Newer { .. }) => return Err(DoctorError::Newer(data_dir.to_owned())),
+                Err(error) => unreadable.push((key.clone(), error)),
+            }
+        }
+        for (key, error) in &unreadable {
+            self.rows.remove(key);
+            let (queue, lost) = self.name_of_row(key);
+            self.find(Finding { queue, what: format!("a row cannot be read: {error}"), lost: Some(lost), ..Finding::default() });
+        }
+        Ok(unreadable.is_empty())
+    }
+
+    /// Takes in the messages that no row names, if rows are lost, or if they are newer than the rows. Says whether there were any.
+    fn adopt(&mut self, stored: &Stored, lacks_rows: bool) -> io::Result<bool> {
+        let state = &self.state;
+        let is_newer = |(queue, space), number| {
+            state.queue(queue).is_some_and(|queue| number >= if space == Space::Live { queue.next_seq() } else { queue.next_delayed() })
+        };
+        if !lacks_rows && !stored.numbers.iter().any(|(at, runs)| runs.last().is_some_and(|run| is_newer(*at, run.end - 1))) {
+            return Ok(false);
+        }
+        let (index, mut found) = (Index::of(state), BTreeMap::<_, Vec<_>>::new());
+        self.store.read(&mut |piece| {
+            let (key, bytes) = match piece {
+                Piece::Row(..) => return,
+                Piece::Message(key, bytes) => (key, bytes),
+                Piece::Damaged(key, _) => (key, &[][..]),
+            };
+            if !index.has(state, key) && (lacks_rows || is_newer(numbering(key), key.number)) {
+                found.entry(numbering(key)).or_default().push((key.number, facts_of(bytes)));
+            }
+        })?;
+        let has_found = !found.is_empty();
+        for ((queue, space), messages) in found {
+            self.state.adopt_queue(now(), queue);
+            let (what, lost) = match space {
+                Space::Live => ("messages", "their times to live; the messages are kept"),
+                Space::Delayed => ("delayed messages", "their delays and times to live; the messages are delivered at once"),
+            };
+            let what = format!("the rows of stored {what} are lost ({} in all)", messages.len());
+            self.find(Finding { queue: Some(self.name_of(queue)), what, lost: Some(lost.to_owned()), ..Finding::default() });
+            match space {
+                Space::Live => self.state.adopt_messages(queue, messages),
+                Space::Delayed => messages.into_iter().for_each(|(number, facts)| self.state.adopt_delayed(queue, number, facts)),
+            }
+        }
+        self.state.mend();
+        Ok(has_found)
+    }
+
+    /// The queue of a row and what the row is, for people; its format is documented in the core's `row.rs`.
+    pub(super) fn name_of_row(&self, key: &[u8]) -> (Option<String>, String) {
+        let what = match (key.first(), part_of(key)) {
+            (Some(b'S'), _) => "counters, which are counted again",
+            (Some(b'F'), _) => "a file of a contract, a known client, or a record of the audit trail",
+            (Some(b'T'), _) => "a token, which is no longer valid; create it again",
+            (_, Some((_, 0))) => "the name and the options of a queue; its messages are in a queue named recovered-N",
+            (_, Some((_, 1 | 30))) => "a part of the queue's contract",
+            (_, Some((_, 2))) => "a consumer group and what it had acknowledged",
+            (_, Some((_, 3))) => "times to live of up to 1,024 messages; the rest is restored",
+            (_, Some((_, 4 | 6))) => "idempotency keys",
+            (_, Some((_, 5))) => "the delay of a message",
+            _ => "a row whose key cannot be read",
+        };
+        (part_of(key).map(|(id, _)| self.name_of(id)), what.to_owned())
+    }
+}
+
+/// The queue of a row, and which part of the queue the row is.
+fn part_of(key: &[u8]) -> Option<(QueueId, u8)> {
+    let (id, rest) = key.strip_prefix(b"Q")?.split_first_chunk::<4>()?;
+    Some((QueueId(u32::from_be_bytes(*id)), *rest.first()?))
+}
+
+/// Whether later records of the journal may mean other messages without this row.
+fn gives_positions(key: &[u8]) -> bool {
+    !matches!((key.first(), part_of(key)), (Some(b'F' | b'T'), _) | (_, Some((_, 1 | 4 | 6 | 30))))
+}
+
+/// What the state keeps of a message, from its stored form. When it expires is not in there.
+fn facts_of(stored: &[u8]) -> Facts {
+    let message = wire::Delivered::decode(stored).unwrap_or_default();
+    let headers = message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
+    let size = u32::try_from(message.payload.len() + headers).unwrap_or(u32::MAX - 1);
+    let at = if stored.is_empty() { now() } else { message.published_at_ms };
+    Facts { size, properties: Properties { key: key_hash(&message.ordering_key), expires_at: 0 }, at }
+}
+
+fn now() -> Millis {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
+}

@@ -1,0 +1,140 @@
+//! [`FreePages`]: gives the free pages of LMDB's file back to the disk while the broker runs, by punching holes.
+//!
+//! LMDB never shrinks its file, and never reads a free page before it has written it again. So a hole changes nothing that it sees, at
+//! whatever moment the process ends. This module does not know why pages are free. `compaction.rs` makes the file shorter, too.
+
+use std::fs::{self, OpenOptions};
+use std::os::unix::fs::MetadataExt;
+use std::time::Duration;
+
+use super::environment::{Environment, FILE};
+use super::{Room, StoreError, pages};
+use crate::limits::{GENERATION_BYTES, GENERATION_BYTES_MAX};
+use crate::system::punch_hole;
+
+/// Checkpoints soon use so many free bytes again, and a hole would only make that slower.
+const WORKING_BYTES: u64 = 2 * GENERATION_BYTES as u64;
+
+/// Free bytes that always stay: on a full disk LMDB needs pages to delete others.
+const CUSHION_BYTES: u64 = 8 << 20;
+
+/// Bytes of one hole at most, so that the file is not locked for long.
+const HOLE_BYTES_MAX: u64 = 16 << 20;
+
+/// How often to look for a moment without readers, and the pause between two looks.
+const LOOKS: (usize, Duration) = (200, Duration::from_millis(1));
+
+/// What is remembered between two looks at the free pages.
+#[derive(Default)]
+pub(super) struct FreePages {
+    /// Free bytes that took room on the disk after the last attempt. Only more than that is worth another one.
+    left: u64,
+}
+
+impl FreePages {
+    /// Gives free pages back if the store is mostly empty, or the disk is nearly full. `is_idle_for` waits so long, and says whether the
+    /// thread has nothing else to do. A failure costs only room, so it is logged.
+    pub(super) fn give_back(&mut self, environment: &Environment, is_idle_for: &mut dyn FnMut(Duration) -> bool) {
+        // The shard measures the room too, and ends if that fails.
+        let Ok(room) = Room::measure(environment) else { return };
+        let free = allocated(environment).saturating_sub(room.map_used);
+        self.left = self.left.min(free);
+        let worth = if room.is_low(GENERATION_BYTES_MAX as u64) { 2 * CUSHION_BYTES } else { WORKING_BYTES.max(room.map_used) };
+        if free - self.left < worth {
+            return;
+        }
+        let punched = punch(environment, is_idle_for);
+        let left = allocated(environment).saturating_sub(room.map_used);
+        match punched {
+            Ok(false) => return,
+            Ok(true) => tracing::info!(bytes = free.saturating_sub(left), "the store has given free pages back to the disk"),
+            Err(error) => tracing::warn!(%error, "the store keeps its free pages; `qwer-q compact` gives them back to the disk"),
+        }
+        self.left = left;
+    }
+}
+
+/// What LMDB's file takes on the disk, in bytes.
+pub(super) fn allocated(environment: &Environment) -> u64 {
+    fs::metadata(environment.dir().join(FILE)).map_or(0, |file| file.blocks() * 512)
+}
+
+/// `false`: a reader or a checkpoint came between, and it is to be tried again.
+fn punch(environment: &Environment, is_idle_for: &mut dyn FnMut(Duration) -> bool) -> Result<bool, StoreError> {
+    let mut has_no_readers = || (0..LOOKS.0).take_while(|_| is_idle_for(LOOKS.1)).any(|_| environment.readers.are_none());
+    if !has_no_readers() {
+        return Ok(false);
+    }
+    // The older head still uses what the last checkpoint has freed. Another commit replaces that head.
+    let mut txn = environment.write()?;
+    let applied = environment.applied(&txn)?;
+    environment.put_applied(&mut txn, applied)?;
+    environment.commit(txn)?;
+    // A reader that began before that commit may use any page.
+    if !has_no_readers() {
+        return Ok(false);
+    }
+    let _only_writer = environment.write()?;
+    let path = environment.dir().join(FILE);
+    let fail = |source| StoreError::Io { action: "punch holes in", path: path.clone(), source };
+    let file = OpenOptions::new().write(true).open(&path).map_err(fail)?;
+    let mut cushion = CUSHION_BYTES;
+    for mut free in pages::free_ranges(&path).map_err(fail)? {
+        let spared = cushion.min(free.end - free.start);
+        (free.start, cushion) = (free.start + spared, cushion - spared);
+        while !free.is_empty() {
+            let end = free.end.min(free.start + HOLE_BYTES_MAX);
+            punch_hole(&file, free.start..end).map_err(fail)?;
+            free.start = end;
+            if !is_idle_for(Duration::ZERO) {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}
+
+#[cfg(all(test, target_os = "linux", not(feature = "portable")))]
+mod tests {
+    use super::*;
+    use crate::store::{Applied, Builder, Checkpoint, MessageKey, NoJournal, Piece, RemovedRun, Store, StoreOptions};
+
+    const MESSAGES: u64 = 180;
+
+    fn key(number: u64) -> MessageKey {
+        MessageKey { queue: 1, space: MessageKey::LIVE, number }
+    }
+
+    fn payload(number: u64) -> Vec<u8> {
+        number.to_be_bytes().repeat(128 << 10)
+    }
+
+    #[test]
+    fn free_pages_go_back_to_the_disk_when_no_snapshot_needs_them() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut builder = Builder::begin(dir.path()).unwrap();
+        (0..MESSAGES).for_each(|number| builder.add(Piece::Message(key(number), &payload(number))).unwrap());
+        let store = builder.finish(Applied::default()).unwrap();
+        let snapshot = store.snapshot().unwrap();
+        let removed = [1..90, 91..MESSAGES - 1].map(|numbers| RemovedRun { queue: 1, space: MessageKey::LIVE, numbers }).into();
+        store.checkpoint(Checkpoint { removed, ..Checkpoint::default() }, &NoJournal).unwrap();
+
+        let mut free_pages = FreePages::default();
+        free_pages.give_back(&store.environment, &mut |_| true);
+        let mut sound = 0;
+        let read = snapshot.read(|piece| {
+            sound += u64::from(matches!(piece, Piece::Message(..)));
+            Ok::<_, StoreError>(())
+        });
+        assert_eq!((read.unwrap(), sound), ((), MESSAGES));
+
+        drop(snapshot);
+        free_pages.give_back(&store.environment, &mut |_| true);
+        assert!(allocated(&store.environment) < 32 << 20, "{} bytes", allocated(&store.environment));
+        drop(store);
+        let store = Store::open(dir.path(), StoreOptions::default()).unwrap();
+        for number in [0, 90, MESSAGES - 1] {
+            assert!(store.reader().read(key(number)).unwrap() == Some(payload(number)), "message {number}");
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! [`Remains`]: the entries of a commit, as far as a damaged file still has them.
+//!
+//! A lost page does not take the pages below it along. They are neither in a tree nor free, so they can be found, and their entries show
+//! which table they belong to. A [`Judge`] knows that; this module does not.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use super::Defect;
+use super::file::PageFile;
+use super::layout::u64_at;
+use super::meta::{self, Commit, METAS};
+use super::page::{HEAD, IS_BIG, IS_TREE, Node, Page};
+use super::survey::{FREE, LIST, Survey};
+use crate::store::environment::{MESSAGES, META, TABLES};
+
+/// Tells entries by their keys and checksums.
+#[derive(Clone, Copy)]
+pub(in crate::store) struct Judge {
+    /// The table of a key and its value. A value on pages of its own is not given.
+    pub(in crate::store) table: fn(&[u8], Option<&[u8]>) -> Option<&'static str>,
+}
+
+impl Judge {
+    /// The table of a leaf.
+    pub(super) fn table_of(self, page: &Page) -> Option<&'static str> {
+        page.nodes.iter().filter(|_| !page.is_branch).find_map(|node| match node.flags {
+            IS_TREE => Some(LIST),
+            IS_BIG => (self.table)(node.key(&page.bytes), None),
+            _ => (self.table)(node.key(&page.bytes), Some(&page.bytes[node.value..node.value + node.size])),
+        })
+    }
+}
+
+/// An entry of a table.
+#[derive(Debug, Clone)]
+pub(in crate::store) struct Entry {
+    pub(in crate::store) key: Vec<u8>,
+    /// Where the value is in the file, in bytes.
+    pub(in crate::store) offset: u64,
+    bytes: usize,
+    /// The first page of a value that has pages of its own.
+    first_page: Option<u64>,
+}
+
+impl Entry {
+    pub(super) fn of(file: &PageFile, number: u64, page: &Page, node: &Node) -> Entry {
+        let (key, bytes) = (node.key(&page.bytes).to_vec(), node.size);
+        match node.flags {
+            IS_BIG => Entry::on_pages(file, key, u64_at(&page.bytes, node.value), bytes),
+            _ => Entry { key, offset: file.offset(number) + node.value as u64, bytes, first_page: None },
+        }
+    }
+
+    fn on_pages(file: &PageFile, key: Vec<u8>, first: u64, bytes: usize) -> Entry {
+        Entry { key, offset: file.offset(first).saturating_add(HEAD as u64), bytes, first_page: Some(first) }
+    }
+}
+
+impl PageFile {
+    /// The value of an entry, as far as it is in the file.
+    pub(in crate::store) fn value(&self, entry: &Entry) -> io::Result<Vec<u8>> {
+        // No value is so long; a damaged length must not take the memory.
+        const BYTES_MAX: usize = 256 << 20;
+        self.read(entry.offset, entry.bytes.min(BYTES_MAX))
+    }
+
+    /// The commits that the heads name, the one that LMDB would use first.
+    pub(in crate::store) fn commits(&self) -> io::Result<Vec<Commit>> {
+        Ok(meta::heads(self)?.0)
+    }
+
+    /// Reads the whole file for commits that no head names. Gives each with the entries on the root page of its table `meta`.
+    pub(in crate::store) fn search(&self, each: &mut dyn FnMut(Commit, Vec<Entry>) -> io::Result<()>) -> io::Result<()> {
+        let named = self.commits()?;
+        for main in (METAS..self.pages()).filter(|main| named.iter().all(|commit| commit.main != *main)) {
+            let Ok(list) = Page::parse(self.page(main)?, main) else { continue };
+            let is_meta = |node: &&Node| node.flags == IS_TREE && node.size == meta::TREE_BYTES && node.key(&list.bytes) == META.as_bytes();
+            let Some(node) = list.nodes.iter().filter(|_| !list.is_branch).find(is_meta) else { continue };
+            let root = meta::Tree::read(&list.bytes[node.value..], 0).root;
+            if let Some(page) = Page::parse(self.page(root)?, root).ok().filter(|page| !page.is_branch) {
+                let commit = Commit { number: 0, main, free: None, last: self.pages() - 1 };
+                each(commit, page.nodes.iter().map(|node| Entry::of(self, root, &page, node)).collect())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// What is left of a commit.
+#[derive(Default)]
+pub(in crate::store) struct Remains {
+    /// The entries of each table, in the order of their keys.
+    entries: BTreeMap<&'static str, Vec<Entry>>,
+    /// What is wrong with the file. A defect names a table only if that may lack entries.
+    pub(in crate::store) defects: Vec<Defect>,
+}
+
+impl Remains {
+    pub(in crate::store) fn of(file: &PageFile, commit: Commit, judge: Judge) -> io::Result<Remains> {
+        let mut survey = Survey::of(file, commit, Some(judge))?;
+        let harmed: BTreeSet<_> = survey.defects.iter().filter_map(|defect| defect.table).collect();
+        let knows_free = commit.free.is_some() && !harmed.contains(FREE);
+        // Nothing can be said of a table that the list does not have. An older store lacks some.
+        let has_list = !harmed.contains(LIST) && (!survey.tables.is_empty() || commit == Commit::NONE);
+        let count = |survey: &Survey<'_>, table: &str| survey.entries.get(table).map_or(0, Vec::len) as u64;
+        let is_short =
+            |survey: &Survey<'_>, table: &str| survey.tables.get(table).map_or(!has_list, |tree| count(survey, table) != tree.entries);
+        let mut incomplete: BTreeSet<_> = TABLES.into_iter().filter(|table| is_short(&survey, table)).collect();
+        if !incomplete.is_empty() && knows_free {
+            if adopt(&mut survey, judge, |_| true)? && harmed.is_empty() {
+                survey.defects.push(Defect { offset: file.offset(commit.main), what: "a tree has lost pages".to_owned(), table: None });
+            }
+            let is_all_found = survey.unmarked().all(|page| survey.unreadable.contains(&page));
+            let is_one_page = survey.unreadable.len() <= 1;
+            incomplete.retain(|table| match survey.tables.get(table) {
+                // The count itself may be what is wrong.
+                Some(tree) => count(&survey, table) != tree.entries && (harmed.contains(table) || !is_all_found),
+                None => !is_all_found || !is_one_page,
+            });
+        } else if incomplete.contains(MESSAGES) {
+            // Old pages are among these. That does no harm here, because a message never changes.
+            adopt(&mut survey, judge, |table| table == MESSAGES)?;
+        }
+        incomplete.extend(TABLES.into_iter().filter(|table| survey.doubtful.contains(table) || survey.doubtful.contains(LIST)));
+
+        let mut entries = std::mem::take(&mut survey.entries);
+        for (table, entries) in &mut entries {
+            let is_sound = |entry: &Entry| Ok((judge.table)(&entry.key, Some(&file.value(entry)?)) == Some(*table));
+            for entry in entries.iter_mut() {
+                if let Some(mended) = mended(&survey, entry, &is_sound)? {
+                    survey.defects.push(Defect {
+                        offset: mended.offset,
+                        what: "one bit of a value's place is wrong".to_owned(),
+                        table: None,
+                    });
+                    *entry = mended;
+                }
+            }
+        }
+        let mut defects = meta::heads(file)?.1;
+        defects.append(&mut survey.defects);
+        for defect in &mut defects {
+            defect.table = defect.table.filter(|table| incomplete.contains(table));
+        }
+        for table in &incomplete {
+            if defects.iter().all(|defect| defect.table != Some(table)) {
+                let what = format!("not all pages of the table `{table}` are found");
+                defects.push(Defect { offset: file.offset(commit.main.min(file.pages())), what, table: Some(table) });
+            }
+        }
+        Ok(Remains { entries, defects })
+    }
+
+    pub(in crate::store) fn entries(&self, table: &str) -> &[Entry] {
+        self.entries.get(table).map_or(&[], Vec::as_slice)
+    }
+}
+
+/// Adds the entries of leaves that belong to no tree; says whether there were any.
+fn adopt(survey: &mut Survey<'_>, judge: Judge, wants: impl Fn(&str) -> bool) -> io::Result<bool> {
+    let (defects, mut adopted) = (survey.defects.len(), BTreeSet::new());
+    for number in survey.unmarked().collect::<Vec<_>>() {
+        if survey.is_marked(number) {
+            continue;
+        }
+        let Ok(page) = Page::parse(survey.file.page(number)?, number) else { continue };
+        survey.mark(number);
+        let Some(table) = judge.table_of(&page).filter(|table| *table != LIST && wants(table)) else { continue };
+        for node in &page.nodes {
+            survey.entry(table, number, &page, node);
+            // The pages of a value may have been used again since an old leaf named them.
+            let entries = survey.entries.entry(table).or_default();
+            if let Some(entry) = entries.last()
+                && table == MESSAGES
+                && (judge.table)(&entry.key, Some(&survey.file.value(entry)?)).is_none()
+            {
+                entries.pop();
+            }
+        }
+        adopted.insert(table);
+    }
+    survey.defects.truncate(defects);
+    for table in &adopted {
+        let entries = survey.entries.entry(table).or_default();
+        entries.sort_by(|one, other| one.key.cmp(&other.key));
+        entries.dedup_by(|later, former| later.key == former.key);
+    }
+    Ok(!adopted.is_empty())
+}
+
+/// The entry as it was written, if one bit is wrong in the page number or the length of its value.
+fn mended(survey: &Survey<'_>, entry: &Entry, is_sound: &dyn Fn(&Entry) -> io::Result<bool>) -> io::Result<Option<Entry>> {
+    let file = survey.file;
+    let Some(first) = entry.first_page else { return Ok(None) };
+    if is_sound(entry)? {
+        return Ok(None);
+    }
+    // A page that is free may have an older value of the same key.
+    let places = (0..u64::BITS).map(|bit| first ^ 1 << bit).filter(|page| !survey.is_marked(*page)).map(|page| (page, entry.bytes));
+    for (page, bytes) in places.chain((0..u32::BITS).map(|bit| (first, entry.bytes ^ 1 << bit))) {
+        let other = Entry::on_pages(file, entry.key.clone(), page, bytes);
+        if file.value_pages(page)? == Some(file.pages_of(bytes)) && is_sound(&other)? {
+            return Ok(Some(other));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,18 @@
+//! Holes in a file: ranges that read as zeros and take no room on the disk.
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+
+/// Gives the room of these bytes back to the file system. The file keeps its length.
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+pub(crate) fn punch_hole(file: &File, bytes: Range<u64>) -> io::Result<()> {
+    use rustix::fs::{FallocateFlags, fallocate};
+    Ok(fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, bytes.start, bytes.end - bytes.start)?)
+}
+
+/// On other systems the room comes back when a start compacts the store.
+#[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
+pub(crate) fn punch_hole(_: &File, _: Range<u64>) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}

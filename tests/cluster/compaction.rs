@@ -1,0 +1,45 @@
+//! `qwer-q compact` on the directory of a node.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+
+use qwerq_proto::{Opcode, wire};
+
+use crate::nodes::Nodes;
+use crate::session::Session;
+use crate::support::compaction::{has_compacted, killed_at};
+
+/// The node's identity, its vote and its log.
+fn files(nodes: &Nodes, id: u64) -> BTreeMap<PathBuf, Vec<u8>> {
+    let journal = fs::read_dir(nodes.data(id).join("journal")).expect("a journal").map(|entry| entry.expect("an entry").path());
+    journal.chain([nodes.data(id).join("cluster.json")]).map(|path| (path.clone(), fs::read(path).expect("a file"))).collect()
+}
+
+#[test]
+fn a_node_keeps_its_identity_its_vote_and_its_log_at_whatever_step_a_compaction_is_killed() {
+    if has_compacted() {
+        return;
+    }
+    let mut nodes = Nodes::new(1, 1);
+    nodes.start_with(1, &["--cluster-bootstrap"]);
+    let open = |nodes: &Nodes| Session::open(nodes.client(nodes.leader()), &[]).expect("it leads");
+    let mut step = 0;
+    loop {
+        open(&nodes).publish("q", wire::PublishItem::default()).expect("it leads");
+        nodes.kill(1);
+        let before = files(&nodes, 1);
+        let is_killed = killed_at(&nodes.data(1), step);
+        assert!(files(&nodes, 1) == before, "killed at step {step}");
+        // No other node could give it what it has lost.
+        nodes.start(1);
+        step += 1;
+        let info: wire::QueueInfo =
+            open(&nodes).ask(Opcode::QueueInfo, &wire::QueueName { name: "q".to_owned() }, Opcode::QueueInfoResponse).expect("it leads");
+        assert_eq!(info.depth, u64::from(step));
+        if !is_killed {
+            break;
+        }
+    }
+    assert!(step > 4, "it has {step} steps");
+}

@@ -1,0 +1,184 @@
+//! The disk comes back: while the broker runs, at its start, and by `qwer-q compact`, which also writes the oldest format.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use qwerq_broker::store::{Checkpoint, Location, MessageKey, MessageRun, Payloads, Store, StoreOptions};
+use qwerq_proto::{Opcode, wire};
+use serde_json::Value;
+
+use crate::damage::{doctor, findings};
+use crate::stored::{OLDER, snapshot, use_everything};
+use crate::support::broker::{Broker, binary, instead};
+use crate::support::child::Finish;
+use crate::support::cli::{contains_all, done, stderr, stdout};
+use crate::support::compaction::{has_compacted, killed_at};
+use crate::support::disk::SmallDisk;
+use crate::support::patience::until;
+use crate::support::raw::Raw;
+
+/// Runs `qwer-q compact`; what it says.
+pub(crate) fn compact(data: &Path) -> Value {
+    let output = Command::new(binary()).args(["compact", "--json", "--data-dir"]).arg(data).finish();
+    assert!(output.status.success(), "{output:?}");
+    serde_json::from_str(&stdout(&output)).expect("it prints JSON")
+}
+
+#[test]
+fn a_kill_at_any_step_of_a_compaction_loses_nothing() {
+    if has_compacted() {
+        return;
+    }
+    let mut broker = Broker::start(&[]);
+    use_everything(&broker);
+    // More than is copied in one step.
+    let scan = vec![7; 1 << 20];
+    Raw::hello(broker.address).publish_payloads("scans", &[&scan[..1_000_000]; 5]);
+    let (mut scans, mut step) = (5, 0);
+    loop {
+        // Each compaction finds something in the journal.
+        Raw::hello(broker.address).publish_payloads("scans", &[b"one more"]);
+        scans += 1;
+        let before = small_queues(&broker);
+        broker.kill();
+        let is_killed = killed_at(broker.data(), step);
+        broker.restart();
+        assert_eq!(small_queues(&broker), before, "killed at step {step}");
+        let stored = Raw::hello(broker.address).stored("scans");
+        assert!(stored.len() == scans && stored[..5].iter().all(|message| message.payload == scan[..1_000_000]), "killed at step {step}");
+        assert!(!broker.data().join("rebuilding").exists(), "a start removes what was left at step {step}");
+        if !is_killed {
+            break;
+        }
+        step += 1;
+    }
+    assert!(step >= 5, "it has {step} steps");
+    broker.kill();
+    assert_eq!(findings(&doctor(broker.data(), &[], 0)), &[] as &[Value]);
+}
+
+/// What the broker has, but for the queue whose messages take long as JSON.
+fn small_queues(broker: &Broker) -> String {
+    snapshot(broker, |name| name != "scans")
+}
+
+#[test]
+fn a_compaction_writes_the_oldest_format_that_holds_the_data() {
+    const SECRET: &str = "a secret of the admin";
+    let mut broker = Broker::start(&["--auth-token", SECRET]);
+    let as_admin = |broker: &Broker, args: &[&str]| assert!(broker.command(args).env("QWERQ_AUTH_TOKEN", SECRET).finish().status.success());
+    as_admin(&broker, &["token", "create", "shop", "--publish", "orders"]);
+    broker.kill();
+    assert_eq!(compact(broker.data())["format"], 2);
+    broker.restart();
+    as_admin(&broker, &["token", "revoke", "shop", "--yes"]);
+    broker.kill();
+
+    let data = broker.data().to_owned();
+    let mut open = Broker::start_by(Vec::new(), data.clone());
+    use_everything(&open);
+    let stored = snapshot(&open, |_| true);
+    open.kill();
+    assert_eq!(compact(&data)["format"], 1);
+    // `cargo xtask older` names a released binary.
+    let older = std::env::var(OLDER).map(|older| instead(&older, "")).unwrap_or_default();
+    assert_eq!(snapshot(&Broker::start_by(older, data), |_| true), stored);
+}
+
+#[test]
+fn a_compaction_leaves_a_directory_alone_that_a_broker_uses_or_has_never_used() {
+    let broker = Broker::start(&[]);
+    let missing = broker.data().join("nothing");
+    for (data, said) in [(broker.data(), "is in use by process"), (&missing, "no broker has kept its data in")] {
+        let output = Command::new(binary()).args(["compact", "--data-dir"]).arg(data).finish();
+        assert_eq!(output.status.code(), Some(1));
+        contains_all(&stderr(&output), &[said]);
+    }
+    assert!(!missing.exists(), "it makes nothing");
+}
+
+struct Zeros;
+
+impl Payloads for Zeros {
+    fn read(&self, location: Location, out: &mut Vec<u8>) -> std::io::Result<()> {
+        *out = vec![0; location.len as usize];
+        Ok(())
+    }
+}
+
+/// Leaves 70 MiB of free pages in a stopped broker's store, as a backlog does that is gone.
+fn bloat(data: &Path) {
+    const QUEUE: u32 = 1_000;
+    let store = Store::open(&data.join("store"), StoreOptions::default()).expect("no broker has it");
+    let applied = store.applied().expect("it is sound");
+    let zeros = vec![0; 1 << 20];
+    let location = Location::within(qwerq_broker::journal::Position { segment: 0, offset: 0 }, &zeros, &(0..1 << 20));
+    let messages =
+        vec![MessageRun { first: MessageKey { queue: QUEUE, space: MessageKey::LIVE, number: 0 }, locations: vec![location; 70] }];
+    store.checkpoint(Checkpoint { messages, applied, ..Checkpoint::default() }, &Zeros).expect("writable");
+    store.checkpoint(Checkpoint { dropped_queues: vec![QUEUE], applied, ..Checkpoint::default() }, &Zeros).expect("writable");
+}
+
+#[test]
+fn a_start_compacts_a_store_that_is_mostly_empty_if_there_is_room_for_a_copy() {
+    let Some(disk) = SmallDisk::mount() else { return };
+    let mut broker = disk.broker();
+    Raw::hello(broker.address).publish_payloads("orders", &[b"stays"]);
+    broker.kill();
+    let home = tempfile::tempdir().expect("a temporary directory");
+    // LMDB resolves links, and the way to the small disk has one that must not be resolved.
+    let (inside, outside) = (disk.data_outside().join("store/data.mdb"), home.path().join("store/data.mdb"));
+    fs::create_dir(home.path().join("store")).expect("a temporary directory");
+    fs::copy(&inside, &outside).expect("a copy");
+    bloat(home.path());
+    let bloated = fs::copy(&outside, &inside).expect("a copy");
+    let length = || fs::metadata(&inside).expect("a store").len();
+
+    disk.fill_but(4 << 20);
+    let refused = disk.command(binary()).args(["compact", "--data-dir"]).arg(disk.data()).finish();
+    contains_all(&stderr(&refused), &["a compact copy needs", "MiB are free"]);
+    broker.restart();
+    assert!(length() >= bloated);
+    assert_eq!(Raw::hello(broker.address).stored("orders")[0].payload, &b"stays"[..]);
+    broker.kill();
+
+    disk.empty();
+    broker.restart();
+    assert!(length() < bloated / 10, "{} bytes", length());
+    assert_eq!(Raw::hello(broker.address).stored("orders")[0].payload, &b"stays"[..]);
+}
+
+/// Publishes until the broker refuses; how many messages it has taken.
+fn fill(raw: &mut Raw, bytes: usize) -> u64 {
+    let (payload, mut taken) = (vec![b'.'; bytes], 0);
+    loop {
+        let results = raw.publish_payloads("orders", &vec![&payload[..]; (1 << 20) / bytes]);
+        taken += results.iter().filter(|result| result.error.is_none()).count() as u64;
+        if let Some(error) = results.iter().find_map(|result| result.error.as_ref()) {
+            assert_eq!(error.name, "storage-full", "{error:?}");
+            return taken;
+        }
+    }
+}
+
+#[test]
+fn the_room_of_a_purged_backlog_comes_back_while_the_broker_runs() {
+    let Some(disk) = SmallDisk::mount() else { return };
+    let broker = disk.broker();
+    let mut raw = Raw::hello(broker.address);
+    let small = fill(&mut raw, 900);
+    until("a checkpoint has taken the backlog over", || broker.metric("qwerq_store_bytes") > (small * 900) as f64);
+    let store = disk.data_outside().join("store/data.mdb");
+    let on_disk = || std::os::unix::fs::MetadataExt::blocks(&fs::metadata(&store).expect("a store")) * 512;
+    let full = on_disk();
+    done(&broker, &["queue", "purge", "orders", "--yes"]);
+    until("the disk has most of the room back", || on_disk() < full / 2);
+    until("the broker takes messages again", || broker.metric("qwerq_storage_full") < 0.5);
+
+    // Large messages stay in the journal, which cannot use pages of the store.
+    let mut raw = Raw::hello(broker.address);
+    let large = fill(&mut raw, 64 << 10);
+    let info: wire::QueueInfo = raw.ask(Opcode::QueueInfo, &wire::QueueName { name: "orders".to_owned() }, Opcode::QueueInfoResponse);
+    assert!(large > 100 && info.depth == large, "{large} were taken, and {} are there", info.depth);
+}
