@@ -243,7 +243,10 @@ impl Subscription {
                 return Some(Err(error));
             }
             turn::before_handler(self.client.shared(), 1).await;
-            let mut delivery = self.pop().await;
+            if self.is_next_suspect() {
+                self.settlements_written().await;
+            }
+            let mut delivery = self.pop();
             if delivery.take(Taken::Alone) {
                 return Some(Ok(delivery));
             }
@@ -252,34 +255,32 @@ impl Subscription {
 
     /// As [`Subscription::next`], but the message still counts as waiting. A worker takes it when its handler begins.
     pub(crate) async fn next_waiting(&mut self) -> Option<Result<Delivery, Error>> {
-        match self.refill().await? {
-            Ok(()) => Some(Ok(self.pop().await)),
-            Err(error) => Some(Err(error)),
+        if let Err(error) = self.refill().await? {
+            return Some(Err(error));
         }
+        if self.is_next_suspect() {
+            self.settlements_written().await;
+        }
+        Some(Ok(self.pop()))
     }
 
     /// The same, if there is a message that need not wait for anything.
     pub(crate) fn try_next_waiting(&mut self) -> Option<Delivery> {
-        (!self.is_suspect(self.ready.front()?)).then(|| self.pop_now())
+        (!self.ready.is_empty() && !self.is_next_suspect()).then(|| self.pop())
     }
 
-    fn is_suspect(&self, delivery: &Delivery) -> bool {
-        delivery.attempt > 1 || (self.suspects > 0 && delivery.lease_id().is_some())
+    fn is_next_suspect(&self) -> bool {
+        self.ready.front().is_some_and(|next| next.attempt > 1 || (self.suspects > 0 && next.lease_id().is_some()))
     }
 
-    async fn pop(&mut self) -> Delivery {
-        if self.ready.front().is_some_and(|delivery| self.is_suspect(delivery)) {
-            self.settlements_written().await;
-        }
-        self.pop_now()
-    }
-
-    fn pop_now(&mut self) -> Delivery {
-        let delivery = self.ready.pop_front().expect("the caller has refilled");
-        self.suspects = if delivery.attempt > 1 { SUSPECTS } else { self.suspects.saturating_sub(1) };
-        self.credit.take(&delivery);
+    /// A delivery is large, and each call that returns one copies it. So this is inlined, and looks at the delivery where it lies.
+    #[inline]
+    fn pop(&mut self) -> Delivery {
+        let next = self.ready.front().expect("the caller has refilled");
+        self.suspects = if next.attempt > 1 { SUSPECTS } else { self.suspects.saturating_sub(1) };
+        self.credit.take(next);
         self.replenish(false);
-        delivery
+        self.ready.pop_front().expect("the caller has refilled")
     }
 
     /// The next message may crash the process. What was settled before it must not be lost with it.
