@@ -97,7 +97,9 @@ fn every_field_is_bounded(huge_bytes: usize, step: usize) {
     let control = format!("a\u{1b}[2J\n{FORGED}{}", String::from_iter(control));
 
     let budget = BUDGET_BYTES.to_string();
-    let mut broker = Broker::start_with(&["--durability", "none", "--memory-budget", &budget], &[("QWERQ_AUTH_TOKEN", ADMIN)]);
+    // glibc keeps freed buffers in an arena for each thread. With one arena the figure does not depend on the number of cores.
+    let environment = [("QWERQ_AUTH_TOKEN", ADMIN), ("MALLOC_ARENA_MAX", "1")];
+    let mut broker = Broker::start_with(&["--durability", "none", "--memory-budget", &budget], &environment);
     let stranger = token(&broker, "stranger", &[("publish", "others")]);
     let texts = Texts::new(huge_bytes, &control);
     let mut cases = protocol::cases(&texts);
