@@ -8,6 +8,44 @@ use qwerq_proto::wire::SourceFile;
 
 use crate::commands::schema::service_contracts;
 
+/// Most words and signs of all files. The compiler takes some hundred bytes for each, and the descriptors of more hardly fit a frame.
+const WORDS_MAX: usize = 1_000_000;
+
+/// Compiles text that is small enough.
+fn compile(root: &str, files: &BTreeMap<String, String>) -> Result<Compiled, String> {
+    let words: usize = files.values().map(|text| words(text.as_bytes())).sum();
+    if words > WORDS_MAX {
+        return Err(format!("the files have {words} words and signs, and the limit is {WORDS_MAX}; send fewer files, or a descriptor set"));
+    }
+    compile_texts(root, files).map_err(|error| error.to_string())
+}
+
+/// Counts the words, strings and signs outside of comments.
+fn words(mut text: &[u8]) -> usize {
+    let is_letter = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
+    let mut words = 0;
+    while let [first, rest @ ..] = text {
+        let (counted, length) = match (first, rest) {
+            (b'/', [b'/', ..]) => (0, rest.iter().position(|byte| *byte == b'\n')),
+            (b'/', [b'*', comment @ ..]) => (0, comment.windows(2).position(|pair| pair == b"*/").map(|at| at + 3)),
+            (b'"' | b'\'', _) => {
+                let mut is_escaped = false;
+                let ends = |byte: &u8| {
+                    let ends = *byte == b'\n' || (byte == first && !is_escaped);
+                    is_escaped = *byte == b'\\' && !is_escaped;
+                    ends
+                };
+                (1, rest.iter().position(ends).map(|at| at + 1))
+            }
+            _ if is_letter(first) => (1, rest.iter().position(|byte| !is_letter(byte))),
+            _ => (usize::from(!first.is_ascii_whitespace()), Some(0)),
+        };
+        words += counted;
+        text = length.map_or(&[][..], |length| &rest[length..]);
+    }
+    words
+}
+
 fn text(compiled: Compiled) -> CompiledText {
     let sources = compiled.sources.into_iter().map(|(path, text)| SourceFile { path, text }).collect();
     CompiledText { descriptor_set: compiled.descriptor_set, sources, messages: compiled.messages }
@@ -19,15 +57,14 @@ pub(super) struct ProtoCompiler;
 
 impl ProtoText for ProtoCompiler {
     fn compile(&self, root: &str, files: &BTreeMap<String, String>) -> Result<CompiledText, String> {
-        compile_texts(root, files).map(text).map_err(|error| error.to_string())
+        compile(root, files).map(text)
     }
 
     fn service(&self, definition: &Definition, service: &str, prefix: Option<&str>) -> Result<CompiledService, String> {
         let compiled = match definition {
-            Definition::Text { root, files } => compile_texts(root, files),
-            Definition::Descriptors(set) => read_descriptor_set(set, "the descriptor set"),
+            Definition::Text { root, files } => compile(root, files)?,
+            Definition::Descriptors(set) => read_descriptor_set(set, "the descriptor set").map_err(|error| error.to_string())?,
         };
-        let compiled = compiled.map_err(|error| error.to_string())?;
         let (contracts, left_out) = service_contracts(&compiled, service, prefix).map_err(|failure| failure.sentence())?;
         Ok(CompiledService { text: text(compiled), contracts, warnings: left_out.iter().map(ToString::to_string).collect() })
     }

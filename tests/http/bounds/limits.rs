@@ -42,11 +42,25 @@ fn a_list_above_its_limit_is_refused_with_the_limit_and_a_payload_may_have_longe
 fn the_definitions_of_a_contract_are_counted_before_they_are_decoded() {
     let broker = Broker::start(&[]);
     let (mut raw, before) = (Raw::hello(broker.address), peak_bytes(&broker));
-    // One file with two million empty messages.
-    let mut descriptor_set = Vec::new();
-    prost::encoding::bytes::encode(1, &[0x22, 0].repeat(2_000_000), &mut descriptor_set);
-    raw.send(Opcode::SchemaRegister, None, &wire::SchemaRegister { descriptor_set: descriptor_set.into(), ..contract("orders") });
-    assert!(raw.expect_error("schema-invalid").message.contains("the limit is 1000000"));
+    let field = |number, bytes: Vec<u8>| {
+        let mut encoded = Vec::new();
+        prost::encoding::bytes::encode(number, &bytes, &mut encoded);
+        encoded
+    };
+    let many = |number| field(number, Vec::new()).repeat(1_000_001);
+    // Empty messages, reserved names of a message, and options of a field.
+    for file in [many(4), field(4, many(10)), field(4, field(2, field(8, many(999))))] {
+        raw.send(Opcode::SchemaRegister, None, &wire::SchemaRegister { descriptor_set: field(1, file).into(), ..contract("orders") });
+        assert!(raw.expect_error("schema-invalid").message.contains("the limit is 1000000"));
+    }
+    let check = |text: String| {
+        let body = json!({"files": {"order.proto": format!("syntax = 'proto3'; {text}")}}).to_string();
+        ask(broker.http, "POST", "/api/v1/schemas/orders/check", &[("content-type", "application/json")], body.as_bytes())
+    };
+    let list = "1,".repeat(500_000);
+    let refused = check(format!("option go_package = '\\'/*'; message Order {{ reserved {list}1; }}"));
+    assert!(refused.problem(422, "schema-invalid")["detail"].to_string().contains("the limit is 1000000"));
+    assert_eq!(check(format!("/* {list} */ message Order {{}}")).status, 200);
     assert!(peak_bytes(&broker) - before < BUDGET_BYTES);
 }
 

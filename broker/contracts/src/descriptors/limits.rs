@@ -20,7 +20,7 @@ use crate::raw_fields::{RawField, RawFields, RawValue};
 /// Most files of a contract.
 pub const FILES_MAX: usize = 16_384;
 
-/// Most messages, fields, enums, values and imports of a contract, all together.
+/// Most messages, fields, enums, values, imports, reservations and uninterpreted options of a contract, all together.
 const DEFINITIONS_MAX: u64 = 1_000_000;
 
 /// Longest full name of a definition, and longest name of a file, in bytes.
@@ -87,22 +87,35 @@ fn name_of(raw: &[u8]) -> String {
 enum Part {
     File,
     Message,
-    /// An enum with its values, or a service with its methods.
-    List,
+    Enum,
+    Service,
+    /// A field, a value, a method, a oneof or a range of extensions, with the number of its options.
+    Member(u32),
+    Options,
+    /// An option that is not interpreted.
+    Option,
 }
 
 /// Counts the definitions in a part without decoding it. The numbers are those of descriptor.proto.
 fn definitions(raw: &[u8], part: Part, depth: u32) -> u64 {
     let Some(depth) = depth.checked_sub(1) else { return 0 };
-    let count = |field: RawField<'_>| match (part, field.number, field.value) {
-        (Part::File, 4, RawValue::Bytes(inner)) | (Part::Message, 3, RawValue::Bytes(inner)) => {
-            1 + definitions(inner, Part::Message, depth)
-        }
-        (Part::File, 5 | 6, RawValue::Bytes(inner)) | (Part::Message, 4, RawValue::Bytes(inner)) => {
-            1 + definitions(inner, Part::List, depth)
-        }
-        (Part::File, 3 | 7, _) | (Part::Message, 2 | 5 | 6 | 8, _) | (Part::List, 2, _) => 1,
-        _ => 0,
+    let count = |field: RawField<'_>| {
+        let (own, inner) = match (part, field.number) {
+            (Part::File, 4) | (Part::Message, 3) => (1, Part::Message),
+            (Part::File, 5) | (Part::Message, 4) => (1, Part::Enum),
+            (Part::File, 6) => (1, Part::Service),
+            (Part::File, 7) | (Part::Message, 2 | 6) => (1, Part::Member(8)),
+            (Part::Message, 5) | (Part::Enum, 2) => (1, Part::Member(3)),
+            (Part::Message, 8) => (1, Part::Member(2)),
+            (Part::Service, 2) => (1, Part::Member(4)),
+            (Part::File, 8) | (Part::Message, 7) | (Part::Enum | Part::Service, 3) => (0, Part::Options),
+            (Part::Member(options), number) if number == options => (0, Part::Options),
+            (Part::Options, UNINTERPRETED_OPTION) => (1, Part::Option),
+            // Imports, reservations, and the parts of an option's name.
+            (Part::File, 3) | (Part::Message, 9 | 10) | (Part::Enum, 4 | 5) | (Part::Option, 2) => return 1,
+            _ => return 0,
+        };
+        own + if let RawValue::Bytes(raw) = field.value { definitions(raw, inner, depth) } else { 0 }
     };
     RawFields::new(raw).map(count).sum()
 }
@@ -261,7 +274,7 @@ impl<'a> Size<'a> {
     fn check(&self) -> Result<(), TooMuch> {
         let limits = [
             (self.option_lookups, OPTION_LOOKUPS_MAX, "pairs of a custom option and a definition of one"),
-            (self.definitions, DEFINITIONS_MAX, "messages, fields, enums, values and imports"),
+            (self.definitions, DEFINITIONS_MAX, "messages, fields, enums, values, imports and other definitions"),
             (self.names_bytes, NAMES_BYTES_MAX, "bytes of full names and the names of their files"),
             (self.comparisons, COMPARISONS_MAX, "pairs of a number and a range, a default and a value, or an option and a place"),
             (

@@ -180,13 +180,20 @@ fn definition(files: BTreeMap<String, String>, root: Option<String>, set: Option
     Ok(Definition::Text { root, files })
 }
 
-/// Runs the compiler on another thread, so that it does not block other requests.
+/// Runs the compiler on another thread, so that it does not block other requests. It compiles one contract at a time, because a large one
+/// takes a hundred times the memory of its text.
 async fn compiling<T: Send + 'static>(
     proto_text: &Arc<dyn ProtoText>,
     work: impl FnOnce(&dyn ProtoText) -> Result<T, String> + Send + 'static,
 ) -> Result<T, Problem> {
-    let proto_text = Arc::clone(proto_text);
-    match tokio::task::spawn_blocking(move || work(&*proto_text)).await {
+    static COMPILER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let (proto_text, turn) = (Arc::clone(proto_text), COMPILER.lock().await);
+    let compile = move || {
+        // The turn lasts as long as the work, even if the client has left.
+        let _turn = turn;
+        work(&*proto_text)
+    };
+    match tokio::task::spawn_blocking(compile).await {
         Ok(Ok(compiled)) => Ok(compiled),
         Ok(Err(why)) => Err(Problem::new(ErrorCode::SchemaInvalid, why)),
         Err(panic) => {
