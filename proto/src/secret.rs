@@ -17,6 +17,9 @@ pub const PREFIX: &str = "qwerq_";
 /// Hexadecimal digits at the end of such a secret.
 pub const RANDOM_DIGITS: usize = 48;
 
+/// Shorter tokens are not looked for, because they are also parts of ordinary words.
+const PART_BYTES_MIN: usize = 8;
+
 /// The text of a token. It has no `Display`, and `Debug` does not show it.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(String);
@@ -26,6 +29,17 @@ impl Secret {
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0
+    }
+
+    /// Its parts that are worth a search in other text. Errors quote single lines, and clap quotes a word only up to its `=`.
+    fn parts(&self) -> impl Iterator<Item = &str> {
+        self.0.split(['\r', '\n', '=']).map(str::trim).filter(|part| part.len() >= PART_BYTES_MIN)
+    }
+
+    /// The text without this secret.
+    #[must_use]
+    pub fn hidden_in(&self, text: &str) -> String {
+        self.parts().fold(text.to_owned(), |text, part| text.replace(part, HIDDEN))
     }
 }
 

@@ -6,35 +6,27 @@
 use std::sync::{LazyLock, PoisonError, RwLock};
 
 use clap::error::{ContextKind, ContextValue};
-use qwerq_proto::secret::{self, HIDDEN, Secret};
+use qwerq_proto::secret::{self, Secret};
 
-/// Shorter tokens are not looked for, because they are also parts of ordinary words.
-const BYTES_MIN: usize = 8;
-
-/// The lines of the tokens that this process was given.
+/// The tokens that this process was given.
 static GIVEN: LazyLock<RwLock<Vec<Secret>>> = LazyLock::new(|| {
     // Read before clap, whose errors quote the command line.
     let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
     let after_flag = words.windows(2).filter(|pair| pair[0] == "--auth-token").map(|pair| pair[1].as_str());
     let in_flag = words.iter().filter_map(|word| word.strip_prefix("--auth-token="));
     let variable = std::env::var("QWERQ_AUTH_TOKEN").ok();
-    RwLock::new(after_flag.chain(in_flag).chain(variable.as_deref()).flat_map(lines).collect())
+    RwLock::new(after_flag.chain(in_flag).chain(variable.as_deref()).map(Secret::from).collect())
 });
-
-/// Clap quotes a word only up to its `=`.
-fn lines(token: &str) -> impl Iterator<Item = Secret> {
-    token.split(['\r', '\n', '=']).map(str::trim).filter(|line| line.len() >= BYTES_MIN).map(Secret::from)
-}
 
 /// Hides this token too from now on.
 pub(crate) fn remember(token: &Secret) {
-    GIVEN.write().unwrap_or_else(PoisonError::into_inner).extend(lines(token.expose()));
+    GIVEN.write().unwrap_or_else(PoisonError::into_inner).push(token.clone());
 }
 
 /// The text without secrets.
 pub(crate) fn hidden(text: &str) -> String {
     let given = GIVEN.read().unwrap_or_else(PoisonError::into_inner);
-    let text = given.iter().fold(text.to_owned(), |text, token| text.replace(token.expose(), HIDDEN));
+    let text = given.iter().fold(text.to_owned(), |text, token| token.hidden_in(&text));
     secret::hidden(&text).into_owned()
 }
 

@@ -212,6 +212,10 @@ fn wrong_requests(scene: &mut Scene, files: &Certificates, key: &str) -> Vec<Str
     run(&["audit", "--json"], true, "token-not-found");
     scene.until_logged("alone", "/v1/traces?[hidden]");
 
+    // The answer goes to whoever has sent the token, and may quote it. The audit trail must not.
+    let as_queue = format!("/api/v1/queues/{}", ADMIN.replace('/', "%2F"));
+    assert_eq!(ask(ports[1], "DELETE", &as_queue, &[("authorization", &*format!("Bearer {ADMIN}"))], b"").status, 404);
+
     let login = |token: &str| json!({ "token": token }).to_string();
     for (method, path, token, body, status) in [
         ("POST", "/api/v1/login".to_owned(), OTHER, login(OTHER), 401),

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use qwerq_proto::{Class, Excerpt, secret, wire};
+use qwerq_proto::secret::{self, Secret};
+use qwerq_proto::{Class, Excerpt, wire};
 
 /// How long refusals of a kind are summed up, in milliseconds.
 const SUMMED_MS: u64 = 60_000;
@@ -45,6 +46,8 @@ type Kind = (Denied, Excerpt);
 pub struct Denials {
     sums: Mutex<BTreeMap<Kind, Sum>>,
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    /// The admin's token, which has no form that gives it away.
+    auth_token: OnceLock<Secret>,
 }
 
 impl fmt::Debug for Denials {
@@ -72,11 +75,20 @@ impl Denials {
         self.wake.get_or_init(|| Box::new(wake));
     }
 
+    /// Keeps the admin's token out of all refusals.
+    pub(crate) fn hide(&self, auth_token: Secret) {
+        self.auth_token.get_or_init(|| auth_token);
+    }
+
     /// Counts a refusal at that time, in milliseconds since 1970.
     pub fn note(&self, at: u64, denied: Denied, error: &wire::Error) {
         // A refusal quotes what the client has sent, and that may be a secret in the wrong place.
-        let denied = Denied { queue: secret::hidden(&denied.queue).as_ref().into(), ..denied };
-        let reason = secret::hidden(&error.message).replace(char::is_control, "").into();
+        let hidden = |text: &str| {
+            let text = secret::hidden(text);
+            self.auth_token.get().map_or_else(|| text.to_string(), |token| token.hidden_in(&text))
+        };
+        let denied = Denied { queue: hidden(&denied.queue).into(), ..denied };
+        let reason = hidden(&error.message).replace(char::is_control, "").into();
         self.add((denied, error.name.as_str().into()), Sum { reason, count: 1, first: at, last: at });
     }
 

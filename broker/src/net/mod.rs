@@ -105,6 +105,7 @@ impl Shared {
         let budget = Arc::new(Budget::new(config.memory_budget));
         let to_shard = shard.clone();
         metrics.denials.wake_by(move || drop(to_shard.send(Command::Mark(oneshot::channel().0))));
+        metrics.denials.hide(config.auth_token.clone().unwrap_or_default());
         Shared {
             config,
             tokens,

@@ -263,6 +263,8 @@ impl Shard {
     fn carry_out(&mut self, command: Command) -> Result<(), Fault> {
         match command {
             Command::Opened { session, outbox, caller, client, client_version, schema_events, any_node: _ } => {
+                // The audit trail and the known clients store the name.
+                let client = qwerq_proto::excerpt(&qwerq_proto::secret::hidden(&client));
                 self.admin.clients.opened(session, &client, &client_version);
                 self.sessions.open(session, outbox, caller, client, schema_events);
             }

@@ -3,6 +3,7 @@
 package qwerq
 
 import (
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -63,3 +64,8 @@ func addressesOf(list string) []string {
 	}
 	return addresses
 }
+
+var errCredentials = errors.New("an address has no user, password or query; write HOST:PORT, and give the token by QWERQ_AUTH_TOKEN")
+
+// hasCredentials says whether an address has a user, a password or a query.
+func hasCredentials(address string) bool { return strings.ContainsAny(address, "@?") }

@@ -59,6 +59,13 @@ func Dial(ctx context.Context, address string, options ...DialOption) (*Client, 
 		settings: newSettings(address, options), wakeUp: make(chan struct{}, 1), ended: make(chan struct{}),
 		publishQueues: map[destination]*publishQueue{}, subscriptions: map[uint32]*Subscription{}, retryKeys: newRetryKeys(),
 	}
+	if c.settings.dial == nil {
+		// The errors of dialling quote the address. A dialer of the program may give these signs a meaning.
+		if slices.ContainsFunc(c.settings.addresses, hasCredentials) {
+			return nil, &ConnectError{Tried: []string{"[hidden]: " + errCredentials.Error()}, last: errCredentials}
+		}
+		c.settings.dial = dialTCP
+	}
 	c.work = newWork(context.Background())
 	c.log = newLogger(c.settings.log)
 	c.window = newWindow(c.settings.windowMessages, c.settings.windowBytes)

@@ -188,7 +188,7 @@ func (c *Client) connectTo(ctx context.Context, limit time.Duration, address str
 
 func (c *Client) hello(address string, conn net.Conn) (*link, error) {
 	hello := wireHello{
-		MinProtocol: protocolVersion, MaxProtocol: protocolVersion, Token: c.settings.token,
+		MinProtocol: protocolVersion, MaxProtocol: protocolVersion, Token: *c.settings.token,
 		ClientName: c.settings.name, ClientVersion: c.settings.version, ClientLanguage: "go", Features: []string{featureCluster},
 	}
 	if _, err := conn.Write(appendFrame(nil, opHello, 0, marshal(&hello))); err != nil {

@@ -19,7 +19,7 @@ type DialOption func(*settings)
 
 type settings struct {
 	addresses      []string
-	token          string
+	token          *string // a pointer, so that fmt does not print it with a Client
 	name           string
 	version        string
 	windowMessages int
@@ -37,8 +37,9 @@ type settings struct {
 }
 
 func newSettings(address string, options []DialOption) settings {
+	token := tokenOfEnvironment()
 	s := settings{
-		token:          tokenOfEnvironment(),
+		token:          &token,
 		windowMessages: 1024,
 		windowBytes:    16 << 20,
 		connectTimeout: 5 * time.Second,
@@ -47,15 +48,16 @@ func newSettings(address string, options []DialOption) settings {
 		reconnect:      Reconnect{First: 100 * time.Millisecond, Max: 10 * time.Second},
 	}
 	s.addAddresses(address)
-	s.dial = func(ctx context.Context, address string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "tcp", address)
-	}
 	for _, option := range options {
 		option(&s)
 	}
 	name, version := identity()
 	s.name, s.version = presentable(cmp.Or(s.name, name)), presentable(cmp.Or(s.version, version))
 	return s
+}
+
+func dialTCP(ctx context.Context, address string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
 // Reconnect says what to do when the connection is lost: exponential waits with full jitter, so that many clients do not come back at
@@ -70,7 +72,7 @@ type Reconnect struct {
 }
 
 // WithToken gives the broker's auth token. Default: what QWERQ_AUTH_TOKEN says.
-func WithToken(token string) DialOption { return func(s *settings) { s.token = token } }
+func WithToken(token string) DialOption { return func(s *settings) { s.token = &token } }
 
 // WithName sets the name that the broker shows for this client. Default: OTEL_SERVICE_NAME, else the name of the main package, else that of
 // the program's file.

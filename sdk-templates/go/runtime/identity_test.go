@@ -1,6 +1,9 @@
 package qwerq
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -28,5 +31,20 @@ func TestAClientIsCalledLikeItsServiceElseLikeItsPackage(t *testing.T) {
 	t.Setenv("OTEL_SERVICE_NAME", "")
 	if s := newSettings("", nil); s.name == "" {
 		t.Error("a client has a name")
+	}
+}
+
+func TestNoSecretIsPrinted(t *testing.T) {
+	client := &Client{settings: newSettings("a:1", []DialOption{WithToken("s3cret")})}
+	printed := fmt.Sprintf("%v %+v %#v", client, client, client)
+	for _, address := range []string{"qwerqs://me:s3cret@localhost:1", "me:s3cret,x@localhost:1", "localhost:1?token=s3cret"} {
+		_, err := Dial(context.Background(), address)
+		if !errors.Is(err, ErrConnect) || !strings.Contains(err.Error(), "no user, password") {
+			t.Error(err)
+		}
+		printed += fmt.Sprintf("%v %#v", err, err)
+	}
+	if strings.Contains(printed, "s3cret") {
+		t.Error(printed)
 	}
 }

@@ -33,6 +33,8 @@ def seeds_of(address: str | Iterable[str]) -> Seeds:
     given = [part.strip() for text in texts for part in text.split(",") if part.strip()]
     if not given:
         raise invalid("no address is given; a broker's is host:port, such as localhost:9876")
+    if any("@" in part or "?" in part for part in given):
+        raise invalid("an address has no user, password or query; write HOST:PORT, and give the token by QWERQ_AUTH_TOKEN")
     addresses = [part[len(TLS) :].rstrip("/") if part.startswith(TLS) else part for part in given]
     for part in addresses:
         host_and_port(part)

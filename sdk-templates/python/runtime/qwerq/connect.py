@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from asyncio import Future
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import cast
 
 from . import opcode
@@ -38,7 +38,7 @@ CLUSTER = "cluster"
 class Greeting:
     """What one attempt needs to know."""
 
-    token: str
+    token: str = field(repr=False)
     name: str
     version: str
     connect_timeout: float

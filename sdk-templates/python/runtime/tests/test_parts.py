@@ -35,6 +35,13 @@ def test_addresses_are_read_as_people_write_them() -> None:
             seeds_of(wrong)
 
 
+def test_an_address_with_a_secret_is_refused_and_not_repeated() -> None:
+    for wrong in ("qwerqs://me:s3cret@a:1", "me:s3cret,x@a:1", "s3cret@a:1", "a:1?token=s3cret"):
+        with pytest.raises(qwerq.RefusedError, match="no user, password") as refused:
+            seeds_of(wrong)
+        assert "s3cret" not in repr(refused.value)
+
+
 def test_a_round_tries_each_address_once_and_follows_few_redirects() -> None:
     route = Route("b", ["a", "b", "c"])
     assert route.next() == "b"

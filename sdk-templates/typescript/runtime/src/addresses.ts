@@ -65,3 +65,8 @@ function shuffled(addresses: readonly string[]): string[] {
   const drawn = addresses.map((address) => ({ address, lot: Math.random() }));
   return drawn.sort((a, b) => a.lot - b.lot).map(({ address }) => address);
 }
+
+/** An address as errors name it: without user, password and query. */
+export function shown(address: string): string {
+  return address.replace(/^([a-z]+:\/\/)?.*@/is, "$1[hidden]@").replace(/\?.*/s, "?[hidden]");
+}

@@ -7,7 +7,7 @@ import { ConnectError, FaultError, ProtocolError, QwerqError, UnavailableError, 
 import { FRAME_BYTES_BEFORE_HELLO, type Frame, FrameDecoder, encodeFrame } from "./frame.js";
 import * as Opcode from "./opcode.js";
 import { onAbort } from "./abort.js";
-import { Route, leaderAddress } from "./addresses.js";
+import { Route, leaderAddress, shown } from "./addresses.js";
 import type { Agreed } from "./session.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
 import type { Dial, Transport, TransportEvents } from "./transport.js";
@@ -97,7 +97,7 @@ export async function connectAny(
         }
       }
       last = error;
-      tried.push(`${address}: ${error instanceof Error ? error.message : String(error)}`);
+      tried.push(`${shown(address)}: ${error instanceof Error ? error.message : String(error)}`);
     }
   }
   if (isSlow && limitMs < options.connectTimeoutMs) {

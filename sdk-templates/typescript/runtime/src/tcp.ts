@@ -124,6 +124,9 @@ async function load<Module>(name: string): Promise<Module> {
 
 /** The host and port of an address. */
 export function parseAddress(address: string): { host: string; port: number } {
+  if (/[@?]/.test(address)) {
+    throw new TypeError("an address has no user, password or query; write HOST:PORT, and give the token by QWERQ_AUTH_TOKEN");
+  }
   const match = /^(?:(?:tcp|qwerqs):\/\/)?(?:\[([^\]]+)\]|([^:]+?))(?::(\d{1,5}))?\/?$/.exec(address);
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3] ?? DEFAULT_PORT);

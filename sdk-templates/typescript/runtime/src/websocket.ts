@@ -1,6 +1,7 @@
 // The same frames over WebSocket, for browsers: a binary message holds whole frames.
 
 import { onAbort } from "./abort.js";
+import { shown } from "./addresses.js";
 import type { Transport, TransportEvents } from "./transport.js";
 
 /** Bytes that may wait in the browser before publishers are held back. */
@@ -88,7 +89,7 @@ export async function dialWebSocket(address: string, events: TransportEvents, si
         socket.close();
       }
     });
-    socket.addEventListener("error", () => end(new Error(`the WebSocket to ${address} failed`)));
+    socket.addEventListener("error", () => end(new Error(`the WebSocket to ${shown(address)} failed`)));
     socket.addEventListener("close", ({ reason }) => end(new Error(reason || "the broker closed the connection")));
     if (signal.aborted) {
       abort();
@@ -97,7 +98,13 @@ export async function dialWebSocket(address: string, events: TransportEvents, si
 }
 
 function withPath(address: string): string {
-  const url = new URL(address);
+  let url: URL;
+  try {
+    url = new URL(address);
+  } catch {
+    // The error of `URL` has the whole address.
+    throw new TypeError(`${JSON.stringify(shown(address))} is no address; write ws://host:port`);
+  }
   if (url.pathname === "/") {
     url.pathname = "/ws";
   }

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
+import { inspect } from "node:util";
 
 import { type Client, ConnectError, DisconnectedError, UnavailableError, connectClient } from "../src/index.js";
 import { encodeFrame } from "../src/frame.js";
@@ -325,4 +326,10 @@ test("a_key_names_its_client_its_number_and_how_far_back_the_oldest_open_one_is"
   assert.ok(many.isKept(1));
   many.take();
   assert.ok(!many.isKept(1) && many.isKept(2));
+});
+
+test("no_error_repeats_a_secret_that_stands_in_an_address", async () => {
+  for (const address of ["qwerqs://me:s3cret@127.0.0.1:1", "127.0.0.1:1?token=s3cret", "ws://me:s3cret@127.0.0.1:99999"]) {
+    await assert.rejects(connectClient(address), (error) => /hidden/.test(String(error)) && !inspect(error).includes("s3cret"));
+  }
 });
