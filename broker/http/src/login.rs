@@ -33,7 +33,7 @@ pub(crate) const COOKIE: &str = "qwerq_login";
 /// How long a login lasts.
 const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
 
-/// The most logins at a time. Beyond that the oldest one ends.
+/// The most logins at a time. Beyond that, the token with the most logins loses its oldest one.
 const LOGINS_MAX: usize = 1_024;
 
 /// Who has logged in.
@@ -79,10 +79,12 @@ impl Logins {
         let id: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
         let mut known = self.lock();
         known.retain(|_, login| login.is_valid());
-        if known.len() >= LOGINS_MAX
-            && let Some(oldest) = known.iter().min_by_key(|(_, login)| login.until).map(|(digest, _)| *digest)
-        {
-            known.remove(&oldest);
+        if known.len() >= LOGINS_MAX {
+            let mut of_token: HashMap<String, Vec<(Instant, [u8; 32])>> = HashMap::new();
+            known.iter().for_each(|(digest, login)| of_token.entry(login.who.to_string()).or_default().push((login.until, *digest)));
+            if let Some((_, oldest)) = of_token.into_values().max_by_key(Vec::len).into_iter().flatten().min() {
+                known.remove(&oldest);
+            }
         }
         known.insert(digest(&id), Known { who, until: Instant::now() + LIFETIME, alive: watch::Sender::new(()) });
         id
@@ -226,13 +228,14 @@ mod tests {
     }
 
     #[test]
-    fn there_is_an_end_to_how_many_are_remembered() {
+    fn a_token_that_logs_in_too_often_ends_only_its_own_logins() {
         let logins = Logins::default();
-        let first = logins.begin(Who::Admin);
+        let (other, first) = (logins.begin(Who::Anybody(Arc::default())), logins.begin(Who::Admin));
         for _ in 0..LOGINS_MAX {
             logins.begin(Who::Admin);
         }
         assert!(logins.whose(&headers(&format!("{COOKIE}={first}"))).is_none());
+        assert!(logins.whose(&headers(&format!("{COOKIE}={other}"))).is_some());
         assert_eq!(logins.lock().len(), LOGINS_MAX);
     }
 }
