@@ -9,7 +9,9 @@ use crate::certificate::is_one_sequence;
 
 /// Markers have five dashes. Whoever copies one with the mouse can lose some.
 const BEGIN: &str = "-BEGIN ";
-const END: &str = "-END ";
+
+/// One dash is not enough here: the text between blocks can name a `BACK-END CA`.
+const END: &str = "--END ";
 
 /// What JSON and shells make of the characters of PEM. An escaped line end becomes `\r`, which does not count as a line of the file.
 const ESCAPES: [(&str, &str); 8] =

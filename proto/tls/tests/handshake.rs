@@ -145,7 +145,7 @@ fn files_are_read_as_people_save_them() {
         format!("\u{feff}{pem}").into_bytes(),
         pem.replace('\n', "\r\n").into_bytes(),
         utf16(&format!("\u{feff}{}", pem.replace('\n', "\r\n"))),
-        format!("Die Behörde:\n\n{pem}\n").into_bytes(),
+        format!("Die Behörde:\nsubject=CN = BACK-END CA\n\n{pem}\n").into_bytes(),
     ] {
         let path = certificates.write("saved.pem", &saved);
         let client = Trust::file(&path).unwrap().client(None).unwrap();
