@@ -121,6 +121,8 @@ fn a_comment_is_no_directive_and_no_test() {
         (&rust, " ```text,rust\n run();\n ```", "```text,rust"),
         (&rust, " > ```\n > run();\n > ```", "> ```"),
         (&rust, " - ```\n   run();", "- ```"),
+        (&rust, " -\n   ```\n run();\n ```\n more();", "/// -\n"),
+        (&rust, " - a\n   ```\n run();\n ```", "/// run();"),
         (&rust, " >      run();", ">     run();"),
         (&rust, " Like:\n\n      ```\n      run();\n      ```", "    ```"),
         (&rust, " # Title\n     run();", "    run();"),

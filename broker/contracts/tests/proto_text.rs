@@ -52,3 +52,18 @@ fn features_are_printed_where_the_contract_brings_a_descriptor_proto_without_the
         assert!(file.text.contains(line), "{line} is not in\n{}", file.text);
     }
 }
+
+#[test]
+fn a_method_whose_name_is_no_identifier_is_not_written() {
+    use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet, MethodDescriptorProto, ServiceDescriptorProto};
+    let text = |text: &str| Some(text.to_owned());
+    let method = MethodDescriptorProto { name: text("Get\nforged"), input_type: text(".A"), output_type: text(".A"), ..Default::default() };
+    let file = FileDescriptorProto {
+        name: text("a.proto"),
+        message_type: vec![DescriptorProto { name: text("A"), ..Default::default() }],
+        service: vec![ServiceDescriptorProto { name: text("Shop"), method: vec![method], ..Default::default() }],
+        ..Default::default()
+    };
+    let why = print(&prost::Message::encode_to_vec(&FileDescriptorSet { file: vec![file] })).unwrap_err();
+    assert!(why.contains(r#""Get\nforged", which is no identifier"#), "{why}");
+}

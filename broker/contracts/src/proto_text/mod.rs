@@ -125,6 +125,10 @@ impl Writer<'_> {
             self.block(&format!("service {}", service.name()), |writer| {
                 writer.options(&descriptor.options(), &[]);
                 for method in descriptor.methods() {
+                    // The pool checks all other names.
+                    if method.name().is_empty() || !method.name().bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
+                        writer.unwritable = Some(format!("a method of `{name}` has the name {:?}, which is no identifier", method.name()));
+                    }
                     let stream = |streams| if streams { "stream " } else { "" };
                     let head = format!(
                         "rpc {}({}.{}) returns ({}.{})",

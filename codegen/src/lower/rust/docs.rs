@@ -17,7 +17,8 @@ pub(super) fn tidy(file: &mut FileDescriptorProto) {
 /// Fences get a language that rustdoc does not run; indented code becomes fenced; no line ends in blanks.
 fn tidy_comment(comment: &str) -> String {
     let mut out: Vec<String> = Vec::new();
-    let mut fence: Option<String> = None;
+    // The mark of the open fence, and the blanks that keep a line in the list item around it.
+    let mut fence: Option<(String, usize)> = None;
     // Where the block's text begins, and the margin of the list item around it.
     let mut indented: Option<(usize, usize)> = None;
     let mut after_blank = true;
@@ -31,12 +32,13 @@ fn tidy_comment(comment: &str) -> String {
         let margin = list.unwrap_or(0);
         // A fence that is indented like code is none.
         let fence_blanks = if indent >= margin + 4 { margin + 1 } else { line.len() - text.len() };
-        if let Some(mark) = &fence {
+        if let Some((mark, least)) = &fence {
             if fence_mark(text) == Some(text) && text.starts_with(mark) {
+                out.push(format!("{:1$}{text}", "", fence_blanks.max(*least)));
                 fence = None;
-                out.push(format!("{:fence_blanks$}{text}", ""));
             } else {
-                out.push(line);
+                let blanks = if text.is_empty() { 0 } else { (line.len() - text.len()).max(*least) };
+                out.push(format!("{:blanks$}{text}", ""));
             }
             continue;
         }
@@ -56,7 +58,7 @@ fn tidy_comment(comment: &str) -> String {
         if let Some(mark) = fence_mark(text) {
             let info = Some(&text[mark.len()..]).filter(|info| is_other_language(info)).unwrap_or("text");
             out.push(format!("{:fence_blanks$}{mark}{info}", ""));
-            fence = Some(mark.to_owned());
+            fence = Some((mark.to_owned(), list.filter(|margin| indent >= *margin).map_or(0, |margin| margin + 1)));
             after_blank = false;
             continue;
         }
@@ -64,6 +66,13 @@ fn tidy_comment(comment: &str) -> String {
             indented = Some((indent, margin));
             out.push(format!("{:margin$} ```text", ""));
             out.push(format!("{:margin$}{}", "", &line[indent..]));
+            continue;
+        }
+        // An empty list item begins a list that the next line can put code into, so it becomes text.
+        if list_text(&format!("{text} ")) == Some(text.len() + 1) {
+            let (before, sign) = line.split_at(line.len() - 1);
+            out.push(format!("{before}\\{sign}"));
+            after_blank = false;
             continue;
         }
         match list_text(text) {
@@ -78,8 +87,8 @@ fn tidy_comment(comment: &str) -> String {
     if let Some((_, margin)) = indented {
         close_indented(&mut out, margin);
     }
-    if let Some(mark) = fence {
-        out.push(format!(" {mark}"));
+    if let Some((mark, least)) = fence {
+        out.push(format!("{:1$}{mark}", "", least.max(1)));
     }
     for line in &mut out {
         // prost-build moves lines that are indented one further, which could make code of them.

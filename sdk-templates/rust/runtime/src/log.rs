@@ -126,12 +126,5 @@ impl Log {
 
 /// Escapes line ends and other control characters, so that text from outside cannot forge a line.
 fn one_line(text: &str) -> String {
-    let mut line = String::new();
-    for letter in text[..text.floor_char_boundary(LINE_BYTES_MAX)].chars() {
-        match letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}') {
-            true => line.extend(letter.escape_default()),
-            false => line.push(letter),
-        }
-    }
-    line
+    qwerq_proto::printable::line(&text[..text.floor_char_boundary(LINE_BYTES_MAX)]).into_owned()
 }
