@@ -33,6 +33,7 @@ const (
 	opHelloAck              opcode = 0x41
 	opSeek                  opcode = 0x50
 	opCommitOffset          opcode = 0x51
+	opGroupPreview          opcode = 0x52
 	opRecall                opcode = 0x57
 	opCredit                opcode = 0x58
 	opRelease               opcode = 0x59
@@ -73,6 +74,8 @@ const (
 	opTokenRevoke           opcode = 0x82
 	opTokenList             opcode = 0x83
 	opTokenListResponse     opcode = 0x84
+	opBackup                opcode = 0x88
+	opBackupPart            opcode = 0x89
 )
 
 var opcodeNames = map[opcode]string{
@@ -104,6 +107,7 @@ var opcodeNames = map[opcode]string{
 	opHelloAck:              "HELLO_ACK",
 	opSeek:                  "SEEK",
 	opCommitOffset:          "COMMIT_OFFSET",
+	opGroupPreview:          "GROUP_PREVIEW",
 	opRecall:                "RECALL",
 	opCredit:                "CREDIT",
 	opRelease:               "RELEASE",
@@ -144,4 +148,6 @@ var opcodeNames = map[opcode]string{
 	opTokenRevoke:           "TOKEN_REVOKE",
 	opTokenList:             "TOKEN_LIST",
 	opTokenListResponse:     "TOKEN_LIST_RESPONSE",
+	opBackup:                "BACKUP",
+	opBackupPart:            "BACKUP_PART",
 }

@@ -187,6 +187,9 @@ type wireHeartbeat struct {
 }
 
 type wireDone struct {
+	Dropped  *uint64 `wire:"1,dropped"`
+	Removed  *uint64 `wire:"2,removed"`
+	Repeated *uint64 `wire:"3,repeated"`
 }
 
 type wireGoAway struct {
@@ -586,4 +589,14 @@ type wireToken struct {
 	ExpiresAtMS *uint64           `wire:"4,expires_at_ms"`
 	CreatedBy   string            `wire:"5,created_by"`
 	Declared    bool              `wire:"6,declared"`
+}
+
+type wireBackup struct {
+	Offset uint64 `wire:"1,offset"`
+	Stored bool   `wire:"2,stored"`
+}
+
+type wireBackupPart struct {
+	Data []byte `wire:"1,data"`
+	Last bool   `wire:"2,last"`
 }

@@ -72,6 +72,8 @@ TOKEN_ROTATE = 0x81
 TOKEN_REVOKE = 0x82
 TOKEN_LIST = 0x83
 TOKEN_LIST_RESPONSE = 0x84
+BACKUP = 0x88
+BACKUP_PART = 0x89
 
 _NAMES = {number: name for name, number in list(globals().items()) if name.isupper() and isinstance(number, int)}
 

@@ -73,3 +73,5 @@ export const TokenRotate = 0x81;
 export const TokenRevoke = 0x82;
 export const TokenList = 0x83;
 export const TokenListResponse = 0x84;
+export const Backup = 0x88;
+export const BackupPart = 0x89;
