@@ -72,7 +72,7 @@ impl MessageLines {
         let contract = self.version(client, &line.queue, version).await?;
         // What JSON cannot hold (an Any of an unknown type, say) is shown as it is.
         line.body = contract.and_then(|contract| contract.decode(payload).ok());
-        Ok(text(line, payload))
+        Ok(super::json_for_stdout(text(line, payload)))
     }
 
     async fn version(&mut self, client: &Client, queue: &str, version: u32) -> Result<Option<&JsonContract>, Failure> {

@@ -71,6 +71,12 @@ pub(crate) fn say(text: impl AsRef<str>) -> Result<(), Failure> {
     output.flush()
 }
 
+/// A line of JSON that a command prints without `--json`. For a terminal it also escapes the controls that JSON lets stand, so the values
+/// stay the same.
+pub(crate) fn json_for_stdout(json: String) -> String {
+    if json.contains(printable::is_control) && io::stdout().is_terminal() { printable::line(&json).into_owned() } else { json }
+}
+
 /// Completes when whoever read our stdout has gone, with the failure that says so. Without it a command that waits for messages would
 /// learn of that only when it writes the next one.
 pub(crate) async fn stdout_closed() -> Failure {

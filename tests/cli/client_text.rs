@@ -8,6 +8,7 @@ use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::cli::{done, json_lines, stderr, stdout};
 use crate::support::raw::Raw;
+use crate::support::terminal::shown;
 
 /// One character of each kind, and a row of its own.
 const TEXT: &str = "a\u{1b}[2J\u{7}\r\u{7f}\u{9b}\u{2028}\u{202e}\u{2066}\nforged";
@@ -63,6 +64,19 @@ fn a_key_and_a_reason_stay_text_and_json_has_them_as_they_are() {
     done(&broker, &["consume", "jobs", "-g", "workers", "-n", "1", "--reject", TEXT]);
     shows_it_as_text(&broker.run(&["dlq", "list", "jobs"]));
     assert!(json_lines(&broker, &["dlq", "list", "jobs", "--json"])[0]["error"].as_str().is_some_and(|error| error.contains('\u{202e}')));
+}
+
+#[test]
+fn a_message_on_a_terminal_is_the_same_json_without_controls() {
+    let broker = Broker::start(&[]);
+    done(&broker, &["publish", "jobs", "--body", TEXT, "--key", TEXT]);
+    for command in [&["peek", "jobs"][..], &["consume", "jobs", "-n", "1"]] {
+        let lines = shown(broker.command(command), 80);
+        let line = lines.iter().find(|line| line.starts_with('{')).expect("the message");
+        assert!(line.is_ascii() && !line.contains(char::is_control), "{line:?}");
+        let message: serde_json::Value = serde_json::from_str(line).expect("JSON");
+        assert_eq!([&message["payload_text"], &message["ordering_key"]], [TEXT; 2]);
+    }
 }
 
 #[test]
