@@ -54,7 +54,7 @@ pub(crate) const AREAS: &[Area] = &[
     },
     Area {
         name: "durability",
-        broker_modules: &["checksum", "doctor", "files", "journal", "store", "system"],
+        broker_modules: &["backup", "checksum", "compaction", "doctor", "files", "journal", "restore", "store", "system"],
         broker_tests: &["journal", "store_kill"],
         ..NOTHING
     },
