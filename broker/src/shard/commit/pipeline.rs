@@ -223,7 +223,8 @@ impl Reply {
     fn is_promise(&self) -> bool {
         match self {
             Reply::Publish(reply) => !reply.items.iter().all(|item| matches!(item, ItemReply::Refused(_) | ItemReply::Duplicate { .. })),
-            Reply::Frames { bytes, .. } => bytes.first() == Some(&(Opcode::Settled as u8)),
+            // The end of a subscription confirms the settlements before it.
+            Reply::Frames { bytes, .. } => [Opcode::Settled, Opcode::SubscriptionEnded].iter().any(|it| bytes.starts_with(&[*it as u8])),
             Reply::Fetch(_) | Reply::End(_) => false,
         }
     }

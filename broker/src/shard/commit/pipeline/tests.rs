@@ -149,6 +149,26 @@ async fn a_read_waits_for_the_publishes_of_its_own_connection_only() {
 }
 
 #[tokio::test]
+async fn a_subscription_ends_when_its_unconfirmed_acks_are_on_the_disk() {
+    let data = tempfile::tempdir().expect("a folder");
+    let mut stepped = start(data.path()).await;
+    stepped.publish(1, "orders", item("x"));
+    stepped.turn();
+    let delivered = stepped.frames().await.into_iter().find(|frame| frame.opcode == Opcode::Message as u8).expect("a MESSAGE");
+    let messages = wire::Deliver::decode(delivered.payload).expect("a MESSAGE").messages;
+    let lease_ids = messages.into_iter().map(|message| message.lease_id).collect();
+    let mut syncs = Syncs::of(&mut stepped.shard);
+    stepped.send(Command::Settle(CLIENT, Opcode::Ack, wire::Settle { lease_ids, ..wire::Settle::default() }));
+    stepped.turn();
+    stepped.send(Command::Unsubscribe(CLIENT, wire::Unsubscribe { subscription: 1, keep_leases: true }));
+    stepped.turn();
+    assert!(stepped.is_silent(), "the ack is not on the disk");
+    syncs.run(0);
+    stepped.turn();
+    assert_eq!(heard(&stepped).await.iter().map(|frame| frame.opcode).collect::<Vec<_>>(), [Opcode::SubscriptionEnded as u8]);
+}
+
+#[tokio::test]
 async fn a_message_that_comes_again_while_the_first_is_under_way_is_answered_with_its_position() {
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = start(data.path()).await;
