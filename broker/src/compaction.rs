@@ -14,7 +14,7 @@ use crate::cluster::{self, Mark};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal, JournalError};
 use crate::shard::{CLUSTER_KINDS, JournalPayloads, Locations, checkpoint_of, load, refuse_lone_journal, replay};
-use crate::store::{NoJournal, Replacement, Store, StoreError, StoreOptions};
+use crate::store::{FILE, NoJournal, Replacement, Store, StoreError, StoreOptions, has_nothing};
 
 pub use crate::store::Step;
 
@@ -53,6 +53,9 @@ pub fn compact(data_dir: &Path, on_step: &mut dyn FnMut(Step)) -> Result<Compact
     }
     Replacement::settle(data_dir)?;
     refuse_lone_journal(data_dir)?;
+    if has_nothing(&data_dir.join("store").join(FILE)) {
+        return Err(CompactionError::NoData(data_dir.to_owned()));
+    }
     let bytes_before = disk_bytes(data_dir);
     let store = Store::open(&data_dir.join("store"), StoreOptions::default())?;
     let is_node = cluster::has_node_files(data_dir) || Mark::of(&store)?.is_some();

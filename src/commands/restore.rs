@@ -1,17 +1,19 @@
 //! `qwer-q restore`: checks a backup, or makes a data directory of it. It needs no broker.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use qwerq_broker::backup::{Backup, ReadError};
+use qwerq_broker::doctor;
 use qwerq_broker::restore::{self, Contents, RestoreError};
+use qwerq_broker::store::StoreError;
 use qwerq_broker::timestamp::format_ms;
 
 use super::backup::summary;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{self, Output};
 
 /// What `--help` says below the flags.
 pub(super) const EXAMPLES: &str = "\
@@ -45,8 +47,14 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
             Failure::failed(format!("cannot use {name}: {error}")).next_step("copy the file again from its source, or use another backup")
         }
         RestoreError::File(error) => Failure::failed(format!("cannot use {name}: {error}")),
+        RestoreError::Store(error @ (StoreError::Full { .. } | StoreError::NewJournal(_))) => {
+            Failure::failed(error.to_string()).next_step("run the command again when the disk has room for the backup and 40 MiB more")
+        }
         error => Failure::failed(error.to_string()),
     })?;
+    if !args.check && !contents.damaged.is_empty() {
+        dead_letter_damaged(&args.data_dir);
+    }
     let mut output = Output::stdout();
     if args.json {
         output.json(&summary::json(&contents))?;
@@ -64,6 +72,17 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
         false => format!("restored; start the broker with `qwer-q serve --data-dir {}`", args.data_dir.display()),
     })?;
     output.flush()
+}
+
+/// Makes dead letters of the damaged messages. A node sends no damaged message to other nodes, so no cluster could begin with them.
+fn dead_letter_damaged(data_dir: &Path) {
+    match doctor::repair(data_dir) {
+        // The backup has the same data. If the folder stays, it only takes room.
+        Ok(report) => drop(report.set_aside.map(fs::remove_dir_all)),
+        Err(error) => output::note(format!(
+            "warning: the damaged messages are not dead letters yet: {error}. Run `qwer-q doctor --repair` before you begin a cluster"
+        )),
+    }
 }
 
 /// The input, and what errors call it.

@@ -186,6 +186,37 @@ fn a_bad_file_is_refused_with_the_place_and_no_broker_starts_on_an_unfinished_re
 }
 
 #[test]
+fn restore_and_compact_leave_other_files_where_they_are() {
+    let broker = Broker::start(&[]);
+    Raw::hello(broker.address).publish_payloads("orders", &[b"one"]);
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let into = ["--data-dir", text(home.path())];
+    let folders = ["journal", "store", "restoring", "rebuilding"].map(|name| home.path().join(name));
+    for folder in &folders {
+        fs::create_dir(folder).and_then(|()| fs::write(folder.join("notes"), "mine")).expect("writable");
+    }
+    fs::set_permissions(&folders[0], fs::Permissions::from_mode(0o700)).expect("it is ours");
+    let compact = || Command::new(binary()).arg("compact").args(into).finish();
+    assert_eq!(compact().status.code(), Some(1), "there is no data yet");
+    assert_eq!(contents(&piped(&broker), &into)["messages"], 1);
+    assert!(compact().status.success());
+    assert_eq!(Raw::hello(Broker::start_by(Vec::new(), home.path().to_owned()).address).stored("orders").len(), 1);
+    assert!(folders.iter().all(|folder| folder.join("notes").exists()));
+    assert_eq!(fs::metadata(&folders[0]).expect("it is there").permissions().mode() & 0o777, 0o700);
+}
+
+#[test]
+fn a_backup_follows_a_link_to_a_file_that_is_not_there_yet() {
+    let broker = Broker::start(&[]);
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let link = home.path().join("latest.qwerq");
+    std::os::unix::fs::symlink("monday.qwerq", &link).expect("writable");
+    done(&broker, &["backup", "--to", text(&link)]);
+    assert!(link.is_symlink() && home.path().join("monday.qwerq").is_file());
+    contains_all(&fails(&broker, 2, &["backup", "--to", text(&home.path().join("new/"))]), &["is a directory"]);
+}
+
+#[test]
 fn a_damaged_message_is_listed_and_becomes_a_dead_letter_and_one_flipped_bit_is_corrected() {
     let mut broker = Broker::start(&[]);
     let payloads: [&[u8]; 3] = [b"a sound message", b"one with a flipped bit", b"one that is beyond repair"];
@@ -204,10 +235,11 @@ fn a_damaged_message_is_listed_and_becomes_a_dead_letter_and_one_flipped_bit_is_
     let home = tempfile::tempdir().expect("a temporary directory");
     let said = contents(&backup.stdout, &["--data-dir", text(home.path())]);
     assert_eq!(said["damaged"], json!([{"queue": "orders", "delayed": false, "first": 2, "last": 2}]));
+    assert_eq!(findings(&doctor(home.path(), &[], 0)), &[] as &[Value], "a cluster can begin only without damage");
+    assert_eq!(fs::read_dir(home.path()).expect("a folder").count(), 2, "no old files stay");
     let restored = Broker::start_by(Vec::new(), home.path().to_owned());
     let mut raw = Raw::hello(restored.address);
     assert_eq!(raw.stored("orders").iter().map(|message| &message.payload[..]).collect::<Vec<_>>(), payloads[..2]);
-    until("the damaged message is a dead letter", || raw.letters("orders").len() == 1);
     assert_eq!(header(&raw.letters("orders")[0], "qwerq-reason"), Some("damaged"));
 }
 

@@ -12,7 +12,7 @@ use crate::files::{File, Files};
 use super::layout::{put, u32_at, u64_at};
 
 /// The file's name. It is no segment's.
-const NAME: &str = "end";
+pub(super) const NAME: &str = "end";
 const MAGIC: &[u8; 8] = b"QWERQEND";
 const PLACE: usize = 512;
 const USED: usize = 56;

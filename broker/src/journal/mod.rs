@@ -56,8 +56,8 @@ use batch::Place;
 use end_mark::{End, EndMark};
 use kept::KeptSegments;
 use reader::Shared;
-pub(crate) use segment::has_segments;
 use segment::{HEADER_END, Live, Segment, SegmentHeader, Slot, io_error};
+pub(crate) use segment::{has_segments, is_its_file};
 use slow::{SlowCommits, Took};
 use sync::{Handles, Unsynced};
 

@@ -125,9 +125,17 @@ pub(super) fn is_valid_size(segment_bytes: u32) -> bool {
     bytes.is_multiple_of(ALIGN) && bytes >= SEGMENT_HEADER + BATCH_BYTES_MIN
 }
 
+fn is_segment(name: &OsStr) -> bool {
+    name.to_str().is_some_and(|name| Slot::<()>::id_of(name).is_some())
+}
+
+/// Whether a journal makes files of this name.
+pub(crate) fn is_its_file(name: &OsStr) -> bool {
+    is_segment(name) || name == super::end_mark::NAME
+}
+
 /// Whether a directory holds segments of a journal, whole or damaged.
 pub(crate) fn has_segments(directory: &Path) -> bool {
-    let is_segment = |name: &OsStr| name.to_str().is_some_and(|name| Slot::<()>::id_of(name).is_some());
     std::fs::read_dir(directory).is_ok_and(|mut files| files.any(|file| file.is_ok_and(|file| is_segment(&file.file_name()))))
 }
 

@@ -1,8 +1,9 @@
 //! [`Replacement`]: new files for a data directory. They are built in a folder of it, and then take the place of the old ones.
 //!
-//! The file `complete` in that folder decides. Without it the old files count. With it the new ones count, and whoever opens the directory
-//! next finishes the switch. So a kill at any moment leaves the old data or the new data. Only `store/data.mdb` and `journal/` change: the
-//! lock stays held, and a node keeps its identity and its vote. This module does not know what the files hold; `builder.rs` writes them.
+//! The file `complete` in that folder says that the new files are whole. They count once the old `store/data.mdb` is out of its place, and
+//! whoever opens the directory next finishes the switch. So a kill at any moment leaves the old data or the new data, also for an older
+//! version. Only that file and the journal's files change: the lock stays held, a node keeps its identity and its vote, and other files
+//! stay where they are. This module does not know what the files hold; `builder.rs` writes them.
 
 use std::fs;
 use std::io;
@@ -10,12 +11,19 @@ use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
 use super::dir_lock::{DirLock, denied};
-use super::{FILE, Store, StoreError};
+use super::{FILE, Store, StoreError, has_nothing};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal};
 
 /// Says that the new files are whole. Its text names the folder that gets the old ones; without a text they are deleted.
 const COMPLETE: &str = "complete";
+const INCOMPLETE: &str = "complete.new";
+
+/// The name of the new journal once the files of the old one are out of their place.
+const NEXT_JOURNAL: &str = "journal.next";
+
+/// Has the old files until they are deleted.
+const REPLACED: &str = "replaced";
 
 /// Why files are replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,16 +59,18 @@ impl Replacement {
     pub fn settle(data_dir: &Path) -> Result<(), StoreError> {
         for purpose in [Purpose::Rebuild, Purpose::Restore] {
             let folder = purpose.folder(data_dir);
-            if !folder.exists() {
+            if !folder.is_dir() {
                 continue;
             }
             let _lock = DirLock::take(&data_dir.join("store"))?;
-            if folder.join(COMPLETE).exists() {
+            let has_store = |dir: &Path| !has_nothing(&dir.join("store").join(FILE));
+            // An older version may have used a store that is still in its place.
+            if folder.join(COMPLETE).exists() && !(has_store(data_dir) && has_store(&folder)) {
                 switch(data_dir, &folder).map_err(|source| denied(&folder, "move the new files out of", source))?;
-            } else if purpose == Purpose::Restore && folder.exists() {
+            } else if purpose == Purpose::Restore && !has_store(data_dir) {
                 return Err(StoreError::UnfinishedRestore { path: data_dir.to_owned() });
             } else {
-                remove(&folder).map_err(|source| denied(&folder, "remove", source))?;
+                discard(&folder).map_err(|source| denied(&folder, "remove", source))?;
             }
         }
         Ok(())
@@ -70,22 +80,27 @@ impl Replacement {
     /// ended: by an open [`Store`], or by [`lock`](super::lock).
     ///
     /// # Errors
-    /// When the system refuses, or the old files are on another file system than the data directory.
+    /// When the system refuses, or the old files are on another mount than the data directory.
     pub fn begin(data_dir: &Path, purpose: Purpose) -> Result<Replacement, StoreError> {
         let folder = purpose.folder(data_dir);
-        let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
-        for old in [data_dir.join("store"), data_dir.join("journal")] {
-            if device(&old).is_some_and(|found| Some(found) != device(data_dir)) {
-                return Err(denied(&old, "replace", io::Error::other("it is on another file system than the data directory")));
-            }
+        if let Some(old) = ["store", "journal"].into_iter().map(|name| data_dir.join(name)).find(|old| is_on_other_mount(old, data_dir)) {
+            let why = "it is on another mount than the data directory; copy the data into one directory, and run the command there";
+            return Err(denied(&old, "replace the files in", io::Error::other(why)));
         }
-        let made = if folder.join(COMPLETE).exists() {
-            Err(io::ErrorKind::AlreadyExists.into())
-        } else {
-            empty(&folder).and_then(|()| fs::create_dir_all(folder.join("store"))).and_then(|()| sync(data_dir))
-        };
-        made.map_err(|source| denied(&folder, "create", source))?;
-        Ok(Replacement { data_dir: data_dir.to_owned(), purpose, folder })
+        let replacement = Replacement { data_dir: data_dir.to_owned(), purpose, folder };
+        replacement.create().map_err(|source| denied(&replacement.folder, "create", source))?;
+        Ok(replacement)
+    }
+
+    fn create(&self) -> io::Result<()> {
+        if self.folder.join(COMPLETE).exists() {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        empty(&self.folder)?;
+        fs::create_dir_all(self.store_dir())?;
+        // After a kill the broker must be able to remove the folder.
+        self.give_to_owner()?;
+        sync(&self.data_dir)
     }
 
     /// Where to build the new store.
@@ -113,10 +128,8 @@ impl Replacement {
         switched.map_err(|source| denied(&self.folder, "move the new files out of", source))
     }
 
-    fn complete(&self, aside: Option<&str>) -> io::Result<()> {
-        let unnamed = self.folder.join("complete.new");
-        fs::write(&unnamed, aside.unwrap_or_default())?;
-        // What root builds must be usable for the user that the broker runs as.
+    /// What root builds must be usable for the user that the broker runs as.
+    fn give_to_owner(&self) -> io::Result<()> {
         if rustix::process::geteuid().is_root() {
             let old = fs::metadata(self.data_dir.join("store").join(FILE));
             let owner = old.or_else(|_| fs::metadata(&self.data_dir))?;
@@ -125,6 +138,15 @@ impl Replacement {
                 give(&self.data_dir.join("store"), &owner)?;
             }
         }
+        Ok(())
+    }
+
+    fn complete(&self, aside: Option<&str>) -> io::Result<()> {
+        let unnamed = self.folder.join(INCOMPLETE);
+        fs::write(&unnamed, aside.unwrap_or_default())?;
+        // These folders need the same owner.
+        ["store", "journal"].into_iter().try_for_each(|name| fs::create_dir_all(self.folder.join(REPLACED).join(name)))?;
+        self.give_to_owner()?;
         sync(&unnamed)?;
         sync(&self.store_dir())?;
         sync(&self.folder)?;
@@ -137,7 +159,7 @@ impl Drop for Replacement {
         if !self.folder.join(COMPLETE).exists() {
             // What stays is removed by the next start, or by the next restore.
             let _ = match self.purpose {
-                Purpose::Rebuild => remove(&self.folder),
+                Purpose::Rebuild => discard(&self.folder),
                 Purpose::Restore => empty(&self.folder),
             };
         }
@@ -158,25 +180,45 @@ pub(crate) fn begin_journal(dir: &Path, store: &Store) -> Result<(), StoreError>
 /// Moves complete files to their places. Every step can be repeated after a crash.
 fn switch(data_dir: &Path, folder: &Path) -> io::Result<()> {
     let aside = fs::read_to_string(folder.join(COMPLETE))?;
-    let aside = if aside.is_empty() { folder.join("old") } else { data_dir.join(aside) };
-    for name in [Path::new("store").join(FILE), PathBuf::from("journal")] {
-        let (new, old) = (folder.join(&name), data_dir.join(&name));
-        if new.exists() {
-            if old.exists() {
-                fs::create_dir_all(aside.join("store"))?;
-                rename(&old, &aside.join(&name))?;
-            }
-            rename(&new, &old)?;
+    let aside = if aside.is_empty() { folder.join(REPLACED) } else { data_dir.join(aside) };
+    let [new, old, old_aside] = [folder, data_dir, &aside].map(|dir| dir.join("store").join(FILE));
+    if new.exists() {
+        if old.exists() {
+            fs::create_dir_all(aside.join("store"))?;
+            rename(&old, &old_aside)?;
         }
+        rename(&new, &old)?;
     }
-    // One step removes the mark and the folder's name. A folder without the mark would count as an unfinished restore.
-    let done = Purpose::Rebuild.folder(data_dir);
-    if folder != done {
-        remove(&done)?;
-        rename(folder, &done)?;
+    // An old journal's folder stays, with its permissions and with other files in it. It may also be a link.
+    let (new, next, old) = (folder.join("journal"), folder.join(NEXT_JOURNAL), data_dir.join("journal"));
+    if new.exists() && old.exists() {
+        move_journal(&old, &aside.join("journal"))?;
+        rename(&new, &next)?;
+    } else if new.exists() {
+        rename(&new, &old)?;
     }
-    remove(&done)?;
+    if next.exists() {
+        move_journal(&next, &old)?;
+    }
+    discard(folder)?;
     sync(data_dir)
+}
+
+/// Moves the files of a journal to another folder.
+fn move_journal(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    let names = fs::read_dir(from)?.map(|file| Ok(file?.file_name())).collect::<io::Result<Vec<_>>>()?;
+    names.iter().filter(|name| journal::is_its_file(name)).try_for_each(|name| fs::rename(from.join(name), to.join(name)))?;
+    sync(to).and_then(|()| sync(from))
+}
+
+/// Whether no file can be renamed from one folder to the other.
+fn is_on_other_mount(folder: &Path, other: &Path) -> bool {
+    // Two mounts of one file system have the same device. Linux compares the mounts before it looks for the file.
+    const NO_FILE: &str = ".qwerq-no-such-file";
+    let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
+    device(folder).is_some_and(|found| Some(found) != device(other))
+        || fs::rename(other.join(NO_FILE), folder.join(NO_FILE)).is_err_and(|error| error.kind() == io::ErrorKind::CrossesDevices)
 }
 
 /// Renames, and syncs the directories on both sides.
@@ -189,16 +231,25 @@ fn sync(path: &Path) -> io::Result<()> {
     fs::File::open(path)?.sync_all()
 }
 
-fn remove(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
+/// Passes over an error of this kind.
+fn unless(kind: io::ErrorKind, outcome: io::Result<()>) -> io::Result<()> {
+    outcome.or_else(|error| if error.kind() == kind { Ok(()) } else { Err(error) })
 }
 
-/// Deletes the new files, and leaves their folder.
+/// Deletes what a replacement has put into its folder. A user may have other files there, such as the backup itself.
 fn empty(folder: &Path) -> io::Result<()> {
-    remove(&folder.join("store")).and_then(|()| remove(&folder.join("journal")))
+    // The marks go first. With a mark, a part of the new files would count as all of them.
+    for mark in [COMPLETE, INCOMPLETE] {
+        unless(io::ErrorKind::NotFound, fs::remove_file(folder.join(mark)).and_then(|()| sync(folder)))?;
+    }
+    let names = ["store", "journal", NEXT_JOURNAL, REPLACED];
+    names.into_iter().try_for_each(|name| unless(io::ErrorKind::NotFound, fs::remove_dir_all(folder.join(name))))
+}
+
+/// The same, and removes the folder if nothing else is in it.
+fn discard(folder: &Path) -> io::Result<()> {
+    empty(folder)?;
+    unless(io::ErrorKind::NotFound, unless(io::ErrorKind::DirectoryNotEmpty, fs::remove_dir(folder)))
 }
 
 /// Gives a file, or a folder with all that is in it, to the owner of another file.
@@ -238,10 +289,13 @@ mod tests {
         let moves = [
             ("store/data.mdb", "aside/store/data.mdb"),
             ("rebuilding/store/data.mdb", "store/data.mdb"),
-            ("journal", "aside/journal"),
-            ("rebuilding/journal", "journal"),
+            ("journal/0001.seg", "aside/journal/0001.seg"),
+            ("journal/end", "aside/journal/end"),
+            ("rebuilding/journal", "rebuilding/journal.next"),
+            ("rebuilding/journal.next/end", "journal/end"),
+            ("rebuilding/journal.next/0001.seg", "journal/0001.seg"),
         ];
-        for done in [None, Some(0), Some(1), Some(2), Some(3), Some(4)] {
+        for done in [None].into_iter().chain((0..=moves.len()).map(Some)) {
             let home = tempfile::tempdir().unwrap();
             let dir = home.path();
             let (replacement, store) = build(dir, Purpose::Restore, b"old");
@@ -251,12 +305,14 @@ mod tests {
             if let Some(done) = done {
                 replacement.complete(Some("aside")).unwrap();
                 fs::create_dir_all(dir.join("aside/store")).unwrap();
+                fs::create_dir_all(dir.join("aside/journal")).unwrap();
                 moves[..done].iter().for_each(|(from, to)| fs::rename(dir.join(from), dir.join(to)).unwrap());
             }
             std::mem::forget(replacement);
             Replacement::settle(dir).unwrap();
-            assert_eq!(value(dir), if done.is_some() { b"new" } else { b"old" }, "{done:?}");
-            assert!(done.is_none() || value(&dir.join("aside")) == b"old", "{done:?}");
+            let is_new = done > Some(0);
+            assert_eq!(value(dir), if is_new { b"new" } else { b"old" }, "{done:?}");
+            assert!(!is_new || value(&dir.join("aside")) == b"old", "{done:?}");
             assert!(!dir.join("rebuilding").exists() && !dir.join("restoring").exists(), "{done:?}");
         }
     }

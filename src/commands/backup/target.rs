@@ -40,7 +40,7 @@ impl Target {
         let mut target = Target { path: path.to_owned(), unfinished: None, is_stdout: path == Path::new("-") || names_stdout };
         let file = match found {
             _ if target.is_stdout => Ok(stdout),
-            Some(found) if found.is_dir() => {
+            _ if found.as_ref().is_some_and(fs::Metadata::is_dir) || path.as_os_str().as_encoded_bytes().ends_with(b"/") => {
                 let example = path.join("backup.qwerq");
                 return Err(Failure::usage(format!("{} is a directory", path.display()))
                     .next_step(format!("name a file, such as {}", example.display())));
@@ -58,7 +58,9 @@ impl Target {
 
     /// Creates a file beside the final one. If that is a link, the file that it points to is the final one.
     fn create(&mut self) -> io::Result<File> {
-        self.path = self.path.canonicalize().or_else(|_| std::path::absolute(&self.path))?;
+        // A link may point to a file that is not there yet.
+        let named = fs::read_link(&self.path).map_or_else(|_| self.path.clone(), |linked| self.folder().join(linked));
+        self.path = named.canonicalize().or_else(|_| std::path::absolute(&named))?;
         let (file, name) = tempfile::Builder::new().prefix(".qwerq-backup-").suffix(".part").tempfile_in(self.folder())?.into_parts();
         self.unfinished = Some(name);
         Ok(file)
