@@ -14,7 +14,7 @@ use qwerq_core::Format;
 use rand::RngExt;
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::super::lease::Lease;
 use super::super::log::{Log, next};
@@ -387,6 +387,10 @@ impl<F: Files> Peer<F> {
         let mut ending = SnapshotEnd { chunks: 0, crc: 0 };
         let mut chunks = snapshot::read(*snapshot.snapshot);
         while let Some(chunk) = chunks.recv().await {
+            if chunk.is_err() {
+                // Raft tries again at once, and damage in the store stays.
+                sleep(PAUSE.1).await;
+            }
             let chunk = chunk.map_err(io::Error::other)?;
             let mut frame = Vec::with_capacity(chunk.len() + 16);
             begin(&mut frame, kind::CHUNK);
