@@ -309,6 +309,10 @@ const FAILS: &str = "a message fails its checksum";
 /// The table that an entry is a sound one of. Without the value the key decides. The core's rows begin with a letter, and all other keys
 /// with the highest byte of a small number.
 fn table_of(key: &[u8], value: Option<&[u8]>) -> Option<&'static str> {
+    // The keys of LMDB's list of free pages are numbers, whose first byte may be a letter. Only a checksum tells them from ours.
+    if value.is_none() && key.len() == size_of::<u64>() {
+        return None;
+    }
     let is_sealed = value.is_none_or(|value| unseal(key, value).is_some());
     if key.first()?.is_ascii_alphabetic() {
         let is_meta = [FORMAT_KEY, STORE_ID_KEY, APPLIED_KEY, JOURNAL_KEY].contains(&key);
@@ -344,4 +348,36 @@ fn unsealed(key: &[u8], sealed: &[u8]) -> Option<Unsealed> {
         }
     }
     Some(Unsealed { key, value, mended: stored != computed })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::{Builder, Checkpoint, NoJournal, RemovedRun};
+
+    #[test]
+    fn a_long_list_of_free_pages_is_no_damage_whichever_commit_has_freed_them() {
+        let home = tempfile::tempdir().unwrap();
+        let dir = home.path().join("store");
+        free_many_pages(&dir);
+        let commit = StoreSalvage::commits(&dir).unwrap()[0];
+        assert_eq!(StoreSalvage::open(&dir, commit).unwrap().read(&mut |_| {}).unwrap(), []);
+    }
+
+    /// Leaves a store in which a commit whose number is a letter has freed 8 MiB.
+    fn free_many_pages(dir: &Path) {
+        std::fs::create_dir(dir).unwrap();
+        let mut builder = Builder::begin(dir).unwrap();
+        builder.add(Piece::Message(MessageKey { queue: 1, space: MessageKey::LIVE, number: 0 }, &vec![7; 8 << 20])).unwrap();
+        let store = builder.finish(Applied::default()).unwrap();
+        while store.environment.env.info().last_txn_id < usize::from(b'A') {
+            let mut txn = store.environment.write().unwrap();
+            store.environment.put_applied(&mut txn, Applied::default()).unwrap();
+            store.environment.commit(txn).unwrap();
+        }
+        // A reader keeps the freed pages in their list.
+        let _reader = store.snapshot().unwrap();
+        let removed = vec![RemovedRun { queue: 1, space: MessageKey::LIVE, numbers: 0..1 }];
+        store.checkpoint(Checkpoint { removed, ..Checkpoint::default() }, &NoJournal).unwrap();
+    }
 }
