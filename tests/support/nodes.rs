@@ -41,7 +41,9 @@ impl Nodes {
         nodes.all.iter_mut().for_each(Node::start);
         nodes.until("all three vote", |status| {
             let members = status["members"].as_array().expect("members");
-            members.len() == 3 && members.iter().all(|member| member["voter"] == true && !member["client_address"].is_null())
+            // A node that lags may not know yet who votes.
+            let votes = |member: &Value| member["voter"] == true && member["lag"] == 0 && !member["client_address"].is_null();
+            members.len() == 3 && members.iter().all(votes)
         });
         nodes
     }

@@ -543,7 +543,7 @@ impl View {
         let leader = metrics.current_leader.filter(|leader| if *leader == node_id { serves } else { campaign::hears(&standing) });
         let last_log_index = metrics.last_log_index.map_or(0, |index| index + 1);
         let membership = metrics.membership_config.membership();
-        let voters: Vec<u64> = membership.voter_ids().collect();
+        let voters = super::voters::shown(membership);
         let role = match metrics.state {
             ServerState::Leader if serves => Role::Leader,
             ServerState::Leader | ServerState::Candidate => Role::Candidate,

@@ -101,7 +101,7 @@ pub struct Member {
     pub client_address: String,
     /// Where HTTP reaches it; empty while that is not known.
     pub http_address: String,
-    /// Whether it votes.
+    /// Whether it votes. A change of that shows when it is complete.
     pub voter: bool,
     /// What it does, as far as the answering node can tell.
     pub role: Option<Role>,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use openraft::ChangeMembers;
 use openraft::error::{ClientWriteError, RaftError};
 
-use super::raft::{Address, Raft};
+use super::raft::{Address, Membership, Raft};
 
 /// Why a change did not end.
 type Error = RaftError<u64, ClientWriteError<u64, Address>>;
@@ -26,6 +26,12 @@ pub(crate) fn unsettled(raft: &openraft::Raft<Raft>) -> Option<BTreeSet<u64>> {
     };
     let [old, .., new] = &membership.membership().get_joint_config()[..] else { return None };
     Some(if new.contains(&leader) { new } else { old }.clone())
+}
+
+/// Who counts as a voter in the cluster's status. During a change those are the old voters: nobody leads without a majority of them, so the
+/// cluster does not yet survive the loss that the new voters would.
+pub(crate) fn shown(membership: &Membership) -> BTreeSet<u64> {
+    membership.get_joint_config().first().cloned().unwrap_or_default()
 }
 
 /// Settles an interrupted change, if there is one. A node that loses its vote stays a member until its removal is repeated.
@@ -47,4 +53,18 @@ pub(crate) async fn remove(raft: &openraft::Raft<Raft>, id: u64) -> Result<(), E
     let votes = raft.metrics().borrow().membership_config.voter_ids().any(|voter| voter == id);
     let change = if votes { ChangeMembers::RemoveVoters([id].into()) } else { ChangeMembers::RemoveNodes([id].into()) };
     raft.change_membership(change, false).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_of_voters_shows_when_it_is_complete() {
+        let (two, three) = (BTreeSet::from([1, 2]), BTreeSet::from([1, 2, 3]));
+        let shown = |configurations: &[&BTreeSet<u64>]| shown(&Membership::new(configurations.iter().copied().cloned().collect(), ()));
+        assert_eq!(shown(&[&two, &three]), two, "nodes 2 and 3 cannot elect a leader yet");
+        assert_eq!(shown(&[&three]), three);
+        assert_eq!(shown(&[&three, &two]), three);
+    }
 }
