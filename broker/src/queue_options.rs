@@ -3,11 +3,14 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use qwerq_core::QueueOptions;
 use qwerq_core::options::{Mode, OnFull, SchemaMode, UnknownWord};
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_core::{QueueOptions, Rate};
+use qwerq_proto::{ErrorCode, rate, wire};
 
 use crate::limits::MESSAGE_BYTES_MAX;
+
+/// The text of an option that is not set.
+const NONE: &str = "none";
 
 /// An option's value, which is a `W` on the wire.
 trait OnWire<W>: Sized {
@@ -45,7 +48,7 @@ impl OnWire<u64> for u64 {
     }
 }
 
-/// Takes the fields that have the same meaning on the wire and in the core; the other two are read and written by hand below.
+/// Takes the fields that have the same meaning on the wire and in the core; the others are read and written by hand below.
 macro_rules! fields {
     ($($field:ident,)*) => {
         /// Changes what is given.
@@ -57,7 +60,7 @@ macro_rules! fields {
         }
 
         fn write(options: &QueueOptions) -> wire::QueueOptions {
-            wire::QueueOptions { $($field: Some(options.$field.write()),)* schema_mode: None, max_message_bytes: None }
+            wire::QueueOptions { $($field: Some(options.$field.write()),)* ..wire::QueueOptions::default() }
         }
     };
 }
@@ -82,6 +85,9 @@ fields! {
     delay_ms,
     group_expiry_ms,
     max_unsettled,
+    lane_max_messages,
+    max_in_flight,
+    lane_max_in_flight,
 }
 
 /// `base` with what is given on top. A new stream has no message limit and drops its oldest, unless it says otherwise.
@@ -106,6 +112,14 @@ pub fn merged(base: &QueueOptions, given: &wire::QueueOptions, is_new: bool) -> 
             ErrorCode::InvalidArgument.with(format!("max_message_bytes is {bytes}; a frame takes at most {MESSAGE_BYTES_MAX}"))
         })?;
     }
+    if let Some(path) = &given.lane_by {
+        options.lane_by = if path == NONE { String::new() } else { path.clone() };
+    }
+    for (rate, given) in [(&mut options.rate, &given.rate), (&mut options.lane_rate, &given.lane_rate)] {
+        if let Some(text) = given {
+            *rate = read_rate(text)?;
+        }
+    }
     if options.visibility_timeout_ms == 0 || options.max_deliveries == 0 {
         return Err(ErrorCode::InvalidArgument.with("visibility_timeout and max_deliveries are at least 1"));
     }
@@ -117,8 +131,24 @@ pub fn options_on_wire(options: &QueueOptions, schema_mode: SchemaMode) -> wire:
     wire::QueueOptions {
         schema_mode: Some(options.schema_mode.unwrap_or(schema_mode).to_string()),
         max_message_bytes: Some(u64::from(options.max_message_bytes)),
+        lane_by: Some(if options.lane_by.is_empty() { NONE } else { &options.lane_by }.to_owned()),
+        rate: Some(rate_on_wire(options.rate)),
+        lane_rate: Some(rate_on_wire(options.lane_rate)),
         ..write(options)
     }
+}
+
+/// A rate as users write it. `None`: there is no limit.
+pub(crate) fn read_rate(text: &str) -> Result<Option<Rate>, wire::Error> {
+    if text == NONE {
+        return Ok(None);
+    }
+    let (count, span_ms) = rate::parse(text).map_err(|why| ErrorCode::InvalidArgument.with(why))?;
+    Ok(Some(Rate { count, span_ms }))
+}
+
+pub(crate) fn rate_on_wire(rate: Option<Rate>) -> String {
+    rate.map_or_else(|| NONE.to_owned(), |Rate { count, span_ms }| rate::format(count, span_ms))
 }
 
 #[cfg(test)]
@@ -131,6 +161,8 @@ mod tests {
         let mut options = wire::QueueOptions::default();
         match (option.field, option.kind) {
             (Field::Text(field), ValueKind::Compatibility) => *field(&mut options) = Some("wire,forward,all".to_owned()),
+            (Field::Text(field), ValueKind::Rate) => *field(&mut options) = Some("77/s".to_owned()),
+            (Field::Text(field), ValueKind::FieldPath) => *field(&mut options) = Some("customer.id".to_owned()),
             (Field::Text(field), _) => *field(&mut options) = option.kind.words().last().map(str::to_owned),
             (Field::U32(field), _) => *field(&mut options) = Some(77),
             (Field::U64(field), _) => *field(&mut options) = Some(77),

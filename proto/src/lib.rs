@@ -13,6 +13,7 @@ pub mod opcode;
 pub mod printable;
 pub mod queue_option;
 pub mod queue_update;
+pub mod rate;
 pub mod secret;
 pub mod size;
 
@@ -55,6 +56,18 @@ pub const PUBLISH_ITEMS_MAX: usize = 65_536;
 
 /// How many numbers of one client a queue remembers, so that a publish that the client sends again by itself is stored once.
 pub const RETRY_NUMBERS_MAX: u64 = 65_536;
+
+/// The feature of HELLO that brings lanes, priorities, limits, pauses, delay keys and schedules. A broker without it ignores their fields.
+pub const FLOW_CONTROL: &str = "flow-control";
+
+/// Longest name of a lane, in bytes.
+pub const LANE_BYTES_MAX: usize = 128;
+
+/// The highest priority. The lowest is 0.
+pub const PRIORITY_MAX: u8 = 9;
+
+/// The priority of a message that has none.
+pub const PRIORITY_DEFAULT: u8 = 4;
 
 /// Length of a lease id on the wire, in bytes: epoch, counter and secret, each a big-endian u64.
 pub const LEASE_ID_BYTES: usize = 24;

@@ -47,6 +47,10 @@ pub enum ValueKind {
     Backoff,
     /// A size in bytes.
     Size,
+    /// The path of a field of the contract, or `none`.
+    FieldPath,
+    /// A [rate](crate::rate), or `none`.
+    Rate,
 }
 
 /// Where an option's value is.
@@ -260,6 +264,60 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Most ranges of messages that a group may settle out of order. Then its deliveries pause.",
         field: Field::U64(|options| &mut options.max_unsettled),
     },
+    QueueOption {
+        number: 22,
+        name: "lane_by",
+        flag: Some("lane-by"),
+        kind: ValueKind::FieldPath,
+        default: "none",
+        sentence: "The field of the contract that gives a message its lane, such as customer.id.",
+        field: Field::Text(|options| &mut options.lane_by),
+    },
+    QueueOption {
+        number: 23,
+        name: "lane_max_messages",
+        flag: Some("lane-max-messages"),
+        kind: ValueKind::CountOrNone,
+        default: "none",
+        sentence: "Most messages in one lane. Then further publishes to that lane are refused.",
+        field: Field::U64(|options| &mut options.lane_max_messages),
+    },
+    QueueOption {
+        number: 24,
+        name: "max_in_flight",
+        flag: Some("max-in-flight"),
+        kind: ValueKind::CountOrNone,
+        default: "none",
+        sentence: "Most messages that the consumers of one group hold at once.",
+        field: Field::U64(|options| &mut options.max_in_flight),
+    },
+    QueueOption {
+        number: 25,
+        name: "rate",
+        flag: Some("rate"),
+        kind: ValueKind::Rate,
+        default: "none",
+        sentence: "Most deliveries to one group in a time, such as 100/s.",
+        field: Field::Text(|options| &mut options.rate),
+    },
+    QueueOption {
+        number: 26,
+        name: "lane_max_in_flight",
+        flag: Some("lane-max-in-flight"),
+        kind: ValueKind::CountOrNone,
+        default: "none",
+        sentence: "Most messages of one lane that the consumers of one group hold at once.",
+        field: Field::U64(|options| &mut options.lane_max_in_flight),
+    },
+    QueueOption {
+        number: 27,
+        name: "lane_rate",
+        flag: Some("lane-rate"),
+        kind: ValueKind::Rate,
+        default: "none",
+        sentence: "Most deliveries of one lane to one group in a time, such as 10/s.",
+        field: Field::Text(|options| &mut options.lane_rate),
+    },
 ];
 
 impl ValueKind {
@@ -273,6 +331,8 @@ impl ValueKind {
             ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone => "DURATION",
             ValueKind::Backoff => "FIRST[..MAX]",
             ValueKind::Size => "SIZE",
+            ValueKind::FieldPath => "FIELD",
+            ValueKind::Rate => "RATE",
         }
     }
 

@@ -109,6 +109,15 @@ pub struct PublishItem {
     /// An id of 16 bytes. Empty: the broker makes a ULID. Two messages may have the same id; only `idempotency_key` prevents duplicates.
     #[prost(bytes = "bytes", tag = "8")]
     pub id: ::prost::bytes::Bytes,
+    /// The lane, such as a tenant. At most 128 bytes. Empty: the unnamed lane. The queue's `lane_by` overrides it. Needs `flow-control`.
+    #[prost(string, tag = "9")]
+    pub lane: ::prost::alloc::string::String,
+    /// 0 to 9; a higher priority goes first. Absent: 4. Needs `flow-control`.
+    #[prost(uint32, optional, tag = "10")]
+    pub priority: ::core::option::Option<u32>,
+    /// Names a delayed message, and replaces the one that has this name. At most 256 bytes. Empty: none. Needs `flow-control`.
+    #[prost(string, tag = "11")]
+    pub delay_key: ::prost::alloc::string::String,
 }
 /// PUBLISH_ACK: the reply to PUBLISH.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -144,6 +153,9 @@ pub struct PublishResult {
     /// The payload breaks the contract, and the queue has `on_invalid = dlq`: the message is in the dead letter queue, and `error` says why.
     #[prost(bool, tag = "6")]
     pub dead_lettered: bool,
+    /// The message has replaced a delayed one with the same `delay_key`.
+    #[prost(bool, tag = "7")]
+    pub replaced: bool,
 }
 /// ERROR: the reply to a request that failed, or the last frame before the broker closes the connection.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -230,6 +242,10 @@ pub struct Consume {
     /// The fields that the consumer reads. Absent: all fields.
     #[prost(message, optional, tag = "11")]
     pub reads: ::core::option::Option<Reads>,
+    /// Where lanes, priorities or limits are in use, the subscription holds only `concurrency` messages, or as many as it has settled in the
+    /// last 100 ms. It never holds more than `prefetch`. An older broker ignores the flag.
+    #[prost(bool, tag = "12")]
+    pub adaptive: bool,
 }
 /// The fields of a message that a consumer reads. The broker names these consumers when a new contract version changes one of the fields. It
 /// always delivers whole messages. More than 100 fields, or more than 2 KiB, mean all fields.
@@ -268,7 +284,7 @@ pub struct Deliver {
     #[prost(message, repeated, tag = "2")]
     pub messages: ::prost::alloc::vec::Vec<Delivered>,
 }
-/// One delivery. Fields 1 to 5 belong to the delivery. The others are the message, byte for byte as the broker stores it.
+/// One delivery. Fields 6 to 15 are the message, byte for byte as the broker stores it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Delivered {
     /// The lease, which the client names when it settles the message. It has 24 bytes: epoch, counter and secret, each a big-endian u64.
@@ -302,6 +318,15 @@ pub struct Delivered {
     /// The ordering key as published.
     #[prost(string, tag = "10")]
     pub ordering_key: ::prost::alloc::string::String,
+    /// The lane. Empty: the unnamed lane.
+    #[prost(string, tag = "11")]
+    pub lane: ::prost::alloc::string::String,
+    /// The priority, 0 to 9. Absent: 4.
+    #[prost(uint32, optional, tag = "12")]
+    pub priority: ::core::option::Option<u32>,
+    /// The delay key as published.
+    #[prost(string, tag = "13")]
+    pub delay_key: ::prost::alloc::string::String,
     /// The payload as published.
     #[prost(bytes = "bytes", tag = "15")]
     pub payload: ::prost::bytes::Bytes,
@@ -825,6 +850,18 @@ pub struct QueueOptions {
     pub group_expiry_ms: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "21")]
     pub max_unsettled: ::core::option::Option<u64>,
+    #[prost(string, optional, tag = "22")]
+    pub lane_by: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "23")]
+    pub lane_max_messages: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "24")]
+    pub max_in_flight: ::core::option::Option<u64>,
+    #[prost(string, optional, tag = "25")]
+    pub rate: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "26")]
+    pub lane_max_in_flight: ::core::option::Option<u64>,
+    #[prost(string, optional, tag = "27")]
+    pub lane_rate: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// QUEUE_CREATE: creates a queue. If it exists with the same options, that is no error. With other options the reply is `queue-exists`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1000,6 +1037,26 @@ pub struct Peek {
     /// Where to begin, instead of `from_seq`.
     #[prost(message, optional, tag = "4")]
     pub start_at: ::core::option::Option<StartAt>,
+}
+/// CANCEL_DELAYED: removes a message that is not due yet. Set one of `delay_key` and `id`. It must be correlated.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelDelayed {
+    /// The queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The delay key of the message.
+    #[prost(string, tag = "2")]
+    pub delay_key: ::prost::alloc::string::String,
+    /// The id of the message.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub id: ::prost::bytes::Bytes,
+}
+/// DELAYED_CANCELLED: the reply to CANCEL_DELAYED.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DelayedCancelled {
+    /// The message is removed, and nobody will get it. Otherwise the queue has no such delayed message.
+    #[prost(bool, tag = "1")]
+    pub removed: bool,
 }
 /// DEAD_LETTERS and DEAD_LETTERS_PURGE: selects dead letters of a queue. A field that is not set selects all.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -5,8 +5,8 @@
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use qwerq_proto::duration;
 use qwerq_proto::queue_option::{Field, QUEUE_OPTIONS, QueueOption, Value, ValueKind, given};
-use qwerq_proto::size;
 use qwerq_proto::wire::QueueOptions;
+use qwerq_proto::{rate, size};
 
 use crate::input::setting::{Setting, count, one_of};
 
@@ -50,6 +50,9 @@ impl Setting for QueueOption {
 fn word(kind: ValueKind, text: &str) -> Result<String, String> {
     match kind {
         ValueKind::Compatibility => compatibility(text),
+        ValueKind::Rate if text != "none" => rate::parse(text).map(|(count, span_ms)| rate::format(count, span_ms)),
+        // Only the broker has the contract.
+        ValueKind::Rate | ValueKind::FieldPath => Ok(text.to_owned()),
         _ => one_of(text, &kind.words().collect::<Vec<_>>()),
     }
 }

@@ -59,7 +59,7 @@ fn publish(state: &mut State, dispatch: &mut Dispatch, buffer: &mut Vec<u8>, kin
             pending.add(QUEUE, &message, id);
             let key = if kind.keys == 0 { 0 } else { 1 + number % kind.keys };
             let dedup = kind.is_idempotent.then_some((idempotency_key, id));
-            let head = ItemHead { size: 256, properties: Properties { key, expires_at: 0 }, due: 0, dedup };
+            let head = ItemHead { size: 256, properties: Properties { key, ..Properties::PLAIN }, due: 0, dedup };
             writer.item(buffer, head, |out| out.extend_from_slice(&PAYLOAD));
         }
         let applied = state.apply(Entry { now: NOW, body: Body::Publish(Publish { queue: QUEUE, items: writer.finish() }) });

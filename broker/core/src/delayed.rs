@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::Millis;
-use crate::properties::Properties;
+use crate::properties::{Priority, Properties};
 
 /// Where a delayed message stands: by the time at which it falls due, then by the order of acceptance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,7 +26,7 @@ pub struct DelayedMessage {
 }
 
 /// Each delayed message takes this much memory, so a new property is a cost to decide on.
-const _: () = assert!(size_of::<DelayedMessage>() == 24);
+const _: () = assert!(size_of::<DelayedMessage>() == 40);
 
 /// The delayed messages of one queue.
 #[derive(Debug, Clone, Default)]
@@ -89,15 +89,23 @@ impl Delayed {
     }
 
     pub(crate) fn encode(&self, key: DelayedKey, out: &mut Vec<u8>) {
-        let DelayedMessage { size, properties: Properties { key, expires_at } } = self.messages[&key];
+        let DelayedMessage { size, properties } = self.messages[&key];
+        let Properties { key, expires_at, lane, priority } = properties;
         put_varint(out, u64::from(size));
         out.extend_from_slice(&key.to_le_bytes());
         put_varint(out, expires_at);
+        if properties.has_lane_or_priority() {
+            out.extend_from_slice(&lane.to_le_bytes());
+            out.push(priority.number());
+        }
     }
 
     pub(crate) fn decode(&mut self, key: DelayedKey, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
         let size = from.u32("message size")?;
-        let properties = Properties { key: u64::from_le_bytes(from.array()?), expires_at: from.varint()? };
+        let mut properties = Properties { key: u64::from_le_bytes(from.array()?), expires_at: from.varint()?, ..Properties::PLAIN };
+        if !from.is_empty() {
+            (properties.lane, properties.priority) = (u64::from_le_bytes(from.array()?), Priority::decode(from)?);
+        }
         self.insert(key, DelayedMessage { size, properties });
         Ok(())
     }

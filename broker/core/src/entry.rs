@@ -9,6 +9,7 @@ mod passed_over;
 
 use crate::audit::{self, Audited};
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::controls::Control;
 use crate::format::OPTIONAL_ENTRIES;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::options::QueueOptions;
@@ -18,6 +19,7 @@ use crate::sightings::{self, ClientKey};
 use item::items;
 pub use item::{Item, ItemHead, ItemWriter};
 pub use moved::{Moved, Origin};
+use moved::{optional_group, put_optional_group};
 
 /// Newest format of an entry's payload.
 const VERSION: u8 = 1;
@@ -93,6 +95,15 @@ pub enum Body {
         queue: QueueId,
         /// Which group.
         group: GroupId,
+    },
+    /// A pause, a group's own options or a lane's exception changes.
+    Controlled {
+        /// Which queue.
+        queue: QueueId,
+        /// Which group; none: the queue, for all its groups.
+        group: Option<GroupId>,
+        /// What changes.
+        control: Control,
     },
     /// A descriptor file, or the text of a source file, that contracts refer to by content.
     SchemaFile {
@@ -332,6 +343,8 @@ pub enum Applied {
     Queue(QueueId),
     /// A group appeared or went.
     Group(QueueId, GroupId),
+    /// The controls of a group changed, or those of its queue.
+    Controlled(QueueId, Option<GroupId>),
     /// A contract changed.
     Schema(QueueId),
     /// A token was made, changed or revoked.
@@ -362,6 +375,7 @@ impl Body {
             Body::SchemaDeleted { .. } => 31,
             Body::SchemaRefreshed { .. } => 32,
             Body::Token { .. } => 33,
+            Body::Controlled { .. } => 34,
             Body::Moved(_) => MOVED_KIND,
             Body::Removed { .. } => 15,
             Body::Purged { .. } => 16,
@@ -461,6 +475,11 @@ impl Entry {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, u64::from(group.0));
             }
+            Body::Controlled { queue, group, control } => {
+                put_varint(out, u64::from(queue.0));
+                put_optional_group(out, *group);
+                control.encode(out);
+            }
             Body::SchemaFile { hash, bytes } => {
                 out.extend_from_slice(hash);
                 put_bytes(out, bytes);
@@ -537,6 +556,7 @@ impl Entry {
                 let (name, is_there, facts) = (from.text()?.to_owned(), from.byte()? != 0, from.bytes()?.to_vec());
                 Body::Token { name, facts: is_there.then_some(facts) }
             }
+            34 => Body::Controlled { queue: queue(from)?, group: optional_group(from)?, control: Control::decode(from)? },
             MOVED_KIND => Body::Moved(Moved::decode(from)?),
             15 => Body::Removed { queue: queue(from)?, seqs: seqs(from)? },
             16 => Body::Purged { queue: queue(from)?, to: from.varint()?, delayed_to: from.varint()? },
@@ -684,11 +704,15 @@ mod tests {
                 None => ItemWriter::begin_publish(&mut bytes, 99, QueueId(7), 2),
                 Some(origin) => ItemWriter::begin_moved(&mut bytes, 99, origin),
             };
-            writer.item(&mut bytes, ItemHead { size: 3, properties: Properties { key: 0, expires_at: 0 }, due: 0, dedup: None }, |out| {
+            writer.item(&mut bytes, ItemHead { size: 3, properties: Properties::PLAIN, due: 0, dedup: None }, |out| {
                 out.extend_from_slice(b"abc")
             });
             let dedup = Some(("once".to_owned(), MessageId([1; 16])));
-            writer.item(&mut bytes, ItemHead { size: 0, properties: Properties { key: 42, expires_at: 2_000 }, due: 1_000, dedup }, |_| ());
+            writer.item(
+                &mut bytes,
+                ItemHead { size: 0, properties: Properties { key: 42, expires_at: 2_000, ..Properties::PLAIN }, due: 1_000, dedup },
+                |_| (),
+            );
             assert_eq!(writer.positioned(), 1);
             let items = writer.finish();
             let stored = items[0].stored.clone();

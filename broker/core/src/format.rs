@@ -41,8 +41,19 @@ impl Format {
     /// not: commit ab5d279 reads this format but announces 2.
     pub const KEPT_MESSAGES: Format = Format(3);
 
+    /// Lanes, priorities, limits, pauses, delay keys and schedules.
+    ///
+    /// The state notes its first use in a row that loads before all others. So an older version refuses the data by that row.
+    pub const FLOW_CONTROL: Format = Format(4);
+
     /// The newest format that this version reads. A node announces it to the other nodes.
-    pub const NEWEST: Format = Format::KEPT_MESSAGES;
+    pub const NEWEST: Format = Format::FLOW_CONTROL;
+}
+
+impl Default for Format {
+    fn default() -> Format {
+        Format::FIRST
+    }
 }
 
 /// A number among others that are stored one after the other.
@@ -58,7 +69,12 @@ pub(crate) struct Field {
 impl Field {
     /// One that every format has.
     pub(crate) fn first(value: u64) -> Field {
-        Field { value, since: Format::FIRST, unset: 0 }
+        Field::since(Format::FIRST, value)
+    }
+
+    /// One that a later format has brought. It is 0 where it is not stored.
+    pub(crate) fn since(since: Format, value: u64) -> Field {
+        Field { value, since, unset: 0 }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::controls::Controls;
 use crate::ids::{GroupId, Millis, Seq};
 use crate::interval::IntervalSet;
 
@@ -37,11 +38,21 @@ pub struct Group {
     /// Streams: what retention took before the group settled it, and what it has not confirmed to know of: how many messages up to which
     /// position. Between two positions lies something that the group may still settle.
     skipped: BTreeMap<Seq, u64>,
+    /// They have a row of their own.
+    pub(crate) controls: Controls,
 }
 
 impl Group {
     pub(crate) fn new(id: GroupId, name: String, floor: Seq) -> Group {
-        Group { id, name, floor, settled: IntervalSet::default(), attempts: BTreeMap::new(), skipped: BTreeMap::new() }
+        Group {
+            id,
+            name,
+            floor,
+            settled: IntervalSet::default(),
+            attempts: BTreeMap::new(),
+            skipped: BTreeMap::new(),
+            controls: Controls::default(),
+        }
     }
 
     /// The first sequence that the group has not settled.

@@ -9,7 +9,7 @@ use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::column::Column;
 use crate::ids::{Millis, Seq};
 use crate::presence::Presence;
-use crate::properties::Properties;
+use crate::properties::{Priority, Properties};
 
 /// Sequences in one chunk, which is one row of the store.
 pub(crate) const CHUNK: u64 = 1_024;
@@ -24,6 +24,8 @@ pub struct Messages {
     chunks: VecDeque<Chunk>,
     count: u64,
     bytes: u64,
+    /// No message from here on has a lane or a priority.
+    plain_from: Seq,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -42,6 +44,10 @@ struct Chunk {
     late: Vec<Millis>,
     /// Key hashes; empty when no message of the chunk has a key.
     keys: Vec<u64>,
+    /// Lane hashes; empty when no message of the chunk has a lane.
+    lanes: Vec<u64>,
+    /// Empty when all messages of the chunk have the default.
+    priorities: Vec<Priority>,
     /// When messages expire, 0: never; empty when none of the chunk does.
     expiries: Vec<Millis>,
     /// The earliest and the latest of them; they stay when their messages go, so that they only ever span too much.
@@ -150,6 +156,13 @@ impl Messages {
         self.bytes
     }
 
+    /// No stored message from here on has a lane or a priority. Those before it may have gone, so the value may be lower after a start.
+    #[must_use]
+    #[inline]
+    pub fn plain_from(&self) -> Seq {
+        self.plain_from
+    }
+
     /// The sequence after the last one that it knows of, whether that still has a message or not.
     pub(crate) fn end(&self) -> Seq {
         self.chunks.back().map_or(0, |chunk| chunk.number * CHUNK + chunk.length as u64)
@@ -180,6 +193,8 @@ impl Messages {
             properties: Properties {
                 key: chunk.keys.get(at).copied().unwrap_or(0),
                 expires_at: chunk.expiries.get(at).copied().unwrap_or(0),
+                lane: chunk.lanes.get(at).copied().unwrap_or(0),
+                priority: chunk.priorities.get(at).copied().unwrap_or(Priority::DEFAULT),
             },
             at: chunk.time(at),
         })
@@ -251,7 +266,17 @@ impl Messages {
         debug_assert_eq!(chunk.length, at, "sequences are given without gaps");
         let time = chunk.note_time(facts.at);
         chunk.push(Some(facts.size), time);
-        let Properties { key, expires_at } = facts.properties;
+        let Properties { key, expires_at, lane, priority } = facts.properties;
+        if lane != 0 {
+            chunk.lanes.resize(at, 0);
+            chunk.lanes.push(lane);
+            self.plain_from = seq + 1;
+        }
+        if priority != Priority::DEFAULT {
+            chunk.priorities.resize(at, Priority::DEFAULT);
+            chunk.priorities.push(priority);
+            self.plain_from = seq + 1;
+        }
         if key != 0 || !chunk.keys.is_empty() {
             chunk.keys.resize(at, 0);
             chunk.keys.push(key);
@@ -351,6 +376,13 @@ impl Messages {
         for expiry in &chunk.expiries {
             put_varint(out, *expiry);
         }
+        // Only a chunk that has lanes or priorities goes on, so all others keep the first format.
+        if !chunk.lanes.is_empty() || !chunk.priorities.is_empty() {
+            put_varint(out, chunk.lanes.len() as u64);
+            out.extend(chunk.lanes.iter().flat_map(|lane| lane.to_le_bytes()));
+            put_varint(out, chunk.priorities.len() as u64);
+            out.extend(chunk.priorities.iter().map(|priority| priority.number()));
+        }
     }
 
     /// Adds a chunk that was encoded; chunks come in ascending order.
@@ -384,6 +416,11 @@ impl Messages {
             chunk.expiries.push(expiry);
             chunk.note_expiry(expiry);
         }
+        if !from.is_empty() {
+            chunk.lanes = (0..from.count("chunk lanes")?).map(|_| from.array().map(u64::from_le_bytes)).collect::<Result<_, _>>()?;
+            chunk.priorities = (0..from.count("chunk priorities")?).map(|_| Priority::decode(from)).collect::<Result<_, _>>()?;
+            self.plain_from = number * CHUNK + chunk.lanes.len().max(chunk.priorities.len()).min(length) as u64;
+        }
         self.chunks.push_back(chunk);
         Ok(())
     }
@@ -399,7 +436,7 @@ mod tests {
             let size = u32::try_from(seq % 7).unwrap();
             let key = if seq % 5 == 0 { seq + 1 } else { 0 };
             let expires_at = if seq % 3 == 0 { 9_000 + seq } else { 0 };
-            messages.push(seq, Facts { size, properties: Properties { key, expires_at }, at: 1_000 + seq / 10 });
+            messages.push(seq, Facts { size, properties: Properties { key, expires_at, ..Properties::PLAIN }, at: 1_000 + seq / 10 });
         }
         messages
     }
@@ -437,7 +474,7 @@ mod tests {
     fn a_stored_chunk_is_pinned() {
         let mut messages = Messages::default();
         for (seq, size, at) in [(1, 5, 1_000), (2, 300, 1_003), (3, 0, 1_003)] {
-            messages.push(seq, Facts { size, properties: Properties { key: 0, expires_at: 0 }, at });
+            messages.push(seq, Facts { size, properties: Properties::PLAIN, at });
         }
         messages.remove(2);
         let mut bytes = Vec::new();
@@ -450,14 +487,15 @@ mod tests {
     fn a_message_that_comes_long_after_its_neighbours_keeps_its_time() {
         const DAY: Millis = 24 * 60 * 60 * 1_000;
         let mut messages = Messages::default();
-        (0..200)
-            .for_each(|day| messages.push(day, Facts { size: 1, properties: Properties { key: day % 2, expires_at: 0 }, at: day * DAY }));
+        (0..200).for_each(|day| {
+            messages.push(day, Facts { size: 1, properties: Properties { key: day % 2, ..Properties::PLAIN }, at: day * DAY })
+        });
         let mut bytes = Vec::new();
         messages.encode_chunk(0, &mut bytes);
         let mut copy = Messages::default();
         copy.decode_chunk(0, &mut Decoder::new(&bytes)).unwrap();
         for messages in [&mut messages, &mut copy] {
-            messages.push(200, Facts { size: 1, properties: Properties { key: 0, expires_at: 0 }, at: 200 * DAY });
+            messages.push(200, Facts { size: 1, properties: Properties::PLAIN, at: 200 * DAY });
             assert!((0..=200).all(|day| messages.get(day).unwrap().at == day * DAY && messages.first_since(day * DAY) == Some(day)));
         }
     }

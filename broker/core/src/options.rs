@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use crate::codec::{DecodeError, Decoder};
 use crate::format::{self, Field, Format};
+use crate::rate::Rate;
 
 /// A word that an option does not know.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -229,6 +230,18 @@ pub struct QueueOptions {
     pub group_expiry_ms: u64,
     /// Intervals of settled messages above a group's floor before its dispatch pauses.
     pub max_unsettled: u64,
+    /// The path of the contract's field that gives a message its lane. Empty: the publisher names the lane.
+    pub lane_by: String,
+    /// Stored messages of one lane, delayed ones included. 0: no limit.
+    pub lane_max_messages: u64,
+    /// Leases of one group. 0: no limit.
+    pub max_in_flight: u64,
+    /// Deliveries to one group.
+    pub rate: Option<Rate>,
+    /// Leases of one lane in one group. 0: no limit.
+    pub lane_max_in_flight: u64,
+    /// Deliveries of one lane to one group.
+    pub lane_rate: Option<Rate>,
 }
 
 impl Default for QueueOptions {
@@ -255,6 +268,12 @@ impl Default for QueueOptions {
             max_message_bytes: 1 << 20,
             group_expiry_ms: 0,
             max_unsettled: 1_000_000,
+            lane_by: String::new(),
+            lane_max_messages: 0,
+            max_in_flight: 0,
+            rate: None,
+            lane_max_in_flight: 0,
+            lane_rate: None,
         }
     }
 }
@@ -267,16 +286,6 @@ impl QueueOptions {
         QueueOptions { on_failure: OnFailure::RetryForever, ..QueueOptions::default() }
     }
 
-    /// The delay before the delivery that follows `attempts` ended ones: doubling, capped, with up to a quarter less as jitter, which is
-    /// a hash so that every replica agrees.
-    #[must_use]
-    pub fn backoff_ms(&self, attempts: u32, jitter: u64) -> u64 {
-        let doublings = attempts.saturating_sub(1).min(40);
-        let full =
-            self.retry_backoff_first_ms.saturating_mul(1 << doublings).min(self.retry_backoff_max_ms.max(self.retry_backoff_first_ms));
-        full - jitter % (full / 4 + 1)
-    }
-
     /// The oldest format that holds them.
     #[must_use]
     pub fn format(&self) -> Format {
@@ -285,12 +294,13 @@ impl QueueOptions {
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         format::put_fields(out, &self.fields());
+        out.extend_from_slice(self.lane_by.as_bytes());
     }
 
-    /// As they are stored, in this order. A new one goes to the end, with the format that brings it.
-    fn fields(&self) -> [Field; 23] {
+    /// As they are stored, in this order. A new one goes to the end, with the format that brings it. The text of `lane_by` follows them.
+    fn fields(&self) -> Vec<Field> {
         let schema_mode = self.schema_mode.map_or(0, |mode| 1 + mode.number());
-        [
+        let first = [
             self.mode.number(),
             self.visibility_timeout_ms,
             u64::from(self.max_deliveries),
@@ -314,14 +324,17 @@ impl QueueOptions {
             u64::from(self.max_message_bytes),
             self.group_expiry_ms,
             self.max_unsettled,
-        ]
-        .map(Field::first)
+        ];
+        let counts = [self.lane_max_messages, self.max_in_flight, self.lane_max_in_flight];
+        let flow =
+            counts.into_iter().chain(Rate::numbers(self.rate)).chain(Rate::numbers(self.lane_rate)).chain([self.lane_by.len() as u64]);
+        first.into_iter().map(Field::first).chain(flow.map(|value| Field::since(Format::FLOW_CONTROL, value))).collect()
     }
 
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<QueueOptions, DecodeError> {
         // An option of a later format is read only where that is there.
-        format::format(from, "queue options version")?;
-        Ok(QueueOptions {
+        let format = format::format(from, "queue options version")?;
+        let first = QueueOptions {
             mode: Mode::from_number(from.varint()?)?,
             visibility_timeout_ms: from.varint()?,
             max_deliveries: from.u32("max_deliveries")?,
@@ -350,6 +363,19 @@ impl QueueOptions {
             max_message_bytes: from.u32("max_message_bytes")?,
             group_expiry_ms: from.varint()?,
             max_unsettled: from.varint()?,
+            ..QueueOptions::default()
+        };
+        if format < Format::FLOW_CONTROL {
+            return Ok(first);
+        }
+        Ok(QueueOptions {
+            lane_max_messages: from.varint()?,
+            max_in_flight: from.varint()?,
+            lane_max_in_flight: from.varint()?,
+            rate: Rate::decode(from)?,
+            lane_rate: Rate::decode(from)?,
+            lane_by: from.text()?.to_owned(),
+            ..first
         })
     }
 }
@@ -357,17 +383,6 @@ impl QueueOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn backoff_doubles_to_its_maximum_less_a_quarter_of_jitter() {
-        let options = QueueOptions::default();
-        for (attempts, full) in [(1, 1_000), (2, 2_000), (3, 4_000), (7, 60_000), (4_000_000, 60_000)] {
-            assert_eq!(options.backoff_ms(attempts, 0), full);
-            let jittered = options.backoff_ms(attempts, u64::MAX);
-            assert!(jittered <= full && jittered >= full - full / 4, "{attempts}: {jittered}");
-        }
-        assert_eq!(QueueOptions { retry_backoff_first_ms: 0, retry_backoff_max_ms: 0, ..options }.backoff_ms(3, 9), 0);
-    }
 
     #[test]
     fn options_round_trip() {
@@ -378,6 +393,26 @@ mod tests {
         let mut from = Decoder::new(&bytes);
         assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
         from.finish().unwrap();
+    }
+
+    #[test]
+    fn each_option_of_flow_control_needs_its_format_and_comes_back() {
+        let (plain, rate) = (QueueOptions::default, Some(Rate { count: 3, span_ms: 10_000 }));
+        for options in [
+            QueueOptions { lane_by: "customer.id".to_owned(), ..plain() },
+            QueueOptions { lane_max_messages: 1, ..plain() },
+            QueueOptions { max_in_flight: 2, ..plain() },
+            QueueOptions { lane_max_in_flight: 3, ..plain() },
+            QueueOptions { rate, ..plain() },
+            QueueOptions { lane_rate: rate, ..plain() },
+        ] {
+            let mut bytes = Vec::new();
+            options.encode(&mut bytes);
+            assert_eq!(options.format(), Format::FLOW_CONTROL);
+            let mut from = Decoder::new(&bytes);
+            assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+            from.finish().unwrap();
+        }
     }
 
     #[test]

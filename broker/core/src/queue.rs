@@ -6,6 +6,7 @@ use std::sync::Arc;
 use rustc_hash::FxHashMap;
 
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::controls::Controls;
 use crate::delayed::Delayed;
 use crate::group::Group;
 use crate::ids::{GroupId, MessageId, Millis, QueueId, Seq};
@@ -155,6 +156,7 @@ pub struct Queue {
     pub(crate) dedup: Dedup,
     pub(crate) retries: Retries,
     pub(crate) schemas: Schemas,
+    pub(crate) controls: Controls,
 }
 
 impl Queue {
@@ -173,6 +175,7 @@ impl Queue {
             dedup: Dedup::default(),
             retries: Retries::default(),
             schemas: Schemas::default(),
+            controls: Controls::default(),
         }
     }
 
@@ -240,6 +243,16 @@ impl Queue {
     #[must_use]
     pub fn schemas(&self) -> &Schemas {
         &self.schemas
+    }
+
+    /// The controls of a group, or without one those of the queue. `None`: there is no such group.
+    #[must_use]
+    pub fn controls(&self, group: Option<GroupId>) -> Option<&Controls> {
+        group.map_or(Some(&self.controls), |group| Some(&self.groups.get(&group)?.controls))
+    }
+
+    pub(crate) fn controls_mut(&mut self, group: Option<GroupId>) -> Option<&mut Controls> {
+        group.map_or(Some(&mut self.controls), |group| Some(&mut self.groups.get_mut(&group)?.controls))
     }
 
     /// Whether it remembers any idempotency key.

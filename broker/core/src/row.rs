@@ -2,6 +2,7 @@
 //!
 //! | key | value |
 //! |---|---|
+//! | `A` | the format, from the first use of format 4 on; an older version refuses this row before it reads another |
 //! | `S` | shard: clock, epoch, next queue id, next group id, a 0 that was a count |
 //! | `F` hash | a descriptor file |
 //! | `F` 32 zeros | the steps of the wall clock; commit a5a4c78 takes them for a file that no contract refers to |
@@ -10,11 +11,12 @@
 //! | `Q` queue `0` | queue: name, options, next_seq, active schema version |
 //! | `Q` queue `1` version | a schema version |
 //! | `Q` queue `2` group | group: floor, settled intervals, attempts |
-//! | `Q` queue `3` chunk | sizes, times and key hashes of 1,024 sequences |
+//! | `Q` queue `3` chunk | sizes, times and properties of 1,024 sequences |
 //! | `Q` queue `4` key | an idempotency key |
 //! | `Q` queue `30` | contract: retired versions, how many were deleted |
 //! | `Q` queue `5` due number | a delayed message |
 //! | `Q` queue `6` client | publishes that a client may send again |
+//! | `Q` queue `7` group | controls of a group, or without one of the queue: pause, own options, exceptions for lanes |
 //! | `T` name | a token: a hash of its secret, and what it may do |
 //! | `a` to `z`; `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |
 //!
@@ -24,8 +26,9 @@ use std::sync::Arc;
 
 use crate::audit;
 use crate::codec::{DecodeError, Decoder, put_varint};
+use crate::controls::Controls;
 use crate::delayed::DelayedKey;
-use crate::format::{OPTIONAL_QUEUE_ROWS, OPTIONAL_ROWS};
+use crate::format::{self, Format, OPTIONAL_QUEUE_ROWS, OPTIONAL_ROWS};
 use crate::group::Group;
 use crate::ids::{GroupId, MessageId, QueueId};
 use crate::queue::{Queue, Remembered};
@@ -91,6 +94,10 @@ pub(crate) fn shard(state: &State) -> RowChange {
     })
 }
 
+pub(crate) fn format(format: Format) -> RowChange {
+    put(vec![b'A'], |out| out.push(format.0))
+}
+
 pub(crate) fn dropped(id: QueueId) -> RowChange {
     let mut prefix = queue_key(id, 0);
     prefix.pop();
@@ -117,6 +124,15 @@ pub(crate) fn group(queue: &Queue, group: GroupId) -> RowChange {
     let key = keyed(queue.id, 2, &group.0.to_be_bytes());
     match queue.groups.get(&group) {
         Some(group) => put(key, |out| group.encode(out)),
+        None => RowChange::Delete { key },
+    }
+}
+
+pub(crate) fn controls(queue: &Queue, group: Option<GroupId>) -> RowChange {
+    let mut key = queue_key(queue.id, 7);
+    key.extend(group.iter().flat_map(|group| group.0.to_be_bytes()));
+    match queue.controls(group).filter(|controls| **controls != Controls::default()) {
+        Some(controls) => put(key, |out| controls.encode(out)),
         None => RowChange::Delete { key },
     }
 }
@@ -211,6 +227,7 @@ impl State {
         let mut at = Decoder::new(key);
         let mut from = Decoder::new(value);
         match at.byte()? {
+            b'A' => self.format = format::format(&mut from, "format")?,
             b'S' => {
                 from.version("shard row version", VERSION)?;
                 self.clock = from.varint()?;
@@ -285,6 +302,11 @@ fn load_part(queue: &mut Queue, part: u8, at: &mut Decoder<'_>, from: &mut Decod
             queue.delayed.decode(key, from)?;
         }
         6 => queue.retries.decode(at.array()?, from)?,
+        7 => {
+            let group = if at.is_empty() { None } else { Some(GroupId(u32::from_be_bytes(at.array()?))) };
+            let lost = DecodeError::Invalid { field: "group of controls", value: group.map_or(0, |group| u64::from(group.0)) };
+            *queue.controls_mut(group).ok_or(lost)? = Controls::decode(from)?;
+        }
         other => return Err(DecodeError::Newer { what: "queue row", number: u64::from(other) }),
     }
     Ok(())

@@ -3,6 +3,7 @@
 //! It knows nothing of leases, connections or files. What changed since the last checkpoint is taken with [`State::take_changes`].
 //! Messages that change their place (due, dead-lettered, redriven, purged) and groups that do are in `state/moves.rs`.
 
+mod controls;
 mod mend;
 mod moves;
 
@@ -13,8 +14,10 @@ use std::sync::Arc;
 use rustc_hash::FxHashMap;
 
 use crate::audit::{Audit, Audited};
+use crate::controls::Controls;
 use crate::delayed::{DelayedKey, DelayedMessage};
 use crate::entry::{Applied, AttemptEnded, Body, Cause, Entry, Item, Publish, Settle};
+use crate::format::Format;
 use crate::group::{Attempt, Group};
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::interval::IntervalSet;
@@ -32,6 +35,8 @@ use crate::wall_clock::WallClock;
 pub struct State {
     pub(crate) clock: Millis,
     pub(crate) epoch: u64,
+    /// See [`State::format`].
+    pub(crate) format: Format,
     pub(crate) next_queue: u32,
     pub(crate) next_group: u32,
     pub(crate) wall: WallClock,
@@ -54,6 +59,7 @@ pub struct State {
 struct Dirty {
     queues: BTreeSet<QueueId>,
     groups: BTreeSet<(QueueId, GroupId)>,
+    controls: BTreeSet<(QueueId, Option<GroupId>)>,
     chunks: BTreeSet<(QueueId, u64)>,
     dedup: Vec<(QueueId, Arc<str>)>,
     retries: BTreeSet<(QueueId, ClientId)>,
@@ -65,6 +71,7 @@ struct Dirty {
     dropped: Vec<QueueId>,
     tokens: BTreeSet<Arc<str>>,
     wall: bool,
+    format: bool,
 }
 
 /// Which of a queue's two numberings a payload is found by.
@@ -98,6 +105,27 @@ impl State {
     #[must_use]
     pub fn epoch(&self) -> u64 {
         self.epoch
+    }
+
+    /// The newest format from [`Format::FLOW_CONTROL`] on that an entry has used, or else the first. All nodes of a cluster read it:
+    /// their leader has asked them before that entry.
+    #[must_use]
+    pub fn format(&self) -> Format {
+        self.format
+    }
+
+    /// Notes that an entry has stored something in this format.
+    fn uses(&mut self, format: Format) {
+        if format > self.format {
+            (self.format, self.dirty.format) = (format, true);
+        }
+    }
+
+    /// The same for the messages of an entry.
+    fn uses_items(&mut self, items: &[Item]) {
+        if self.format < Format::FLOW_CONTROL && items.iter().any(|item| item.properties.has_lane_or_priority()) {
+            self.uses(Format::FLOW_CONTROL);
+        }
     }
 
     /// Since which logical times the wall clock was how many milliseconds ahead; before the first one it was not.
@@ -218,6 +246,7 @@ impl State {
             Body::QueueDeleted { queue } => self.queue_deleted(queue),
             Body::GroupCreated { queue, group, name, floor } => self.group_created(queue, group, name, floor),
             Body::GroupDeleted { queue, group } => self.group_deleted(queue, group),
+            Body::Controlled { queue, group, control } => self.controlled(now, queue, group, control),
             Body::SchemaFile { hash, bytes } => {
                 self.files.entry(hash).or_insert_with(|| SchemaFile { bytes: bytes.into() });
                 self.dirty.files.insert(hash);
@@ -265,6 +294,7 @@ impl State {
     }
 
     fn publish(&mut self, now: Millis, publish: Publish) -> Applied {
+        self.uses_items(&publish.items);
         let id = publish.queue;
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let (first, first_delayed) = (queue.next_seq, queue.next_delayed);
@@ -388,6 +418,7 @@ impl State {
         if let Some(existing) = self.names.get(name) {
             return Applied::Queue(*existing);
         }
+        self.uses(options.format());
         let id = QueueId(id.0.max(self.next_queue));
         self.next_queue = id.0 + 1;
         let name: Arc<str> = name.into();
@@ -398,6 +429,7 @@ impl State {
     }
 
     fn queue_updated(&mut self, id: QueueId, options: QueueOptions) -> Applied {
+        self.uses(options.format());
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         queue.options = options;
         self.dirty.queues.insert(id);
@@ -458,6 +490,7 @@ impl State {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let Some(gone) = queue.groups.remove(&group) else { return Applied::Nothing };
         queue.group_names.remove(&gone.name);
+        self.dirty.controls.extend((gone.controls != Controls::default()).then_some((id, Some(group))));
         // Only what all others have settled can go now.
         let end = queue.groups.values().map(Group::settled_end).min().filter(|_| queue.options.mode == Mode::Queue).unwrap_or(0);
         let stored = std::iter::successors(queue.messages.next_at(0), |seq| queue.messages.next_at(seq + 1));
@@ -528,6 +561,7 @@ impl State {
     pub fn take_changes(&mut self) -> Changes {
         let dirty = std::mem::take(&mut self.dirty);
         let mut rows = vec![row::shard(self)];
+        rows.extend(dirty.format.then(|| row::format(self.format)));
         rows.extend(dirty.wall.then(|| row::wall_clock(&self.wall)));
         rows.extend(self.sightings.take_rows().into_iter().chain(self.audit.take_rows()).map(|(place, row)| row::noted(&place, row)));
         rows.extend(dirty.dropped.iter().map(|id| row::dropped(*id)));
@@ -535,6 +569,7 @@ impl State {
         let queue = |id| self.queues.get(&id);
         rows.extend(dirty.queues.into_iter().filter_map(queue).map(row::queue));
         rows.extend(dirty.groups.into_iter().filter_map(|(id, group)| Some(row::group(queue(id)?, group))));
+        rows.extend(dirty.controls.into_iter().filter_map(|(id, group)| Some(row::controls(queue(id)?, group))));
         rows.extend(dirty.chunks.into_iter().filter_map(|(id, chunk)| Some(row::chunk(queue(id)?, chunk))));
         rows.extend(dirty.dedup.into_iter().filter_map(|(id, key)| Some(row::dedup(queue(id)?, &key))));
         rows.extend(dirty.retries.into_iter().filter_map(|(id, client)| Some(row::retries(queue(id)?, client))));

@@ -3,6 +3,7 @@
 //! The journal, the store and the MESSAGE frame hold the same bytes. A test in the broker compares this encoder with prost's.
 
 use crate::ids::{MessageId, Millis};
+use crate::properties::Priority;
 
 /// What a message consists of, borrowed from wherever it arrived.
 #[derive(Debug, Clone)]
@@ -17,6 +18,12 @@ pub struct Content<'a, H> {
     pub headers: H,
     /// Empty: none.
     pub ordering_key: &'a str,
+    /// Empty: the unnamed lane.
+    pub lane: &'a str,
+    /// How urgent it is.
+    pub priority: Priority,
+    /// Empty: none.
+    pub delay_key: &'a str,
     /// Untouched.
     pub payload: &'a [u8],
 }
@@ -34,6 +41,15 @@ impl<'a, H: Iterator<Item = (&'a str, &'a str)>> Content<'a, H> {
         }
         if !self.ordering_key.is_empty() {
             field_bytes(out, 10, self.ordering_key.as_bytes());
+        }
+        if !self.lane.is_empty() {
+            field_bytes(out, 11, self.lane.as_bytes());
+        }
+        if self.priority != Priority::DEFAULT {
+            field_varint(out, 12, u64::from(self.priority.number()));
+        }
+        if !self.delay_key.is_empty() {
+            field_bytes(out, 13, self.delay_key.as_bytes());
         }
         if !self.payload.is_empty() {
             field_bytes(out, 15, self.payload);
@@ -110,6 +126,12 @@ impl<'a> Fields<'a> {
         self.all().find(|(number, _)| *number == 6)?.1.try_into().ok()
     }
 
+    /// The name of its lane.
+    #[must_use]
+    pub fn lane(self) -> &'a str {
+        std::str::from_utf8(self.field(11)).unwrap_or_default()
+    }
+
     /// The value of a header, by its exact name.
     #[must_use]
     pub fn header(self, name: &str) -> Option<&'a str> {
@@ -159,8 +181,8 @@ fn read_varint(from: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// The hash that stands for an ordering key in state and dispatch: FNV-1a of its bytes, never 0. Two keys with the same hash are merely
-/// delivered one after the other. It is stored, so the function must not change.
+/// The hash that stands for an ordering key or a lane in state and dispatch: FNV-1a of its bytes, never 0. Two keys with the same hash are
+/// merely delivered one after the other, and two such lanes are one. It is stored, so the function must not change.
 #[must_use]
 pub fn key_hash(key: &str) -> u64 {
     if key.is_empty() {
@@ -191,12 +213,15 @@ mod tests {
             schema_version: 3,
             headers: [("empty", ""), ("trace", "1"), ("trace", "2")].into_iter(),
             ordering_key: "k",
+            lane: "acme",
+            priority: Priority::MAX,
+            delay_key: "d",
             payload: b"payload",
         };
         let mut stored = Vec::new();
         content.encode(&mut stored);
         let fields = Fields::of(&stored);
-        assert_eq!(fields.id(), Some([9; 16]));
+        assert_eq!((fields.id(), fields.lane()), (Some([9; 16]), "acme"));
         assert_eq!((fields.header("trace"), fields.header("empty"), fields.header("trac")), (Some("1"), Some(""), None));
         for cut in 0..stored.len() {
             let _ = Fields::of(&stored[..cut]).header("nothing");

@@ -204,7 +204,7 @@ fn facts_of(stored: &[u8]) -> Facts {
     let headers = message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
     let size = u32::try_from(message.payload.len() + headers).unwrap_or(u32::MAX - 1);
     let at = if stored.is_empty() { now() } else { message.published_at_ms };
-    Facts { size, properties: Properties { key: key_hash(&message.ordering_key), expires_at: 0 }, at }
+    Facts { size, properties: Properties { key: key_hash(&message.ordering_key), ..Properties::PLAIN }, at }
 }
 
 fn now() -> Millis {

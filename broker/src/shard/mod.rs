@@ -15,6 +15,7 @@ mod connections;
 mod dead_letters;
 mod delivery;
 mod fault;
+mod format;
 mod lookup;
 mod monitoring;
 mod operations;

@@ -67,6 +67,7 @@ macro_rules! opcode_table {
                 GroupDelete = 0x68, "GROUP_DELETE", client, GroupRequest -> Done
                     { needs: Right(Manage), queue: queue, audit: "group.delete" };
                 Peek = 0x69, "PEEK", client, Peek -> Fetched { needs: Right(Look), queue: queue, large: true };
+                CancelDelayed = 0xa0, "CANCEL_DELAYED", client, CancelDelayed -> DelayedCancelled { needs: Right(Publish), queue: queue };
                 Explain = 0x6a, "EXPLAIN", client, Explain -> Explained { needs: Right(Look), queue: queue };
                 DeadLetters = 0x6c, "DEAD_LETTERS", client, DeadLetters -> Fetched { needs: Right(Look), queue: queue, large: true };
                 Redrive = 0x6d, "REDRIVE", client, Redrive -> Redriven { needs: Right(Manage), also: redrive, audit: "dlq.redrive" };
@@ -105,6 +106,7 @@ macro_rules! opcode_table {
                 QueueInfoResponse = 0x64, "QUEUE_INFO_RESPONSE", broker, QueueInfo;
                 QueuePurged = 0x66, "QUEUE_PURGED", broker, Purged;
                 Explained = 0x6b, "EXPLAINED", broker, Explained;
+                DelayedCancelled = 0xa1, "DELAYED_CANCELLED", broker, DelayedCancelled;
                 Redriven = 0x6e, "REDRIVEN", broker, Redriven;
                 SchemaClientsResponse = 0x74, "SCHEMA_CLIENTS_RESPONSE", broker, SchemaClients;
                 AuditRecords = 0x76, "AUDIT_RECORDS", broker, AuditRecords;

@@ -36,7 +36,7 @@ impl Dispatch {
                     self.floor_group(state, key, floor);
                 }
             }
-            Applied::Queue(queue) => self.queue_changed(state, *queue),
+            Applied::Queue(queue) | Applied::Controlled(queue, _) => self.queue_changed(state, *queue),
             Applied::Group(queue, group) => {
                 let key = GroupKey { queue: *queue, group: *group };
                 if state.queue(*queue).is_none_or(|queue| !queue.groups().contains_key(group)) {

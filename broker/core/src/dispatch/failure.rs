@@ -110,8 +110,9 @@ impl Dispatch {
 
     fn retry_at(&self, state: &State, now: Millis, counter: u64, delay_ms: Option<u64>) -> Millis {
         let lease = self.leases.get(counter).expect("the caller has checked it");
-        let options = &state.queue(lease.group.queue).expect("a leased message's queue exists").options;
-        now.saturating_add(delay_ms.unwrap_or_else(|| options.backoff_ms(lease.attempt, jitter(lease))))
+        let queue = state.queue(lease.group.queue).expect("a leased message's queue exists");
+        let rules = queue.rules(&queue.groups()[&lease.group.group]);
+        now.saturating_add(delay_ms.unwrap_or_else(|| rules.backoff_ms(lease.attempt, jitter(lease))))
     }
 
     /// Holds a lease whose delivery failed and counts, and says what becomes of its message.

@@ -8,9 +8,9 @@ use crate::ids::{Millis, SessionId, SubscriptionKey};
 use crate::rejection::Rejection;
 use crate::state::State;
 
-/// At most so much takes a delivery in a frame beside its payload and headers: lease, ids, times, ordering key, and the tags and lengths
+/// At most so much takes a delivery in a frame beside its payload and headers: lease, ids, times, keys, lane, and the tags and lengths
 /// of 64 headers.
-pub const DELIVERY_OVERHEAD_BYTES: u64 = 2_048;
+pub const DELIVERY_OVERHEAD_BYTES: u64 = 2_560;
 
 /// How much a subscription may hold unsettled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

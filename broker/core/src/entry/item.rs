@@ -6,13 +6,15 @@ use super::moved::Origin;
 use super::put_head;
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::ids::{MessageId, Millis, QueueId};
-use crate::properties::Properties;
+use crate::properties::{Priority, Properties};
 
 const ITEM_HAS_KEY: u8 = 1;
 const ITEM_HAS_DEDUP: u8 = 2;
 const ITEM_HAS_DUE: u8 = 4;
 const ITEM_HAS_EXPIRY: u8 = 8;
-const ITEM_FLAGS: u8 = ITEM_HAS_KEY | ITEM_HAS_DEDUP | ITEM_HAS_DUE | ITEM_HAS_EXPIRY;
+const ITEM_HAS_LANE: u8 = 16;
+const ITEM_HAS_PRIORITY: u8 = 32;
+const ITEM_FLAGS: u8 = ITEM_HAS_KEY | ITEM_HAS_DEDUP | ITEM_HAS_DUE | ITEM_HAS_EXPIRY | ITEM_HAS_LANE | ITEM_HAS_PRIORITY;
 
 /// What the state keeps of a message; the rest is in its stored form, which the journal holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,13 +76,15 @@ impl ItemWriter {
     /// When the entry grows to 4 GiB; frames are far smaller.
     pub fn item(&mut self, out: &mut Vec<u8>, head: ItemHead, store: impl FnOnce(&mut Vec<u8>)) {
         let ItemHead { size, properties, due, dedup } = head;
-        let Properties { key, expires_at } = properties;
+        let Properties { key, expires_at, lane, priority } = properties;
         let flag = |given: bool, flag: u8| if given { flag } else { 0 };
         out.push(
             flag(key != 0, ITEM_HAS_KEY)
                 | flag(dedup.is_some(), ITEM_HAS_DEDUP)
                 | flag(due != 0, ITEM_HAS_DUE)
-                | flag(expires_at != 0, ITEM_HAS_EXPIRY),
+                | flag(expires_at != 0, ITEM_HAS_EXPIRY)
+                | flag(lane != 0, ITEM_HAS_LANE)
+                | flag(priority != Priority::DEFAULT, ITEM_HAS_PRIORITY),
         );
         put_varint(out, u64::from(size));
         if key != 0 {
@@ -91,6 +95,12 @@ impl ItemWriter {
         }
         if expires_at != 0 {
             put_varint(out, expires_at);
+        }
+        if lane != 0 {
+            out.extend_from_slice(&lane.to_le_bytes());
+        }
+        if priority != Priority::DEFAULT {
+            out.push(priority.number());
         }
         if let Some((text, id)) = &dedup {
             put_bytes(out, text.as_bytes());
@@ -140,11 +150,13 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
         let key = if has(ITEM_HAS_KEY) { u64::from_le_bytes(from.array()?) } else { 0 };
         let due = if has(ITEM_HAS_DUE) { from.varint()? } else { 0 };
         let expires_at = if has(ITEM_HAS_EXPIRY) { from.varint()? } else { 0 };
+        let lane = if has(ITEM_HAS_LANE) { u64::from_le_bytes(from.array()?) } else { 0 };
+        let priority = if has(ITEM_HAS_PRIORITY) { Priority::decode(from)? } else { Priority::DEFAULT };
         let dedup = if has(ITEM_HAS_DEDUP) { Some(Box::new((from.text()?.to_owned(), MessageId(from.array()?)))) } else { None };
         let length = u32::from_le_bytes(from.array()?);
         let start = u32::try_from(from.at()).map_err(|_| DecodeError::Truncated)?;
         from.take(length as usize)?;
-        items.push(Item { size, properties: Properties { key, expires_at }, due, stored: start..start + length, dedup });
+        items.push(Item { size, properties: Properties { key, expires_at, lane, priority }, due, stored: start..start + length, dedup });
     }
     Ok(items)
 }

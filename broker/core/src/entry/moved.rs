@@ -113,11 +113,11 @@ impl Origin {
     }
 }
 
-fn put_optional_group(out: &mut Vec<u8>, group: Option<GroupId>) {
+pub(super) fn put_optional_group(out: &mut Vec<u8>, group: Option<GroupId>) {
     put_varint(out, group.map_or(0, |group| u64::from(group.0) + 1));
 }
 
-fn optional_group(from: &mut Decoder<'_>) -> Result<Option<GroupId>, DecodeError> {
+pub(super) fn optional_group(from: &mut Decoder<'_>) -> Result<Option<GroupId>, DecodeError> {
     let number = from.varint()?;
     let group = number.checked_sub(1).map(|group| u32::try_from(group).map(GroupId)).transpose();
     group.map_err(|_| DecodeError::Invalid { field: "group id", value: number })

@@ -115,7 +115,7 @@ mod tests {
     const ORDERS: QueueId = QueueId(0);
 
     fn publish(state: &mut State, count: usize) {
-        let item = Item { size: 1, properties: Properties { key: 0, expires_at: 0 }, due: 0, stored: 0..1, dedup: None };
+        let item = Item { size: 1, properties: Properties::PLAIN, due: 0, stored: 0..1, dedup: None };
         state.apply(Entry { now: 5, body: Body::Publish(Publish { queue: ORDERS, items: vec![item; count] }) });
     }
 

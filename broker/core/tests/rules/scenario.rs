@@ -221,7 +221,12 @@ impl Scenario {
                     let dedup = (!idempotency_key.is_empty()).then(|| (idempotency_key.to_owned(), id));
                     let due = if delay.is_empty() { 0 } else { self.now + millis(delay) };
                     let expires_at = if ttl.is_empty() { 0 } else { due.max(self.now) + millis(ttl) };
-                    let head = ItemHead { size: SIZE, properties: Properties { key: key_hash(ordering_key), expires_at }, due, dedup };
+                    let head = ItemHead {
+                        size: SIZE,
+                        properties: Properties { key: key_hash(ordering_key), expires_at, ..Properties::PLAIN },
+                        due,
+                        dedup,
+                    };
                     writer.item(&mut payload, head, |out| out.extend_from_slice(name.as_bytes()));
                     names.push((name.to_owned(), due != 0));
                 }
@@ -547,7 +552,7 @@ fn millis(text: &str) -> Millis {
 }
 
 /// The properties of a message without an ordering key or a time to live.
-const PLAIN: Properties = Properties { key: 0, expires_at: 0 };
+const PLAIN: Properties = Properties::PLAIN;
 
 /// The head of a message that moves.
 fn head(properties: Properties) -> ItemHead {

@@ -82,6 +82,7 @@ impl NewMessage {
             deliver_at_ms: deliver_at.map_err(|why| Problem::new(ErrorCode::InvalidArgument, format!("deliver_at: {why}")))?,
             ttl_ms: self.ttl_ms,
             id: self.id.as_deref().map(parse_id).transpose()?.unwrap_or_default(),
+            ..wire::PublishItem::default()
         })
     }
 }

@@ -110,7 +110,7 @@ pub(super) fn views(options: &wire::QueueOptions) -> Vec<OptionView> {
         name: option.name,
         value: option.kind.written(&value),
         kind: match option.kind {
-            ValueKind::Word(_) | ValueKind::Compatibility => "text",
+            ValueKind::Word(_) | ValueKind::Compatibility | ValueKind::FieldPath | ValueKind::Rate => "text",
             ValueKind::Count | ValueKind::CountOrNone => "number",
             ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone | ValueKind::Backoff => "duration",
             ValueKind::Size => "size",

@@ -229,6 +229,7 @@ impl Admin<'_> {
             | Body::ClientSeen { .. }
             | Body::ClientsWatched
             | Body::Audited { .. }
+            | Body::Controlled { .. }
             | Body::Skipped { .. } => None,
         }
     }

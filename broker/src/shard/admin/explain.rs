@@ -246,7 +246,18 @@ mod tests {
         let mut stored = Vec::new();
         let headers = std::iter::empty::<(&str, &str)>();
         let id = MessageId([7; 16]);
-        Content { id, published_at: 1, schema_version: 0, headers, ordering_key: "", payload: &[8; 16] }.encode(&mut stored);
+        Content {
+            id,
+            published_at: 1,
+            schema_version: 0,
+            headers,
+            ordering_key: "",
+            lane: "",
+            priority: qwerq_core::Priority::DEFAULT,
+            delay_key: "",
+            payload: &[8; 16],
+        }
+        .encode(&mut stored);
         assert!(has_id(&stored, &[7; 16]) && !has_id(&stored, &[8; 16]));
     }
 }

@@ -2,7 +2,7 @@
 
 use prost::Message;
 use qwerq_core::options::{Mode, UnknownWord};
-use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions};
+use qwerq_core::{Body, Queue, QueueId};
 use qwerq_proto::wire;
 use qwerq_proto::{ErrorCode, Opcode};
 
@@ -13,10 +13,11 @@ use crate::token::{Right, Who};
 
 use super::Admin;
 use super::schemas;
+use crate::shard::Fault;
 use crate::shard::command::Command;
 use crate::shard::connections::reply;
+use crate::shard::format::check_options;
 use crate::shard::lookup::{check_new_queue, queue_of};
-use crate::shard::{Fault, Parts};
 
 /// Tag and length of a queue in a list.
 const QUEUE_TAGS_BYTES: usize = 8;
@@ -53,7 +54,7 @@ impl Admin<'_> {
         match self.state().queue_named(&create.name) {
             None => {
                 let options = merged(&self.parts().config.queue_defaults, &given, true)?;
-                check_format(self.parts(), &options)?;
+                check_options(self.parts(), self.state(), &options)?;
                 Ok(Some(self.state().create_queue(&create.name, options)))
             }
             Some(queue) if merged(&queue.options, &given, false)? == queue.options => Ok(None),
@@ -75,7 +76,7 @@ impl Admin<'_> {
                     "a dead letter queue retries forever and keeps its letters: on_failure, message_ttl and delay do not apply to it",
                 ));
             }
-            check_format(self.parts(), &options)?;
+            check_options(self.parts(), self.state(), &options)?;
             Ok(Body::QueueUpdated { queue: queue.id, options })
         });
         match planned {
@@ -211,13 +212,5 @@ impl Admin<'_> {
             contract: queue.schemas().active().map(|record| schemas::version_on_wire(queue, record)),
             created_at_ms: self.clock().wall_at(queue.created_at),
         }
-    }
-}
-
-/// Whether every node of the cluster can read these options.
-pub(in crate::shard) fn check_format(parts: &Parts, options: &QueueOptions) -> Result<(), wire::Error> {
-    match &parts.cluster {
-        Some(cluster) if options.format() > Format::FIRST => cluster.status().check_format(options.format().0, "one of these options"),
-        _ => Ok(()),
     }
 }

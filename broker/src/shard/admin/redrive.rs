@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
-use qwerq_core::stored::Content;
+use qwerq_core::stored::{Content, key_hash};
 use qwerq_core::{Body, GroupId, MessageId, NewMessage, Properties, Queue, QueueId, Seq, Space};
 use qwerq_proto::wire;
 use qwerq_proto::{ErrorCode, Opcode, name};
@@ -14,6 +14,7 @@ use qwerq_proto::{ErrorCode, Opcode, name};
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::session::{Action, Asker, RESERVED_HEADER};
 use crate::shard::lookup::{group_of, queue_of};
+use crate::shard::publish::priority_of;
 
 use super::Admin;
 use super::audit::value;
@@ -234,12 +235,16 @@ impl Admin<'_> {
         let id = <[u8; 16]>::try_from(dead_letter.id.as_ref()).map(MessageId).expect("a stored id has 16 bytes");
         self.admit(to, &message, id)?;
         let mut stored = Vec::with_capacity(dead_letter.payload.len() + 64);
+        let properties = Properties { lane: key_hash(&dead_letter.lane), priority: priority_of(dead_letter.priority), ..properties };
         let content = Content {
             id,
             published_at: dead_letter.published_at_ms,
             schema_version,
             headers: kept().map(|header| (header.name.as_str(), header.value.as_str())),
             ordering_key: &dead_letter.ordering_key,
+            lane: &dead_letter.lane,
+            priority: properties.priority,
+            delay_key: "",
             payload: &dead_letter.payload,
         };
         content.encode(&mut stored);

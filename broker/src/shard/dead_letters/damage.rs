@@ -123,11 +123,22 @@ pub(crate) fn dead_letter_steps(state: &State, wall: Millis, id: QueueId, lost: 
 fn substitute(queue: &str, seq: Option<u64>, damage: &Damage, now: Millis) -> MovedMessage {
     let id = Fields::of(&damage.rest).id().map_or_else(|| MessageId::ulid(now, 0, QueueId(0), rand::random()), MessageId);
     let mut stored = Vec::new();
-    Content { id, published_at: now, schema_version: 0, headers: std::iter::empty(), ordering_key: "", payload: &[] }.encode(&mut stored);
+    Content {
+        id,
+        published_at: now,
+        schema_version: 0,
+        headers: std::iter::empty(),
+        ordering_key: "",
+        lane: "",
+        priority: qwerq_core::Priority::DEFAULT,
+        delay_key: "",
+        payload: &[],
+    }
+    .encode(&mut stored);
     let cause = Cause { reason: Reason::Damaged.word(), error: &damage.what, queue, seq, group: None, attempts: 0, first_at: now, now };
     let size = cause.append(&mut stored);
     let size = u32::try_from(size).expect("headers are short");
     // The stored form has no ordering key either.
-    let properties = Properties { key: 0, expires_at: 0 };
+    let properties = Properties::PLAIN;
     MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }
 }

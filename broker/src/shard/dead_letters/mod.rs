@@ -148,8 +148,18 @@ mod tests {
     fn headers_behind_a_stored_message_are_headers_of_it() {
         let mut stored = Vec::new();
         let headers = [("a", "1")].into_iter();
-        Content { id: MessageId([7; 16]), published_at: 5, schema_version: 2, headers, ordering_key: "k", payload: b"p" }
-            .encode(&mut stored);
+        Content {
+            id: MessageId([7; 16]),
+            published_at: 5,
+            schema_version: 2,
+            headers,
+            ordering_key: "k",
+            lane: "",
+            priority: qwerq_core::Priority::DEFAULT,
+            delay_key: "",
+            payload: b"p",
+        }
+        .encode(&mut stored);
         let cause = Cause {
             reason: "rejected",
             error: "no such customer",

@@ -258,6 +258,9 @@ mod tests {
             schema_version: 3,
             headers: [("a", "1"), ("empty", "")].into_iter(),
             ordering_key: "k",
+            lane: "acme",
+            priority: qwerq_core::Priority::new(0).unwrap(),
+            delay_key: "d",
             payload: b"payload",
         };
         let (mut stored, mut frame) = (Vec::new(), Vec::new());
@@ -278,6 +281,9 @@ mod tests {
             schema_version: 3,
             headers: vec![header("a", "1"), header("empty", "")],
             ordering_key: "k".to_owned(),
+            lane: "acme".to_owned(),
+            priority: Some(0),
+            delay_key: "d".to_owned(),
             payload: "payload".into(),
         };
         let read = wire::Delivered { lease_id: Bytes::new(), seq: 7, attempt: 1, skipped: 300, lease_ms: 0, ..expected.clone() };

@@ -8,11 +8,11 @@ use qwerq_core::dispatch::{GroupKey, Reason};
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::options::{OnInvalid, SchemaMode};
 use qwerq_core::stored::{Content, key_hash};
-use qwerq_core::{Admission, MessageId, Millis, NewMessage, Obstacle, Properties, Queue, QueueId, QueueOptions, Rejection};
+use qwerq_core::{Admission, MessageId, Millis, NewMessage, Obstacle, Priority, Properties, Queue, QueueId, QueueOptions, Rejection};
 use qwerq_proto::wire::{self, PublishItem};
-use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, excerpt, name};
+use qwerq_proto::{ErrorCode, LANE_BYTES_MAX, MESSAGE_ID_BYTES, PRIORITY_MAX, excerpt, name};
 
-use crate::limits::{BATCH_ITEM_BYTES, KEY_BYTES_MAX, MOVED_BYTES};
+use crate::limits::{BATCH_ITEM_BYTES, DELAY_KEY_BYTES_MAX, KEY_BYTES_MAX, MOVED_BYTES};
 use crate::policies::contract_required;
 use crate::session::check_headers;
 
@@ -20,6 +20,7 @@ use super::command::{Command, PublishCommand};
 use super::commit::log::MovedMessage;
 use super::connections::reply::{self, ItemReply, PublishReply, Reply};
 use super::dead_letters::Cause;
+use super::format::check_flow_control;
 use super::{Fault, Shard};
 
 impl Shard {
@@ -222,6 +223,9 @@ impl Shard {
 
     fn admit(&self, pending: &qwerq_core::Pending, queue: QueueId, item: &PublishItem, now: u64) -> Result<Admission, wire::Error> {
         check_item(item)?;
+        if !item.lane.is_empty() || priority_of(item.priority) != Priority::DEFAULT {
+            check_flow_control(&self.parts, &self.state, "a lane or priority")?;
+        }
         let queue = self.state.queue(queue).expect("just found or created");
         let message = new_message(item, message_size(item));
         queue.admit(pending, now, &message).map_err(|rejection| self.refused(queue, now, &rejection))
@@ -326,13 +330,21 @@ fn content(
         schema_version,
         headers: item.headers.iter().map(|header| (header.name.as_str(), header.value.as_str())),
         ordering_key: &item.ordering_key,
+        lane: &item.lane,
+        priority: priority_of(item.priority),
+        delay_key: &item.delay_key,
         payload: &item.payload,
     }
 }
 
 /// The properties that an item begins with.
 fn properties(item: &PublishItem, expires_at: Millis) -> Properties {
-    Properties { key: key_hash(&item.ordering_key), expires_at }
+    Properties { key: key_hash(&item.ordering_key), expires_at, lane: key_hash(&item.lane), priority: priority_of(item.priority) }
+}
+
+/// A priority that was checked.
+pub(crate) fn priority_of(number: Option<u32>) -> Priority {
+    number.and_then(Priority::new).unwrap_or(Priority::DEFAULT)
 }
 
 /// When an item falls due (0: at once) and when it expires (0: never). A ttl counts from being due. All times are logical ones.
@@ -356,7 +368,13 @@ fn message_size(item: &PublishItem) -> u64 {
 fn batch_bytes(items: &[PublishItem]) -> usize {
     let of = |item: &PublishItem| {
         let headers: usize = item.headers.iter().map(|header| header.name.len() + header.value.len() + 16).sum();
-        BATCH_ITEM_BYTES + item.payload.len() + headers + item.ordering_key.len() + item.idempotency_key.len()
+        BATCH_ITEM_BYTES
+            + item.payload.len()
+            + headers
+            + item.ordering_key.len()
+            + item.idempotency_key.len()
+            + item.lane.len()
+            + 2 * item.delay_key.len()
     };
     items.iter().map(of).sum()
 }
@@ -368,10 +386,20 @@ fn new_message(item: &PublishItem, size: u64) -> NewMessage<'_> {
 /// Checks the rules for an item that do not depend on its queue.
 fn check_item(item: &PublishItem) -> Result<(), wire::Error> {
     check_headers(&item.headers)?;
-    for (what, key) in [("ordering_key", &item.ordering_key), ("idempotency_key", &item.idempotency_key)] {
-        if key.len() > KEY_BYTES_MAX {
-            return Err(ErrorCode::InvalidArgument.with(format!("{what} has {} bytes, at most {KEY_BYTES_MAX} are allowed", key.len())));
+    for (what, text, max) in [
+        ("ordering_key", &item.ordering_key, KEY_BYTES_MAX),
+        ("idempotency_key", &item.idempotency_key, KEY_BYTES_MAX),
+        ("lane", &item.lane, LANE_BYTES_MAX),
+        ("delay_key", &item.delay_key, DELAY_KEY_BYTES_MAX),
+    ] {
+        if text.len() > max {
+            return Err(ErrorCode::InvalidArgument.with(format!("{what} has {} bytes, at most {max} are allowed", text.len())));
         }
+    }
+    if let Some(number) = item.priority.filter(|number| Priority::new(*number).is_none()) {
+        return Err(
+            ErrorCode::InvalidArgument.with(format!("the priority is {number}; use 0 to {PRIORITY_MAX}, where {PRIORITY_MAX} goes first"))
+        );
     }
     if item.delay_ms.is_some() && item.deliver_at_ms.is_some() {
         return Err(ErrorCode::InvalidArgument.with("a message has a delay or a deliver_at, not both"));

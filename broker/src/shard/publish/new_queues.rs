@@ -11,8 +11,8 @@ use rustc_hash::FxHashSet;
 
 use crate::policies::contract_required;
 use crate::session::Operation;
-use crate::shard::admin::queues::check_format;
 use crate::shard::delivery::new_groups::Missing;
+use crate::shard::format::check_options;
 use crate::shard::lookup::check_name;
 use crate::shard::{Command, Fault, Shard};
 
@@ -56,7 +56,7 @@ impl Shard {
                 ))
                 .detail("queue", queue));
         }
-        check_format(&self.parts, &self.parts.config.queue_defaults)?;
+        check_options(&self.parts, &self.state, &self.parts.config.queue_defaults)?;
         // Strict mode wants a contract first, and registering it makes the queue.
         match self.parts.policies.mode(queue) {
             SchemaMode::Strict => Err(contract_required(queue)),

@@ -137,6 +137,7 @@ mod tests {
             schema_version: small[1],
             headers: headers.into_iter().map(|(name, value)| wire::Header { name, value }).collect(),
             payload: payload.into(),
+            ..wire::Delivered::default()
         })
     }
 

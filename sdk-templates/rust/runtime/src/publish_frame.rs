@@ -264,6 +264,7 @@ mod tests {
             deliver_at_ms: options.deliver_at.map(epoch_millis),
             ttl_ms: options.ttl.map(millis),
             id: options.id.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(id.as_bytes())),
+            ..wire::PublishItem::default()
         }
     }
 

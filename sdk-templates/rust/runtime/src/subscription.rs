@@ -134,6 +134,7 @@ impl ConsumeOptions {
             role: role.into(),
             contract: self.contract.map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract)),
             reads: None,
+            adaptive: false,
         }
     }
 }

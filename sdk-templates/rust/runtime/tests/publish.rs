@@ -77,6 +77,7 @@ async fn everything_about_a_message_reaches_the_wire() {
         deliver_at_ms: Some(9000),
         ttl_ms: Some(60_000),
         id: "0123456789abcdef".into(),
+        ..wire::PublishItem::default()
     };
     assert_eq!(publish.items, [expected]);
 }

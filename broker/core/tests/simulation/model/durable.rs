@@ -80,6 +80,7 @@ impl Model {
             }
             // It says nothing of messages.
             Body::ClientSeen { .. } | Body::ClientsWatched | Body::Audited { .. } | Body::Skipped { .. } => Applied::Nothing,
+            Body::Controlled { queue, group, .. } => Applied::Controlled(*queue, *group),
             Body::Token { .. } => Applied::Token,
             Body::SchemaFile { .. }
             | Body::SchemaVersion { .. }
@@ -227,7 +228,7 @@ impl Queue {
     pub(super) fn push(&mut self, at: Millis, item: &Item, message: u64, copy: u64) -> Seq {
         let seq = self.next_seq;
         self.next_seq += 1;
-        let Item { size, properties: Properties { key, expires_at }, .. } = *item;
+        let Item { size, properties: Properties { key, expires_at, .. }, .. } = *item;
         self.stored.insert(seq, Stored { size, key, at, expires_at, message, copy, dead_letter_of: None });
         seq
     }

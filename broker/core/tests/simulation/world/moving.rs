@@ -75,7 +75,7 @@ impl World {
     fn arriving(&self, queue: QueueId, seq: Seq) -> (ItemHead, Vec<u8>) {
         let stored = &self.model.queues[&queue].stored[&seq];
         (
-            ItemHead { size: stored.size, properties: Properties { key: stored.key, expires_at: 0 }, due: 0, dedup: None },
+            ItemHead { size: stored.size, properties: Properties { key: stored.key, ..Properties::PLAIN }, due: 0, dedup: None },
             stored_form(stored.message),
         )
     }

@@ -43,7 +43,12 @@ impl World {
                     let idempotency_key = idempotency_key.to_owned();
                     self.admitted.push(crate::model::PendingItem { queue, size, idempotency_key: idempotency_key.clone(), id });
                     let dedup = (!idempotency_key.is_empty()).then_some((idempotency_key, id));
-                    let head = ItemHead { size, properties: Properties { key: key_hash(ordering_key), expires_at }, due, dedup };
+                    let head = ItemHead {
+                        size,
+                        properties: Properties { key: key_hash(ordering_key), expires_at, ..Properties::PLAIN },
+                        due,
+                        dedup,
+                    };
                     writer.item(&mut payload, head, |out| out.extend_from_slice(&stored));
                     self.covered.published += 1;
                     self.covered.delayed += u64::from(due != 0);
@@ -76,7 +81,7 @@ impl World {
         let Some(queue) = self.any_source() else { return };
         let items = (0..self.dice.within(1, 3)).map(|_| {
             let size = self.dice.within_u32(0, 70);
-            (ItemHead { size, properties: Properties { key: self.dice.below(3), expires_at: 0 }, due: 0, dedup: None }, size)
+            (ItemHead { size, properties: Properties { key: self.dice.below(3), ..Properties::PLAIN }, due: 0, dedup: None }, size)
         });
         let heads: Vec<_> = items.collect();
         let items: Vec<_> = heads.into_iter().map(|(head, size)| (head, self.stored_form(size))).collect();

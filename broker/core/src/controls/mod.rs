@@ -1,0 +1,113 @@
+//! What an operator sets on a queue or group besides the queue's options: a pause, a group's own options, and exceptions for lanes.
+//!
+//! These are settings: they know no lease and no delivery. `rules.rs` says which of them is in force, and `stored.rs` has their bytes.
+
+mod rules;
+mod stored;
+
+use std::collections::BTreeMap;
+
+use crate::ids::Millis;
+use crate::rate::Rate;
+use crate::stored::key_hash;
+
+pub use rules::{Limits, Rules};
+
+/// Most lanes of one queue or group that have an exception or a pause.
+pub const LANE_EXCEPTIONS_MAX: usize = 1_000;
+
+/// Until when deliveries stop, in logical time. The default is no pause.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Pause(pub Millis);
+
+impl Pause {
+    /// Only an operator ends this pause.
+    pub const UNTIL_RESUMED: Pause = Pause(Millis::MAX);
+
+    /// Whether it stops deliveries at `now`.
+    #[must_use]
+    #[inline]
+    pub fn holds(self, now: Millis) -> bool {
+        now < self.0
+    }
+}
+
+/// Limits that replace those of the wider scope. `None`: the wider scope's limit applies.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct OwnLimits {
+    /// Most leases. 0: no limit.
+    pub max_in_flight: Option<u64>,
+    /// Most deliveries. `Some(None)`: no limit.
+    pub rate: Option<Option<Rate>>,
+}
+
+/// The options that a group has instead of its queue's. `None`: the queue's option applies.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct GroupOptions {
+    /// The limits of the whole group.
+    pub limits: OwnLimits,
+    /// The limits of each of its lanes.
+    pub lane_limits: OwnLimits,
+    /// Deliveries before failure handling.
+    pub max_deliveries: Option<u32>,
+    /// The first and the longest delay of a retry, in milliseconds.
+    pub retry_backoff_ms: Option<(u64, u64)>,
+    /// How long a lease lasts.
+    pub visibility_timeout_ms: Option<u64>,
+}
+
+/// What holds for one lane only.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LaneException {
+    /// The lane's name. Empty: the unnamed lane.
+    pub name: String,
+    /// Its limits.
+    pub limits: OwnLimits,
+    /// Its pause.
+    pub pause: Pause,
+}
+
+/// The controls of a group, or those of a queue, which hold for all its groups.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Controls {
+    /// The pause of all lanes.
+    pub pause: Pause,
+    /// A group's own options. A queue has none here.
+    pub options: GroupOptions,
+    /// The exceptions, by the hash of the lane's name.
+    pub lanes: BTreeMap<u64, LaneException>,
+}
+
+/// One change of [`Controls`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Control {
+    /// The pause is this one from now on.
+    Pause(Pause),
+    /// The group's own options are these from now on.
+    Options(GroupOptions),
+    /// A lane has this exception from now on.
+    Lane(LaneException),
+}
+
+impl Controls {
+    /// Makes a change, and forgets pauses that have ended and exceptions that say nothing.
+    pub(crate) fn change(&mut self, now: Millis, control: Control) {
+        match control {
+            Control::Pause(pause) => self.pause = pause,
+            Control::Options(options) => self.options = options,
+            Control::Lane(lane) => drop(self.lanes.insert(key_hash(&lane.name), lane)),
+        }
+        if !self.pause.holds(now) {
+            self.pause = Pause::default();
+        }
+        self.lanes.retain(|_, lane| lane.is_in_force(now));
+    }
+}
+
+impl LaneException {
+    /// Whether it changes anything at `now`.
+    #[must_use]
+    pub fn is_in_force(&self, now: Millis) -> bool {
+        self.pause.holds(now) || self.limits != OwnLimits::default()
+    }
+}

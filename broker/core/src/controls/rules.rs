@@ -1,0 +1,122 @@
+//! [`Rules`]: which option, limit and pause is in force for a group and its lanes.
+//!
+//! The narrowest setting wins: the lane in the group, the lane in the queue, the group, the queue. A pause of any of them stops deliveries.
+
+use super::{Controls, OwnLimits, Pause};
+use crate::group::Group;
+use crate::options::QueueOptions;
+use crate::queue::Queue;
+use crate::rate::Rate;
+
+/// The limits that are in force for a group or a lane.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Limits {
+    /// Most leases. 0: no limit.
+    pub max_in_flight: u64,
+    /// Most deliveries.
+    pub rate: Option<Rate>,
+}
+
+impl Limits {
+    fn under(self, own: OwnLimits) -> Limits {
+        Limits { max_in_flight: own.max_in_flight.unwrap_or(self.max_in_flight), rate: own.rate.unwrap_or(self.rate) }
+    }
+}
+
+/// What is in force for one group.
+#[derive(Debug, Clone, Copy)]
+pub struct Rules<'a> {
+    options: &'a QueueOptions,
+    queue: &'a Controls,
+    group: &'a Controls,
+}
+
+impl Queue {
+    /// What is in force for one of its groups.
+    #[must_use]
+    #[inline]
+    pub fn rules<'a>(&'a self, group: &'a Group) -> Rules<'a> {
+        Rules { options: &self.options, queue: &self.controls, group: &group.controls }
+    }
+}
+
+impl Rules<'_> {
+    /// The limits of the whole group.
+    #[must_use]
+    pub fn limits(self) -> Limits {
+        Limits { max_in_flight: self.options.max_in_flight, rate: self.options.rate }.under(self.group.options.limits)
+    }
+
+    /// The limits of a lane without an exception.
+    #[must_use]
+    pub fn usual_lane_limits(self) -> Limits {
+        Limits { max_in_flight: self.options.lane_max_in_flight, rate: self.options.lane_rate }.under(self.group.options.lane_limits)
+    }
+
+    /// The limits of a lane, by the hash of its name.
+    #[must_use]
+    pub fn lane_limits(self, lane: u64) -> Limits {
+        let exceptions = [self.queue, self.group].into_iter().filter_map(|controls| controls.lanes.get(&lane));
+        exceptions.fold(self.usual_lane_limits(), |limits, exception| limits.under(exception.limits))
+    }
+
+    /// The pause of the whole group: its own or the queue's, whichever ends later.
+    #[must_use]
+    pub fn pause(self) -> Pause {
+        self.queue.pause.max(self.group.pause)
+    }
+
+    /// The pause of one lane, without that of the whole group.
+    #[must_use]
+    pub fn lane_pause(self, lane: u64) -> Pause {
+        let exceptions = [self.queue, self.group].into_iter().filter_map(|controls| controls.lanes.get(&lane));
+        exceptions.map(|exception| exception.pause).max().unwrap_or_default()
+    }
+
+    /// Deliveries before failure handling.
+    #[must_use]
+    pub fn max_deliveries(self) -> u32 {
+        self.group.options.max_deliveries.unwrap_or(self.options.max_deliveries)
+    }
+
+    /// How long a lease lasts if the consumer does not say.
+    #[must_use]
+    pub fn visibility_timeout_ms(self) -> u64 {
+        self.group.options.visibility_timeout_ms.unwrap_or(self.options.visibility_timeout_ms)
+    }
+
+    /// The first and the longest delay of a retry, in milliseconds.
+    #[must_use]
+    pub fn retry_backoff_ms(self) -> (u64, u64) {
+        self.group.options.retry_backoff_ms.unwrap_or((self.options.retry_backoff_first_ms, self.options.retry_backoff_max_ms))
+    }
+
+    /// The delay before the delivery that follows `attempts` ended ones: doubling, capped, with up to a quarter less as jitter, which is
+    /// a hash so that every replica agrees.
+    #[must_use]
+    pub fn backoff_ms(self, attempts: u32, jitter: u64) -> u64 {
+        let (first, max) = self.retry_backoff_ms();
+        let doublings = attempts.saturating_sub(1).min(40);
+        let full = first.saturating_mul(1 << doublings).min(max.max(first));
+        full - jitter % (full / 4 + 1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controls::GroupOptions;
+
+    #[test]
+    fn backoff_doubles_to_its_maximum_less_a_quarter_of_jitter() {
+        let (options, none) = (&QueueOptions::default(), &Controls::default());
+        let rules = Rules { options, queue: none, group: none };
+        for (attempts, full) in [(1, 1_000), (2, 2_000), (3, 4_000), (7, 60_000), (4_000_000, 60_000)] {
+            assert_eq!(rules.backoff_ms(attempts, 0), full);
+            let jittered = rules.backoff_ms(attempts, u64::MAX);
+            assert!(jittered <= full && jittered >= full - full / 4, "{attempts}: {jittered}");
+        }
+        let own = Controls { options: GroupOptions { retry_backoff_ms: Some((0, 0)), ..GroupOptions::default() }, ..Controls::default() };
+        assert_eq!(Rules { group: &own, ..rules }.backoff_ms(3, 9), 0);
+    }
+}

@@ -1,0 +1,57 @@
+//! Rates as users write them: `100/s`, `5/m`, `1000/h`, `3/10s`.
+//!
+//! It knows how a rate is written, not how it is kept. Durations are in [`duration`](crate::duration).
+
+use crate::duration;
+
+/// The slowest rate has one delivery in so many milliseconds. A restart stalls a rate for one interval.
+const INTERVAL_MS_MAX: u64 = 60_000;
+
+/// Reads a rate: how many, and in how many milliseconds.
+///
+/// # Errors
+/// A sentence for the user.
+pub fn parse(text: &str) -> Result<(u32, u64), String> {
+    let shown = crate::excerpt(text);
+    let wrong = || format!("'{shown}' is not a rate; write it as 100/s, 5/m, 1000/h or 3/10s");
+    let (count, span) = text.split_once('/').ok_or_else(wrong)?;
+    let (count, span) = (count.trim().parse::<u32>().map_err(|_| wrong())?, span.trim());
+    let span = if span.starts_with(|first: char| first.is_ascii_digit()) { span.to_owned() } else { format!("1{span}") };
+    let span_ms = duration::parse_ms(&span).ok().filter(|ms| *ms > 0).ok_or_else(wrong)?;
+    if count == 0 {
+        return Err(format!("'{shown}' lets nothing pass; `pause` stops deliveries, and `none` removes the limit"));
+    }
+    if span_ms > u64::from(count) * INTERVAL_MS_MAX {
+        return Err(format!("'{shown}' is less than one a minute; use 1/m or more"));
+    }
+    Ok((count, span_ms))
+}
+
+/// Writes a rate.
+#[must_use]
+pub fn format(count: u32, span_ms: u64) -> String {
+    let span = duration::format_ms(span_ms);
+    let unit = span.strip_prefix('1').filter(|unit| unit.starts_with(char::is_alphabetic));
+    format!("{count}/{}", unit.unwrap_or(&span))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rates_round_trip() {
+        for (text, rate) in [("100/s", (100, 1_000)), ("1/m", (1, 60_000)), ("60/h", (60, 3_600_000)), ("3/10s", (3, 10_000))] {
+            assert_eq!(parse(text), Ok(rate));
+            assert_eq!(format(rate.0, rate.1), text);
+        }
+        assert_eq!(parse("100 / 1s"), Ok((100, 1_000)));
+    }
+
+    #[test]
+    fn what_is_no_rate_or_too_slow_is_refused() {
+        for text in ["", "100", "/s", "100/", "0/s", "-1/s", "1.5/s", "1/0s", "1/0", "59/h", "1/61s", "1/w", "4294967296/s"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+}
