@@ -108,7 +108,7 @@ fn text(bytes: &[u8], length: usize) -> String {
 }
 
 /// Whether `found` has all that `wanted` asks for. A wanted null is a field that is not set; a list must be as long; a number may be wanted
-/// as `{"at_least": N}`, and a text as `{"contains": [PART, ..]}`.
+/// as `{"at_least": N}`, a text as `{"contains": [PART, ..]}`, and a list as `{"has": ITEM}`.
 pub(crate) fn agrees(wanted: &Value, found: Option<&Value>) -> bool {
     match (wanted, found) {
         (Value::Null, None) => true,
@@ -120,6 +120,7 @@ pub(crate) fn agrees(wanted: &Value, found: Option<&Value>) -> bool {
             .get("contains")
             .and_then(Value::as_array)
             .is_some_and(|parts| parts.iter().try_fold(found.as_str(), |rest, part| Some(rest.split_once(part.as_str()?)?.1)).is_some()),
+        (Value::Object(wanted), Some(Value::Array(found))) => wanted.get("has").is_some_and(|item| found.contains(item)),
         (Value::Array(wanted), Some(Value::Array(found))) => {
             wanted.len() == found.len() && wanted.iter().zip(found).all(|(wanted, found)| agrees(wanted, Some(found)))
         }

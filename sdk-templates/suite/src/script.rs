@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use qwerq_proto::Opcode;
+use qwerq_proto::{FLOW_CONTROL, Opcode};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::{Map, Value, json};
 use socket2::{Domain, Socket, Type};
@@ -124,6 +124,7 @@ impl Script {
         let ack = json!({
             "protocol": 1, "max_frame_bytes": 16 << 20, "max_message_bytes": 1 << 20, "publish_window_requests": 64,
             "publish_window_bytes": 16 << 20, "heartbeat_ms": 60_000, "session": "suite", "broker_version": env!("CARGO_PKG_VERSION"),
+            "features": [FLOW_CONTROL],
         });
         self.send(Opcode::HelloAck, None, over(ack, accept.ack.clone()))
     }

@@ -7,6 +7,7 @@ use crate::client::Client;
 use crate::delivery::Peeked;
 use crate::delivery_decoder::Fetched;
 use crate::error::Error;
+use crate::flow_control;
 use crate::group_change::GroupChange;
 use crate::request::Repeat;
 use crate::subscription::StartAt;
@@ -85,8 +86,9 @@ impl Client {
     /// # Errors
     /// `queue-exists` when it has other options, `invalid-name`, `invalid-argument`; see [`Error`].
     pub async fn create_queue(&self, queue: &str, options: QueueOptions) -> Result<QueueInfo, Error> {
+        let needs = flow_control::needed_by(&options);
         let request = wire::QueueCreate { name: queue.to_owned(), options: Some(options) };
-        self.request(Opcode::QueueCreate, &request, Opcode::QueueInfoResponse, Repeat::Safe).await
+        self.ask_needing(needs, Opcode::QueueCreate, &request, Repeat::Safe).await?.decode(Opcode::QueueInfoResponse)
     }
 
     /// Changes options of a queue; those that are not set stay.
@@ -94,8 +96,9 @@ impl Client {
     /// # Errors
     /// `queue-not-found`, `invalid-argument`; see [`Error`].
     pub async fn update_queue(&self, queue: &str, options: QueueOptions) -> Result<QueueInfo, Error> {
+        let needs = flow_control::needed_by(&options);
         let request = wire::QueueUpdate { name: queue.to_owned(), options: Some(options) };
-        self.request(Opcode::QueueUpdate, &request, Opcode::QueueInfoResponse, Repeat::Safe).await
+        self.ask_needing(needs, Opcode::QueueUpdate, &request, Repeat::Safe).await?.decode(Opcode::QueueInfoResponse)
     }
 
     /// Options, depth and groups of a queue.

@@ -76,7 +76,7 @@ impl Client {
         request: Message,
         timeout: Duration,
     ) -> Result<Replied, Error> {
-        self.check_size(&request)?;
+        self.check(&request)?;
         let patience = if timeout.is_zero() { TIMEOUT_DEFAULT } else { timeout.min(TIMEOUT_MAX) };
         let call = wire::Call {
             queue: queue.to_owned(),

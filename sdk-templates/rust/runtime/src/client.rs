@@ -16,6 +16,7 @@ use crate::contract::{CallContract, Contract};
 use crate::delivery::{Delivery, LeaseId, Settlement};
 use crate::delivery_decoder::Fetched;
 use crate::error::Error;
+use crate::flow_control::FlowOptions;
 use crate::hooks::HookList;
 use crate::lease::{Keep, Taken};
 use crate::message::{Message, Published};
@@ -176,13 +177,19 @@ impl Client {
     /// # Errors
     /// [`Error::Refused`] (`queue-not-found`, `group-required`, `invalid-name`, ...), [`Error::Disconnected`], [`Error::Closed`].
     pub async fn consume(&self, queue: &str, options: ConsumeOptions) -> Result<Subscription, Error> {
-        self.consume_reading(queue, options, None).await
+        self.consume_reading(queue, options, None, false).await
     }
 
-    /// The same for a consumer that reads some fields only.
-    pub(crate) async fn consume_reading(&self, queue: &str, options: ConsumeOptions, reads: Reads) -> Result<Subscription, Error> {
+    /// The same for a consumer that reads some fields only, or whose prefetch is `adaptive`.
+    pub(crate) async fn consume_reading(
+        &self,
+        queue: &str,
+        options: ConsumeOptions,
+        reads: Reads,
+        adaptive: bool,
+    ) -> Result<Subscription, Error> {
         let buffer: Arc<SubscriptionBuffer<Delivery>> = Arc::new(SubscriptionBuffer::new(self.next_subscription(), queue.into()));
-        Subscription::open(self, buffer, options, reads).await
+        Subscription::open(self, buffer, options, reads, adaptive).await
     }
 
     /// Pulls up to `max` messages, waiting up to `wait` for the first one. What arrives after the future was dropped goes back.
@@ -275,11 +282,23 @@ impl Client {
     }
 
     pub(crate) async fn ask(&self, opcode: Opcode, message: &impl prost::Message, repeat: Repeat) -> Result<Reply, Error> {
+        self.ask_needing(None, opcode, message, repeat).await
+    }
+
+    /// As [`Client::ask`]. With `flow_control` only a broker with that feature gets the request. The text completes the error "the broker
+    /// is too old for ...".
+    pub(crate) async fn ask_needing(
+        &self,
+        flow_control: Option<&'static str>,
+        opcode: Opcode,
+        message: &impl prost::Message,
+        repeat: Repeat,
+    ) -> Result<Reply, Error> {
         let payload = message.encode_to_vec();
         self.check_frame(payload.len())?;
         let (reply, answer) = oneshot::channel();
         let id = self.shared().next_request();
-        self.shared().command(Command::Request(Request { id, opcode, payload, repeat, refused: 0, reply }))?;
+        self.shared().command(Command::Request(Request { id, opcode, payload, repeat, flow_control, refused: 0, reply }))?;
         let mut waiting = Waiting { shared: self.shared(), id: Some(id) };
         let answered = answer.await;
         waiting.id = None;
@@ -291,8 +310,9 @@ impl Client {
         buffer: Arc<SubscriptionBuffer<Delivery>>,
         options: ConsumeOptions,
         reads: Reads,
+        adaptive: bool,
     ) -> Result<wire::ConsumeAck, Error> {
-        self.subscribe(Open { buffer: AnyBuffer::Deliveries(buffer), options: Arc::new(options), reads }).await
+        self.subscribe(Open { buffer: AnyBuffer::Deliveries(buffer), options: Arc::new(options), reads, adaptive }).await
     }
 
     pub(crate) async fn open_serve(&self, buffer: Arc<SubscriptionBuffer<Call>>, options: ServeOptions) -> Result<wire::ConsumeAck, Error> {
@@ -302,7 +322,7 @@ impl Client {
             contract: options.contract,
             ..ConsumeOptions::default()
         };
-        self.subscribe(Open { buffer: AnyBuffer::Calls(buffer), options: Arc::new(options), reads: None }).await
+        self.subscribe(Open { buffer: AnyBuffer::Calls(buffer), options: Arc::new(options), reads: None, adaptive: false }).await
     }
 
     async fn subscribe(&self, open: Open) -> Result<wire::ConsumeAck, Error> {
@@ -355,8 +375,9 @@ impl Client {
         !never_sent
     }
 
-    /// Refuses what no frame of this connection can carry; the queue's own limit is the broker's to judge.
-    pub(crate) fn check_size(&self, message: &Message) -> Result<(), Error> {
+    /// Refuses wrong options, and what no frame of this connection can carry; the queue's own limit is the broker's to judge.
+    pub(crate) fn check(&self, message: &Message) -> Result<(), Error> {
+        message.options.flow().map_or(Ok(()), FlowOptions::check)?;
         let headers: usize = message.options.headers.iter().map(|(name, value)| name.len() + value.len() + 8).sum();
         self.check_frame(message.payload.len() + headers)
     }

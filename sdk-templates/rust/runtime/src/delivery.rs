@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use qwerq_proto::PRIORITY_DEFAULT;
 use tracing::debug;
 
 use crate::delivery_decoder::Arrival;
@@ -47,6 +48,12 @@ pub struct Delivery {
     pub schema_version: u32,
     /// Its ordering key.
     pub ordering_key: Option<String>,
+    /// Its lane; none: the unnamed lane.
+    pub lane: Option<String>,
+    /// Its priority, from 0 to 9; 4 if the publisher gave none.
+    pub priority: u8,
+    /// The delay key that it was published with.
+    pub delay_key: Option<String>,
     /// Streams: so many messages before this one were removed by retention before the group saw them.
     pub skipped: u64,
     queue: Arc<str>,
@@ -64,6 +71,9 @@ impl Delivery {
             payload: arrival.payload,
             schema_version: arrival.schema_version,
             ordering_key: arrival.ordering_key,
+            lane: arrival.lane,
+            priority: arrival.priority.unwrap_or(PRIORITY_DEFAULT),
+            delay_key: arrival.delay_key,
             skipped: arrival.skipped,
             queue,
             lease,
@@ -201,6 +211,12 @@ pub struct Peeked {
     pub schema_version: u32,
     /// Its ordering key.
     pub ordering_key: Option<String>,
+    /// Its lane; none: the unnamed lane.
+    pub lane: Option<String>,
+    /// Its priority, from 0 to 9; 4 if the publisher gave none.
+    pub priority: u8,
+    /// The delay key that it was published with.
+    pub delay_key: Option<String>,
 }
 
 impl Peeked {
@@ -213,6 +229,9 @@ impl Peeked {
             payload: arrival.payload,
             schema_version: arrival.schema_version,
             ordering_key: arrival.ordering_key,
+            lane: arrival.lane,
+            priority: arrival.priority.unwrap_or(PRIORITY_DEFAULT),
+            delay_key: arrival.delay_key,
         }
     }
 }

@@ -33,6 +33,9 @@ pub(crate) struct Arrival {
     pub(crate) schema_version: u32,
     pub(crate) headers: Vec<wire::Header>,
     pub(crate) ordering_key: Option<String>,
+    pub(crate) lane: Option<String>,
+    pub(crate) priority: Option<u8>,
+    pub(crate) delay_key: Option<String>,
     pub(crate) payload: Bytes,
 }
 
@@ -90,6 +93,9 @@ impl Arrival {
                 (8, Value::Varint(version)) => arrival.schema_version = low_32(version),
                 (9, Value::Bytes(header)) => arrival.headers.push(wire::Header::decode(header).map_err(malformed)?),
                 (10, Value::Bytes(key)) => arrival.ordering_key = Some(text(key)?).filter(|key| !key.is_empty()),
+                (11, Value::Bytes(lane)) => arrival.lane = Some(text(lane)?).filter(|lane| !lane.is_empty()),
+                (12, Value::Varint(priority)) => arrival.priority = u8::try_from(priority).ok(),
+                (13, Value::Bytes(key)) => arrival.delay_key = Some(text(key)?).filter(|key| !key.is_empty()),
                 (15, Value::Bytes(payload)) => arrival.payload = frame.slice_ref(payload),
                 _ => {}
             }
@@ -116,6 +122,9 @@ mod tests {
             schema_version: message.schema_version,
             headers: message.headers,
             ordering_key: Some(message.ordering_key).filter(|key| !key.is_empty()),
+            lane: Some(message.lane).filter(|lane| !lane.is_empty()),
+            priority: message.priority.and_then(|priority| u8::try_from(priority).ok()),
+            delay_key: Some(message.delay_key).filter(|key| !key.is_empty()),
             payload: message.payload,
         }
     }
@@ -125,10 +134,14 @@ mod tests {
         let numbers = any::<[u64; 4]>();
         let small = any::<[u32; 2]>();
         let rest = (prop::collection::vec((".{0,3}", ".{0,3}"), 0..3), prop::collection::vec(any::<u8>(), 0..40));
-        (ids, numbers, small, rest).prop_map(|((lease, id, key), numbers, small, (headers, payload))| wire::Delivered {
+        let flow = (".{0,3}", prop::option::of(0..=9_u32), ".{0,3}");
+        (ids, numbers, small, rest, flow).prop_map(|((lease, id, key), numbers, small, (headers, payload), flow)| wire::Delivered {
             lease_id: lease.map_or_else(Bytes::new, |lease| Bytes::copy_from_slice(&lease)),
             id: id.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id)),
             ordering_key: key,
+            lane: flow.0,
+            priority: flow.1,
+            delay_key: flow.2,
             seq: numbers[0],
             skipped: numbers[1],
             lease_ms: numbers[2],
@@ -137,7 +150,6 @@ mod tests {
             schema_version: small[1],
             headers: headers.into_iter().map(|(name, value)| wire::Header { name, value }).collect(),
             payload: payload.into(),
-            ..wire::Delivered::default()
         })
     }
 

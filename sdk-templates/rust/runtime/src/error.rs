@@ -204,6 +204,11 @@ impl Error {
         Error::from(ErrorCode::Timeout.with(format!("the broker did not confirm the message within {limit:?}; {text}")).detail(SENT, sent))
     }
 
+    /// As [`Error::local`], for a request that a broker may have carried out.
+    pub(crate) fn maybe_sent(code: ErrorCode, message: String) -> Error {
+        Error::from(code.with(message).detail(SENT, MAYBE))
+    }
+
     pub(crate) fn stale_lease() -> Error {
         Error::local(
             ErrorCode::StaleLease,

@@ -7,6 +7,7 @@ use qwerq_proto::wire;
 pub use qwerq_proto::wire::Durability;
 
 use crate::error::Refusal;
+use crate::flow_control::FlowOptions;
 use crate::id::MessageId;
 
 /// A message to publish: payload bytes and [`PublishOptions`].
@@ -19,6 +20,9 @@ pub struct Message {
 }
 
 /// Everything that a publisher can say about a message beside its payload.
+///
+/// [`lane`](PublishOptions::lane), [`priority`](PublishOptions::priority) and [`delay_key`](PublishOptions::delay_key) have no fields. They
+/// travel inside `headers`, where no header shows them. If you assign to `headers`, call these methods afterwards.
 #[derive(Debug, Clone, Default)]
 pub struct PublishOptions {
     /// String headers. Names starting with `qwerq-` are the broker's; at most 64 entries and 32 KiB.
@@ -62,6 +66,27 @@ impl Message {
     #[must_use]
     pub fn ordering_key(mut self, key: impl Into<String>) -> Message {
         self.options = self.options.ordering_key(key);
+        self
+    }
+
+    /// Sets the lane; see [`PublishOptions::lane`].
+    #[must_use]
+    pub fn lane(mut self, lane: impl Into<String>) -> Message {
+        self.options = self.options.lane(lane);
+        self
+    }
+
+    /// Sets the priority; see [`PublishOptions::priority`].
+    #[must_use]
+    pub fn priority(mut self, priority: u8) -> Message {
+        self.options = self.options.priority(priority);
+        self
+    }
+
+    /// Sets the delay key; see [`PublishOptions::delay_key`].
+    #[must_use]
+    pub fn delay_key(mut self, key: impl Into<String>) -> Message {
+        self.options = self.options.delay_key(key);
         self
     }
 
@@ -122,6 +147,54 @@ impl PublishOptions {
         self
     }
 
+    /// Sets the lane, such as a tenant: lanes take turns. At most 128 bytes. A queue with `lane_by` takes the lane from the payload instead.
+    #[must_use]
+    pub fn lane(mut self, lane: impl Into<String>) -> PublishOptions {
+        self.flow_mut().lane = Some(lane.into());
+        self
+    }
+
+    /// Sets the priority, from 0 to 9. A higher one goes first, and the default is 4. A publish with another number fails.
+    #[must_use]
+    pub fn priority(mut self, priority: u8) -> PublishOptions {
+        self.flow_mut().priority = Some(priority);
+        self
+    }
+
+    /// Names a delayed message. It replaces the delayed message with the same key, and [`Client::cancel`](crate::Client::cancel) removes
+    /// it. At most 256 bytes.
+    #[must_use]
+    pub fn delay_key(mut self, key: impl Into<String>) -> PublishOptions {
+        self.flow_mut().delay_key = Some(key.into());
+        self
+    }
+
+    /// What [`PublishOptions::lane`] has set.
+    #[must_use]
+    pub fn get_lane(&self) -> Option<&str> {
+        self.flow()?.lane.as_deref()
+    }
+
+    /// What [`PublishOptions::priority`] has set.
+    #[must_use]
+    pub fn get_priority(&self) -> Option<u8> {
+        self.flow()?.priority
+    }
+
+    /// What [`PublishOptions::delay_key`] has set.
+    #[must_use]
+    pub fn get_delay_key(&self) -> Option<&str> {
+        self.flow()?.delay_key.as_deref()
+    }
+
+    pub(crate) fn flow(&self) -> Option<&FlowOptions> {
+        self.headers.flow.as_deref()
+    }
+
+    pub(crate) fn flow_mut(&mut self) -> &mut FlowOptions {
+        self.headers.flow.get_or_insert_default()
+    }
+
     /// Sets the idempotency key.
     #[must_use]
     pub fn idempotency_key(mut self, key: impl Into<String>) -> PublishOptions {
@@ -160,18 +233,23 @@ impl PublishOptions {
 
 /// A message's headers, in order. Names may repeat only as far as the broker allows.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Headers(Vec<wire::Header>);
+pub struct Headers {
+    list: Vec<wire::Header>,
+    /// Programs write every field of [`PublishOptions`], so its newer options are kept here. They are not in the list: no header can set
+    /// them, and none is sent for them.
+    flow: Option<Box<FlowOptions>>,
+}
 
 impl Headers {
     /// No headers.
     #[must_use]
     pub const fn new() -> Headers {
-        Headers(Vec::new())
+        Headers { list: Vec::new(), flow: None }
     }
 
     /// Adds a header at the end.
     pub fn push(&mut self, name: impl Into<String>, value: impl Into<String>) {
-        self.0.push(wire::Header { name: name.into(), value: value.into() });
+        self.list.push(wire::Header { name: name.into(), value: value.into() });
     }
 
     /// The value of the first header of that name.
@@ -182,31 +260,31 @@ impl Headers {
 
     /// All headers, as (name, value), in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|header| (header.name.as_str(), header.value.as_str()))
+        self.list.iter().map(|header| (header.name.as_str(), header.value.as_str()))
     }
 
     /// How many there are.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.list.len()
     }
 
     /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.list.is_empty()
     }
 
     pub(crate) fn from_wire(headers: Vec<wire::Header>) -> Headers {
-        Headers(headers)
+        Headers { list: headers, flow: None }
     }
 
     pub(crate) fn wire(&self) -> &[wire::Header] {
-        &self.0
+        &self.list
     }
 
     pub(crate) fn into_wire(self) -> Vec<wire::Header> {
-        self.0
+        self.list
     }
 }
 
@@ -232,6 +310,8 @@ pub struct Published {
     pub schema_version: u32,
     /// The idempotency key was seen before inside the dedup window; nothing was stored.
     pub duplicate: bool,
+    /// The message has replaced a delayed one with the same delay key.
+    pub replaced: bool,
     /// The broker does not know the contract that this publisher was generated from; the active version judged the payload instead.
     pub contract_unknown: bool,
     /// What the acknowledgement promises.

@@ -121,6 +121,9 @@ fn fill_in(own: &mut PublishOptions, common: &PublishOptions, place: usize) {
     if own.ordering_key.is_none() {
         own.ordering_key.clone_from(&common.ordering_key);
     }
+    if let Some(common) = common.flow() {
+        own.flow_mut().fill_in(common);
+    }
     if own.delay.is_none() && own.deliver_at.is_none() {
         (own.delay, own.deliver_at) = (common.delay, common.deliver_at);
     }

@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::message::{Message, Published};
@@ -32,6 +33,10 @@ struct Waiting {
     batches: VecDeque<Batch>,
     /// It is in the connection's list of those with work.
     listed: bool,
+    /// Each batch that comes keeps a clone until it has its results. So the channel closes when all of them have.
+    generation: watch::Sender<()>,
+    /// The generations before this one; see [`PublishQueue::unanswered`].
+    earlier: Vec<watch::Receiver<()>>,
 }
 
 /// One PUBLISH frame's worth of messages.
@@ -48,6 +53,8 @@ pub(crate) struct Batch {
     pub(crate) outcome: Arc<Outcome<Published>>,
     /// More messages may join.
     open: bool,
+    /// That of its queue at the time when it came there.
+    generation: Option<watch::Sender<()>>,
 }
 
 /// One message of a batch.
@@ -62,6 +69,7 @@ pub(crate) struct Entry {
     /// Payload bytes that it took from the window.
     pub(crate) window_bytes: u32,
     pub(crate) key: Key,
+    pub(crate) needs_flow_control: bool,
 }
 
 /// What lets a message be sent twice: an idempotency key, and whose.
@@ -78,6 +86,12 @@ pub(crate) enum Key {
 pub(crate) struct Place {
     pub(crate) outcome: Arc<Outcome<Published>>,
     pub(crate) index: u32,
+}
+
+impl Waiting {
+    fn push_back(&mut self, batch: Batch) {
+        self.batches.push_back(Batch { generation: Some(self.generation.clone()), ..batch });
+    }
 }
 
 impl PublishQueue {
@@ -99,7 +113,7 @@ impl PublishQueue {
             let item = Item::new(&message, keys);
             let bytes = item.encoded_len();
             if !state.batches.back().is_some_and(|batch| batch.has_room(bytes, frame_room)) {
-                state.batches.push_back(Batch::new(false));
+                state.push_back(Batch::new(false));
             }
             let batch = state.batches.back_mut().expect("one was pushed if there was none");
             let index = batch.append(&item, window_bytes);
@@ -112,7 +126,7 @@ impl PublishQueue {
     /// Appends messages that go out in a frame of their own, all or nothing. Says whether it must be listed.
     pub(crate) fn push_atomic(&self, batch: Batch) -> bool {
         let mut state = self.state.lock();
-        state.batches.push_back(batch);
+        state.push_back(batch);
         !std::mem::replace(&mut state.listed, true)
     }
 
@@ -124,6 +138,17 @@ impl PublishQueue {
             state.batches.push_front(batch);
         }
         !state.batches.is_empty() && !std::mem::replace(&mut state.listed, true)
+    }
+
+    /// Channels that close when all that was handed in so far has its results.
+    pub(crate) fn unanswered(&self) -> Vec<watch::Receiver<()>> {
+        let mut state = self.state.lock();
+        state.earlier.retain(|batches| batches.has_changed().is_ok());
+        if state.generation.sender_count() > 1 {
+            let batches = std::mem::take(&mut state.generation).subscribe();
+            state.earlier.push(batches);
+        }
+        state.earlier.clone()
     }
 
     /// Whether nothing waits.
@@ -171,6 +196,7 @@ impl Batch {
             lost_at: None,
             outcome: Arc::new(Outcome::new()),
             open: !atomic,
+            generation: None,
         }
     }
 
@@ -199,7 +225,14 @@ impl Batch {
         let index = u32::try_from(self.entries.len()).expect("a batch holds far fewer than 4 G messages");
         item.encode(&mut self.items);
         let end = u32::try_from(self.items.len()).expect("a frame is far below 4 GiB");
-        self.entries.push(Entry { end, index, window_messages: 1, window_bytes, key: item.key() });
+        self.entries.push(Entry {
+            end,
+            index,
+            window_messages: 1,
+            window_bytes,
+            key: item.key(),
+            needs_flow_control: item.needs_flow_control(),
+        });
         index
     }
 
@@ -217,6 +250,7 @@ impl Batch {
             refused: self.refused,
             lost_at: self.lost_at,
             open: false,
+            generation: self.generation.clone(),
             ..Batch::new(self.atomic)
         };
         let mut start = 0;

@@ -9,6 +9,7 @@ use qwerq_proto::{Frame, Opcode, wire};
 
 use crate::error::{Error, Refusal};
 use crate::fields::{Fields, Value, low_32, malformed};
+use crate::flow_control::FlowOptions;
 use crate::id::MessageId;
 use crate::message::{Durability, Message, Published};
 use crate::publish_batch::{Batch, Key, PublishQueue};
@@ -33,6 +34,9 @@ mod item {
     pub(super) const DELIVER_AT_MS: u32 = 6;
     pub(super) const TTL_MS: u32 = 7;
     pub(super) const ID: u32 = 8;
+    pub(super) const LANE: u32 = 9;
+    pub(super) const PRIORITY: u32 = 10;
+    pub(super) const DELAY_KEY: u32 = 11;
 }
 
 /// One message on its way into a batch, measured.
@@ -64,6 +68,11 @@ impl<'m> Item<'m> {
         }
     }
 
+    /// Whether only a broker with the feature `flow-control` may get it.
+    pub(crate) fn needs_flow_control(&self) -> bool {
+        self.message.options.flow().is_some_and(FlowOptions::need_feature)
+    }
+
     fn idempotency_key(&self) -> &[u8] {
         self.retry_key.as_ref().map_or_else(|| text(&self.message.options.idempotency_key), |key| key.text.as_bytes())
     }
@@ -85,6 +94,11 @@ impl<'m> Item<'m> {
             + number(item::DELIVER_AT_MS, options.deliver_at.map(epoch_millis))
             + number(item::TTL_MS, options.ttl.map(millis))
             + options.id.as_ref().map_or(0, |id| bytes_len(item::ID, id.as_bytes()))
+            + options.flow().map_or(0, |flow| {
+                bytes_len(item::LANE, text(&flow.lane))
+                    + number(item::PRIORITY, flow.priority.map(u64::from))
+                    + bytes_len(item::DELAY_KEY, text(&flow.delay_key))
+            })
     }
 
     /// Appends the message as one more of `Publish.items`.
@@ -112,6 +126,13 @@ impl<'m> Item<'m> {
         }
         if let Some(id) = &options.id {
             encode_bytes(item::ID, id.as_bytes(), out);
+        }
+        if let Some(flow) = options.flow() {
+            encode_bytes(item::LANE, text(&flow.lane), out);
+            if let Some(priority) = flow.priority {
+                encoding::uint32::encode(item::PRIORITY, &priority.into(), out);
+            }
+            encode_bytes(item::DELAY_KEY, text(&flow.delay_key), out);
         }
         debug_assert_eq!(out.len() - begin, self.encoded_len());
     }
@@ -199,6 +220,7 @@ fn read_result(result: &[u8]) -> Result<Result<Published, Error>, Error> {
         seq: None,
         schema_version: 0,
         duplicate: false,
+        replaced: false,
         contract_unknown: false,
         durability: Durability::Unspecified,
         dead_lettered: None,
@@ -214,6 +236,7 @@ fn read_result(result: &[u8]) -> Result<Result<Published, Error>, Error> {
             (4, Value::Varint(value)) => published.duplicate = value != 0,
             (5, Value::Bytes(bytes)) => error = Some(Error::from(wire::Error::decode(bytes).map_err(malformed)?)),
             (6, Value::Varint(value)) => dead_lettered = value != 0,
+            (7, Value::Varint(value)) => published.replaced = value != 0,
             _ => {}
         }
     }
@@ -240,8 +263,9 @@ mod tests {
         let ms = || prop::option::of(0..u64::from(u32::MAX));
         let texts = (text(), text(), prop::collection::vec(("[a-z]{0,200}", "[a-z]{0,9}"), 0..4));
         let rest = (prop::collection::vec(any::<u8>(), 0..300), ms(), ms(), ms(), prop::option::of(any::<[u8; 16]>()));
-        (texts, rest).prop_map(|((ordering_key, idempotency_key, headers), (payload, delay, deliver_at, ttl, id))| {
-            Message::new(payload).with(PublishOptions {
+        let flow = prop::option::of((text(), prop::option::of(0..=9_u8), text()));
+        (texts, rest, flow).prop_map(|((ordering_key, idempotency_key, headers), (payload, delay, deliver_at, ttl, id), flow)| {
+            let mut message = Message::new(payload).with(PublishOptions {
                 headers: headers.into_iter().collect(),
                 ordering_key,
                 idempotency_key,
@@ -249,7 +273,11 @@ mod tests {
                 deliver_at: deliver_at.map(|ms| UNIX_EPOCH + Duration::from_millis(ms)),
                 ttl: ttl.map(Duration::from_millis),
                 id: id.map(MessageId),
-            })
+            });
+            if let Some((lane, priority, delay_key)) = flow {
+                *message.options.flow_mut() = FlowOptions { lane, priority, delay_key };
+            }
+            message
         })
     }
 
@@ -264,7 +292,9 @@ mod tests {
             deliver_at_ms: options.deliver_at.map(epoch_millis),
             ttl_ms: options.ttl.map(millis),
             id: options.id.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(id.as_bytes())),
-            ..wire::PublishItem::default()
+            lane: options.get_lane().unwrap_or_default().to_owned(),
+            priority: options.get_priority().map(u32::from),
+            delay_key: options.get_delay_key().unwrap_or_default().to_owned(),
         }
     }
 

@@ -84,12 +84,12 @@ impl Publisher {
     /// out either way.
     ///
     /// # Errors
-    /// [`Error::Closed`], or `message-too-large` for what no frame can carry.
+    /// [`Error::Closed`], `invalid-argument` for a wrong lane, priority or delay key, or `message-too-large` for what no frame can carry.
     pub async fn submit(&self, mut message: Message) -> Result<Receipt, Error> {
         let window = self.client.window();
         let cost = window.cost(message.payload.len());
         let end = self.client.hooks().publish(self.queue(), &mut message);
-        let room = match self.client.check_size(&message) {
+        let room = match self.client.check(&message) {
             Ok(()) => window.take(1, cost).await,
             Err(error) => Err(error),
         };
@@ -104,7 +104,7 @@ impl Publisher {
     /// # Errors
     /// See [`Publisher::submit`].
     pub fn try_submit(&self, mut message: Message) -> Result<Result<Receipt, Message>, Error> {
-        self.client.check_size(&message)?;
+        self.client.check(&message)?;
         let cost = self.client.window().cost(message.payload.len());
         if !self.client.window().try_take(1, cost)? {
             return Ok(Err(message));
@@ -126,7 +126,7 @@ impl Publisher {
         let chunk_bytes = window.bytes_max().min(CHUNK_BYTES_MAX);
         let mut messages = messages.into_iter().peekable();
         while let Some(next) = messages.peek() {
-            if let Err(error) = self.client.check_size(next) {
+            if let Err(error) = self.client.check(next) {
                 messages.next();
                 receipt.fail(error);
                 continue;
@@ -136,7 +136,7 @@ impl Publisher {
             let mut cost_total = 0;
             while let Some(mut message) = messages.next_if(|next| {
                 let room = cost_total + window.cost(next.payload.len()) <= chunk_bytes || chunk.is_empty();
-                room && chunk.len() < chunk_messages && self.client.check_size(next).is_ok()
+                room && chunk.len() < chunk_messages && self.client.check(next).is_ok()
             }) {
                 let cost = window.cost(message.payload.len());
                 cost_total += cost;
@@ -226,8 +226,9 @@ impl Publisher {
     /// # Errors
     /// `message-too-large` when one frame cannot carry them all; [`Error::Closed`].
     pub async fn submit_atomic(&self, messages: impl IntoIterator<Item = Message>) -> Result<BatchReceipt, Error> {
-        let mut ends = Vec::new();
+        let (mut ends, mut wrong) = (Vec::new(), None);
         let messages = messages.into_iter().map(|mut message| {
+            wrong = wrong.take().or_else(|| message.options.flow()?.check().err());
             ends.push(self.client.hooks().publish(self.queue(), &mut message));
             message
         });
@@ -241,7 +242,7 @@ impl Publisher {
         let count = u32::try_from(batch.entries.len()).expect("a frame holds far fewer than 4 G messages");
         let places = count.min(window.messages_max());
         batch.charge(places, cost);
-        let room = match self.client.check_frame(batch.items.len()) {
+        let room = match wrong.map_or_else(|| self.client.check_frame(batch.items.len()), Err) {
             Ok(()) => window.take(places, cost).await,
             Err(error) => Err(error),
         };

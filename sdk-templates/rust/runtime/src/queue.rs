@@ -148,7 +148,7 @@ impl<M: prost::Message + Default> Queue<M> {
 
     /// Consumes another queue with messages of this one's type.
     pub(crate) async fn consume_from(&self, queue: &str, options: ConsumeOptions) -> Result<TypedSubscription<M>, Error> {
-        let inner = self.publisher.client().consume_reading(queue, options, self.contract.reads).await?;
+        let inner = self.publisher.client().consume_reading(queue, options, self.contract.reads, false).await?;
         Ok(TypedSubscription { inner, message_type: self.contract.message_type, message: PhantomData })
     }
 

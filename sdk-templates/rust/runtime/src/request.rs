@@ -26,6 +26,8 @@ pub(crate) struct Request {
     pub(crate) opcode: Opcode,
     pub(crate) payload: Vec<u8>,
     pub(crate) repeat: Repeat,
+    /// What of it needs a broker with the feature `flow-control`.
+    pub(crate) flow_control: Option<&'static str>,
     /// How often the broker has answered `overloaded`.
     pub(crate) refused: u32,
     pub(crate) reply: oneshot::Sender<Result<Reply, Error>>,

@@ -102,6 +102,8 @@ pub(crate) struct Open {
     pub(crate) buffer: AnyBuffer,
     pub(crate) options: Arc<ConsumeOptions>,
     pub(crate) reads: Reads,
+    /// The broker may hold back messages that no handler is ready for.
+    pub(crate) adaptive: bool,
 }
 
 /// What a subscription is fed with.
@@ -168,6 +170,12 @@ impl Shared {
         let mut publish_queues = self.publish_queues.lock();
         let destination = (queue.to_owned(), contract);
         Arc::clone(publish_queues.entry(destination).or_insert_with(|| Arc::new(PublishQueue::new(queue.to_owned(), contract))))
+    }
+
+    /// See [`PublishQueue::unanswered`]; this is for one queue under all contracts.
+    pub(crate) fn unanswered_publishes(&self, queue: &str) -> Vec<watch::Receiver<()>> {
+        let publish_queues = self.publish_queues.lock();
+        publish_queues.values().filter(|other| other.queue == queue).flat_map(|publish_queue| publish_queue.unanswered()).collect()
     }
 
     /// Leaves a command for the task.
@@ -238,7 +246,7 @@ impl Open {
             AnyBuffer::Deliveries(buffer) => self.options.to_wire(buffer.number, &buffer.queue, false, buffer.position()),
             AnyBuffer::Calls(buffer) => self.options.to_wire(buffer.number, &buffer.queue, true, None),
         };
-        wire::Consume { reads: reads_to_wire(self.reads), ..consume }
+        wire::Consume { reads: reads_to_wire(self.reads), adaptive: self.adaptive, ..consume }
     }
 }
 

@@ -193,6 +193,7 @@ impl Subscription {
         buffer: Arc<SubscriptionBuffer<Delivery>>,
         options: ConsumeOptions,
         reads: Reads,
+        adaptive: bool,
     ) -> Result<Subscription, Error> {
         let mut subscription = Subscription {
             client: client.clone(),
@@ -205,7 +206,7 @@ impl Subscription {
             written: None,
             over: false,
         };
-        match client.open_consume(buffer, options, reads).await {
+        match client.open_consume(buffer, options, reads, adaptive).await {
             Ok(ack) => {
                 subscription.group = ack.group;
                 subscription.group_existed = ack.group_existed;

@@ -16,8 +16,8 @@ use qwerq::prost::bytes::{Buf, BufMut};
 use qwerq::prost::encoding::{DecodeContext, WireType};
 use qwerq::prost::{self, DecodeError};
 use qwerq::{
-    App, AppError, BatchError, CallContract, CallInfo, Client, ConnectionState, ConsumeOptions, Contract, Delivery, Error, Message,
-    PublishOptions, Raw, Reconnect, ServeOptions, State, Status, Subscription,
+    App, AppError, BatchError, CallContract, CallInfo, Client, ConnectionState, ConsumeOptions, Contract, Delivery, Error, ErrorCode,
+    Message, MessageId, PublishOptions, QueueOptions, Raw, Reconnect, ServeOptions, State, Status, Subscription,
 };
 use serde_json::{Map, Value};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -147,7 +147,17 @@ impl Player {
         let (name, word) = (step.get("as").map(text).unwrap_or_default(), text(what));
         match verb.as_str() {
             "connect" => self.connect(what).await?,
-            "publish" => self.publish(what).await?,
+            "publish" => return self.publish(what).await,
+            "cancel" => return self.cancel(what).await,
+            "create_queue" => {
+                let options = QueueOptions { rate: what.get("rate").map(text), ..QueueOptions::default() };
+                self.client().create_queue(&text(&what["queue"]), options).await.map_err(name_of)?;
+            }
+            "look" => {
+                let message = self.messages.borrow()[&word].clone().unwrap();
+                let (lane, delay_key) = (message.lane.as_deref().unwrap_or_default(), message.delay_key.as_deref().unwrap_or_default());
+                return Ok(format!("lane={lane} priority={} delay_key={delay_key}", message.priority).into());
+            }
             "publish_batch" | "publish_all" => return self.publish_many(verb, what).await,
             "consume" => {
                 let subscription = self.client().consume(&text(&what["queue"]), reading(what)).await.map_err(name_of)?;
@@ -233,14 +243,24 @@ impl Player {
         Ok(())
     }
 
-    async fn publish(&self, what: &Value) -> Result<(), String> {
+    async fn publish(&self, what: &Value) -> Outcome {
         let publisher = self.client().publisher(&text(&what["queue"]));
-        let message = Message::new(text(&what["payload"])).with(keyed(what));
+        let message = Message::new(text(&what["payload"])).with(publishing(what));
         let published = match what.get("timeout_ms") {
             Some(limit) => publisher.publish_within(milliseconds(limit), message).await,
             None => publisher.publish(message).await,
         };
-        published.map(|_| ()).map_err(name_of)
+        published.map(|published| if published.replaced { "replaced" } else { "published" }.into()).map_err(name_of)
+    }
+
+    async fn cancel(&self, what: &Value) -> Outcome {
+        assert_eq!(what["queue"], Orders::QUEUE);
+        let orders = self.client().queue::<Orders>();
+        let removed = match what.get("id") {
+            Some(id) => orders.cancel_by_id(MessageId::from_slice(text(id).as_bytes()).unwrap()).await,
+            None => orders.cancel(&text(&what["delay_key"])).await,
+        };
+        removed.map(|removed| if removed { "removed" } else { "absent" }.into()).map_err(name_of)
     }
 
     async fn publish_many(&self, verb: &str, what: &Value) -> Outcome {
@@ -248,12 +268,12 @@ impl Player {
         let orders = self.client().queue::<Orders>();
         let messages = what["messages"].as_array().unwrap();
         let bodies: Vec<String> = messages.iter().map(|message| text(&message["payload"])).collect();
-        let items = bodies.iter().zip(messages.iter().map(keyed));
+        let items = bodies.iter().zip(messages.iter().map(publishing));
         if verb == "publish_all" {
-            let published = orders.publish_all_with(items, keyed(what)).await;
+            let published = orders.publish_all_with(items, publishing(what)).await;
             return published.map(|_| Value::Null).map_err(|_: BatchError| "refused".to_owned());
         }
-        let results = orders.publish_batch_with(items, keyed(what)).await.into_iter();
+        let results = orders.publish_batch_with(items, publishing(what)).await.into_iter();
         Ok(results.map(|result| result.map_or_else(name_of, |_| "published".to_owned())).collect())
     }
 
@@ -431,6 +451,7 @@ impl prost::Message for Bytes {
 fn name_of(error: Error) -> String {
     let sent = error.refusal().and_then(|refusal| refusal.detail("sent"));
     match &error {
+        error if error.maybe_stored() && error.code() == Some(ErrorCode::Unsupported) => "unsupported, maybe-stored".to_owned(),
         error if error.maybe_stored() => "maybe-stored".to_owned(),
         Error::Disconnected { .. } => "not-sent".to_owned(),
         _ if sent == Some("no") => "not-sent".to_owned(),
@@ -452,11 +473,15 @@ fn number(what: &Value, name: &str) -> u32 {
     what.get(name).map_or(0, |value| value.as_u64().unwrap().try_into().unwrap())
 }
 
-fn keyed(what: &Value) -> PublishOptions {
-    match what.get("key") {
-        Some(key) => PublishOptions::new().idempotency_key(text(key)),
-        None => PublishOptions::new(),
-    }
+fn publishing(what: &Value) -> PublishOptions {
+    what.as_object().unwrap().iter().fold(PublishOptions::new(), |options, (name, value)| match name.as_str() {
+        "key" => options.idempotency_key(text(value)),
+        "lane" => options.lane(text(value)),
+        "priority" => options.priority(value.as_u64().unwrap().try_into().unwrap()),
+        "delay_key" => options.delay_key(text(value)),
+        "delay_ms" => options.delay(milliseconds(value)),
+        _ => options,
+    })
 }
 
 fn reading(what: &Value) -> ConsumeOptions {

@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::error::Error;
+use crate::flow_control;
 use crate::lease::Leases;
 use crate::publish_batch::{Batch, PublishQueue};
 use crate::reconnect::{Opened, Resumable};
@@ -59,6 +60,8 @@ pub(crate) struct Agreed {
     pub(crate) silence: Duration,
     /// The broker is a node of a cluster, so that another one may take over.
     pub(crate) cluster: bool,
+    /// The broker knows lanes, priorities, limits and delay keys.
+    pub(crate) flow_control: bool,
 }
 
 #[derive(Debug)]
@@ -361,6 +364,10 @@ impl Session {
         }
         if self.is_closing() && request.opcode == Opcode::Fetch {
             drop(request.reply.send(Err(Error::Closed)));
+            return;
+        }
+        if let Some(what) = request.flow_control.filter(|_| !self.agreed.flow_control) {
+            drop(request.reply.send(Err(flow_control::unsupported(what, false))));
             return;
         }
         if request.payload.len() + 4 > self.agreed.max_frame_bytes as usize {

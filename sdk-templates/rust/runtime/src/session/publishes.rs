@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::{Later, OUT_BYTES_MAX, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Phase, Session, What, is_not_leader, is_overloaded};
 use crate::error::Error;
+use crate::flow_control;
 use crate::publish_batch::{BATCH_BYTES_MAX, Batch, PublishQueue};
 use crate::publish_frame;
 use crate::reconnect::{in_time, resolve, resolve_all, survivors, wanted};
@@ -28,12 +29,25 @@ impl Session {
                 return;
             };
             if let Some(batch) = publish_queue.take() {
-                if let Some(batch) = in_time(&self.shared, batch, Instant::now()).and_then(|batch| wanted(&self.shared, batch)) {
+                let batch = in_time(&self.shared, batch, Instant::now()).and_then(|batch| wanted(&self.shared, batch));
+                if let Some(batch) = batch.and_then(|batch| self.supported(batch)) {
                     self.send_publish(Arc::clone(&publish_queue), batch);
                 }
                 self.resumable.publish_queues.push_back(publish_queue);
             }
         }
+    }
+
+    /// What of a batch this broker understands; the rest is told. An atomic batch stays whole.
+    fn supported(&self, batch: Batch) -> Option<Batch> {
+        if self.agreed.flow_control || !batch.entries.iter().any(|entry| entry.needs_flow_control) {
+            return Some(batch);
+        }
+        if let Some(refused) = batch.filter(|_, entry| batch.atomic || entry.needs_flow_control) {
+            let error = flow_control::unsupported("lanes, priorities and delay keys", batch.lost_at.is_some());
+            resolve_all(&self.shared, &refused, &error);
+        }
+        batch.filter(|_, entry| !batch.atomic && !entry.needs_flow_control)
     }
 
     fn may_publish(&self) -> bool {

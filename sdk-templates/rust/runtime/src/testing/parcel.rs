@@ -9,6 +9,7 @@ use qwerq_proto::wire;
 use crate::app::stop::{Stop, Stopper};
 use crate::delivery::Delivery;
 use crate::delivery_decoder::Arrival;
+use crate::flow_control::FlowOptions;
 use crate::id::MessageId;
 use crate::wire_time::epoch_millis;
 use crate::worker::States;
@@ -26,6 +27,7 @@ pub struct Parcel {
     headers: Vec<wire::Header>,
     schema_version: u32,
     ordering_key: Option<String>,
+    flow: FlowOptions,
     skipped: u64,
 }
 
@@ -46,6 +48,7 @@ impl Parcel {
             headers: Vec::new(),
             schema_version: 0,
             ordering_key: None,
+            flow: FlowOptions::default(),
             skipped: 0,
         }
     }
@@ -92,6 +95,24 @@ impl Parcel {
         self
     }
 
+    /// Its lane. Default: none.
+    pub fn lane(mut self, lane: impl Into<String>) -> Parcel {
+        self.flow.lane = Some(lane.into());
+        self
+    }
+
+    /// Its priority. Default: 4.
+    pub fn priority(mut self, priority: u8) -> Parcel {
+        self.flow.priority = Some(priority);
+        self
+    }
+
+    /// Its delay key. Default: none.
+    pub fn delay_key(mut self, key: impl Into<String>) -> Parcel {
+        self.flow.delay_key = Some(key.into());
+        self
+    }
+
     /// Messages that retention removed before it. Default: 0.
     pub fn skipped(mut self, messages: u64) -> Parcel {
         self.skipped = messages;
@@ -126,6 +147,9 @@ impl Parcel {
             schema_version: self.schema_version,
             headers: self.headers,
             ordering_key: self.ordering_key,
+            lane: self.flow.lane,
+            priority: self.flow.priority,
+            delay_key: self.flow.delay_key,
             payload: self.payload,
         };
         Ctx::new(Delivery::new(queue.into(), arrival, None), group.into(), states, stop)

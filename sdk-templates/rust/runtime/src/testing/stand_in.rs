@@ -1,13 +1,13 @@
-//! What stands in for a broker when a handler publishes or calls: takes every publish and keeps it, and has services answer calls. It holds no
-//! queue and delivers nothing; workers are driven by `worker`.
+//! What stands in for a broker when a handler publishes or calls: takes every publish and keeps it, replaces and cancels delayed
+//! messages, and has services answer calls. It holds no queue and delivers nothing; workers are driven by `worker`.
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use qwerq_proto::{ErrorCode, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, encode_frame, wire};
+use qwerq_proto::{ErrorCode, FLOW_CONTROL, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, encode_frame, wire};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
 
@@ -15,6 +15,7 @@ use crate::builder::Reconnect;
 use crate::call::CallInfo;
 use crate::client::Client;
 use crate::dial::Dial;
+use crate::flow_control::FlowOptions;
 use crate::id::MessageId;
 use crate::log::Log;
 use crate::message::{Headers, Message, PublishOptions};
@@ -34,7 +35,24 @@ pub struct StandIn {
 
 /// What was published to a [`StandIn`].
 #[derive(Debug, Clone, Default)]
-pub struct Outbox(Arc<Unpoisoned<Vec<Outgoing>>>);
+pub struct Outbox(Arc<Unpoisoned<Kept>>);
+
+#[derive(Debug, Default)]
+struct Kept {
+    published: Vec<Outgoing>,
+    /// The delayed ones that were neither replaced nor cancelled, with their ids.
+    delayed: Vec<(MessageId, Outgoing)>,
+}
+
+impl Kept {
+    /// Removes the delayed message of a queue that has this delay key or this id. Says whether there was one.
+    fn remove(&mut self, queue: &str, delay_key: &str, id: Option<MessageId>) -> bool {
+        let is_meant = |(own, other): &(MessageId, Outgoing)| {
+            other.queue == queue && (other.message.options.get_delay_key() == Some(delay_key) || Some(*own) == id)
+        };
+        self.delayed.iter().position(is_meant).map(|at| self.delayed.remove(at)).is_some()
+    }
+}
 
 /// A message that was published.
 #[derive(Debug, Clone)]
@@ -50,7 +68,13 @@ impl Outbox {
     /// What was published so far, in order. A publish that returned is in it.
     #[must_use]
     pub fn published(&self) -> Vec<Outgoing> {
-        self.0.lock().clone()
+        self.0.lock().published.clone()
+    }
+
+    /// The delayed messages that were neither replaced nor cancelled, in order. Time does not pass, so none of them falls due.
+    #[must_use]
+    pub fn delayed(&self) -> Vec<Outgoing> {
+        self.0.lock().delayed.iter().map(|(_, outgoing)| outgoing.clone()).collect()
     }
 }
 
@@ -65,7 +89,7 @@ impl Outgoing {
 
     fn of(queue: &str, item: wire::PublishItem) -> Outgoing {
         let text = |text: String| Some(text).filter(|text| !text.is_empty());
-        let options = PublishOptions {
+        let mut options = PublishOptions {
             headers: Headers::from_wire(item.headers),
             ordering_key: text(item.ordering_key),
             idempotency_key: text(item.idempotency_key),
@@ -74,6 +98,11 @@ impl Outgoing {
             ttl: item.ttl_ms.map(Duration::from_millis),
             id: MessageId::from_slice(&item.id),
         };
+        let priority = item.priority.and_then(|priority| u8::try_from(priority).ok());
+        let flow = FlowOptions { lane: text(item.lane), priority, delay_key: text(item.delay_key) };
+        if flow != FlowOptions::default() {
+            *options.flow_mut() = flow;
+        }
         Outgoing { queue: queue.to_owned(), message: Message { payload: item.payload, options } }
     }
 }
@@ -90,7 +119,7 @@ impl StandIn {
         self
     }
 
-    /// A client of it, and where its publishes are found. Whatever is neither publish nor call is refused as `unsupported`.
+    /// A client of it, and where its publishes are found. Whatever is no publish, cancel or call is refused as `unsupported`.
     ///
     /// # Panics
     /// Never: nothing can keep it from connecting.
@@ -151,6 +180,7 @@ impl Connection {
             Opcode::Hello => {
                 let ack = wire::HelloAck {
                     protocol: PROTOCOL_VERSION,
+                    features: vec![FLOW_CONTROL.to_owned()],
                     max_frame_bytes: MAX_FRAME_BYTES,
                     // A test may pause the clock, and then hours pass in a moment.
                     heartbeat_ms: u32::MAX / 4,
@@ -159,6 +189,11 @@ impl Connection {
                 say(out, Opcode::HelloAck, id, &ack);
             }
             Opcode::Publish => say(out, Opcode::PublishAck, id, &self.publish(wire::Publish::decode(payload)?)),
+            Opcode::CancelDelayed => {
+                let cancel = wire::CancelDelayed::decode(payload)?;
+                let removed = self.outbox.0.lock().remove(&cancel.queue, &cancel.delay_key, MessageId::from_slice(&cancel.id));
+                say(out, Opcode::DelayedCancelled, id, &wire::DelayedCancelled { removed });
+            }
             Opcode::Call => self.call(wire::Call::decode(payload)?, id, out.clone()),
             Opcode::Heartbeat | Opcode::Cancel => {}
             _ => {
@@ -170,13 +205,18 @@ impl Connection {
     }
 
     fn publish(&self, publish: wire::Publish) -> wire::PublishAck {
-        let mut published = self.outbox.0.lock();
+        let mut kept = self.outbox.0.lock();
         let results = publish.items.into_iter().map(|item| {
-            let seq = published.len() as u64;
+            let seq = kept.published.len() as u64;
+            let replaced = kept.remove(&publish.queue, &item.delay_key, None);
             let outgoing = Outgoing::of(&publish.queue, item);
-            let id = outgoing.message.options.id.unwrap_or(MessageId(u128::from(seq).to_be_bytes()));
-            published.push(outgoing);
-            wire::PublishResult { id: Bytes::copy_from_slice(id.as_bytes()), seq: Some(seq), ..wire::PublishResult::default() }
+            let options = &outgoing.message.options;
+            let id = options.id.unwrap_or(MessageId(u128::from(seq).to_be_bytes()));
+            if options.delay.is_some_and(|delay| !delay.is_zero()) || options.deliver_at.is_some_and(|time| time > SystemTime::now()) {
+                kept.delayed.push((id, outgoing.clone()));
+            }
+            kept.published.push(outgoing);
+            wire::PublishResult { id: Bytes::copy_from_slice(id.as_bytes()), seq: Some(seq), replaced, ..wire::PublishResult::default() }
         });
         wire::PublishAck { results: results.collect(), durability: wire::Durability::None.into(), contract_unknown: false }
     }

@@ -123,6 +123,24 @@ impl Ctx {
         self.attempt.delivery.ordering_key.as_deref()
     }
 
+    /// The message's lane; none: the unnamed lane.
+    #[must_use]
+    pub fn lane(&self) -> Option<&str> {
+        self.attempt.delivery.lane.as_deref()
+    }
+
+    /// The message's priority, from 0 to 9; 4 if the publisher gave none.
+    #[must_use]
+    pub fn priority(&self) -> u8 {
+        self.attempt.delivery.priority
+    }
+
+    /// The delay key that the message was published with.
+    #[must_use]
+    pub fn delay_key(&self) -> Option<&str> {
+        self.attempt.delivery.delay_key.as_deref()
+    }
+
     /// Streams: so many messages before this one were removed by retention before the group saw them.
     #[must_use]
     pub fn skipped(&self) -> u64 {

@@ -33,8 +33,10 @@ pub(crate) struct Running {
 impl Running {
     /// Subscribes.
     pub(crate) async fn open(client: &Client, worker: Worker, states: Arc<States>) -> Result<Running, Error> {
-        let subscription =
-            client.consume_reading(worker.queue, worker.consume_options(), worker.contract.and_then(|contract| contract.reads)).await?;
+        let reads = worker.contract.and_then(|contract| contract.reads);
+        // A prefetch that the user has chosen stays as it is.
+        let adaptive = worker.options.prefetch == 0;
+        let subscription = client.consume_reading(worker.queue, worker.consume_options(), reads, adaptive).await?;
         let group = subscription.group().into();
         Ok(Running { worker: Arc::new(worker), shared: Arc::clone(client.shared()), subscription, group, states })
     }

@@ -194,7 +194,7 @@ impl Peer {
     pub(crate) async fn hello(&mut self, ack: wire::HelloAck) -> wire::Hello {
         let (id, hello) = self.expect::<wire::Hello>(Opcode::Hello).await;
         self.send(Opcode::HelloAck, id, &ack).await;
-        self.is_asked = ack.features == ["cluster"] && hello.features == ack.features;
+        self.is_asked = ack.features == ["cluster"] && !hello.features.iter().any(|feature| feature == "any-node");
         hello
     }
 

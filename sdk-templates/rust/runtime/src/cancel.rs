@@ -1,0 +1,70 @@
+//! Cancelling a delayed message. The request waits for the client's earlier publishes to the queue, and is never sent twice.
+
+use bytes::Bytes;
+use qwerq_proto::{ErrorCode, Opcode, wire};
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::flow_control::{DELAY_KEY_BYTES_MAX, check_length};
+use crate::id::MessageId;
+use crate::queue::Queue;
+use crate::request::Repeat;
+
+impl Client {
+    /// Removes the delayed message with that [delay key](crate::PublishOptions::delay_key). `true`: it is removed, and nobody gets it.
+    /// `false`: the queue has no such message, or the message is due already.
+    ///
+    /// It first waits for the results of what this client has submitted to the queue, so it overtakes no publish.
+    ///
+    /// # Errors
+    /// `queue-not-found`, `invalid-argument`, `unsupported` if the broker is too old. After [`Error::Disconnected`] the message may be
+    /// removed or not. Cancel it again to make sure; `false` can then mean that the first request has removed it.
+    pub async fn cancel(&self, queue: &str, delay_key: &str) -> Result<bool, Error> {
+        if delay_key.is_empty() {
+            return Err(Error::local(
+                ErrorCode::InvalidArgument,
+                "the delay key is empty; give the key that the message was published with",
+            ));
+        }
+        check_length("delay key", delay_key, DELAY_KEY_BYTES_MAX)?;
+        self.cancel_delayed(wire::CancelDelayed { queue: queue.to_owned(), delay_key: delay_key.to_owned(), id: Bytes::new() }).await
+    }
+
+    /// The same for the delayed message with that id. The broker searches for it, so a delay key is faster.
+    ///
+    /// # Errors
+    /// See [`Client::cancel`].
+    pub async fn cancel_by_id(&self, queue: &str, id: MessageId) -> Result<bool, Error> {
+        let id = Bytes::copy_from_slice(id.as_bytes());
+        self.cancel_delayed(wire::CancelDelayed { queue: queue.to_owned(), delay_key: String::new(), id }).await
+    }
+
+    async fn cancel_delayed(&self, request: wire::CancelDelayed) -> Result<bool, Error> {
+        // The order of the frames is not enough: a publish is sent again after `overloaded` and after a lost connection.
+        for mut batches in self.shared().unanswered_publishes(&request.queue) {
+            // No value ever comes, so this returns when the last batch is gone.
+            let _ = batches.changed().await;
+        }
+        // A second request would answer `false` for a message that the first one has removed.
+        let reply = self.ask_needing(Some("cancelling a delayed message"), Opcode::CancelDelayed, &request, Repeat::Unsafe).await?;
+        Ok(reply.decode::<wire::DelayedCancelled>(Opcode::DelayedCancelled)?.removed)
+    }
+}
+
+impl<M: prost::Message + Default> Queue<M> {
+    /// Removes the delayed message with that delay key, and says whether there was one.
+    ///
+    /// # Errors
+    /// See [`Client::cancel`].
+    pub async fn cancel(&self, delay_key: &str) -> Result<bool, Error> {
+        self.publisher().client().cancel(self.contract().queue, delay_key).await
+    }
+
+    /// Removes the delayed message with that id, and says whether there was one.
+    ///
+    /// # Errors
+    /// See [`Client::cancel`].
+    pub async fn cancel_by_id(&self, id: MessageId) -> Result<bool, Error> {
+        self.publisher().client().cancel_by_id(self.contract().queue, id).await
+    }
+}
