@@ -21,6 +21,7 @@ use tokio::sync::mpsc;
 use crate::broker::contract::JsonContract;
 use crate::broker::{self, BrokerArgs, ReconnectArgs};
 use crate::failure::Failure;
+use crate::input::message_option::{parse_delay_key, parse_lane, parse_priority};
 use crate::input::payload::{Bytes, parse_header, parse_hex, read_raw};
 use crate::input::queue_arg::QueueAndBodyArgs;
 use crate::input::text;
@@ -41,6 +42,8 @@ Examples:
   qwer-q publish orders --atomic < orders.jsonl     # all or none
   qwer-q publish orders '{\"id\": \"o-1\"}' --idempotency-key o-1
   qwer-q publish orders '{\"id\": \"o-1\"}' --delay 10m --ttl 1h
+  qwer-q publish mails '{\"to\": \"ada\"}' --lane acme --priority 9
+  qwer-q publish reminders '{\"id\": \"o-1\"}' --delay 24h --delay-key o-1
   qwer-q publish blobs --hex 0a036f2d31
   qwer-q publish blobs --raw photo.jpg";
 
@@ -63,6 +66,12 @@ pub(crate) struct PublishArgs {
     /// Ordering key of every message. Messages with the same key are delivered one after the other
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
+    /// Lane of every message, such as a tenant. Lanes take turns. A queue with --lane-by takes the lane from the message instead
+    #[arg(long, value_name = "NAME", value_parser = parse_lane)]
+    lane: Option<String>,
+    /// Priority of every message, from 0 to 9. A higher one is delivered first [default: 4]
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = parse_priority)]
+    priority: Option<u8>,
     /// Idempotency key. If the queue has had a message with this key within its dedup window, the message is not stored again
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
@@ -72,6 +81,9 @@ pub(crate) struct PublishArgs {
     /// Deliver at this time, such as 2026-12-24T18:00:00Z
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     deliver_at: Option<SystemTime>,
+    /// Name of a delayed message. It replaces the delayed message with the same key, and `qwer-q cancel` removes it
+    #[arg(long, value_name = "KEY", value_parser = parse_delay_key)]
+    delay_key: Option<String>,
     /// Time after which the message expires if nobody has consumed it; it starts when the message can be delivered [default: the queue's
     /// message_ttl]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
@@ -79,7 +91,7 @@ pub(crate) struct PublishArgs {
     /// Store either all messages or none
     #[arg(long)]
     atomic: bool,
-    /// Print one JSON object per message: id, seq, duplicate, durability, version
+    /// Print one JSON object per message: id, seq, duplicate, durability, version; with --delay-key also replaced
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -93,7 +105,7 @@ pub(crate) fn run(args: PublishArgs) -> Result<(), Failure> {
 }
 
 async fn publish(args: PublishArgs) -> Result<(), Failure> {
-    for (flag, key) in [("--key", &args.key), ("--idempotency-key", &args.idempotency_key)] {
+    for (flag, key) in [("--key", &args.key), ("--idempotency-key", &args.idempotency_key), ("--delay-key", &args.delay_key)] {
         if key.as_deref() == Some("") {
             output::note(format!("warning: {flag} is empty, so messages are published without a key"));
         }
@@ -132,7 +144,7 @@ async fn publish_one(client: &Client, args: &PublishArgs, payload: Vec<u8>) -> R
         .map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
     let mut output = Output::stdout();
     match args.json {
-        true => output.json(&ReceiptLine::of(&published))?,
+        true => output.json(&ReceiptLine::of(&published, args.delay_key.is_some()))?,
         false => output.line(words(&published))?,
     }
     output.flush()?;
@@ -218,7 +230,7 @@ async fn report_attempts(mut attempts: mpsc::Receiver<Attempt>, args: &PublishAr
             Ok(published) => {
                 tally.count(&published);
                 if args.json {
-                    output.json(&ReceiptLine::of(&published))?;
+                    output.json(&ReceiptLine::of(&published, args.delay_key.is_some()))?;
                 }
                 if attempts.is_empty() {
                     output.flush()?;
@@ -351,7 +363,7 @@ fn report_all_or_none(places: &[u64], results: Vec<Result<Published, qwerq::Erro
     for published in &stored {
         tally.count(published);
         if args.json {
-            output.json(&ReceiptLine::of(published))?;
+            output.json(&ReceiptLine::of(published, args.delay_key.is_some()))?;
         }
     }
     if !args.json {
@@ -411,7 +423,7 @@ impl Encoder {
 }
 
 fn message(args: &PublishArgs, payload: Vec<u8>) -> Message {
-    Message::new(payload).with(PublishOptions {
+    let mut options = PublishOptions {
         headers: args.headers.iter().map(|(name, value)| (name, value)).collect(),
         ordering_key: args.key.clone(),
         idempotency_key: args.idempotency_key.clone(),
@@ -419,7 +431,17 @@ fn message(args: &PublishArgs, payload: Vec<u8>) -> Message {
         deliver_at: args.deliver_at,
         ttl: args.ttl,
         id: None,
-    })
+    };
+    if let Some(lane) = &args.lane {
+        options = options.lane(lane);
+    }
+    if let Some(priority) = args.priority {
+        options = options.priority(priority);
+    }
+    if let Some(key) = &args.delay_key {
+        options = options.delay_key(key);
+    }
+    Message::new(payload).with(options)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use base64::Engine;
 use qwerq::{Client, Delivery, Peeked};
 use qwerq_contracts::json::Json;
+use qwerq_proto::PRIORITY_DEFAULT;
 use serde::Serialize;
 
 use crate::broker::contract::JsonContract;
@@ -28,6 +29,13 @@ pub(crate) struct MessageLine {
     published_at: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     ordering_key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lane: Option<String>,
+    /// Unless it is the default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    priority: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delay_key: Option<String>,
     /// Messages before this one that the group never saw, if there are any.
     #[serde(skip_serializing_if = "Option::is_none")]
     skipped: Option<u64>,
@@ -97,6 +105,9 @@ impl MessageLine {
             headers: owned(delivery.headers.iter()),
             published_at: time::format(delivery.published_at),
             ordering_key: delivery.ordering_key.clone(),
+            lane: delivery.lane.clone(),
+            priority: Some(delivery.priority).filter(|priority| *priority != PRIORITY_DEFAULT),
+            delay_key: delivery.delay_key.clone(),
             skipped: Some(delivery.skipped).filter(|skipped| *skipped > 0),
             lease_id: None,
             body: None,
@@ -114,6 +125,9 @@ impl MessageLine {
             headers: owned(message.headers.iter()),
             published_at: time::format(message.published_at),
             ordering_key: message.ordering_key.clone(),
+            lane: message.lane.clone(),
+            priority: Some(message.priority).filter(|priority| *priority != PRIORITY_DEFAULT),
+            delay_key: message.delay_key.clone(),
             skipped: None,
             lease_id: None,
             body: None,
@@ -156,6 +170,9 @@ mod tests {
             headers: owned([("source", "shop")].into_iter()),
             published_at: time::format(std::time::UNIX_EPOCH),
             ordering_key: None,
+            lane: None,
+            priority: None,
+            delay_key: None,
             skipped: None,
             lease_id: None,
             body,

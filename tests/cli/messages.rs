@@ -32,6 +32,36 @@ fn a_known_idempotency_key_stores_nothing_and_says_so() {
 }
 
 #[test]
+fn lane_and_priority_are_printed_by_peek_consume_and_dlq() {
+    let broker = Broker::start(&[]);
+    done(&broker, &["publish", "q", "plain"]);
+    done(&broker, &["publish", "q", "last", "--lane", "acme", "--priority", "0"]);
+    let told =
+        |args: &[&str]| -> Vec<Value> { json_lines(&broker, args).iter().map(|line| json!([line["lane"], line["priority"]])).collect() };
+    let expected = [json!([null, null]), json!(["acme", 0])];
+    assert_eq!(told(&["peek", "q"]), expected);
+    assert_eq!(told(&["consume", "q", "-n", "1", "--reject", "no"]), expected[..1]);
+    assert!(!done(&broker, &["dlq", "list", "q"]).contains("LANE"));
+    assert_eq!(told(&["consume", "q", "-n", "1", "--reject", "no"]), expected[1..]);
+    assert_eq!(told(&["dlq", "peek", "q"]), expected);
+    assert_eq!(told(&["dlq", "list", "q", "--json"]), [json!([null, 4]), json!(["acme", 0])]);
+    contains_all(&done(&broker, &["dlq", "list", "q"]), &["LANE", "PRIORITY", "acme"]);
+}
+
+#[test]
+fn a_wrong_lane_priority_or_delay_key_is_a_usage_error() {
+    let broker = Broker::start(&[]);
+    let (lane, key) = ("ä".repeat(65), "k".repeat(257));
+    let numbers = ["10", "2.5", "-1", "260", "high"].map(|number| ("--priority", number, "a whole number from 0 to 9"));
+    let texts = [("--lane", &*lane, "130 bytes; use at most 128"), ("--delay-key", &*key, "257 bytes; use at most 256")];
+    for (flag, value, advice) in numbers.into_iter().chain(texts) {
+        let output = broker.run(&["publish", "q", "x", flag, value]);
+        assert_eq!(output.status.code(), Some(2), "{flag} {value}");
+        contains_all(&stderr(&output), &[flag, advice]);
+    }
+}
+
+#[test]
 fn the_version_of_the_contract_is_told() {
     let broker = Broker::start(&[]);
     let receipt = json_lines(&broker, &["publish", "-q", "plain", "--body", "x", "--json"]).remove(0);

@@ -1,6 +1,7 @@
 //! What a dead letter tells about itself, in the headers that the broker gave it: a row for people, an object for programs.
 
 use qwerq::Peeked;
+use qwerq_proto::PRIORITY_DEFAULT;
 use serde_json::{Value, json};
 
 use crate::input::time;
@@ -21,18 +22,28 @@ mod header {
     pub(super) const FAILED_AT: &str = "qwerq-failed-at";
 }
 
-/// A table for rows.
-pub(super) fn table() -> Table {
+/// A table of these rows. It has the columns LANE and PRIORITY only if a row has something other than the default there.
+pub(super) fn table(rows: Vec<Vec<String>>) -> Table {
+    let columns = [">SEQ", "ID", "REASON", "GROUP", "LANE", ">PRIORITY", ">ATTEMPTS", "FAILED AT", "ERROR"];
+    let defaults = [("LANE", "-".to_owned()), (">PRIORITY", PRIORITY_DEFAULT.to_string())];
+    let is_unused = |at: usize| defaults.iter().any(|(name, default)| *name == columns[at] && rows.iter().all(|row| row[at] == *default));
+    let shown: Vec<usize> = (0..columns.len()).filter(|at| !is_unused(*at)).collect();
+    let head: Vec<&str> = shown.iter().map(|at| columns[*at]).collect();
     // The id is what `--id` takes.
-    let ways = [
+    let mut ways = vec![
         ("ERROR", Way::KeepStart(20)),
         ("FAILED AT", Way::Out),
         ("ATTEMPTS", Way::Out),
+        ("PRIORITY", Way::Out),
         ("GROUP", Way::KeepStart(12)),
+        ("LANE", Way::KeepStart(12)),
         ("SEQ", Way::Out),
         ("ERROR", Way::KeepStart(8)),
     ];
-    Table::new(&[">SEQ", "ID", "REASON", "GROUP", ">ATTEMPTS", "FAILED AT", "ERROR"]).giving_way(&ways)
+    ways.retain(|(name, _)| head.iter().any(|column| column.trim_start_matches('>') == *name));
+    let mut table = Table::new(&head).giving_way(&ways);
+    rows.into_iter().for_each(|row| table.row(shown.iter().map(|at| row[*at].clone()).collect()));
+    table
 }
 
 /// A dead letter for people; what it does not tell is a dash.
@@ -43,6 +54,8 @@ pub(super) fn row(dead_letter: &Peeked) -> Vec<String> {
         dead_letter.id.to_string(),
         told(header::REASON),
         told(header::GROUP),
+        dead_letter.lane.clone().unwrap_or_else(|| "-".to_owned()),
+        dead_letter.priority.to_string(),
         told(header::ATTEMPTS),
         told(header::FAILED_AT),
         shortened(&told(header::ERROR)),
@@ -65,6 +78,9 @@ pub(super) fn json(dead_letter: &Peeked) -> Value {
         "first_failed_at": told(header::FIRST_FAILED_AT),
         "failed_at": told(header::FAILED_AT),
         "published_at": time::format(dead_letter.published_at),
+        "lane": dead_letter.lane,
+        "priority": dead_letter.priority,
+        "delay_key": dead_letter.delay_key,
     })
 }
 

@@ -22,18 +22,18 @@ pub(super) struct ListArgs {
 pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let mut output = Output::stdout();
-    let mut table = dead_letter::table();
+    let mut rows = Vec::new();
     let mut dead_letters = DeadLetters::new(&args.choice);
     while let Some(page) = dead_letters.next_page(&client).await? {
         if args.json {
             page.iter().try_for_each(|dead_letter| output.json(&dead_letter::json(dead_letter)))?;
             output.flush()?;
         } else {
-            page.iter().for_each(|dead_letter| table.row(dead_letter::row(dead_letter)));
+            rows.extend(page.iter().map(dead_letter::row));
         }
     }
     if !args.json {
-        table.print(&mut output)?;
+        dead_letter::table(rows).print(&mut output)?;
     }
     output.flush()
 }

@@ -12,6 +12,9 @@ pub(crate) struct ReceiptLine {
     /// None while the message is delayed.
     seq: Option<u64>,
     duplicate: bool,
+    /// Of a message with a delay key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replaced: Option<bool>,
     durability: &'static str,
     /// Of the contract; none on a queue without one.
     version: Option<u32>,
@@ -21,11 +24,12 @@ pub(crate) struct ReceiptLine {
 }
 
 impl ReceiptLine {
-    pub(crate) fn of(published: &Published) -> ReceiptLine {
+    pub(crate) fn of(published: &Published, has_delay_key: bool) -> ReceiptLine {
         ReceiptLine {
             id: published.id.to_string(),
             seq: published.seq,
             duplicate: published.duplicate,
+            replaced: has_delay_key.then_some(published.replaced),
             durability: durability_word(published.durability),
             version: Some(published.schema_version).filter(|version| *version > 0),
             dead_lettered: published.dead_lettered.as_ref().map(|violation| violation.message.clone()),
@@ -45,6 +49,9 @@ pub(crate) fn words(published: &Published) -> String {
     };
     match published.duplicate {
         true => format!("{} was published before ({place}, {durability}): the idempotency key is known", published.id),
+        false if published.replaced => {
+            format!("published {} ({place}, {durability}); it replaced the message with the same delay key", published.id)
+        }
         false => format!("published {} ({place}, {durability})", published.id),
     }
 }
@@ -55,6 +62,7 @@ pub(crate) struct Tally {
     /// All that the broker accepted.
     pub(crate) published: u64,
     duplicates: u64,
+    replaced: u64,
     dead_lettered: u64,
 }
 
@@ -62,13 +70,18 @@ impl Tally {
     pub(crate) fn count(&mut self, published: &Published) {
         self.published += 1;
         self.duplicates += u64::from(published.duplicate);
+        self.replaced += u64::from(published.replaced);
         self.dead_lettered += u64::from(published.dead_lettered.is_some());
     }
 
     pub(crate) fn words(&self) -> String {
         let noun = if self.published == 1 { "message" } else { "messages" };
         let mut words = format!("published {} {noun}", self.published);
-        for (count, what) in [(self.duplicates, "known by the idempotency key"), (self.dead_lettered, "to the dead letter queue")] {
+        for (count, what) in [
+            (self.duplicates, "known by the idempotency key"),
+            (self.replaced, "in place of a delayed message"),
+            (self.dead_lettered, "to the dead letter queue"),
+        ] {
             if count > 0 {
                 words.push_str(&format!(", {count} of them {what}"));
             }
@@ -98,7 +111,7 @@ mod tests {
             (3, 1, 0, "published 3 messages, 1 of them known by the idempotency key"),
             (9, 2, 3, "published 9 messages, 2 of them known by the idempotency key, 3 of them to the dead letter queue"),
         ] {
-            assert_eq!(Tally { published, duplicates, dead_lettered }.words(), words);
+            assert_eq!(Tally { published, duplicates, replaced: 0, dead_lettered }.words(), words);
         }
     }
 }
