@@ -2,7 +2,7 @@
 
 import { send } from "./api.js";
 import { MessageForm } from "./message-form.js";
-import { duration } from "./units.js";
+import * as units from "./units.js";
 
 export function startPublishing() {
   const page = document.getElementById("publish");
@@ -128,7 +128,8 @@ class Publishing {
     for (const control of this.#page.querySelectorAll("[data-envelope]")) {
       if (control.value === "") continue;
       try {
-        envelope[control.name] = control.dataset.type === "duration" ? duration(control.value) : control.value;
+        const read = units[control.dataset.type];
+        envelope[control.name] = read ? read(control.value) : control.value;
       } catch (error) {
         control.focus();
         throw error;
@@ -162,9 +163,10 @@ class Publishing {
 }
 
 /** What became of the message, in words. */
-function receipt({ id, seq, duplicate, durability, dead_lettered }) {
+function receipt({ id, seq, duplicate, replaced, durability, dead_lettered }) {
   if (duplicate) return `A duplicate: ${id} was published with this key before. Nothing was stored.`;
   if (dead_lettered) return `It breaks the contract and went to the dead letters: ${dead_lettered.detail}`;
+  if (replaced) return `Published ${id} in place of the delayed message with this key, durable by ${durability}.`;
   if (seq === null || seq === undefined) return `Published ${id}, delayed, durable by ${durability}.`;
   return `Published as ${seq}, id ${id}, durable by ${durability}.`;
 }

@@ -25,3 +25,9 @@ export function number(text) {
   if (!/^\d+$/.test(written)) throw new Error(`${JSON.stringify(text)} is not a number`);
   return Number(written);
 }
+
+/** The priority of a message. */
+export function priority(text) {
+  if (!/^\d$/.test(text.trim())) throw new Error(`${JSON.stringify(text)} is not a priority; use 0 to 9, where 9 goes first`);
+  return Number(text);
+}

@@ -97,9 +97,10 @@ impl Document {
             messages["reply"] = json!({ "$ref": format!("#/components/messages/{named}") });
             self.message(&named, contract, reply);
         }
-        let options: Map<String, Value> = [("x-qwerq-mode".to_owned(), Value::from(mode))].into_iter().collect();
-        let mut described = json!({ "address": name, "messages": messages });
-        described.as_object_mut().expect("an object").extend(options);
+        let mut described = json!({ "address": name, "messages": messages, "x-qwerq-mode": mode });
+        if let Some(path) = queue.options.as_ref().and_then(|options| options.lane_by.as_deref()).filter(|path| *path != "none") {
+            described["x-qwerq-lane-by"] = path.into();
+        }
         self.channels.insert(name.clone(), described);
         let message = json!([{ "$ref": format!("{channel}/messages/message") }]);
         let of_channel = json!({ "$ref": channel });

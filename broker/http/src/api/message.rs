@@ -37,6 +37,15 @@ pub(crate) struct Message {
     published_at: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     ordering_key: Option<String>,
+    /// Absent: the unnamed lane.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lane: Option<String>,
+    /// 0 to 9; a higher priority goes first. Absent: 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    priority: Option<u32>,
+    /// The name that it has, or had, as a delayed message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delay_key: Option<String>,
     /// The version of the contract that it keeps.
     #[serde(skip_serializing_if = "Option::is_none")]
     schema_version: Option<u32>,
@@ -78,6 +87,9 @@ impl Message {
             headers: headers(&delivered.headers),
             published_at: timestamp::format_ms(delivered.published_at_ms),
             ordering_key: Some(delivered.ordering_key.clone()).filter(|key| !key.is_empty()),
+            lane: Some(delivered.lane.clone()).filter(|lane| !lane.is_empty()),
+            priority: delivered.priority,
+            delay_key: Some(delivered.delay_key.clone()).filter(|key| !key.is_empty()),
             schema_version: Some(delivered.schema_version).filter(|version| *version > 0),
             attempt: leased.then_some(delivered.attempt),
             skipped: Some(delivered.skipped).filter(|skipped| *skipped > 0),

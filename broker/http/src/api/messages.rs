@@ -37,6 +37,9 @@ pub(crate) struct Published {
     seq: Option<u64>,
     /// The idempotency key was seen before: id and position are the first message's.
     duplicate: bool,
+    /// Of a message with a `delay_key`: it has replaced a delayed message. Absent: it has not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replaced: Option<bool>,
     /// When it is safe: `fsync`, `interval` or `none`.
     #[schema(example = "fsync")]
     durability: &'static str,
@@ -252,6 +255,7 @@ fn published(result: wire::PublishResult, durability: &'static str) -> Result<Pu
         id: id_text(&result.id),
         seq: result.seq,
         duplicate: result.duplicate,
+        replaced: result.replaced.then_some(true),
         durability,
         version: Some(result.schema_version).filter(|version| *version > 0),
         dead_lettered,

@@ -37,6 +37,14 @@ pub(crate) struct NewMessage {
     /// A repeat within the queue's `dedup_window` is not stored again.
     #[schema(example = "order-4711")]
     idempotency_key: Option<String>,
+    /// Its lane, such as a tenant: lanes take turns. At most 128 bytes. The queue's `lane_by` overrides it.
+    #[schema(example = "acme")]
+    lane: Option<String>,
+    /// 0 to 9; a higher priority goes first. The default is 4.
+    #[schema(maximum = 9, example = 9)]
+    priority: Option<u32>,
+    /// Names a delayed message, and replaces the one that has this name. At most 256 bytes.
+    delay_key: Option<String>,
     /// Not before so many milliseconds from now.
     delay_ms: Option<u64>,
     /// Not before then.
@@ -82,7 +90,9 @@ impl NewMessage {
             deliver_at_ms: deliver_at.map_err(|why| Problem::new(ErrorCode::InvalidArgument, format!("deliver_at: {why}")))?,
             ttl_ms: self.ttl_ms,
             id: self.id.as_deref().map(parse_id).transpose()?.unwrap_or_default(),
-            ..wire::PublishItem::default()
+            lane: self.lane.unwrap_or_default(),
+            priority: self.priority,
+            delay_key: self.delay_key.unwrap_or_default(),
         })
     }
 }

@@ -22,7 +22,7 @@ use super::visit::Visit;
 /// Characters of a payload that a list shows.
 const GLIMPSE_CHARS: usize = 200;
 
-/// Characters of an ordering key that a list shows.
+/// Characters of an ordering key or a lane that a list shows.
 const KEY_CHARS: usize = 24;
 
 /// Bytes of a payload that are shown when it is no text.
@@ -32,6 +32,14 @@ const DUMP_BYTES: usize = 4 << 10;
 pub(super) struct ViolationView {
     pub(super) path: String,
     pub(super) text: String,
+}
+
+/// An option that a message was published with.
+pub(super) struct MarkView {
+    pub(super) name: &'static str,
+    pub(super) value: String,
+    /// Name and value for a list.
+    pub(super) tag: String,
 }
 
 /// What message.html prints.
@@ -44,8 +52,8 @@ pub(super) struct MessageView {
     pub(super) size: String,
     pub(super) contract: String,
     pub(super) version: String,
-    pub(super) ordering_key: String,
-    pub(super) key_short: String,
+    /// Its ordering key, lane, priority and delay key, as far as it has them.
+    pub(super) marks: Vec<MarkView>,
     pub(super) headers: Vec<(String, String)>,
     pub(super) glimpse: String,
     pub(super) body: String,
@@ -108,8 +116,7 @@ fn view(message: wire::Delivered, readable: Option<&Readable>) -> MessageView {
             (version, Some(readable)) => format!("{}, version {version}", readable.version.contract.message_type()),
         },
         version: if stated == 0 { String::new() } else { format!("v{stated}") },
-        key_short: shortened(&message.ordering_key, KEY_CHARS),
-        ordering_key: message.ordering_key,
+        marks: marks(&message),
         headers: message.headers.into_iter().map(|header| (header.name, header.value)).collect(),
         glimpse: shown.violation.as_ref().map_or_else(|| glimpse(&shown.brief), |violation| glimpse(&violation.text)),
         body: shown.text,
@@ -117,6 +124,17 @@ fn view(message: wire::Delivered, readable: Option<&Readable>) -> MessageView {
         violation: shown.violation,
         note: shown.note,
     }
+}
+
+fn marks(message: &wire::Delivered) -> Vec<MarkView> {
+    let all = [
+        ("Ordering key", "key", message.ordering_key.clone()),
+        ("Lane", "lane", message.lane.clone()),
+        ("Priority", "priority", message.priority.map(|priority| priority.to_string()).unwrap_or_default()),
+        ("Delay key", "delay key", message.delay_key.clone()),
+    ];
+    let given = all.into_iter().filter(|(.., value)| !value.is_empty());
+    given.map(|(name, short, value)| MarkView { name, tag: format!("{short} {}", shortened(&value, KEY_CHARS)), value }).collect()
 }
 
 struct Body {

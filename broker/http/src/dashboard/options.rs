@@ -62,6 +62,7 @@ pub(super) async fn options(mut visit: Visit, QueueName(queue_name): QueueName) 
     let mut shown = views(&given);
     // The mode is fixed when a queue is created. A dead letter queue retries without limit and keeps its messages.
     shown.retain(|option| option.name != "mode" && !(is_dlq && matches!(option.name, "on_failure" | "message_ttl_ms" | "delay_ms")));
+    shown.retain(|option| !(is_dlq && is_about_lanes(option.name)));
     Ok(page(&OptionsPage {
         frame: visit.frame(format!("Options of {queue_name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
         head,
@@ -102,9 +103,16 @@ pub(super) async fn create(visit: Visit, Asked(wanted): Asked<Wanted>) -> Respon
     page(&CreatePage { frame: visit.frame("New queue", Section::Queues), options: views(&given) })
 }
 
+/// Streams and dead letter queues have no lanes.
+fn is_about_lanes(option: &str) -> bool {
+    option.starts_with("lane_")
+}
+
 /// Every option with what it decides, in the order of the protocol.
 pub(super) fn views(options: &wire::QueueOptions) -> Vec<OptionView> {
+    let is_stream = options.mode() == "stream";
     let mut options = given(options);
+    options.retain(|(option, _)| !(is_stream && is_about_lanes(option.name)));
     options.sort_by_key(|(option, _)| option.number);
     let view = |(option, value): (&QueueOption, Value)| OptionView {
         name: option.name,

@@ -19,6 +19,8 @@ struct PublishPage {
     /// Empty without a contract.
     root_type: String,
     contract: String,
+    /// The field that gives the lane.
+    lane_by: Option<String>,
     delay: String,
     ttl: String,
     messages: Vec<MessageForm>,
@@ -51,6 +53,7 @@ pub(super) async fn publish(mut visit: Visit, QueueName(name): QueueName) -> Res
         head,
         root_type,
         contract,
+        lane_by: options.lane_by.filter(|path| path != "none"),
         delay: or_none(options.delay_ms),
         ttl: or_none(options.message_ttl_ms),
         messages,
