@@ -201,6 +201,11 @@ fn next_step(refusal: &Refusal, queue: Option<&str>) -> Option<String> {
         Code::GroupExists => format!("`qwer-q group info GROUP -q {queue}` shows where it is; `qwer-q group seek` moves it"),
         Code::GroupRequired => "choose a consumer group with --group".to_owned(),
         Code::WrongMode => format!("`qwer-q queue info {queue}` shows the mode"),
+        Code::QueueFull if refusal.detail("lane").is_some() => {
+            format!(
+                "`qwer-q lane list {queue}` shows the largest lanes; `qwer-q queue update {queue} --lane-max-messages N` raises the limit"
+            )
+        }
         Code::QueueFull => {
             let limit = refusal.detail("limit").unwrap_or("max_messages").replace('_', "-");
             format!("`qwer-q queue info {queue}` shows which group is behind; `qwer-q queue update {queue} --{limit} N` raises the limit")

@@ -1,58 +1,87 @@
-//! Which queues are strict, as connection tasks read it: the broker's mode and the queues that differ from it.
+//! The options by which connection tasks read a queue's payloads: whether the queue is strict, and which field gives the lane.
+//!
+//! It is a copy of what the state says. It knows no contract: those are in the registry.
 
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use qwerq_core::QueueOptions;
 use qwerq_core::options::SchemaMode;
 use qwerq_proto::{ErrorCode, wire};
 use rustc_hash::FxHashMap;
 
 use qwerq_contracts::Unknown;
 
-/// The schema mode of every queue.
+/// The policy of every queue.
 #[derive(Debug)]
 pub struct Policies {
-    default: SchemaMode,
-    exceptions: ArcSwap<FxHashMap<String, SchemaMode>>,
+    default: Policy,
+    exceptions: ArcSwap<FxHashMap<String, Policy>>,
+}
+
+/// How the payloads of one queue are read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Policy {
+    mode: SchemaMode,
+    /// The path of the field that gives a message its lane. `None`: the publisher names the lane.
+    pub lane_by: Option<Arc<str>>,
+}
+
+impl Policy {
+    /// What the queue says to unknown fields.
+    #[must_use]
+    pub fn unknown(&self) -> Unknown {
+        match self.mode {
+            SchemaMode::Permissive => Unknown::Accept,
+            SchemaMode::Strict => Unknown::Refuse,
+        }
+    }
 }
 
 impl Policies {
     /// All queues have this mode.
     #[must_use]
-    pub fn new(default: SchemaMode) -> Policies {
-        Policies { default, exceptions: ArcSwap::default() }
+    pub fn new(mode: SchemaMode) -> Policies {
+        Policies { default: Policy { mode, lane_by: None }, exceptions: ArcSwap::default() }
+    }
+
+    /// A queue's policy.
+    #[must_use]
+    pub fn of(&self, queue: &str) -> Policy {
+        self.exceptions.load().get(queue).unwrap_or(&self.default).clone()
     }
 
     /// A queue's mode.
     #[must_use]
     pub fn mode(&self, queue: &str) -> SchemaMode {
-        self.exceptions.load().get(queue).copied().unwrap_or(self.default)
+        self.exceptions.load().get(queue).unwrap_or(&self.default).mode
     }
 
     /// What a queue says to unknown fields.
     #[must_use]
     pub fn unknown(&self, queue: &str) -> Unknown {
-        match self.mode(queue) {
-            SchemaMode::Permissive => Unknown::Accept,
-            SchemaMode::Strict => Unknown::Refuse,
-        }
+        self.exceptions.load().get(queue).unwrap_or(&self.default).unknown()
     }
 
-    /// All queues have the broker's mode again.
+    /// All queues have the broker's policy again.
     pub fn clear(&self) {
         self.exceptions.store(Arc::default());
     }
 
-    /// Gives a queue a mode of its own, or the broker's.
-    pub fn set(&self, queue: &str, mode: Option<SchemaMode>) {
-        if self.exceptions.load().get(queue).copied() == mode {
+    /// Follows the options of a queue. `None`: the queue is deleted.
+    pub fn set(&self, queue: &str, options: Option<&QueueOptions>) {
+        let policy = Policy {
+            mode: options.and_then(|options| options.schema_mode).unwrap_or(self.default.mode),
+            lane_by: options.map(|options| options.lane_by.as_str()).filter(|path| !path.is_empty()).map(Arc::from),
+        };
+        if self.of(queue) == policy {
             return;
         }
         self.exceptions.rcu(|current| {
             let mut next = FxHashMap::clone(current);
-            match mode {
-                Some(mode) => next.insert(queue.to_owned(), mode),
-                None => next.remove(queue),
+            match policy == self.default {
+                true => next.remove(queue),
+                false => next.insert(queue.to_owned(), policy.clone()),
             };
             Arc::new(next)
         });

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use qwerq_core::options::{Mode, OnFull, SchemaMode, UnknownWord};
 use qwerq_core::{QueueOptions, Rate};
-use qwerq_proto::{ErrorCode, rate, wire};
+use qwerq_proto::{ErrorCode, LANE_BY_BYTES_MAX, excerpt, rate, wire};
 
 use crate::limits::MESSAGE_BYTES_MAX;
 
@@ -90,7 +90,8 @@ fields! {
     lane_max_in_flight,
 }
 
-/// `base` with what is given on top. A new stream has no message limit and drops its oldest, unless it says otherwise.
+/// `base` with what is given on top. A new stream has no message limit and drops its oldest, unless it says otherwise. It does not
+/// take the lane options of `base`.
 ///
 /// # Errors
 /// `invalid-argument`, naming the option and what it takes.
@@ -99,6 +100,8 @@ pub fn merged(base: &QueueOptions, given: &wire::QueueOptions, is_new: bool) -> 
     let word = |error: UnknownWord| ErrorCode::InvalidArgument.with(error.to_string());
     read(&mut options, given).map_err(word)?;
     if is_new && options.mode == Mode::Stream {
+        (options.lane_max_messages, options.lane_max_in_flight) = (given.lane_max_messages(), given.lane_max_in_flight());
+        options.lane_rate = None;
         options.max_messages = given.max_messages.unwrap_or(0);
         if given.on_full.is_none() {
             options.on_full = OnFull::DropOldest;
@@ -113,7 +116,7 @@ pub fn merged(base: &QueueOptions, given: &wire::QueueOptions, is_new: bool) -> 
         })?;
     }
     if let Some(path) = &given.lane_by {
-        options.lane_by = if path == NONE { String::new() } else { path.clone() };
+        options.lane_by = read_path(path)?;
     }
     for (rate, given) in [(&mut options.rate, &given.rate), (&mut options.lane_rate, &given.lane_rate)] {
         if let Some(text) = given {
@@ -123,7 +126,34 @@ pub fn merged(base: &QueueOptions, given: &wire::QueueOptions, is_new: bool) -> 
     if options.visibility_timeout_ms == 0 || options.max_deliveries == 0 {
         return Err(ErrorCode::InvalidArgument.with("visibility_timeout and max_deliveries are at least 1"));
     }
+    if options.mode == Mode::Stream && has_lane_options(&options) {
+        return Err(ErrorCode::WrongMode.with(
+            "a stream delivers in order and has no lanes; use a queue for the lane options, or limit a stream's groups with max_in_flight and rate",
+        ));
+    }
     Ok(options)
+}
+
+/// Whether one of the options about lanes is set.
+pub(crate) fn has_lane_options(options: &QueueOptions) -> bool {
+    !options.lane_by.is_empty() || options.lane_max_messages != 0 || options.lane_max_in_flight != 0 || options.lane_rate.is_some()
+}
+
+/// The path of a field, as far as it can be checked without the contract. Empty: none.
+fn read_path(path: &str) -> Result<String, wire::Error> {
+    let path = path.trim();
+    if path.is_empty() || path == NONE {
+        return Ok(String::new());
+    }
+    let is_name = |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    if path.len() > LANE_BY_BYTES_MAX || !path.split('.').all(is_name) {
+        let text = format!(
+            "lane_by cannot be `{}`; write the names of fields with dots between them, such as customer.id, in at most {LANE_BY_BYTES_MAX} bytes",
+            excerpt(path)
+        );
+        return Err(ErrorCode::InvalidArgument.with(text).detail("field", "lane_by"));
+    }
+    Ok(path.to_owned())
 }
 
 /// Every option, as in force.

@@ -63,6 +63,9 @@ pub const FLOW_CONTROL: &str = "flow-control";
 /// Longest name of a lane, in bytes.
 pub const LANE_BYTES_MAX: usize = 128;
 
+/// Longest path of the field that gives a message its lane, in bytes.
+pub const LANE_BY_BYTES_MAX: usize = 256;
+
 /// The highest priority. The lowest is 0.
 pub const PRIORITY_MAX: u8 = 9;
 

@@ -13,6 +13,9 @@ pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
     let is_over = exceeds(queue.depth, options.max_messages()) || exceeds(queue.bytes, options.max_bytes());
     let has_new_limit = changes.max_messages.is_some() || changes.max_bytes.is_some() || changes.on_full.is_some();
     let has_new_backoff = changes.retry_backoff_first_ms.is_some() || changes.retry_backoff_max_ms.is_some();
+    let is_rate = |rate: &str| !matches!(rate, "" | "none");
+    let has_new_pace =
+        changes.max_in_flight() > 0 || changes.lane_max_in_flight() > 0 || is_rate(changes.rate()) || is_rate(changes.lane_rate());
     let rows = [
         (changes.message_ttl_ms.is_some(), queue.depth, "stored", "the new time to live holds for new messages only"),
         (changes.delay_ms.is_some(), queue.delayed, "delayed", "the new delay holds for new messages only"),
@@ -30,6 +33,9 @@ pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
             "that is above the limit, so the broker removes the oldest now",
         ),
         (changes.max_age_ms() > 0 && options.mode() == "stream", queue.depth, "stored", "the broker removes those above the new age now"),
+        (changes.lane_by.is_some(), queue.depth, "stored", "stored messages keep their lanes, and the change holds for new messages only"),
+        (changes.lane_max_messages() > 0, queue.depth, "stored", "a lane above the new limit keeps its messages, and refuses new ones"),
+        (has_new_pace, queue.in_flight, "in flight", "the new limit ends no lease, and holds from the next delivery on"),
     ];
     let told = rows.into_iter().filter(|(applies, count, ..)| *applies && *count > 0);
     told.map(|(_, count, state, what)| format!("{count} {} {state}: {what}", if count == 1 { "message is" } else { "messages are" }))

@@ -208,6 +208,11 @@ mod tests {
             ("max-message-bytes", "64KiB"),
             ("group-expiry", "2h"),
             ("max-unsettled", "1000"),
+            ("lane-by", "customer.id"),
+            ("lane-max-messages", "none"),
+            ("max-in-flight", "5"),
+            ("rate", "3/10s"),
+            ("lane-rate", "none"),
         ] {
             let options = set(flag, text).expect(flag);
             assert_eq!(shown(&options), [(flag.replace('-', "_"), text.to_owned())]);

@@ -7,6 +7,7 @@
 //! | [`editions`] | syntaxes, editions and their features |
 //! | `canonical` | the form of a contract whose hash is its fingerprint |
 //! | `validator` | payloads against a contract: a fast walk that says yes, an exact one that says what is wrong |
+//! | `lane_field` | the field that gives a message its lane, and its value in a payload |
 //! | [`compatibility`] | what a new version breaks, and for whom |
 //! | [`registry`] | the contracts of all queues, and which version checks |
 //! | [`json`] | payloads as JSON and back |
@@ -21,6 +22,7 @@ mod descriptor_proto;
 mod descriptors;
 pub mod editions;
 pub mod json;
+mod lane_field;
 pub mod proto_text;
 mod raw_fields;
 pub mod registry;
@@ -38,6 +40,7 @@ pub use self::{
         pool::{PoolError, descriptor_pool, message_descriptor},
         rules::{Breach, breaches, place},
     },
+    lane_field::{LaneField, NoLaneField},
     validator::{
         Unknown,
         violation::{Violation, ViolationKind},

@@ -52,11 +52,11 @@ fn publish(state: &mut State, dispatch: &mut Dispatch, buffer: &mut Vec<u8>, kin
         let mut writer = ItemWriter::begin_publish(buffer, NOW, QUEUE, usize::try_from(BATCH).expect("small"));
         for number in batch * BATCH..(batch + 1) * BATCH {
             let idempotency_key = if kind.is_idempotent { number.to_string() } else { String::new() };
-            let message = NewMessage { size: PAYLOAD.len() as u64, idempotency_key: &idempotency_key };
+            let message = NewMessage { size: PAYLOAD.len() as u64, lane: "", idempotency_key: &idempotency_key };
             let admitted = state.queue(QUEUE).expect("created").admit(&pending, NOW, &message);
             assert_eq!(admitted, Ok(Admission::New));
             let id = MessageId([1; 16]);
-            pending.add(QUEUE, &message, id);
+            pending.add(state.queue(QUEUE).expect("created"), &message, id);
             let key = if kind.keys == 0 { 0 } else { 1 + number % kind.keys };
             let dedup = kind.is_idempotent.then_some((idempotency_key, id));
             let head = ItemHead { size: 256, properties: Properties { key, ..Properties::PLAIN }, due: 0, dedup };

@@ -5,16 +5,20 @@ use std::collections::VecDeque;
 use rustc_hash::FxHashMap;
 
 use crate::ids::{MessageId, Millis, QueueId, Seq};
+use crate::lane_counts::LaneCounts;
 use crate::options::{Mode, OnFull, QueueOptions};
 use crate::queue::Queue;
 use crate::rejection::{Obstacle, Rejection};
 use crate::retries::RetryKey;
+use crate::stored::key_hash;
 
 /// What admission looks at of a message that wants in.
 #[derive(Debug, Clone, Copy)]
 pub struct NewMessage<'a> {
     /// Payload and headers, in bytes.
     pub size: u64,
+    /// Empty: the unnamed lane.
+    pub lane: &'a str,
     /// Empty: none.
     pub idempotency_key: &'a str,
 }
@@ -54,6 +58,8 @@ type PendingQueues = FxHashMap<QueueId, PendingQueue>;
 struct PendingQueue {
     messages: u64,
     bytes: u64,
+    /// Only under `lane_max_messages`.
+    lanes: LaneCounts,
     keys: FxHashMap<String, MessageId>,
     /// Those among them that count toward `dedup_max_keys`.
     counted_keys: u64,
@@ -84,8 +90,11 @@ impl Pending {
     }
 
     /// Counts an admitted message.
-    pub fn add(&mut self, queue: QueueId, message: &NewMessage<'_>, id: MessageId) {
-        let pending = self.queues.entry(queue).or_default();
+    pub fn add(&mut self, queue: &Queue, message: &NewMessage<'_>, id: MessageId) {
+        let pending = self.queues.entry(queue.id).or_default();
+        if queue.options.lane_max_messages != 0 {
+            pending.lanes.add(key_hash(message.lane));
+        }
         pending.messages += 1;
         pending.bytes += message.size;
         self.messages += 1;
@@ -121,6 +130,17 @@ impl Queue {
             let more = || pending.of(self.id).map(|pending| pending.counted_keys).sum::<u64>();
             if retry_key.is_none() && self.dedup.is_full(now, more(), options.dedup_max_keys) {
                 return Err(Rejection::DedupFull { queue: self.name.to_string(), max: options.dedup_max_keys });
+            }
+        }
+        if options.lane_max_messages != 0 {
+            let lane = key_hash(message.lane);
+            let coming: u64 = pending.of(self.id).map(|pending| pending.lanes.of(lane, pending.messages)).sum();
+            if self.stored_in_lane(lane).unwrap_or(0) + coming >= options.lane_max_messages {
+                return Err(Rejection::LaneFull {
+                    queue: self.name.to_string(),
+                    lane: message.lane.to_owned(),
+                    max: options.lane_max_messages,
+                });
             }
         }
         if options.on_full == OnFull::Reject && (options.max_messages != 0 || options.max_bytes != 0) {

@@ -20,6 +20,7 @@ mod group;
 mod group_effect;
 mod ids;
 mod interval;
+mod lane_counts;
 mod messages;
 pub mod options;
 mod presence;

@@ -15,6 +15,20 @@ pub enum Rejection {
         /// What must change before there is room.
         obstacle: Obstacle,
     },
+    /// One lane of the queue is at its limit.
+    #[error(
+        "{} of queue `{queue}` is full: lane_max_messages is {max}; publish again when consumers have settled some of its messages, or \
+         raise the limit",
+        lane_in_words(.lane)
+    )]
+    LaneFull {
+        /// Which queue.
+        queue: String,
+        /// The lane's name. Empty: the unnamed lane.
+        lane: String,
+        /// The limit.
+        max: u64,
+    },
     /// The message is too large.
     #[error("the message has {size} bytes of payload and headers; queue `{queue}` takes at most max_message_bytes = {max}")]
     MessageTooLarge {
@@ -45,6 +59,10 @@ pub enum Rejection {
         /// The client's number.
         number: u64,
     },
+}
+
+fn lane_in_words(lane: &str) -> String {
+    if lane.is_empty() { "the unnamed lane".to_owned() } else { format!("lane `{lane}`") }
 }
 
 /// Why a full queue has no room.

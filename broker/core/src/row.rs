@@ -275,6 +275,9 @@ impl State {
     /// # Panics
     /// When the rows contradict each other: going on would lose messages.
     pub fn loaded(&mut self) {
+        for id in self.names.values() {
+            self.queues.entry(*id).and_modify(|queue| queue.stored_lanes = queue.count_lanes());
+        }
         self.dues = self.queues().filter_map(|queue| queue.delayed.first().map(|first| (first.due, queue.id))).collect();
         self.check_invariants();
     }

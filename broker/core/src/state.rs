@@ -339,7 +339,7 @@ impl State {
         let alone = queue.group_names.len() == 1 && queue.options.mode == Mode::Queue;
         for &seq in &settle.seqs {
             let is_new = group.settle(seq);
-            if is_new && alone && queue.messages.remove(seq) {
+            if is_new && alone && queue.stored_lanes.take(&mut queue.messages, seq) {
                 removal.push(seq, &mut self.dirty);
             }
             // What has expired ends without a consumer.
@@ -362,7 +362,7 @@ impl State {
         }
         let mut removal = Removal::new(id);
         for seq in seqs {
-            if queue.groups.values().all(|group| group.is_settled(seq)) && queue.messages.remove(seq) {
+            if queue.groups.values().all(|group| group.is_settled(seq)) && queue.stored_lanes.take(&mut queue.messages, seq) {
                 removal.push(seq, &mut self.dirty);
             }
         }
@@ -410,6 +410,7 @@ impl State {
             self.dirty.groups.insert((id, group.id));
         }
         let before = queue.messages.count();
+        queue.stored_lanes.remove_below(&queue.messages, to);
         queue.messages.remove_below(to, |run| self.dirty.gone(id, run));
         Applied::Floored { queue: id, to, delayed_to: 0, messages: before - queue.messages.count(), skipped }
     }
@@ -432,6 +433,7 @@ impl State {
         self.uses(options.format());
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         queue.options = options;
+        queue.follow_lane_limit();
         self.dirty.queues.insert(id);
         Applied::Queue(id)
     }
@@ -622,6 +624,7 @@ impl Queue {
     fn push(&mut self, now: Millis, item: &Item) -> Seq {
         let seq = self.next_seq;
         self.messages.push(seq, Facts { size: item.size, properties: item.properties, at: now });
+        self.stored_lanes.add(item.properties.lane);
         self.next_seq += 1;
         seq
     }
@@ -630,6 +633,7 @@ impl Queue {
     fn delay(&mut self, item: &Item) -> DelayedKey {
         let key = DelayedKey { due: item.due, number: self.next_delayed };
         self.delayed.insert(key, DelayedMessage { size: item.size, properties: item.properties });
+        self.stored_lanes.add(item.properties.lane);
         self.next_delayed += 1;
         key
     }

@@ -13,7 +13,9 @@ use tokio::sync::oneshot;
 use crate::limits::{ALLOWANCE_BYTES, ENTRY_MEMORY_BYTES, ITEM_MEMORY_BYTES, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
 use crate::session::lists::{self, List};
 use crate::session::{Asker, Caller, Encoded, Operation, Request, Room, Window, action_of};
-use crate::shard::{ActivateCommand, Check, Command, Protected, PublishCommand, RegisterCommand, Traced, compare, for_each_item};
+use crate::shard::{
+    ActivateCommand, Check, Command, FieldLanes, Protected, PublishCommand, RegisterCommand, Traced, compare, for_each_item,
+};
 use crate::traces::{Context, TRACEPARENT};
 use qwerq_contracts::Contract;
 use qwerq_contracts::compatibility::Candidate;
@@ -258,6 +260,7 @@ async fn publish(
         schema_version: 0,
         contract_unknown: false,
         violations: Vec::new(),
+        lanes: None,
         received,
         traced: Vec::new(),
     };
@@ -288,10 +291,11 @@ fn traced(items: &[wire::PublishItem]) -> Vec<Traced> {
     items.iter().enumerate().filter_map(traced).collect()
 }
 
-/// Validates payloads against the version that the publisher declares, or the active one.
+/// Validates payloads against the version that the publisher declares, or the active one. Then it reads their lanes.
 fn check(shared: &Shared, contract: &QueueContract, command: &mut PublishCommand) -> Result<(), wire::Error> {
     let queue = &command.publish.queue;
-    let unknown = shared.policies.unknown(queue);
+    let policy = shared.policies.of(queue);
+    let unknown = policy.unknown();
     let choice = contract.choose(queue, &command.publish.contract, unknown)?;
     command.contract_unknown = choice.is_unknown;
     let Some(version) = choice.version else { return Ok(()) };
@@ -300,6 +304,10 @@ fn check(shared: &Shared, contract: &QueueContract, command: &mut PublishCommand
         if let Err(violation) = version.contract.validate(&item.payload, unknown) {
             command.violations.push((at, violation.to_error(version.version)));
         }
+    }
+    if let Some(path) = policy.lane_by {
+        let payloads = command.publish.items.iter().map(|item| &item.payload[..]);
+        command.lanes = contract.lanes(version.version, &path, payloads).map(|lanes| FieldLanes { path, lanes });
     }
     Ok(())
 }

@@ -33,10 +33,21 @@ pub struct PublishCommand {
     pub contract_unknown: bool,
     /// Items that break the contract, by position.
     pub violations: Vec<(usize, wire::Error)>,
+    /// `None`: the connection saw no `lane_by`.
+    pub lanes: Option<FieldLanes>,
     /// When it arrived.
     pub received: Instant,
     /// Items whose publisher records a trace, if traces are on.
     pub traced: Vec<Traced>,
+}
+
+/// The lanes that a connection has read from the payloads of a publish.
+#[derive(Debug)]
+pub struct FieldLanes {
+    /// The queue's `lane_by` at that time.
+    pub path: Arc<str>,
+    /// One for each item.
+    pub lanes: Vec<String>,
 }
 
 /// A contract that was compiled and wants to become a queue's.

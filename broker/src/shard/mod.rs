@@ -41,7 +41,7 @@ use crate::store::Store;
 pub(crate) use admin::audit::denied_to;
 pub use admin::schema_check::compare;
 pub(crate) use clock::logical_now;
-pub use command::{ActivateCommand, Check, Command, Compare, ConsumerInfo, Protected, PublishCommand, RegisterCommand};
+pub use command::{ActivateCommand, Check, Command, Compare, ConsumerInfo, FieldLanes, Protected, PublishCommand, RegisterCommand};
 pub(crate) use commit::apply::apply_entry;
 pub(crate) use connections::reply::for_each_item;
 pub(crate) use dead_letters::damage::{Damage, Lost, Step, dead_letter_steps};

@@ -103,6 +103,7 @@ impl Stepped {
             schema_version: 0,
             contract_unknown: false,
             violations: Vec::new(),
+            lanes: None,
             received: Instant::now(),
             traced: Vec::new(),
         })));
@@ -197,6 +198,7 @@ impl Scene {
             schema_version: u32::from(!violations.is_empty()),
             contract_unknown: false,
             violations,
+            lanes: None,
             received: Instant::now(),
             traced: Vec::new(),
         };

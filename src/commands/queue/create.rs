@@ -23,5 +23,12 @@ pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
     let is_aged = args.options.0.max_age_ms.is_some_and(|age| age > 0);
     let queue = client.create_queue(&args.queue, *args.options.0).await?;
     super::warn_of_age(&queue, is_aged);
-    say(format!("queue {} is ready", queue.name))
+    let name = &queue.name;
+    say(format!("queue {name} is ready"))?;
+    match queue.options.as_ref().and_then(|options| options.lane_by.as_deref()) {
+        Some(path) if path != "none" && queue.contract.is_none() => {
+            say(format!("it takes messages when it has a contract with the field {path}: qwer-q schema register -q {name} -p FILE -m TYPE"))
+        }
+        _ => Ok(()),
+    }
 }

@@ -66,7 +66,8 @@ impl Args for ServeArgs {
             .args(BROKER_SETTINGS.iter().map(|setting| setting.argument(true)))
             .arg(config)
             .next_help_heading("Defaults for new queues")
-            .args(queue_default_settings().map(|option| option.argument(true)))
+            // `config` says why `--lane-by` is no default.
+            .args(queue_default_settings().map(|option| option.argument(true).hide(option.name == "lane_by")))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -187,6 +188,10 @@ pub(crate) fn config_of<const N: usize>(flags: [(&str, &str); N]) -> Result<Conf
 fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Config, Failure> {
     let (tls, cluster) = (tls(&settings)?, cluster(&settings)?);
     let defaults = qwerq_broker::queue_options::merged(&QueueOptions::default(), &settings.queue_defaults, false);
+    if defaults.as_ref().is_ok_and(|defaults| !defaults.lane_by.is_empty()) {
+        return Err(Failure::usage("--lane-by names a field of one contract, so it is no default for all queues")
+            .next_step("set it for each queue: `qwer-q queue update QUEUE --lane-by FIELD`"));
+    }
     Ok(Config {
         bind: settings.bind,
         port: settings.port,

@@ -66,7 +66,7 @@ fn suggestions(schema: &LinkedFiles, name: &str) -> Vec<String> {
 }
 
 /// Edit distance; names too long to be typed are far from everything.
-fn distance(a: &str, b: &str) -> usize {
+pub(crate) fn distance(a: &str, b: &str) -> usize {
     const CHARS_MAX: usize = 128;
     let b: Vec<char> = b.chars().take(CHARS_MAX).collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();

@@ -77,6 +77,13 @@ impl QueueContract {
         self.retired.contains(&version)
     }
 
+    /// The lanes of payloads that `version` has accepted, from the field `path`. An older version may lack the field, or have another
+    /// name for it: then the payloads are read as a consumer of the active version reads them. `None`: that lacks the field, too.
+    pub fn lanes<'a>(&self, version: u32, path: &str, payloads: impl Iterator<Item = &'a [u8]>) -> Option<Vec<String>> {
+        let field = self.version(version).into_iter().chain(self.active()).find_map(|version| version.contract.lane_field(path).ok())?;
+        Some(payloads.map(|payload| field.lane(payload)).collect())
+    }
+
     /// All versions, by number.
     #[must_use]
     pub fn versions(&self) -> &[Arc<ContractVersion>] {

@@ -90,7 +90,8 @@ impl State {
         let before = queue.delayed.first();
         let mut taken = Vec::with_capacity(keys.len());
         for (at, key) in keys.iter().enumerate() {
-            if queue.delayed.remove(*key).is_some() {
+            if let Some(message) = queue.delayed.remove(*key) {
+                queue.stored_lanes.remove(message.properties.lane);
                 taken.push(at);
                 self.dirty.delayed.insert((id, *key));
                 self.dirty.removed.entry((id, Space::Delayed)).or_default().insert(key.number..key.number + 1);
@@ -114,7 +115,7 @@ impl State {
         let Some(queue) = self.queues.get_mut(&id) else { return Vec::new() };
         let mut removal = Removal::new(id);
         let mut taken = Vec::with_capacity(seqs.len());
-        for (at, seq) in seqs.iter().enumerate().filter(|(_, seq)| queue.messages.remove(**seq)) {
+        for (at, seq) in seqs.iter().enumerate().filter(|(_, seq)| queue.stored_lanes.take(&mut queue.messages, **seq)) {
             taken.push(at);
             removal.push(*seq, &mut self.dirty);
             for group in queue.groups.values_mut().filter(|group| !group.is_settled(*seq)) {

@@ -213,11 +213,11 @@ impl Scenario {
             let (item, delay) = item.split_once('+').unwrap_or((item, ""));
             let (item, idempotency_key) = item.split_once('!').unwrap_or((item, ""));
             let (name, ordering_key) = item.split_once('/').unwrap_or((item, ""));
-            let message = NewMessage { size: SIZE.into(), idempotency_key };
+            let message = NewMessage { size: SIZE.into(), lane: "", idempotency_key };
             let id = id_of(name);
             match self.state.queue(QUEUE).expect("created first").admit(&pending, self.now, &message) {
                 Ok(Admission::New) => {
-                    pending.add(QUEUE, &message, id);
+                    pending.add(self.state.queue(QUEUE).expect("created first"), &message, id);
                     let dedup = (!idempotency_key.is_empty()).then(|| (idempotency_key.to_owned(), id));
                     let due = if delay.is_empty() { 0 } else { self.now + millis(delay) };
                     let expires_at = if ttl.is_empty() { 0 } else { due.max(self.now) + millis(ttl) };

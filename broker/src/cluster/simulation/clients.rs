@@ -85,6 +85,7 @@ impl Clients {
                 schema_version: 0,
                 contract_unknown: false,
                 violations: Vec::new(),
+                lanes: None,
                 received: instant(),
                 traced: Vec::new(),
             }))

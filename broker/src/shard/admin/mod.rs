@@ -12,6 +12,7 @@ mod explain;
 mod explanation;
 mod groups;
 mod known_clients;
+mod lane_by;
 mod passes;
 pub(super) mod queues;
 mod redrive;

@@ -7,7 +7,7 @@ use qwerq_proto::wire;
 use qwerq_proto::{ErrorCode, Opcode};
 
 use crate::limits::{GROUPS_LISTED_MAX, LISTED_BYTES_MAX, LISTED_WHOLE_BYTES_MAX};
-use crate::queue_options::{merged, options_on_wire};
+use crate::queue_options::{has_lane_options, merged, options_on_wire};
 use crate::session::{Asker, Operation};
 use crate::token::{Right, Who};
 
@@ -43,7 +43,7 @@ impl Admin<'_> {
                 return Ok(());
             }
         }
-        self.follow_mode(&create.name);
+        self.follow_policy(&create.name);
         self.queue_info(asker, &create.name);
         Ok(())
     }
@@ -76,13 +76,18 @@ impl Admin<'_> {
                     "a dead letter queue retries forever and keeps its letters: on_failure, message_ttl and delay do not apply to it",
                 ));
             }
+            if let Some(source) = queue.source_name().filter(|_| has_lane_options(&options)) {
+                let text = format!("a dead letter queue ignores lanes; set the lane options on `{source}`, where they apply to a redrive");
+                return Err(ErrorCode::InvalidArgument.with(text));
+            }
+            self.check_lane_by(queue, &options.lane_by)?;
             check_options(self.parts(), self.state(), &options)?;
             Ok(Body::QueueUpdated { queue: queue.id, options })
         });
         match planned {
             Ok(body) => {
                 self.commit_alone(body)?;
-                self.follow_mode(&update.name);
+                self.follow_policy(&update.name);
                 self.queue_info(asker, &update.name);
             }
             Err(error) => self.reply(reply::error(asker, &error)),
@@ -90,10 +95,10 @@ impl Admin<'_> {
         Ok(())
     }
 
-    /// Lets connections know a queue's schema mode.
-    fn follow_mode(&self, name: &str) {
+    /// Lets connections know how to read a queue's payloads.
+    fn follow_policy(&self, name: &str) {
         if let Some(queue) = self.state().queue_named(name) {
-            self.parts().policies.set(name, queue.options.schema_mode);
+            self.parts().policies.set(name, Some(&queue.options));
         }
     }
 

@@ -14,6 +14,7 @@ use qwerq_proto::{ErrorCode, Opcode, name};
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::session::{Action, Asker, RESERVED_HEADER};
 use crate::shard::lookup::{group_of, queue_of};
+use crate::shard::publish::lane::{check_lane, give_lane};
 use crate::shard::publish::priority_of;
 
 use super::Admin;
@@ -229,21 +230,24 @@ impl Admin<'_> {
             .transpose()
             .map_err(|error| wire::Error { message: format!("{}; redrive for all groups or to another queue", error.message), ..error })?;
         let schema_version = self.check_dead_letter(queue, dead_letter)?;
+        let (mut lane, priority) = (dead_letter.lane.clone(), priority_of(dead_letter.priority));
+        give_lane(self.parts(), queue, schema_version, &dead_letter.payload, &mut lane)?;
+        check_lane(self.parts(), self.state(), queue, &lane, priority)?;
         let kept = || dead_letter.headers.iter().filter(|header| !header.name.starts_with(RESERVED_HEADER));
         let size = dead_letter.payload.len() + kept().map(|header| header.name.len() + header.value.len()).sum::<usize>();
-        let message = NewMessage { size: size as u64, idempotency_key: "" };
+        let message = NewMessage { size: size as u64, lane: &lane, idempotency_key: "" };
         let id = <[u8; 16]>::try_from(dead_letter.id.as_ref()).map(MessageId).expect("a stored id has 16 bytes");
         self.admit(to, &message, id)?;
         let mut stored = Vec::with_capacity(dead_letter.payload.len() + 64);
-        let properties = Properties { lane: key_hash(&dead_letter.lane), priority: priority_of(dead_letter.priority), ..properties };
+        let properties = Properties { lane: key_hash(&lane), priority, ..properties };
         let content = Content {
             id,
             published_at: dead_letter.published_at_ms,
             schema_version,
             headers: kept().map(|header| (header.name.as_str(), header.value.as_str())),
             ordering_key: &dead_letter.ordering_key,
-            lane: &dead_letter.lane,
-            priority: properties.priority,
+            lane: &lane,
+            priority,
             delay_key: "",
             payload: &dead_letter.payload,
         };

@@ -7,6 +7,7 @@ use crate::session::Asker;
 use crate::shard::lookup::queue_of;
 
 use super::Admin;
+use super::lane_by::check_needs_no_contract;
 use super::schema_check::{Progress, refusal};
 use super::schemas::{Outcome, no_such_version, version_on_wire};
 use crate::shard::Fault;
@@ -33,6 +34,9 @@ impl Admin<'_> {
         };
         if queue.schemas().version(select.version).is_none() {
             return Ok(Outcome::refused(no_such_version(queue, select.version)));
+        }
+        if let Err(error) = self.check_version_keeps_lane_field(queue, select.version) {
+            return Ok(Outcome::refused(error));
         }
         let checked = match self.check(queue, Some(select.version), command.protected, &command.check) {
             Progress::Done(checked) => checked,
@@ -111,7 +115,7 @@ impl Admin<'_> {
     pub(in crate::shard) fn schema_delete(&mut self, asker: Asker, name: &str) -> Result<(), Fault> {
         let found = queue_of(self.state(), name).and_then(|queue| match queue.schemas().versions() {
             [] => Err(no_such_version(queue, 0)),
-            _ => Ok(queue.id),
+            _ => check_needs_no_contract(queue).map(|()| queue.id),
         });
         match found {
             Ok(id) => {

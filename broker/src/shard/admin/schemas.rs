@@ -15,6 +15,7 @@ use crate::session::Asker;
 use crate::shard::lookup::{check_new_queue, queue_of};
 
 use super::Admin;
+use super::lane_by::check_keeps_lane_field;
 use super::schema_check::{Progress, refusal};
 use crate::shard::Fault;
 use crate::shard::command::{Compare, RegisterCommand};
@@ -72,6 +73,9 @@ impl Admin<'_> {
             },
         };
         let queue = self.state().queue(id).expect("just found or created");
+        if let Err(error) = check_keeps_lane_field(queue, &command.contract) {
+            return Ok(Outcome::refused(error));
+        }
         let known = queue.schemas().by_fingerprint(command.contract.fingerprint()).map(|record| record.version);
         let checked = match self.check(queue, known, command.protected, &command.check) {
             Progress::Done(checked) => checked,
@@ -229,7 +233,7 @@ impl Admin<'_> {
     pub(in crate::shard) fn restore_contracts(&self) -> Result<(), Fault> {
         let mut stored: Vec<(&Queue, &SchemaRecord)> = Vec::new();
         for queue in self.state().queues() {
-            self.parts().policies.set(&queue.name, queue.options.schema_mode);
+            self.parts().policies.set(&queue.name, Some(&queue.options));
             stored.extend(queue.schemas().versions().iter().map(|record| (queue, &**record)));
         }
         stored.sort_by(|(_, a), (_, b)| a.files.cmp(&b.files));

@@ -99,9 +99,9 @@ impl Admin<'_> {
 
     /// Checks a message against the limits of a queue that exists, and counts it there until the commit.
     pub(super) fn admit(&mut self, to: QueueId, message: &NewMessage<'_>, id: MessageId) -> Result<(), wire::Error> {
-        let (queue, now) = (self.state().queue(to).expect("the caller has just found it"), self.clock().now());
+        let (queue, now) = (self.shard.state.queue(to).expect("the caller has just found it"), self.clock().now());
         queue.admit(&self.shard.pending, now, message).map_err(|rejection| self.shard.refused(queue, now, &rejection))?;
-        self.shard.pending.add(to, message, id);
+        self.shard.pending.add(queue, message, id);
         Ok(())
     }
 

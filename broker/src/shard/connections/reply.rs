@@ -183,6 +183,12 @@ pub(in crate::shard) fn refusal(rejection: &qwerq_core::Rejection) -> wire::Erro
                 _ => error,
             }
         }
+        Rejection::LaneFull { queue, lane, max } => ErrorCode::QueueFull
+            .with(text)
+            .detail("queue", queue)
+            .detail("limit", "lane_max_messages")
+            .detail("value", max)
+            .detail("lane", lane),
         Rejection::MessageTooLarge { queue, size, max } => {
             ErrorCode::MessageTooLarge.with(text).detail("queue", queue).detail("bytes", size).detail("limit", max)
         }

@@ -1,6 +1,7 @@
 //! Publishing: from a decoded, validated request to an entry in the batch. The payload is copied once, into the batch's buffer.
 
 mod delayed;
+pub(super) mod lane;
 pub(super) mod new_queues;
 
 use bytes::Bytes;
@@ -20,8 +21,8 @@ use super::command::{Command, PublishCommand};
 use super::commit::log::MovedMessage;
 use super::connections::reply::{self, ItemReply, PublishReply, Reply};
 use super::dead_letters::Cause;
-use super::format::check_flow_control;
 use super::{Fault, Shard};
+use lane::{check_lane, give_lanes};
 
 impl Shard {
     pub(super) fn publish(&mut self, mut command: PublishCommand) -> Result<(), Fault> {
@@ -38,7 +39,8 @@ impl Shard {
             }
         };
         self.admin.clients.published(command.asker.session, queue, &command.publish.contract, self.clock.now());
-        if let Err(error) = self.check_again(queue, &mut command) {
+        let target = self.state.queue(queue).expect("just found or created");
+        if let Err(error) = self.check_again(queue, &mut command).and_then(|()| give_lanes(&self.parts, target, &mut command)) {
             self.refuse_publish(&mut command, &error);
             return Ok(());
         }
@@ -90,8 +92,9 @@ impl Shard {
                         let at = writer.positioned();
                         let id = self.message_id(queue, item, now);
                         let size = message_size(item);
-                        self.pending.add(queue, &new_message(item, size), id);
-                        let options = &self.state.queue(queue).expect("just found or created").options;
+                        let target = self.state.queue(queue).expect("just found or created");
+                        self.pending.add(target, &new_message(item, size), id);
+                        let options = &target.options;
                         let (due, expires_at) = times(options, item, now, item.deliver_at_ms.map(|wall| self.clock.when(wall)));
                         let head = ItemHead {
                             size: u32::try_from(size).expect("admission checked the size"),
@@ -122,10 +125,12 @@ impl Shard {
 
     /// Whether an item that breaks the contract becomes a dead letter instead of being refused.
     fn is_dead_letter(&self, queue: QueueId, item: &PublishItem, error: &wire::Error) -> bool {
-        let options = &self.state.queue(queue).expect("just found or created").options;
+        let queue = self.state.queue(queue).expect("just found or created");
+        let options = &queue.options;
         options.on_invalid == OnInvalid::Dlq
             && error.known_code() == Some(ErrorCode::SchemaViolation)
             && check_item(item).is_ok()
+            && check_lane(&self.parts, &self.state, queue, &item.lane, priority_of(item.priority)).is_ok()
             && message_size(item) <= u64::from(options.max_message_bytes)
     }
 
@@ -204,8 +209,12 @@ impl Shard {
         for (at, item) in command.publish.items.iter().enumerate() {
             let violation = violations.next_if(|(position, _)| *position == at).map(|(_, error)| error.clone());
             let verdict = violation.map_or_else(|| self.admit(&pending, queue, item, now), Err);
-            if verdict.is_ok() {
-                pending.add(queue, &new_message(item, message_size(item)), MessageId([0; 16]));
+            if matches!(verdict, Ok(Admission::New)) {
+                pending.add(
+                    self.state.queue(queue).expect("just found or created"),
+                    &new_message(item, message_size(item)),
+                    MessageId([0; 16]),
+                );
             }
             refused += usize::from(verdict.is_err());
             verdicts.push(verdict.err());
@@ -223,10 +232,8 @@ impl Shard {
 
     fn admit(&self, pending: &qwerq_core::Pending, queue: QueueId, item: &PublishItem, now: u64) -> Result<Admission, wire::Error> {
         check_item(item)?;
-        if !item.lane.is_empty() || priority_of(item.priority) != Priority::DEFAULT {
-            check_flow_control(&self.parts, &self.state, "a lane or priority")?;
-        }
         let queue = self.state.queue(queue).expect("just found or created");
+        check_lane(&self.parts, &self.state, queue, &item.lane, priority_of(item.priority))?;
         let message = new_message(item, message_size(item));
         queue.admit(pending, now, &message).map_err(|rejection| self.refused(queue, now, &rejection))
     }
@@ -380,7 +387,7 @@ fn batch_bytes(items: &[PublishItem]) -> usize {
 }
 
 fn new_message(item: &PublishItem, size: u64) -> NewMessage<'_> {
-    NewMessage { size, idempotency_key: &item.idempotency_key }
+    NewMessage { size, lane: &item.lane, idempotency_key: &item.idempotency_key }
 }
 
 /// Checks the rules for an item that do not depend on its queue.

@@ -31,7 +31,7 @@ impl Model {
         let expected = &self.queues[&id];
         for key in &expected.keys {
             for now in [self.clock, key.until.max(self.clock + 1) - 1, key.until.max(self.clock)] {
-                let message = NewMessage { size: 0, idempotency_key: &key.key };
+                let message = NewMessage { size: 0, lane: "", idempotency_key: &key.key };
                 let given = state.queue(id).unwrap().admit(&Pending::default(), now, &message);
                 assert_eq!(given, self.admit(id, &[], now, &message), "idempotency key {} of {} at {now}", key.key, expected.name);
             }

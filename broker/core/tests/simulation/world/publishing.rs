@@ -27,7 +27,7 @@ impl World {
             let idempotency_key = *self.dice.pick(&["", "", "", "", "", "", "1", "2", "3", "4", "5", long.as_str()]).expect("twelve");
             let due = if self.dice.one_in(6) { self.now + self.dice.within(1, 3_000) } else { 0 };
             let expires_at = if self.dice.one_in(5) { due.max(self.now) + self.dice.within(1, 3_000) } else { 0 };
-            let message = NewMessage { size: size.into(), idempotency_key };
+            let message = NewMessage { size: size.into(), lane: "", idempotency_key };
             let given = self.state.queue(queue).expect("the model has it").admit(&self.admission, self.now, &message);
             assert_eq!(given, self.model.admit(queue, &self.admitted, self.now, &message), "admission of {message:?} to {queue:?}");
             say!(
@@ -39,7 +39,7 @@ impl World {
                     let stored = self.stored_form(size);
                     let mut id = MessageId([0; 16]);
                     id.0[..8].copy_from_slice(&stored[..8]);
-                    self.admission.add(queue, &message, id);
+                    self.admission.add(self.state.queue(queue).expect("the model has it"), &message, id);
                     let idempotency_key = idempotency_key.to_owned();
                     self.admitted.push(crate::model::PendingItem { queue, size, idempotency_key: idempotency_key.clone(), id });
                     let dedup = (!idempotency_key.is_empty()).then_some((idempotency_key, id));
