@@ -87,6 +87,12 @@ pub(crate) const GROUPS_LISTED_MAX: usize = 20_000;
 /// Numbers, tags and lengths of a group in those facts.
 const GROUP_FACTS_BYTES: usize = 80;
 
+/// The pause and the own options of a group, without its name, which stands there twice.
+const GROUP_CONTROLS_BYTES: usize = 200;
+
+/// Most groups that the controls of a queue have in a reply.
+pub(crate) const GROUP_CONTROLS_LISTED_MAX: usize = 10_000;
+
 /// Longest lease that a consumer can ask for, in milliseconds: 12 hours. One that works longer renews its lease. A queue may have longer ones.
 pub(crate) const VISIBILITY_TIMEOUT_MS_MAX: u64 = 12 * 60 * 60 * 1_000;
 
@@ -102,6 +108,7 @@ const _: () = assert!(PUBLISH_ITEMS_MAX as u64 <= qwerq_core::RETRY_NUMBERS_MAX)
 const _: () = assert!(DELIVER_BYTES < FRAME_BYTES_MAX);
 const _: () = assert!(LISTED_BYTES_MAX + LISTED_MAX * DELIVERY_BYTES <= FRAME_BYTES_MAX);
 const _: () = assert!(GROUPS_LISTED_MAX * (NAME_BYTES_MAX + GROUP_FACTS_BYTES) <= LISTED_BYTES_MAX);
+const _: () = assert!(GROUP_CONTROLS_LISTED_MAX * (2 * NAME_BYTES_MAX + GROUP_CONTROLS_BYTES) <= LISTED_BYTES_MAX);
 // The last error in full may name a long path.
 const _: () = assert!(PUBLISH_ACK_LONG_BYTES + (1 << 20) + PUBLISH_ITEMS_MAX * SHORT_RESULT_BYTES_MAX <= FRAME_BYTES_MAX);
 

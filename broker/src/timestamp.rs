@@ -10,6 +10,11 @@ pub fn format_ms(ms: u64) -> String {
     format!("{:.3}", time.unwrap_or(Timestamp::MAX))
 }
 
+/// The end of a pause for a sentence: `until 2026-12-01T11:48:03.250Z`, or without a time `until resumed`.
+pub fn until(ms: Option<u64>) -> String {
+    format!("until {}", ms.map_or_else(|| "resumed".to_owned(), format_ms))
+}
+
 /// Reads `2026-12-01T11:48:03Z`, with a fraction and another offset than Z if there is one; the error is a sentence for the user.
 /// Beyond milliseconds a fraction is cut.
 pub fn parse_ms(text: &str) -> Result<u64, String> {

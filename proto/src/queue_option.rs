@@ -24,6 +24,33 @@ pub struct QueueOption {
     pub sentence: &'static str,
     /// Its field in [`QueueOptions`].
     pub field: Field,
+    /// The narrowest scope that can have a value of its own.
+    pub scope: Scope,
+}
+
+/// What an option can be set for, from the widest to the narrowest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Scope {
+    /// A queue or stream.
+    Queue,
+    /// A consumer group.
+    Group,
+    /// A lane.
+    Lane,
+}
+
+impl Scope {
+    /// The options that it can have, in the order of the table.
+    pub fn options(self) -> impl Iterator<Item = &'static QueueOption> {
+        QUEUE_OPTIONS.iter().filter(move |option| option.scope >= self)
+    }
+
+    /// The row that describes `option` in this scope. A lane's `rate` replaces `lane_rate`, so that row describes it.
+    #[must_use]
+    pub fn describing(self, option: &'static QueueOption) -> &'static QueueOption {
+        let of_lanes = QUEUE_OPTIONS.iter().find(|other| other.name.strip_prefix("lane_") == Some(option.name));
+        of_lanes.filter(|_| self == Scope::Lane).unwrap_or(option)
+    }
 }
 
 /// What values an option has, and how users write them.
@@ -83,6 +110,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "queue",
         sentence: "A queue, where acknowledged messages go, or a stream, where they stay.",
         field: Field::Text(|options| &mut options.mode),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 7,
@@ -92,6 +120,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "the broker's",
         sentence: "Whether a payload needs a contract and may carry unknown fields.",
         field: Field::Text(|options| &mut options.schema_mode),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 8,
@@ -101,6 +130,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "reject",
         sentence: "What happens to a payload that breaks the contract.",
         field: Field::Text(|options| &mut options.on_invalid),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 9,
@@ -110,6 +140,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "wire-json,full,last",
         sentence: "What a new contract version must keep: none, wire, wire-json or source; backward, forward or full; against last or all.",
         field: Field::Text(|options| &mut options.compatibility),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 2,
@@ -119,6 +150,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "30s",
         sentence: "How long a delivered message is held for its consumer before it is delivered again.",
         field: Field::U64(|options| &mut options.visibility_timeout_ms),
+        scope: Scope::Group,
     },
     QueueOption {
         number: 3,
@@ -128,6 +160,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "5",
         sentence: "How often a message is delivered before --on-failure decides.",
         field: Field::U32(|options| &mut options.max_deliveries),
+        scope: Scope::Group,
     },
     QueueOption {
         number: 4,
@@ -137,6 +170,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "dlq",
         sentence: "What happens after --max-deliveries.",
         field: Field::Text(|options| &mut options.on_failure),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 5,
@@ -146,6 +180,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "1s..60s",
         sentence: "Wait before a nacked message is delivered again. It doubles from the first to the longest; 0s or none: no wait.",
         field: Field::U64(|options| &mut options.retry_backoff_first_ms),
+        scope: Scope::Group,
     },
     QueueOption {
         number: 6,
@@ -155,6 +190,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "60s",
         sentence: "The longest wait before a nacked message is delivered again.",
         field: Field::U64(|options| &mut options.retry_backoff_max_ms),
+        scope: Scope::Group,
     },
     QueueOption {
         number: 10,
@@ -164,6 +200,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "1000000, none for a stream",
         sentence: "Most messages in the queue, or none for no limit.",
         field: Field::U64(|options| &mut options.max_messages),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 11,
@@ -173,6 +210,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "1GiB",
         sentence: "Most bytes in the queue.",
         field: Field::U64(|options| &mut options.max_bytes),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 12,
@@ -182,6 +220,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "none",
         sentence: "How long a stream keeps its messages.",
         field: Field::U64(|options| &mut options.max_age_ms),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 13,
@@ -191,6 +230,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "reject, drop-oldest for a stream",
         sentence: "What happens to a publish at --max-messages or --max-bytes.",
         field: Field::Text(|options| &mut options.on_full),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 14,
@@ -200,6 +240,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "5m",
         sentence: "How long an idempotency key is remembered.",
         field: Field::U64(|options| &mut options.dedup_window_ms),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 15,
@@ -209,6 +250,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "1000000",
         sentence: "Most idempotency keys that are remembered. Then further publishes with a key are refused.",
         field: Field::U64(|options| &mut options.dedup_max_keys),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 16,
@@ -218,6 +260,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "none",
         sentence: "How long a message waits before it expires.",
         field: Field::U64(|options| &mut options.message_ttl_ms),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 17,
@@ -227,6 +270,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "drop",
         sentence: "What happens to an expired message.",
         field: Field::Text(|options| &mut options.on_expiry),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 18,
@@ -236,6 +280,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "none",
         sentence: "How long a message waits before it can be delivered.",
         field: Field::U64(|options| &mut options.delay_ms),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 19,
@@ -245,6 +290,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "1MiB",
         sentence: "Largest message, with its headers.",
         field: Field::U64(|options| &mut options.max_message_bytes),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 20,
@@ -254,6 +300,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "none",
         sentence: "Time after which a consumer group without consumers and leases is removed.",
         field: Field::U64(|options| &mut options.group_expiry_ms),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 21,
@@ -263,6 +310,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "1000000",
         sentence: "Most ranges of messages that a group may settle out of order. Then its deliveries pause.",
         field: Field::U64(|options| &mut options.max_unsettled),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 22,
@@ -272,6 +320,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "none",
         sentence: "The field of the contract that gives a message its lane, such as customer.id.",
         field: Field::Text(|options| &mut options.lane_by),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 23,
@@ -281,6 +330,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "none",
         sentence: "Most messages in one lane. Then further publishes to that lane are refused.",
         field: Field::U64(|options| &mut options.lane_max_messages),
+        scope: Scope::Queue,
     },
     QueueOption {
         number: 24,
@@ -290,6 +340,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "none",
         sentence: "Most messages that the consumers of one group hold at once.",
         field: Field::U64(|options| &mut options.max_in_flight),
+        scope: Scope::Lane,
     },
     QueueOption {
         number: 25,
@@ -299,6 +350,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "none",
         sentence: "Most deliveries to one group in a time, such as 100/s.",
         field: Field::Text(|options| &mut options.rate),
+        scope: Scope::Lane,
     },
     QueueOption {
         number: 26,
@@ -308,6 +360,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "none",
         sentence: "Most messages of one lane that the consumers of one group hold at once.",
         field: Field::U64(|options| &mut options.lane_max_in_flight),
+        scope: Scope::Group,
     },
     QueueOption {
         number: 27,
@@ -317,6 +370,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "none",
         sentence: "Most deliveries of one lane to one group in a time, such as 10/s.",
         field: Field::Text(|options| &mut options.lane_rate),
+        scope: Scope::Group,
     },
 ];
 
@@ -376,6 +430,18 @@ impl QueueOption {
             _ => return sentence,
         };
         format!("`{form}`: {}", lower_first(&sentence))
+    }
+
+    /// Moves its value from one set of options to another, if it has one. Says whether it had.
+    pub fn transfer(&self, from: &mut QueueOptions, to: &mut QueueOptions) -> bool {
+        fn moved<T>(from: &mut Option<T>, to: &mut Option<T>) -> bool {
+            from.take().map(|value| *to = Some(value)).is_some()
+        }
+        match self.field {
+            Field::Text(field) => moved(field(from), field(to)),
+            Field::U32(field) => moved(field(from), field(to)),
+            Field::U64(field) => moved(field(from), field(to)),
+        }
     }
 
     /// Takes the value out of `options`.

@@ -883,7 +883,7 @@ pub struct QueueUpdate {
     #[prost(message, optional, tag = "2")]
     pub options: ::core::option::Option<QueueOptions>,
 }
-/// QUEUE_INFO, QUEUE_PURGE, QUEUE_DELETE, SCHEMA_DELETE and SCHEMA_CLIENTS: names a queue.
+/// QUEUE_INFO, QUEUE_PURGE, QUEUE_DELETE, CONTROLS_GET, SCHEMA_DELETE and SCHEMA_CLIENTS: names a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueName {
     /// The name of the queue.
@@ -915,6 +915,9 @@ pub struct QueueListResponse {
     /// There are more queues than `limit`, or than one frame can hold. Ask again with this `after`. Empty: there are no more.
     #[prost(string, tag = "2")]
     pub next: ::prost::alloc::string::String,
+    /// The controls of those of these queues that have any, in the same order.
+    #[prost(message, repeated, tag = "3")]
+    pub controls: ::prost::alloc::vec::Vec<Controls>,
 }
 /// QUEUE_INFO_RESPONSE: a queue with its options and numbers.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1008,6 +1011,158 @@ pub struct GroupRequest {
     /// GROUP_CREATE: where the group begins. SEEK: where it continues. A SEEK ends the leases and attempts of the group.
     #[prost(message, optional, tag = "3")]
     pub start_at: ::core::option::Option<StartAt>,
+}
+/// CONTROL: pauses or resumes a queue, a group or a lane, or changes the own options of a group or a lane. Set one of `pause`, `resume` and
+/// `update`. A request that would change nothing is no error.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Control {
+    /// The queue or stream.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The group. Empty: all groups of the queue, also later ones.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// The lane. Empty: the unnamed lane. Absent: all lanes.
+    #[prost(string, optional, tag = "3")]
+    pub lane: ::core::option::Option<::prost::alloc::string::String>,
+    /// Creates `group` in the same step, with this start. If the group exists, the reply is `group-exists`.
+    #[prost(message, optional, tag = "7")]
+    pub create_at: ::core::option::Option<StartAt>,
+    #[prost(oneof = "control::Change", tags = "4, 5, 6")]
+    pub change: ::core::option::Option<control::Change>,
+}
+/// Nested message and enum types in `Control`.
+pub mod control {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Change {
+        /// Stops deliveries. It replaces an earlier pause of the same queue, group or lane.
+        #[prost(message, tag = "4")]
+        Pause(super::PauseFor),
+        /// Ends the pause of exactly this queue, group or lane.
+        #[prost(bool, tag = "5")]
+        Resume(bool),
+        /// Changes its own options. It needs a `group` or a `lane`.
+        #[prost(message, tag = "6")]
+        Update(super::OptionChanges),
+    }
+}
+/// How long a pause lasts.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseFor {
+    /// Its length: more than 0, and at most ten years. Absent: until it is resumed.
+    #[prost(uint64, optional, tag = "1")]
+    pub for_ms: ::core::option::Option<u64>,
+}
+/// Changes of the options that a group or a lane has instead of wider ones. Other options stay.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OptionChanges {
+    /// New own values. A lane takes `max_in_flight` and `rate`. A group also takes `lane_max_in_flight`, `lane_rate`, `max_deliveries`,
+    /// `visibility_timeout_ms`, and both fields of the retry backoff.
+    #[prost(message, optional, tag = "1")]
+    pub set: ::core::option::Option<QueueOptions>,
+    /// The names of options that lose their own value. The two fields of the retry backoff lose it together.
+    #[prost(string, repeated, tag = "2")]
+    pub inherit: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// CONTROLLED: the reply to CONTROL.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Controlled {
+    /// The own pause that the queue, group or lane has now. Absent: it has none.
+    #[prost(message, optional, tag = "1")]
+    pub pause: ::core::option::Option<Pause>,
+    /// Sentences for people. After a resume they name other pauses that still stop its deliveries.
+    #[prost(string, repeated, tag = "2")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A pause that has not ended.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Pause {
+    /// The group that it was set for. Empty: it holds for all groups of the queue.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// When it ends. Absent: when somebody resumes.
+    #[prost(uint64, optional, tag = "2")]
+    pub until_ms: ::core::option::Option<u64>,
+}
+/// CONTROLS: the reply to CONTROLS_GET. It has the pauses of a queue and its groups, and the groups' own options.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Controls {
+    /// The name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The pause of the queue. Absent: it has none.
+    #[prost(message, optional, tag = "2")]
+    pub pause: ::core::option::Option<Pause>,
+    /// The groups that have a pause or own options, in the order of their names. At most 10,000.
+    #[prost(message, repeated, tag = "3")]
+    pub groups: ::prost::alloc::vec::Vec<GroupControls>,
+}
+/// What is set for one group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupControls {
+    /// The name of the group.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Its own pause. Absent: it has none.
+    #[prost(message, optional, tag = "2")]
+    pub pause: ::core::option::Option<Pause>,
+    /// Its own options. An absent one has the queue's value.
+    #[prost(message, optional, tag = "3")]
+    pub options: ::core::option::Option<QueueOptions>,
+}
+/// LANE_LIST: asks for the largest lanes of a queue. The broker counts in steps while messages come and go. It must be correlated.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LaneList {
+    /// The queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Count for this group. Empty: for all groups.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// How many of the largest lanes, at most 1,000. 0: 20.
+    #[prost(uint32, tag = "3")]
+    pub limit: u32,
+}
+/// LANES: the reply to LANE_LIST.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Lanes {
+    /// The largest lanes and all lanes with an exception or a pause, the largest first.
+    #[prost(message, repeated, tag = "1")]
+    pub lanes: ::prost::alloc::vec::Vec<Lane>,
+    /// How many lanes have messages, an exception or a pause.
+    #[prost(uint64, tag = "2")]
+    pub total: u64,
+    /// The group that the figures are of: the requested one, or the queue's only group. Empty: they are of all groups.
+    #[prost(string, tag = "3")]
+    pub group: ::prost::alloc::string::String,
+    /// Sentences for people about settings that the lanes do not show.
+    #[prost(string, repeated, tag = "4")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A lane with its numbers. Delayed messages are not counted.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Lane {
+    /// The name of the lane. Empty: the unnamed lane.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Messages that the group has neither settled nor leased. For all groups: messages of which that is true for one group or more.
+    #[prost(uint64, tag = "2")]
+    pub waiting: u64,
+    /// Leases of its messages.
+    #[prost(uint64, tag = "3")]
+    pub in_flight: u64,
+    /// How long ago the oldest waiting message came or fell due. Absent: none waits.
+    #[prost(uint64, optional, tag = "4")]
+    pub oldest_age_ms: ::core::option::Option<u64>,
+    /// `max_in_flight` and `rate` as they are in force for this lane.
+    #[prost(message, optional, tag = "5")]
+    pub options: ::core::option::Option<QueueOptions>,
+    /// The names of those options that come from an exception.
+    #[prost(string, repeated, tag = "6")]
+    pub own_options: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The pauses of this lane, without those of its whole group or queue.
+    #[prost(message, repeated, tag = "7")]
+    pub pauses: ::prost::alloc::vec::Vec<Pause>,
 }
 /// COMMIT_OFFSET: settles all messages of a stream up to an offset.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

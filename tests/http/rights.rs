@@ -110,6 +110,9 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         Opcode::QueueUpdate => raw.send(opcode, id, &wire::QueueUpdate { name: queue, options: None }),
         Opcode::QueueList => raw.send(opcode, id, &wire::QueueList::default()),
         Opcode::GroupCreate | Opcode::GroupDelete | Opcode::Seek | Opcode::GroupPreview => raw.send(opcode, id, &of_group),
+        Opcode::Control => raw.send(opcode, id, &wire::Control { queue, group, ..wire::Control::default() }),
+        Opcode::ControlsGet => raw.send(opcode, id, &named),
+        Opcode::LaneList => raw.send(opcode, id, &wire::LaneList { queue, ..wire::LaneList::default() }),
         Opcode::CommitOffset => raw.send(opcode, id, &wire::CommitOffset { queue, group, offset: 1 }),
         Opcode::Peek => raw.send(opcode, id, &wire::Peek { queue, ..wire::Peek::default() }),
         Opcode::Explain => raw.send(opcode, id, &wire::Explain { queue, ..wire::Explain::default() }),
@@ -177,6 +180,8 @@ pub(crate) fn body(method: &str, path: &str) -> Value {
         (_, "ack" | "nack" | "reject" | "release") => leases,
         (_, "extend") => json!({"lease_ids": ["00"], "visibility_timeout_ms": 1_000}),
         (_, "call") => json!({"timeout_ms": 1}),
+        (_, "lanes") => json!({"lane": "acme", "options": {}}),
+        (_, "pause" | "resume") if path.contains("/lanes/") => json!({"lane": "acme"}),
         (_, "seek") => json!({"from": "beginning"}),
         (_, "commit") => json!({"offset": 1}),
         (_, "validate") => json!({"payload_text": ""}),
@@ -297,7 +302,7 @@ fn a_queue_that_a_token_may_not_see_is_nowhere() {
     }
     assert_eq!(request(&broker, &secret, "GET", "/api/v1/stats", &Value::Null).ok()["queues"], 1);
     // Whether there is such a queue makes no difference.
-    for verb in ["", "/messages", "/explain", "/dlq"] {
+    for verb in ["", "/messages", "/explain", "/dlq", "/lanes"] {
         let told = |queue: &str| {
             let answer = request(&broker, &secret, "GET", &format!("/api/v1/queues/{queue}{verb}"), &Value::Null);
             answer.problem(403, "forbidden")["detail"].to_string().replace(queue, "QUEUE")
@@ -387,6 +392,7 @@ fn a_page_offers_what_its_visitor_may_do() {
         ("/", "href=\"/new\""),
         ("/queues/orders", "href=\"/queues/orders/publish\""),
         ("/queues/orders", "href=\"/queues/orders/options\""),
+        ("/queues/orders", "/api/v1/queues/orders/pause"),
         ("/queues/orders/contract", "id=\"candidate\""),
     ] {
         assert!(!offers(&reader, path, what), "{path} offers {what} to a reader");

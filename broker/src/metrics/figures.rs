@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use qwerq_core::controls::Limits;
+
 /// Whose groups somebody wants to know of beside the queues: there can be many.
 #[derive(Debug, Clone, Copy, Default)]
 pub enum GroupsOf {
@@ -115,6 +117,14 @@ pub struct QueueStats {
     pub unclaimed: u64,
     /// For how long the oldest message has waited for a group that has consumers; of several groups the longest.
     pub behind_ms: u64,
+    /// The same for a group that is at a limit.
+    pub limited_ms: u64,
+    /// An operator has paused the whole queue.
+    pub is_paused: bool,
+    /// Groups that get nothing, because they or the queue are paused.
+    pub paused_groups: u64,
+    /// Groups that are at a limit.
+    pub limited_groups: u64,
     /// Open subscriptions and waiting fetches.
     pub consumers: u64,
     /// A dead letter queue that holds more than its limits; it refuses nothing.
@@ -152,6 +162,10 @@ impl Default for QueueStats {
             unattended: 0,
             unclaimed: 0,
             behind_ms: 0,
+            limited_ms: 0,
+            is_paused: false,
+            paused_groups: 0,
+            limited_groups: 0,
             consumers: 0,
             over_limit: false,
             fill: 0.0,
@@ -205,24 +219,30 @@ pub struct GroupFigures {
     pub consumers: u64,
     /// For how long the oldest message that no consumer has yet has waited.
     pub waiting_ms: u64,
+    /// An operator has paused it or its queue.
+    pub is_paused: bool,
+    /// A limit or the pause of a lane keeps messages from its consumers.
+    pub is_at_limit: bool,
+    /// The limits of the whole group that are in force.
+    pub limits: Limits,
 }
 
 impl GroupFigures {
     /// Ordering keys that wait behind a message that failed, or that nobody takes. One whose message is being worked on is not stuck.
     #[must_use]
     pub fn stuck_keys(&self) -> u64 {
-        if self.backing_off > 0 || self.consumers == 0 { self.blocked_keys } else { 0 }
+        if !self.is_paused && (self.backing_off > 0 || self.consumers == 0) { self.blocked_keys } else { 0 }
     }
 
-    /// Messages that wait while nobody consumes for the group.
+    /// Messages that wait while nobody consumes for the group. A paused group needs no consumer.
     #[must_use]
     pub fn unattended(&self) -> u64 {
-        if self.consumers == 0 { self.lag } else { 0 }
+        if self.consumers == 0 && !self.is_paused { self.lag } else { 0 }
     }
 
-    /// How far consumers are behind. Without any the group is not behind, but unattended.
+    /// How far consumers are behind. Without any the group is not behind, but unattended. A pause or a limit is not their fault.
     #[must_use]
     pub fn behind_ms(&self) -> u64 {
-        if self.consumers == 0 { 0 } else { self.waiting_ms }
+        if self.consumers == 0 || self.is_paused || self.is_at_limit { 0 } else { self.waiting_ms }
     }
 }

@@ -64,6 +64,7 @@ pub(crate) fn check(opcode: Opcode, request: &[u8]) -> Result<(), wire::Error> {
         Opcode::Consume => const { &[List::of("fields", &[11, 1])] },
         Opcode::Fetch => const { &[List::of("fields", &[9, 1])] },
         Opcode::Call => const { &[List::of("headers", &[3])] },
+        Opcode::Control => const { &[List::of("names of options", &[6, 2])] },
         Opcode::CallResponse => const { &[List::of("headers", &[3]), List::of("details", &[4, 4])] },
         Opcode::SchemaRegister => const { &[List::of("source files", &[5])] },
         Opcode::TokenCreate => const { &[List::of("rights", &[2])] },

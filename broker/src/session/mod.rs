@@ -21,6 +21,6 @@ pub use outbox::Outbox;
 pub(crate) use outbox::{DirectWrite, Fence};
 pub use permission::{Asker, Claim, Need};
 pub use request::{Action, Encoded, Operation, Request};
-pub(crate) use request::{action_of, action_of_change};
+pub(crate) use request::{action_of, action_of_change, action_of_control};
 pub(crate) use subscription::wire_number;
 pub use window::{Place, Window};

@@ -172,6 +172,25 @@ pub(crate) fn action_of_change(change: &wire::ClusterChange) -> &'static str {
     }
 }
 
+/// Each kind of CONTROL has its own audit name.
+fn kind_of_control<'a>(control: &'a wire::Control, claim: Claim<'a>) -> Claim<'a> {
+    Claim { action: Some(action_of_control(control)), ..claim }
+}
+
+/// What the audit trail calls a CONTROL.
+pub(crate) fn action_of_control(control: &wire::Control) -> &'static str {
+    let [pause, resume, update] = match (&control.lane, control.group.is_empty()) {
+        (Some(_), _) => ["lane.pause", "lane.resume", "lane.update"],
+        (None, false) => ["group.pause", "group.resume", "group.update"],
+        (None, true) => ["queue.pause", "queue.resume", "queue.update"],
+    };
+    match control.change {
+        Some(wire::control::Change::Pause(_)) => pause,
+        Some(wire::control::Change::Resume(_)) => resume,
+        Some(wire::control::Change::Update(_)) | None => update,
+    }
+}
+
 /// A redrive is about the queue of its dead letters. It needs `publish` for another queue that it sends them to.
 fn redrive<'a>(redrive: &'a wire::Redrive, claim: Claim<'a>) -> Claim<'a> {
     let queue = redrive.letters.as_ref().map_or("", |letters| &letters.queue);

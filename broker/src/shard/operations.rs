@@ -21,6 +21,9 @@ impl Shard {
                 let is_made = self.new_queues.has_made_group;
                 self.admin().group_create(asker, group, is_made);
             }
+            Operation::Control(control) => self.admin().control(asker, control)?,
+            Operation::ControlsGet(queue) => self.admin().controls_get(asker, &queue.name),
+            Operation::LaneList(list) => self.admin().lane_list(asker, list),
             Operation::GroupDelete(group) => self.admin().group_delete(asker, group)?,
             Operation::Seek(group) => self.admin().seek(asker, group)?,
             Operation::GroupPreview(group) => self.admin().group_preview(asker, group)?,

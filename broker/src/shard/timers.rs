@@ -34,6 +34,8 @@ enum Timer {
     Delayed,
     /// An EXPLAIN request has not found its message yet.
     Searches,
+    /// A LANE_LIST request has more to count.
+    LaneLists,
     /// A backup may send its next part, or has to end.
     Backup,
     /// The last turn has left messages that it could deliver.
@@ -116,6 +118,7 @@ impl Timer {
         Timer::Denials,
         Timer::Delayed,
         Timer::Searches,
+        Timer::LaneLists,
         Timer::Backup,
         Timer::Deliveries,
         Timer::Sync,
@@ -187,6 +190,10 @@ impl Timer {
             Timer::Searches => Row {
                 due: |shard| shard.admin.is_searching().then_some(Due::Now),
                 action: Action::Batch(|shard, _| shard.admin().search_further()),
+            },
+            Timer::LaneLists => Row {
+                due: |shard| shard.admin.lane_lists.are_waiting().then_some(Due::Now),
+                action: Action::Batch(|shard, _| shard.admin().list_lanes_further()),
             },
             Timer::Backup => Row {
                 due: |shard| shard.backups.until_due().map(Due::In),

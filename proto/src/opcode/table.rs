@@ -64,6 +64,9 @@ macro_rules! opcode_table {
                     { needs: Right(Manage), queue: name, audit: "queue.purge" };
                 GroupCreate = 0x67, "GROUP_CREATE", client, GroupRequest -> Done
                     { needs: Right(Manage), queue: queue, audit: "group.create" };
+                Control = 0x90, "CONTROL", client, Control -> Controlled { needs: Right(Manage), queue: queue, also: kind_of_control };
+                ControlsGet = 0x92, "CONTROLS_GET", client, QueueName -> Controls { needs: Right(Look), queue: name, large: true };
+                LaneList = 0x94, "LANE_LIST", client, LaneList -> Lanes { needs: Right(Look), queue: queue };
                 GroupDelete = 0x68, "GROUP_DELETE", client, GroupRequest -> Done
                     { needs: Right(Manage), queue: queue, audit: "group.delete" };
                 Peek = 0x69, "PEEK", client, Peek -> Fetched { needs: Right(Look), queue: queue, large: true };
@@ -104,6 +107,9 @@ macro_rules! opcode_table {
                 SubscriptionEnded = 0x5e, "SUBSCRIPTION_ENDED", broker, SubscriptionEnded;
                 GoAway = 0x5f, "GOAWAY", broker, GoAway;
                 QueueInfoResponse = 0x64, "QUEUE_INFO_RESPONSE", broker, QueueInfo;
+                Controlled = 0x91, "CONTROLLED", broker, Controlled;
+                Controls = 0x93, "CONTROLS", broker, Controls;
+                Lanes = 0x95, "LANES", broker, Lanes;
                 QueuePurged = 0x66, "QUEUE_PURGED", broker, Purged;
                 Explained = 0x6b, "EXPLAINED", broker, Explained;
                 DelayedCancelled = 0xa1, "DELAYED_CANCELLED", broker, DelayedCancelled;

@@ -38,6 +38,13 @@ impl Queue {
     pub fn rules<'a>(&'a self, group: &'a Group) -> Rules<'a> {
         Rules { options: &self.options, queue: &self.controls, group: &group.controls }
     }
+
+    /// What is in force for a group that has no controls of its own.
+    #[must_use]
+    pub fn usual_rules(&self) -> Rules<'_> {
+        static NONE: std::sync::LazyLock<Controls> = std::sync::LazyLock::new(Controls::default);
+        Rules { options: &self.options, queue: &self.controls, group: &NONE }
+    }
 }
 
 impl Rules<'_> {
@@ -71,6 +78,13 @@ impl Rules<'_> {
     pub fn lane_pause(self, lane: u64) -> Pause {
         let exceptions = [self.queue, self.group].into_iter().filter_map(|controls| controls.lanes.get(&lane));
         exceptions.map(|exception| exception.pause).max().unwrap_or_default()
+    }
+
+    /// Whether the group or one of its lanes has a limit, or a lane has a pause.
+    #[must_use]
+    pub fn limits_anything(self, now: crate::ids::Millis) -> bool {
+        let mut exceptions = self.queue.lanes.values().chain(self.group.lanes.values());
+        [self.limits(), self.usual_lane_limits()] != [Limits::default(); 2] || exceptions.any(|exception| exception.is_in_force(now))
     }
 
     /// Deliveries before failure handling.

@@ -15,6 +15,7 @@ mod group_run;
 mod isolation;
 mod lease;
 mod leases;
+mod observed;
 mod offers;
 mod pull;
 mod reader;

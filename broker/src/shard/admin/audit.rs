@@ -14,7 +14,7 @@ use qwerq_proto::{Excerpt, Opcode, excerpt, wire};
 use crate::limits::LISTED_BYTES_MAX;
 use crate::metrics::{Denied, is_denial};
 use crate::queue_options::options_on_wire;
-use crate::session::{Action, Asker, Caller, Operation};
+use crate::session::{Action, Asker, Caller, Operation, action_of_control};
 use crate::shard::Parts;
 use crate::shard::clock::Clock;
 use crate::shard::command::Command;
@@ -47,6 +47,7 @@ pub(in crate::shard) fn deed(command: &Command) -> Option<(&'static str, Excerpt
         Command::Operation(_, operation) if matches!(&**operation, Operation::Redrive(redrive) if redrive.letters.is_none()) => {
             return None;
         }
+        Command::Operation(_, operation) if let Operation::Control(control) = &**operation => (action_of_control(control), &*control.queue),
         Command::Operation(_, operation) => (operation.audit_name()?, operation.queue()),
         Command::Register(register) if !register.dry_run => (Action::SchemaRegister.name(), &*register.queue),
         Command::SchemaActivate(activate) => (Action::SchemaActivate.name(), &*activate.select.queue),
@@ -229,8 +230,9 @@ impl Admin<'_> {
             | Body::ClientSeen { .. }
             | Body::ClientsWatched
             | Body::Audited { .. }
-            | Body::Controlled { .. }
             | Body::Skipped { .. } => None,
+            // `control.rs` makes this record, because the entry does not say whether a lane was paused or updated.
+            Body::Controlled { .. } => None,
         }
     }
 

@@ -8,11 +8,15 @@ pub(super) mod audit;
 mod backups;
 mod client_impact;
 pub(super) mod clients;
+mod control;
+mod controls_view;
 mod explain;
 mod explanation;
 mod groups;
 mod known_clients;
 mod lane_by;
+mod lanes;
+mod own_options;
 mod passes;
 pub(super) mod queues;
 mod redrive;
@@ -34,6 +38,7 @@ use super::connections::reply;
 use backups::LastBackup;
 use clients::Clients;
 use explain::Explaining;
+use lanes::LaneLists;
 use passes::Passes;
 use view::Admin;
 
@@ -46,6 +51,8 @@ pub(super) struct AdminState {
     pub(super) asking: Option<SessionId>,
     /// How many replies the shard has sent.
     pub(super) answered: usize,
+    /// LANE_LIST requests that are not answered yet.
+    pub(super) lane_lists: LaneLists,
     /// When the last whole backup was.
     pub(super) last_backup: LastBackup,
     /// EXPLAIN requests that still search for their message.

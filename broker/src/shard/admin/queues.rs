@@ -172,23 +172,25 @@ impl Admin<'_> {
             .queues_after(&list.after)
             .filter(|queue| queue.name.contains(&list.search) && mode.is_none_or(|mode| queue.options.mode == mode))
             .filter(|queue| who.may(Right::Look, &queue.name));
-        let (mut queues, mut bytes) = (Vec::new(), 0);
+        let (mut queues, mut controls, mut bytes) = (Vec::new(), Vec::new(), 0);
         let bytes_max = if list.limit == 0 && list.after.is_empty() { LISTED_WHOLE_BYTES_MAX } else { LISTED_BYTES_MAX };
         // The answer ends before it outgrows a frame. The first queue fits whatever it has.
         while queues.len() < limit
             && let Some(queue) = found.next()
         {
             let info = self.info(queue);
-            bytes += info.encoded_len() + QUEUE_TAGS_BYTES;
+            let set = Some(self.controls_of(queue)).filter(|set| set.pause.is_some() || !set.groups.is_empty());
+            bytes += info.encoded_len() + QUEUE_TAGS_BYTES + set.as_ref().map_or(0, |set| set.encoded_len() + QUEUE_TAGS_BYTES);
             if bytes > bytes_max && !queues.is_empty() {
                 let next = queues.last().map_or_else(String::new, |queue: &wire::QueueInfo| queue.name.clone());
-                return Ok(wire::QueueListResponse { queues, next });
+                return Ok(wire::QueueListResponse { queues, next, controls });
             }
             queues.push(info);
+            controls.extend(set);
         }
         let is_more = found.next().is_some();
         let next = queues.last().filter(|_| is_more).map_or_else(String::new, |queue| queue.name.clone());
-        Ok(wire::QueueListResponse { queues, next })
+        Ok(wire::QueueListResponse { queues, next, controls })
     }
 
     fn info(&self, queue: &Queue) -> wire::QueueInfo {

@@ -2,7 +2,7 @@
 
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::{Mode, OnFull};
-use qwerq_core::{Group, Queue};
+use qwerq_core::{Group, Millis, Queue};
 
 use crate::metrics::{GroupFigures, GroupsOf, QueueStats, Stats};
 
@@ -47,7 +47,7 @@ impl Shard {
 
     /// What a queue holds; with `groups`, each group too.
     pub(in crate::shard) fn figures(&self, queue: &Queue, groups: bool) -> QueueStats {
-        let is_stream = queue.options.mode == Mode::Stream;
+        let (is_stream, now) = (queue.options.mode == Mode::Stream, self.clock.now());
         let mut figures = QueueStats {
             name: queue.name.clone(),
             is_stream,
@@ -60,11 +60,12 @@ impl Shard {
             schema_version: queue.schemas().active().map_or(0, |record| record.version),
             activity: self.activities.get(queue.id),
             group_count: queue.groups().len() as u64,
+            is_paused: queue.usual_rules().pause().holds(now),
             ..QueueStats::default()
         };
         let mut largest_lag = 0;
         for group in queue.groups().values() {
-            let of_group = self.group_figures(queue, group);
+            let of_group = self.group_figures(queue, group, now);
             figures.lag += of_group.lag;
             figures.in_flight += of_group.in_flight;
             figures.backing_off += of_group.backing_off;
@@ -73,6 +74,9 @@ impl Shard {
             figures.stuck_keys += of_group.stuck_keys();
             figures.unattended = figures.unattended.max(of_group.unattended());
             figures.behind_ms = figures.behind_ms.max(of_group.behind_ms());
+            figures.limited_ms = figures.limited_ms.max(if of_group.is_at_limit { of_group.waiting_ms } else { 0 });
+            figures.paused_groups += u64::from(of_group.is_paused);
+            figures.limited_groups += u64::from(of_group.is_at_limit);
             let busy = of_group.in_flight + of_group.backing_off + self.dispatch.waiting_for_keys(queue, group);
             // With several groups: what the one has that is furthest behind.
             figures.ready = figures.ready.max(of_group.lag.saturating_sub(busy));
@@ -85,14 +89,15 @@ impl Shard {
         if queue.groups().is_empty() {
             // The first group will find all messages ready. A stream keeps messages by design, so they do not count as unclaimed.
             figures.ready = queue.messages().count();
-            figures.unclaimed = if is_stream { 0 } else { figures.depth };
+            figures.unclaimed = if is_stream || figures.is_paused { 0 } else { figures.depth };
         }
         figures.backlog = if is_stream { largest_lag } else { figures.depth };
         figures
     }
 
     /// A group's figures, without its name.
-    fn group_figures(&self, queue: &Queue, group: &Group) -> GroupFigures {
+    fn group_figures(&self, queue: &Queue, group: &Group, now: Millis) -> GroupFigures {
+        let is_paused = queue.rules(group).pause().holds(now);
         let stats = self.dispatch.group_stats(GroupKey { queue: queue.id, group: group.id });
         let waiting_since = self.dispatch.waiting_since(queue, group);
         GroupFigures {
@@ -103,7 +108,10 @@ impl Shard {
             backing_off: stats.backing_off,
             blocked_keys: stats.blocked_keys,
             consumers: stats.consumers.into(),
-            waiting_ms: waiting_since.map_or(0, |since| self.clock.now().saturating_sub(since)),
+            waiting_ms: waiting_since.map_or(0, |since| now.saturating_sub(since)),
+            is_paused,
+            is_at_limit: !is_paused && self.dispatch.is_at_limit(queue, group, now),
+            limits: queue.rules(group).limits(),
         }
     }
 }

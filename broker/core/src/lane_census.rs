@@ -1,0 +1,113 @@
+//! [`LaneCensus`]: counts the messages of each lane of a queue, and finds the largest lanes.
+//!
+//! Nothing keeps these numbers, so it reads the columns of all stored messages. It works in steps, and messages may come and go in between.
+//! It knows lanes by their hashes only. The broker's `shard/admin/lanes.rs` reads their names.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::dispatch::{Dispatch, GroupKey};
+use crate::group::Group;
+use crate::ids::{Millis, Seq};
+use crate::queue::Queue;
+
+/// The numbers of one lane.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LaneCount {
+    /// The hash of its name.
+    pub lane: u64,
+    /// Messages that one of the groups has neither settled nor leased.
+    pub waiting: u64,
+    /// Leases of all the groups.
+    pub in_flight: u64,
+    /// When the oldest waiting message came or fell due.
+    pub oldest_at: Option<Millis>,
+    /// Its newest and its oldest message. Their stored forms have the lane's name.
+    pub samples: [Seq; 2],
+}
+
+impl LaneCount {
+    /// Its place in a list: the largest lane first, then the one with the oldest message.
+    fn rank(&self) -> Rank {
+        (Reverse(self.waiting + self.in_flight), self.samples[1], self.lane)
+    }
+}
+
+type Rank = (Reverse<u64>, Seq, u64);
+
+/// A count that is under way.
+#[derive(Debug)]
+pub struct LaneCensus {
+    /// The positions that are still to be counted. Later messages are left out, so the count ends.
+    next: Seq,
+    end: Seq,
+    limit: usize,
+    /// These lanes are listed whatever their size is.
+    wanted: BTreeSet<u64>,
+    /// A tree grows without moving all its entries in one step.
+    counted: BTreeMap<u64, LaneCount>,
+    largest: BTreeMap<Rank, LaneCount>,
+    of_wanted: BTreeMap<Rank, LaneCount>,
+    total: u64,
+}
+
+impl LaneCensus {
+    /// Begins to count the messages that `queue` has now. The result has the `limit` largest lanes, and those in `wanted`.
+    #[must_use]
+    pub fn new(queue: &Queue, limit: usize, wanted: BTreeSet<u64>) -> LaneCensus {
+        let (counted, largest, of_wanted) = Default::default();
+        LaneCensus { next: 0, end: queue.next_seq(), limit, wanted, counted, largest, of_wanted, total: 0 }
+    }
+
+    /// Goes on for about `work` look-ups. It counts for `groups`; without any, every message waits. At the end it gives the lanes, the
+    /// largest first, and the number of all lanes.
+    pub fn step(&mut self, queue: &Queue, groups: &[&Group], dispatch: &Dispatch, work: usize) -> Option<(Vec<LaneCount>, u64)> {
+        let mut done = 0;
+        while done < work {
+            if let Some(seq) = queue.messages().next_at(self.next).filter(|seq| *seq < self.end) {
+                self.count(queue, groups, dispatch, seq);
+                self.next = seq + 1;
+                done += groups.len();
+            } else if let Some((_, count)) = self.counted.pop_first() {
+                self.choose(count);
+            } else {
+                return Some(self.finish());
+            }
+            done += 1;
+        }
+        None
+    }
+
+    fn count(&mut self, queue: &Queue, groups: &[&Group], dispatch: &Dispatch, seq: Seq) {
+        let (mut waits, mut leases) = (groups.is_empty(), 0);
+        for group in groups.iter().filter(|group| !group.is_settled(seq)) {
+            let is_leased = dispatch.has_lease(GroupKey { queue: queue.id, group: group.id }, seq);
+            waits |= !is_leased;
+            leases += u64::from(is_leased);
+        }
+        let Some(facts) = queue.messages().get(seq).filter(|_| waits || leases > 0) else { return };
+        let lane = facts.properties.lane;
+        let count = self.counted.entry(lane).or_insert(LaneCount { lane, samples: [seq; 2], ..LaneCount::default() });
+        count.waiting += u64::from(waits);
+        count.in_flight += leases;
+        count.oldest_at = count.oldest_at.or(waits.then_some(facts.at));
+        count.samples[0] = seq;
+    }
+
+    fn choose(&mut self, count: LaneCount) {
+        self.total += 1;
+        if self.wanted.remove(&count.lane) {
+            self.of_wanted.insert(count.rank(), count);
+        }
+        self.largest.insert(count.rank(), count);
+        if self.largest.len() > self.limit {
+            self.largest.pop_last();
+        }
+    }
+
+    fn finish(&mut self) -> (Vec<LaneCount>, u64) {
+        self.largest.append(&mut self.of_wanted);
+        let empty = self.wanted.iter().map(|lane| LaneCount { lane: *lane, ..LaneCount::default() });
+        (self.largest.values().copied().chain(empty).collect(), self.total + self.wanted.len() as u64)
+    }
+}

@@ -1,0 +1,103 @@
+//! Pauses and own options as users see them: what is in force for a group, and how sentences name a lane. The command line, REST and the
+//! dashboard share this.
+//!
+//! It needs only replies of the broker, and knows no clock. The options are in [`queue_option`](crate::queue_option).
+
+use std::borrow::Cow;
+
+use crate::printable;
+use crate::queue_option::{Scope, ValueKind, given};
+use crate::wire::{Controls, Pause, QueueInfo, QueueOptions};
+
+/// The word that users write to give an option the value of the wider scope again.
+pub const INHERIT: &str = "inherit";
+
+/// The options and pauses that hold for a group.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct InForce {
+    /// Every option that a group can have, with the group's value or else the queue's.
+    pub options: QueueOptions,
+    /// The names of the options whose value is the group's own.
+    pub own: Vec<&'static str>,
+    /// The queue's pause and the group's, if they have one.
+    pub pauses: Vec<Pause>,
+}
+
+impl InForce {
+    /// What holds for a group of `queue`.
+    #[must_use]
+    pub fn of(queue: &QueueInfo, controls: &Controls, group: &str) -> InForce {
+        let found = controls.groups.binary_search_by(|known| known.name.as_str().cmp(group));
+        let of_group = found.map(|at| controls.groups[at].clone()).unwrap_or_default();
+        let (mut wider, mut own) = (queue.options.clone().unwrap_or_default(), of_group.options.unwrap_or_default());
+        let mut in_force = InForce { pauses: controls.pause.clone().into_iter().chain(of_group.pause).collect(), ..InForce::default() };
+        for option in Scope::Group.options() {
+            option.transfer(&mut wider, &mut in_force.options);
+            if option.transfer(&mut own, &mut in_force.options) {
+                in_force.own.push(option.name);
+            }
+        }
+        in_force
+    }
+}
+
+/// Gives each queue of a `QueueListResponse` its controls, which are empty if the response has none for it.
+pub fn paired(queues: Vec<QueueInfo>, controls: Vec<Controls>) -> impl Iterator<Item = (QueueInfo, Controls)> {
+    let mut controls = controls.into_iter().peekable();
+    queues.into_iter().map(move |queue| {
+        let own = controls.next_if(|controls| controls.queue == queue.name);
+        let own = own.unwrap_or_else(|| Controls { queue: queue.name.clone(), ..Controls::default() });
+        (queue, own)
+    })
+}
+
+/// The limits among `options` and all own values, for a cell of a table: `max_in_flight 5`, `rate 100/s (own)`.
+#[must_use]
+pub fn summary(options: &QueueOptions, own: &[impl AsRef<str>]) -> Vec<String> {
+    let shown = given(options).into_iter().filter_map(|(option, value)| {
+        let (key, mut written) = (option.flag?.replace('-', "_"), option.kind.written(&value));
+        if option.kind == ValueKind::Backoff && written != "0" {
+            written = format!("{written}..{}", crate::duration::format_ms(options.retry_backoff_max_ms()));
+        }
+        if own.iter().any(|name| name.as_ref() == option.name) {
+            return Some(format!("{key} {written} (own)"));
+        }
+        (matches!(option.kind, ValueKind::CountOrNone | ValueKind::Rate) && written != "none").then(|| format!("{key} {written}"))
+    });
+    shown.collect()
+}
+
+/// A lane's name for people. The unnamed lane is `''`. A name that could be mistaken for another one is written as a string of JSON.
+#[must_use]
+pub fn lane_name(name: &str) -> Cow<'_, str> {
+    let is_odd = |character: char| character.is_whitespace() || printable::is_control(character) || matches!(character, '"' | '\'' | '\\');
+    match name {
+        "" => "''".into(),
+        _ if name.contains(is_odd) => format!("\"{}\"", printable::line(&name.replace('\\', "\\\\").replace('"', "\\\""))).into(),
+        _ => name.into(),
+    }
+}
+
+/// How a sentence names a queue, a group or a lane: `lane acme of group crm of orders`. An empty `group` stands for all groups.
+#[must_use]
+pub fn named(queue: &str, group: &str, lane: Option<&str>) -> String {
+    match (group, lane.map(lane_name)) {
+        ("", None) => format!("queue {queue}"),
+        ("", Some(lane)) => format!("lane {lane} of {queue}"),
+        (_, None) => format!("group {group} of {queue}"),
+        (_, Some(lane)) => format!("lane {lane} of group {group} of {queue}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn different_lanes_have_different_names_for_people() {
+        for (name, shown) in [("", "''"), ("''", "\"''\""), ("a/ü", "a/ü"), ("a ", "\"a \""), ("a\n", r#""a\n""#), (r"a\n", r#""a\\n""#)]
+        {
+            assert_eq!(lane_name(name), shown);
+        }
+    }
+}

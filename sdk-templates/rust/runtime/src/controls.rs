@@ -1,0 +1,139 @@
+//! Requests about pauses, the own options of groups and lanes, and the list of lanes.
+//!
+//! Each change is a request of its own, so a broker that is too old refuses it and changes nothing. The replies are messages of
+//! [`wire`], which may get more fields.
+
+use std::time::Duration;
+
+use qwerq_proto::wire::control::Change;
+use qwerq_proto::{ErrorCode, Opcode, wire};
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::request::Repeat;
+use crate::subscription::StartAt;
+use crate::wire_time::millis;
+
+/// Queues that one request for all of them asks for.
+const QUEUES_AT_ONCE: u32 = 1_000;
+
+/// The queue, group or lane that a pause or an option is for: `Target::queue("orders").group("crm")`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Target {
+    queue: String,
+    group: String,
+    lane: Option<String>,
+}
+
+impl Target {
+    /// All groups and lanes of a queue.
+    #[must_use]
+    pub fn queue(name: impl Into<String>) -> Target {
+        Target { queue: name.into(), group: String::new(), lane: None }
+    }
+
+    /// Only this group. An empty name stands for all groups.
+    #[must_use]
+    pub fn group(self, name: impl Into<String>) -> Target {
+        Target { group: name.into(), ..self }
+    }
+
+    /// Only this lane. An empty name stands for the unnamed lane.
+    #[must_use]
+    pub fn lane(self, name: impl Into<String>) -> Target {
+        Target { lane: Some(name.into()), ..self }
+    }
+
+    fn request(&self, change: Change) -> wire::Control {
+        let Target { queue, group, lane } = self.clone();
+        wire::Control { queue, group, lane, change: Some(change), create_at: None }
+    }
+}
+
+impl std::fmt::Display for Target {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&qwerq_proto::controls::named(&self.queue, &self.group, self.lane.as_deref()))
+    }
+}
+
+impl Client {
+    /// Stops deliveries for `duration`, or without one until [`Client::resume`]. Publishes and leases go on. It replaces an earlier pause
+    /// of the same target.
+    ///
+    /// # Errors
+    /// `queue-not-found`, `group-not-found`, `wrong-mode` for a lane of a stream, `unsupported` if the broker is too old; see [`Error`].
+    pub async fn pause(&self, target: &Target, duration: Option<Duration>) -> Result<wire::Controlled, Error> {
+        self.control(target, Change::Pause(wire::PauseFor { for_ms: duration.map(millis) })).await
+    }
+
+    /// Ends the pause of exactly this target, if it has one. The notes of the reply name other pauses that still hold.
+    ///
+    /// # Errors
+    /// See [`Client::pause`].
+    pub async fn resume(&self, target: &Target) -> Result<wire::Controlled, Error> {
+        self.control(target, Change::Resume(true)).await
+    }
+
+    /// Changes the options that a group or a lane has instead of the queue's.
+    ///
+    /// # Errors
+    /// `invalid-argument`, and those of [`Client::pause`].
+    pub async fn update_own_options(&self, target: &Target, changes: wire::OptionChanges) -> Result<wire::Controlled, Error> {
+        self.control(target, Change::Update(changes)).await
+    }
+
+    async fn control(&self, target: &Target, change: Change) -> Result<wire::Controlled, Error> {
+        self.request(Opcode::Control, &target.request(change), Opcode::Controlled, Repeat::Safe).await
+    }
+
+    /// Creates a consumer group that has own options from its first delivery on.
+    ///
+    /// # Errors
+    /// `group-exists`, `queue-not-found`, `invalid-argument`, `unsupported` if the broker is too old; see [`Error`].
+    pub async fn create_group_with(&self, queue: &str, group: &str, start_at: StartAt, options: wire::QueueOptions) -> Result<(), Error> {
+        let change = Change::Update(wire::OptionChanges { set: Some(options), inherit: Vec::new() });
+        let request = wire::Control { create_at: Some(start_at.into_wire()), ..Target::queue(queue).group(group).request(change) };
+        self.request::<wire::Controlled>(Opcode::Control, &request, Opcode::Controlled, Repeat::Unsafe).await.map(drop)
+    }
+
+    /// The pauses of a queue and its groups, and the groups' own options. A broker that is too old has none.
+    /// [`InForce`](qwerq_proto::controls::InForce) says what holds for a group.
+    ///
+    /// # Errors
+    /// `queue-not-found`; see [`Error`].
+    pub async fn controls(&self, queue: &str) -> Result<wire::Controls, Error> {
+        match self.request(Opcode::ControlsGet, &wire::QueueName { name: queue.to_owned() }, Opcode::Controls, Repeat::Safe).await {
+            Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
+                Ok(wire::Controls { queue: queue.to_owned(), ..wire::Controls::default() })
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// All queues by name, each with its [controls](Client::controls).
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn list_queues_with_controls(&self) -> Result<Vec<(wire::QueueInfo, wire::Controls)>, Error> {
+        // In parts: a frame does not hold any number of queues, and the broker does nothing else while it makes one.
+        let mut list = wire::QueueList { limit: QUEUES_AT_ONCE, ..wire::QueueList::default() };
+        let mut queues = Vec::new();
+        loop {
+            let listed: wire::QueueListResponse = self.request(Opcode::QueueList, &list, Opcode::QueueListResponse, Repeat::Safe).await?;
+            queues.extend(qwerq_proto::controls::paired(listed.queues, listed.controls));
+            if listed.next.is_empty() {
+                return Ok(queues);
+            }
+            list.after = listed.next;
+        }
+    }
+
+    /// The `limit` largest lanes of a queue, at most 1,000, and those with an exception or a pause. It counts for `group`, or for all groups.
+    ///
+    /// # Errors
+    /// See [`Client::pause`].
+    pub async fn list_lanes(&self, queue: &str, group: Option<&str>, limit: u32) -> Result<wire::Lanes, Error> {
+        let request = wire::LaneList { queue: queue.to_owned(), group: group.unwrap_or_default().to_owned(), limit };
+        self.request(Opcode::LaneList, &request, Opcode::Lanes, Repeat::Safe).await
+    }
+}
