@@ -27,6 +27,12 @@ pub(crate) fn add_to(failure: Failure, matches: &ArgMatches) -> Failure {
     }
 }
 
+/// The failure about a group that is not there, with those of `groups` that may have been meant.
+pub(crate) fn of_group(failure: Failure, missing: &str, groups: &[qwerq::GroupInfo]) -> Failure {
+    let names: Vec<String> = groups.iter().map(|group| group.name.clone()).collect();
+    alike(missing, &names).into_iter().fold(failure, |failure, alike| failure.context(format!("did you mean {alike}?")))
+}
+
 fn queues(matches: &ArgMatches) -> Option<Vec<String>> {
     let command = deepest(matches);
     command.try_contains_id("auth_token").ok()?;

@@ -12,12 +12,14 @@ mod cluster;
 mod compact;
 mod completions;
 mod consume;
+mod control;
 mod dlq;
 mod doctor;
 mod explain;
 mod r#gen;
 mod group;
 mod health;
+mod lane;
 mod man;
 mod peek;
 mod publish;
@@ -56,7 +58,7 @@ pub(crate) enum Command {
     /// Run the broker
     #[command(after_help = serve::EXAMPLES)]
     Serve(serve::ServeArgs),
-    /// List, create, change, show, purge and delete queues
+    /// List, create, change, show, pause, purge and delete queues
     #[command(after_help = queue::EXAMPLES)]
     Queue(queue::QueueArgs),
     /// Register and read the contracts of queues
@@ -71,9 +73,12 @@ pub(crate) enum Command {
     /// Show stored messages without consuming them
     #[command(after_help = peek::EXAMPLES)]
     Peek(peek::PeekArgs),
-    /// List, create, show, move and delete the consumer groups of a queue
+    /// List, create, show, limit, pause, move and delete the consumer groups of a queue
     #[command(after_help = group::EXAMPLES)]
     Group(group::GroupArgs),
+    /// List, limit and pause the lanes of a queue
+    #[command(after_help = lane::EXAMPLES)]
+    Lane(lane::LaneArgs),
     /// List dead letters, send them back, or remove them
     #[command(after_help = dlq::EXAMPLES)]
     Dlq(dlq::DlqArgs),
@@ -135,6 +140,7 @@ impl Command {
             Command::Consume(args) => consume::run(args),
             Command::Peek(args) => peek::run(args),
             Command::Group(args) => group::run(args),
+            Command::Lane(args) => lane::run(args),
             Command::Dlq(args) => dlq::run(args),
             Command::Call(args) => call::run(args),
             Command::Explain(args) => explain::run(args),

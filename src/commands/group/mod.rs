@@ -7,22 +7,27 @@ mod create;
 mod delete;
 mod info;
 mod list;
+mod pause;
 mod seek;
+mod update;
 mod view;
 
 use clap::{Args, Subcommand};
-use qwerq::{Client, GroupInfo};
+use qwerq::Client;
 
 use crate::broker::{self, valid_name};
 use crate::failure::Failure;
 
-pub(super) use view::{json, table};
+use view::Group;
+pub(super) use view::{all, json, table};
 
 /// What `--help` says below the flags.
 pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q group list orders
   qwer-q group create audit -q orders --from end
+  qwer-q group update crm -q orders --rate 100/s
+  qwer-q group pause crm -q orders --for 1h
   qwer-q group seek audit -q events --from time=2026-12-01T08:00:00Z";
 
 #[derive(Debug, Args)]
@@ -40,7 +45,18 @@ enum GroupCommand {
     #[command(after_help = "Examples:\n  qwer-q group create billing -q orders\n  qwer-q group create audit -q orders --from end\n  \
         qwer-q group create replay -q events --from time=2026-12-01T08:00:00Z")]
     Create(create::CreateArgs),
-    /// Show how far a consumer group is
+    /// Give a consumer group its own limits and retry rules. `none` is no limit, and `inherit` returns to the queue's value
+    #[command(after_help = "Examples:\n  qwer-q group update crm -q orders --rate 100/s --max-in-flight 5\n  \
+        qwer-q group update mail -q orders --max-deliveries 10 --retry-backoff 1m..1h\n  \
+        qwer-q group update crm -q orders --rate inherit")]
+    Update(update::UpdateArgs),
+    /// Stop the deliveries to a consumer group. Its consumers keep the messages that they have
+    #[command(after_help = "Examples:\n  qwer-q group pause crm -q orders\n  qwer-q group pause crm -q orders --for 1h")]
+    Pause(pause::PauseArgs),
+    /// End the pause of a consumer group
+    #[command(after_help = "Examples:\n  qwer-q group resume crm -q orders")]
+    Resume(pause::ResumeArgs),
+    /// Show how far a consumer group is, and its options
     #[command(after_help = "Examples:\n  qwer-q group info billing -q orders\n  qwer-q group info billing -q orders --json | jq .lag")]
     Info(info::InfoArgs),
     /// Move a consumer group to another position. Its leases and attempts end. A queue has only the messages that are still stored
@@ -57,6 +73,9 @@ pub(crate) fn run(args: GroupArgs) -> Result<(), Failure> {
         match args.command {
             GroupCommand::List(args) => list::run(args).await,
             GroupCommand::Create(args) => create::run(args).await,
+            GroupCommand::Update(args) => update::run(args).await,
+            GroupCommand::Pause(args) => pause::pause(args).await,
+            GroupCommand::Resume(args) => pause::resume(args).await,
             GroupCommand::Info(args) => info::run(args).await,
             GroupCommand::Seek(args) => seek::run(args).await,
             GroupCommand::Delete(args) => delete::run(args).await,
@@ -82,7 +101,7 @@ impl NameArgs {
 }
 
 /// The groups of a queue.
-async fn groups(client: &Client, queue: &str) -> Result<Vec<GroupInfo>, Failure> {
+async fn groups(client: &Client, queue: &str) -> Result<Vec<Group>, Failure> {
     let info = client.queue_info(queue).await.map_err(|error| broker::failure(error, Some(queue)))?;
-    Ok(info.groups)
+    Ok(all(&info, &client.controls(queue).await?))
 }

@@ -1,23 +1,46 @@
 //! How consumer groups are shown: a table for people, an object for programs.
 
-use qwerq::GroupInfo;
+use qwerq::{GroupInfo, QueueInfo};
+use qwerq_proto::controls::{InForce, summary};
+use qwerq_proto::queue_option::Scope;
+use qwerq_proto::wire::Controls;
 use serde_json::Value;
 
+use crate::commands::control::{list_cell, pauses_cell, pauses_json};
+use crate::failure::Failure;
+use crate::input::queue_option;
+use crate::output::Output;
 use crate::output::table::{Table, Way};
 
-/// Groups in a table, for people.
-pub(crate) fn table(groups: &[GroupInfo]) -> Table {
-    let columns = ["GROUP", ">ACK FLOOR", ">LAG", ">IN FLIGHT", ">BACKING OFF", ">CONSUMERS", ">BLOCKED KEYS"];
+/// A group's numbers, and the options and pauses that hold for it.
+pub(crate) struct Group {
+    pub(super) info: GroupInfo,
+    in_force: InForce,
+}
+
+/// The groups of a queue.
+pub(crate) fn all(queue: &QueueInfo, controls: &Controls) -> Vec<Group> {
+    queue.groups.iter().map(|info| Group { info: info.clone(), in_force: InForce::of(queue, controls, &info.name) }).collect()
+}
+
+/// Groups in a table, for people. It has columns for pauses and options only if a group has a pause, a limit or an own option.
+pub(crate) fn table(groups: &[Group]) -> Table {
+    let columns = ["GROUP", ">ACK FLOOR", ">LAG", ">IN FLIGHT", ">BACKING OFF", ">CONSUMERS", ">BLOCKED KEYS", "PAUSED", "OPTIONS"];
     let ways = [
         ("GROUP", Way::KeepStart(20)),
         ("BLOCKED KEYS", Way::Out),
         ("BACKING OFF", Way::Out),
         ("GROUP", Way::KeepStart(12)),
         ("ACK FLOOR", Way::Out),
+        ("OPTIONS", Way::KeepStart(16)),
+        ("PAUSED", Way::KeepStart(12)),
     ];
-    let mut table = Table::new(&columns).giving_way(&ways);
-    for group in groups {
-        table.row(vec![
+    let options = |in_force: &InForce| summary(&in_force.options, &in_force.own);
+    let is_plain = groups.iter().all(|group| group.in_force.pauses.is_empty() && options(&group.in_force).is_empty());
+    let left_out = if is_plain { 2 } else { 0 };
+    let mut table = Table::new(&columns[..columns.len() - left_out]).giving_way(&ways[..ways.len() - left_out]);
+    for Group { info: group, in_force } in groups {
+        let cells = [
             group.name.clone(),
             group.ack_floor.to_string(),
             group.lag.to_string(),
@@ -25,13 +48,30 @@ pub(crate) fn table(groups: &[GroupInfo]) -> Table {
             group.backing_off.to_string(),
             group.consumers.to_string(),
             group.blocked_keys.to_string(),
-        ]);
+            pauses_cell(&in_force.pauses, " (queue)", ""),
+            list_cell(&options(in_force)),
+        ];
+        table.row(cells[..cells.len() - left_out].to_vec());
     }
     table
 }
 
+/// One group for people: its row, then each option with the one who has set it.
+pub(super) fn print(group: &Group, output: &mut Output) -> Result<(), Failure> {
+    table(std::slice::from_ref(group)).print(output)?;
+    let own = Scope::Group.options().filter(|option| group.in_force.own.contains(&option.name));
+    let own: Vec<String> = own.filter_map(|option| Some(option.flag?.replace('-', "_"))).collect();
+    let mut options = Table::new(&["OPTION", "VALUE", "FROM"]);
+    for (name, value) in queue_option::shown(&group.in_force.options) {
+        let from = if own.contains(&name) { "group" } else { "queue" };
+        options.row(vec![name, value, from.to_owned()]);
+    }
+    output.line("")?;
+    options.print(output)
+}
+
 /// A group for programs.
-pub(crate) fn json(group: &GroupInfo) -> Value {
+pub(crate) fn json(Group { info: group, in_force }: &Group) -> Value {
     serde_json::json!({
         "name": group.name,
         "ack_floor": group.ack_floor,
@@ -40,5 +80,9 @@ pub(crate) fn json(group: &GroupInfo) -> Value {
         "backing_off": group.backing_off,
         "consumers": group.consumers,
         "blocked_keys": group.blocked_keys,
+        "options": queue_option::json(&in_force.options),
+        "own_options": in_force.own,
+        "paused": !in_force.pauses.is_empty(),
+        "pauses": pauses_json(&in_force.pauses),
     })
 }

@@ -20,12 +20,13 @@ pub(super) struct InfoArgs {
 }
 
 pub(super) async fn run(args: InfoArgs) -> Result<(), Failure> {
-    let queue = args.broker.connect().await?.queue_info(&args.queue).await?;
+    let client = args.broker.connect().await?;
+    let (queue, controls) = (client.queue_info(&args.queue).await?, client.controls(&args.queue).await?);
     let mut output = Output::stdout();
     if args.json {
-        output.json(&view::json(&queue))?;
+        output.json(&view::json(&queue, &controls))?;
     } else {
-        view::print(&queue, &mut output)?;
+        view::print(&queue, &controls, &mut output)?;
     }
     output.flush()
 }

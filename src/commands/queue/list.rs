@@ -17,10 +17,10 @@ pub(super) struct ListArgs {
 }
 
 pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
-    let queues = args.broker.connect().await?.list_queues().await?;
+    let queues = args.broker.connect().await?.list_queues_with_controls().await?;
     let mut output = Output::stdout();
     if args.json {
-        queues.iter().try_for_each(|queue| output.json(&view::json(queue)))?;
+        queues.iter().try_for_each(|(queue, controls)| output.json(&view::json(queue, controls)))?;
     } else {
         view::table(&queues).print(&mut output)?;
     }

@@ -6,6 +6,7 @@ mod create;
 mod delete;
 mod info;
 mod list;
+mod pause;
 mod purge;
 mod update;
 mod view;
@@ -49,6 +50,12 @@ enum QueueCommand {
     /// Show a queue's options, depth and consumer groups
     #[command(after_help = "Examples:\n  qwer-q queue info orders\n  qwer-q queue info orders --json | jq .depth")]
     Info(info::InfoArgs),
+    /// Stop the deliveries to all groups. Publishes go on, and consumers keep the messages that they have
+    #[command(after_help = "Examples:\n  qwer-q queue pause orders\n  qwer-q queue pause orders --for 1h")]
+    Pause(pause::PauseArgs),
+    /// End the pause of a queue. Groups and lanes keep their own pauses
+    #[command(after_help = "Examples:\n  qwer-q queue resume orders")]
+    Resume(pause::ResumeArgs),
     /// Remove all messages of a queue, with delayed and leased ones; groups, options and contract stay
     #[command(after_help = "Examples:\n  qwer-q queue purge orders\n  qwer-q queue purge orders --yes      # in a script")]
     Purge(DestroyArgs),
@@ -65,6 +72,8 @@ pub(crate) fn run(args: QueueArgs) -> Result<(), Failure> {
             QueueCommand::Create(args) => create::run(args).await,
             QueueCommand::Update(args) => update::run(args).await,
             QueueCommand::Info(args) => info::run(args).await,
+            QueueCommand::Pause(args) => pause::pause(args).await,
+            QueueCommand::Resume(args) => pause::resume(args).await,
             QueueCommand::Purge(args) => purge::run(args).await,
             QueueCommand::Delete(args) => delete::run(args).await,
         }

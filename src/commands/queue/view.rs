@@ -5,16 +5,17 @@
 use qwerq::{QueueInfo, SchemaVersion};
 use qwerq_broker::timestamp;
 use qwerq_proto::size;
+use qwerq_proto::wire::Controls;
 use serde_json::Value;
 
-use crate::commands::group;
+use crate::commands::{control, group};
 use crate::failure::Failure;
 use crate::input::queue_option;
 use crate::output::Output;
 use crate::output::table::{Table, Way};
 
-/// Queues in a table, for people.
-pub(crate) fn table(queues: &[QueueInfo]) -> Table {
+/// Queues in a table, for people. It has a column for pauses only if a queue is paused.
+pub(crate) fn table(queues: &[(QueueInfo, Controls)]) -> Table {
     let ways = [
         ("CONTRACT", Way::KeepEnd(16)),
         ("BYTES", Way::Out),
@@ -23,11 +24,12 @@ pub(crate) fn table(queues: &[QueueInfo]) -> Table {
         ("GROUPS", Way::Out),
         ("MODE", Way::Out),
     ];
-    let columns = ["QUEUE", "MODE", ">DEPTH", ">BYTES", ">IN FLIGHT", ">DELAYED", ">GROUPS", "CONTRACT"];
-    let mut table = Table::new(&columns).giving_way(&ways);
-    for queue in queues {
+    let columns = ["QUEUE", "MODE", ">DEPTH", ">BYTES", ">IN FLIGHT", ">DELAYED", ">GROUPS", "CONTRACT", "PAUSED"];
+    let shown = columns.len() - usize::from(queues.iter().all(|(_, controls)| controls.pause.is_none()));
+    let mut table = Table::new(&columns[..shown]).giving_way(&ways);
+    for (queue, controls) in queues {
         let mode = queue.options.as_ref().and_then(|options| options.mode.clone());
-        table.row(vec![
+        let cells = [
             queue.name.clone(),
             mode.unwrap_or_default(),
             queue.depth.to_string(),
@@ -36,18 +38,21 @@ pub(crate) fn table(queues: &[QueueInfo]) -> Table {
             queue.delayed.to_string(),
             queue.groups.len().to_string(),
             queue.contract.as_ref().map(contract_words).unwrap_or_else(|| "-".to_owned()),
-        ]);
+            control::pauses_cell(controls.pause.as_slice(), "", ""),
+        ];
+        table.row(cells[..shown].to_vec());
     }
     table
 }
 
 /// One queue for people: its facts and options, then its groups.
-pub(crate) fn print(queue: &QueueInfo, output: &mut Output) -> Result<(), Failure> {
+pub(crate) fn print(queue: &QueueInfo, controls: &Controls, output: &mut Output) -> Result<(), Failure> {
     let contract = queue.contract.as_ref().map_or_else(|| "none".to_owned(), contract_words);
     let facts = vec![
         ("queue", queue.name.clone()),
         ("contract", contract),
         ("created_at", timestamp::format_ms(queue.created_at_ms)),
+        ("paused", controls.pause.as_ref().map_or_else(|| "no".to_owned(), |pause| timestamp::until(pause.until_ms))),
         ("depth", queue.depth.to_string()),
         ("bytes", size::format(queue.bytes)),
         ("ready", queue.ready.to_string()),
@@ -69,7 +74,7 @@ pub(crate) fn print(queue: &QueueInfo, output: &mut Output) -> Result<(), Failur
         return Ok(());
     }
     output.line("")?;
-    group::table(&queue.groups).print(output)
+    group::table(&group::all(queue, controls)).print(output)
 }
 
 fn contract_words(version: &SchemaVersion) -> String {
@@ -77,8 +82,8 @@ fn contract_words(version: &SchemaVersion) -> String {
 }
 
 /// A queue for programs.
-pub(crate) fn json(queue: &QueueInfo) -> Value {
-    let groups: Vec<Value> = queue.groups.iter().map(group::json).collect();
+pub(crate) fn json(queue: &QueueInfo, controls: &Controls) -> Value {
+    let groups: Vec<Value> = group::all(queue, controls).iter().map(group::json).collect();
     serde_json::json!({
         "name": queue.name,
         "depth": queue.depth,
@@ -92,6 +97,8 @@ pub(crate) fn json(queue: &QueueInfo) -> Value {
         "created_at": timestamp::format_ms(queue.created_at_ms),
         "contract": queue.contract.as_ref().map(crate::commands::schema::version_json),
         "groups": groups,
+        "paused": controls.pause.is_some(),
+        "pauses": control::pauses_json(controls.pause.as_slice()),
         "options": queue.options.as_ref().map(queue_option::json),
     })
 }

@@ -79,7 +79,7 @@ fn leave_marks(broker: &Broker, text: &str) -> Raw {
     let _: wire::HelloAck = raw.ask(Opcode::Hello, &hello, Opcode::HelloAck);
     let _: wire::SchemaResponse = raw.ask(Opcode::SchemaRegister, &protocol::contract("marked"), Opcode::SchemaResponse);
     let headers = vec![wire::Header { name: text.to_owned(), value: text.to_owned() }];
-    let item = wire::PublishItem { headers, ordering_key: text.to_owned(), ..wire::PublishItem::default() };
+    let item = wire::PublishItem { headers, ordering_key: text.to_owned(), lane: text.to_owned(), ..wire::PublishItem::default() };
     raw.publish(&wire::Publish { queue: "marked".to_owned(), items: vec![item; 3], ..wire::Publish::default() });
     let reads = Some(wire::Reads { fields: vec![text.to_owned()] });
     raw.consume_as(&wire::Consume { subscription: 1, queue: "marked".to_owned(), prefetch: 1, reads, ..wire::Consume::default() });
@@ -129,6 +129,7 @@ fn every_field_is_bounded(huge_bytes: usize, step: usize) {
         "queue list",
         "queue info marked",
         "group list -q marked",
+        "lane list marked",
         "schema list",
         "schema history marked",
         "schema clients marked",

@@ -1,0 +1,88 @@
+//! What `pause`, `resume` and `update` share for queues, groups and lanes: the flag `--for`, the request, and how pauses are shown.
+//!
+//! It is no command. Each noun has a `pause.rs` that says what is meant.
+
+use std::time::Duration;
+
+use clap::Args;
+use qwerq::{Client, ErrorCode, Target};
+use qwerq_broker::timestamp;
+use qwerq_proto::{duration, wire};
+use serde_json::{Value, json};
+
+use crate::broker::{self, BrokerArgs, suggestion};
+use crate::failure::Failure;
+use crate::output::say;
+
+#[derive(Debug, Args)]
+pub(super) struct ForArgs {
+    /// Resume after this time; without it the pause lasts until `resume`
+    #[arg(long = "for", value_name = "DURATION", value_parser = length)]
+    pub(super) length: Option<Duration>,
+}
+
+fn length(text: &str) -> Result<Duration, String> {
+    match duration::parse(text)? {
+        Duration::ZERO => Err("it must be longer than 0; leave --for out to pause until `resume`".to_owned()),
+        length => Ok(length),
+    }
+}
+
+/// What a command does.
+pub(super) enum Change {
+    Pause(ForArgs),
+    Resume,
+    Update(Box<wire::OptionChanges>),
+}
+
+/// Changes a queue, one of its groups, or a lane, and says what holds now.
+pub(super) async fn run(broker: &BrokerArgs, queue: &str, group: Option<&str>, lane: Option<&str>, change: Change) -> Result<(), Failure> {
+    let target = Target::queue(queue).group(group.unwrap_or_default());
+    let target = lane.into_iter().fold(target, Target::lane);
+    let client = broker.connect().await?;
+    let (reply, outcome) = match change {
+        Change::Pause(args) => (client.pause(&target, args.length).await, None),
+        Change::Resume => (client.resume(&target).await, Some("resumed")),
+        Change::Update(changes) => (client.update_own_options(&target, *changes).await, Some("updated")),
+    };
+    let reply = match reply {
+        Ok(reply) => reply,
+        Err(error) => return Err(failure(&client, error, queue, group).await),
+    };
+    let paused = || format!("paused {}", timestamp::until(reply.pause.as_ref().and_then(|pause| pause.until_ms)));
+    say(format!("{target} is {}", outcome.map_or_else(paused, str::to_owned)))?;
+    reply.notes.iter().try_for_each(say)
+}
+
+/// The failure of a request of flow control, with the group that may have been meant.
+pub(super) async fn failure(client: &Client, error: qwerq::Error, queue: &str, group: Option<&str>) -> Failure {
+    match (error.code(), group) {
+        (Some(ErrorCode::Unsupported), _) if error.refusal().is_some_and(|refusal| refusal.detail("node").is_none()) => {
+            Failure::failed("unsupported: this broker is too old for pauses, lanes and options of groups; nothing has changed")
+                .next_step("upgrade the broker")
+        }
+        (Some(ErrorCode::GroupNotFound), Some(group)) => {
+            // Without an answer the failure stands as it is.
+            let groups = client.queue_info(queue).await.map(|info| info.groups).unwrap_or_default();
+            suggestion::of_group(broker::failure(error, Some(queue)), group, &groups)
+        }
+        _ => broker::failure(error, Some(queue)),
+    }
+}
+
+/// Pauses in a cell of a table. `all` is what stands behind a pause for all groups, and `own` behind one for a single group.
+pub(super) fn pauses_cell(pauses: &[wire::Pause], all: &str, own: &str) -> String {
+    let cell = |pause: &wire::Pause| format!("{}{}", timestamp::until(pause.until_ms), if pause.group.is_empty() { all } else { own });
+    list_cell(&pauses.iter().map(cell).collect::<Vec<_>>())
+}
+
+/// Several things in a cell of a table, or none.
+pub(super) fn list_cell(items: &[String]) -> String {
+    if items.is_empty() { "-".to_owned() } else { items.join(", ") }
+}
+
+/// Pauses for programs.
+pub(super) fn pauses_json(pauses: &[wire::Pause]) -> Value {
+    let group = |pause: &wire::Pause| Some(pause.group.clone()).filter(|group| !group.is_empty());
+    pauses.iter().map(|pause| json!({"group": group(pause), "until": pause.until_ms.map(timestamp::format_ms)})).collect()
+}

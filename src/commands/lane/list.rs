@@ -1,0 +1,93 @@
+//! `qwer-q lane list`.
+
+use clap::Args;
+use qwerq_proto::controls::{lane_name, summary};
+use qwerq_proto::wire::{Lane, Lanes};
+use serde_json::{Value, json};
+
+use crate::broker::{BrokerArgs, valid_name};
+use crate::commands::control::{self, list_cell, pauses_cell, pauses_json};
+use crate::failure::Failure;
+use crate::input::queue_arg::QueueArg;
+use crate::input::queue_option;
+use crate::output::Output;
+use crate::output::table::{Table, Way};
+
+#[derive(Debug, Args)]
+pub(super) struct ListArgs {
+    #[command(flatten)]
+    queue: QueueArg,
+    /// Count for this consumer group; without it for all groups
+    #[arg(short, long, value_name = "GROUP", value_parser = valid_name)]
+    group: Option<String>,
+    /// How many of the largest lanes, at most 1000
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    limit: u32,
+    /// Print one JSON object per line
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    broker: BrokerArgs,
+}
+
+pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
+    let (client, group) = (args.broker.connect().await?, args.group.as_deref());
+    let lanes = match client.list_lanes(&args.queue, group, args.limit).await {
+        Ok(lanes) => lanes,
+        Err(error) => return Err(control::failure(&client, error, &args.queue, group).await),
+    };
+    let mut output = Output::stdout();
+    if args.json {
+        lanes.lanes.iter().try_for_each(|lane| output.json(&json(lane, lanes.total)))?;
+    } else {
+        table(&lanes).print(&mut output)?;
+        output.line("")?;
+        output.line(footer(&lanes))?;
+        lanes.notes.iter().try_for_each(|note| output.line(note))?;
+    }
+    output.flush()
+}
+
+fn table(lanes: &Lanes) -> Table {
+    let ways = [("LANE", Way::KeepStart(24)), ("LIMITS", Way::KeepStart(16)), ("PAUSED", Way::KeepStart(12)), ("LANE", Way::KeepStart(12))];
+    let mut table = Table::new(&["LANE", ">WAITING", ">IN FLIGHT", ">OLDEST", "PAUSED", "LIMITS"]).giving_way(&ways);
+    for lane in &lanes.lanes {
+        table.row(vec![
+            lane_name(&lane.name).into_owned(),
+            lane.waiting.to_string(),
+            lane.in_flight.to_string(),
+            lane.oldest_age_ms.map_or_else(|| "-".to_owned(), age),
+            pauses_cell(&lane.pauses, "", &format!(" (-g {})", lanes.group)),
+            list_cell(&summary(&lane.options.clone().unwrap_or_default(), &lane.own_options)),
+        ]);
+    }
+    table
+}
+
+/// A length of time in its largest unit that has two or more.
+fn age(ms: u64) -> String {
+    let units = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000)];
+    let (unit, unit_ms) = units.into_iter().find(|(_, unit_ms)| ms >= 2 * unit_ms).unwrap_or(("s", 1_000));
+    format!("{}{unit}", ms / unit_ms)
+}
+
+fn footer(lanes: &Lanes) -> String {
+    let (shown, total) = (lanes.lanes.len() as u64, lanes.total);
+    let part = if shown < total { format!("{shown} of ") } else { String::new() };
+    let group = if lanes.group.is_empty() { String::new() } else { format!(" for group {}", lanes.group) };
+    format!("{part}{total} {}{group}", if total == 1 { "lane" } else { "lanes" })
+}
+
+fn json(lane: &Lane, total: u64) -> Value {
+    json!({
+        "name": lane.name,
+        "waiting": lane.waiting,
+        "in_flight": lane.in_flight,
+        "oldest_age_ms": lane.oldest_age_ms,
+        "options": lane.options.as_ref().map(queue_option::json),
+        "own_options": lane.own_options,
+        "paused": !lane.pauses.is_empty(),
+        "pauses": pauses_json(&lane.pauses),
+        "total_lanes": total,
+    })
+}

@@ -1,0 +1,34 @@
+//! `qwer-q lane pause` and `qwer-q lane resume`.
+
+use clap::Args;
+
+use super::NameArgs;
+use crate::broker::BrokerArgs;
+use crate::commands::control::{Change, ForArgs};
+use crate::failure::Failure;
+
+#[derive(Debug, Args)]
+pub(super) struct PauseArgs {
+    #[command(flatten)]
+    name: NameArgs,
+    #[command(flatten)]
+    length: ForArgs,
+    #[command(flatten)]
+    broker: BrokerArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ResumeArgs {
+    #[command(flatten)]
+    name: NameArgs,
+    #[command(flatten)]
+    broker: BrokerArgs,
+}
+
+pub(super) async fn pause(args: PauseArgs) -> Result<(), Failure> {
+    args.name.change(&args.broker, Change::Pause(args.length)).await
+}
+
+pub(super) async fn resume(args: ResumeArgs) -> Result<(), Failure> {
+    args.name.change(&args.broker, Change::Resume).await
+}
