@@ -2,7 +2,7 @@
 //
 // A form with data-method and data-path is sent to the API as JSON; its answer is said in its own <output>, then the page's
 // <main> is fetched anew. Everything is delegated from the document, so that what is fetched anew works too. With data-preview the
-// question before the change has the counts that this path gives.
+// question before the change has the counts that this path gives. data-body is JSON that is sent with the form's values.
 
 import { send } from "./api.js";
 import { startCandidates } from "./candidate.js";
@@ -41,7 +41,7 @@ function collected(form) {
     if (form.hasAttribute("data-changed") ? control.value === initial : control.value === "") continue;
     const read = units[control.dataset.type];
     try {
-      body[control.name] = read ? read(control.value) : control.value;
+      body[control.name] = control.value.trim() === "inherit" ? "inherit" : read ? read(control.value) : control.value;
     } catch (error) {
       control.focus();
       throw error;
@@ -71,7 +71,7 @@ async function act(form, submitter) {
   try {
     const counts = data.preview ? await send("GET", data.preview) : null;
     if (data.confirm && !(await confirmed(data.confirm, sentence(data.confirmText ?? "", counts)))) return;
-    const body = collected(form);
+    const body = { ...JSON.parse(data.body ?? "{}"), ...collected(form) };
     const path = filled(data.path, body);
     buttons.forEach((button) => (button.disabled = true));
     const answer = await send(data.method, path, body);

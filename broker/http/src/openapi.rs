@@ -30,7 +30,8 @@ const NAME: &str = "^[A-Za-z0-9][A-Za-z0-9._-]*$";
     tags(
         (name = "queues", description = "Queues and streams: make, look at, change, empty, delete"),
         (name = "messages", description = "Publish, look, fetch, settle"),
-        (name = "groups", description = "Consumer groups: their progress, and moving it"),
+        (name = "groups", description = "Consumer groups: their progress, options and pauses"),
+        (name = "lanes", description = "Lanes of a queue: their sizes, exceptions and pauses"),
         (name = "dead letters", description = "What failed: look, redrive, remove"),
         (name = "schemas", description = "Contracts and their versions"),
         (name = "calls", description = "Requests with one reply"),

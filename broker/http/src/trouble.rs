@@ -35,6 +35,8 @@ pub(crate) fn troubles(queue: &QueueStats, dead_letters: u64, beside: &Beside) -
         (queue.unattended > 0).then_some(Trouble::NoConsumer(queue.unattended)),
         (beside.responders == Some(0) && is_called).then_some(Trouble::NoResponder),
         (queue.behind_ms >= BEHIND_MS).then_some(Trouble::Behind(queue.behind_ms)),
+        (queue.is_paused || queue.paused_groups > 0).then_some(Trouble::Paused((!queue.is_paused).then_some(queue.paused_groups))),
+        (queue.limited_ms >= BEHIND_MS).then_some(Trouble::AtLimit(queue.limited_ms)),
         // A stream that drops its oldest is meant to be full.
         (queue.refuses && fill_percent >= NEAR_FULL_PERCENT).then_some(Trouble::NearFull(fill_percent)),
         // A dead letter queue without its source queue waits for an operator, not for consumers.
@@ -90,6 +92,10 @@ pub(crate) enum Trouble {
     NoResponder,
     /// A group has consumers, and its oldest message waits for so many milliseconds.
     Behind(u64),
+    /// An operator has paused so many groups. `None`: the whole queue.
+    Paused(Option<u64>),
+    /// A group is at a limit, and its oldest message waits for so many milliseconds.
+    AtLimit(u64),
     /// The queue is about to refuse, or to drop its oldest.
     NearFull(u64),
     /// Messages wait, and nobody has ever consumed the queue.
@@ -107,7 +113,9 @@ impl Trouble {
             Trouble::NoResponder => (6, 0),
             Trouble::Behind(ms) if ms >= FAR_BEHIND_MS => (5, ms),
             Trouble::NearFull(percent) if percent >= 100 => (4, percent),
-            Trouble::Behind(ms) => (3, ms),
+            // The first of the warnings, because it may be the cause of the others.
+            Trouble::Paused(_) => (3, u64::MAX),
+            Trouble::Behind(ms) | Trouble::AtLimit(ms) => (3, ms),
             Trouble::NearFull(percent) => (2, percent),
             Trouble::NeverConsumed(waiting) => (1, waiting),
             Trouble::DeadLetters { stored, .. } => (0, stored),
@@ -142,6 +150,9 @@ impl From<Trouble> for TroubleView {
             Trouble::NoConsumer(waiting) => ("no-consumer", format!("no consumer, {} waiting", count(waiting))),
             Trouble::NoResponder => ("no-responder", "no responder".to_owned()),
             Trouble::Behind(ms) => ("behind", format!("{} behind", age(ms))),
+            Trouble::Paused(None) => ("paused", "paused".to_owned()),
+            Trouble::Paused(Some(groups)) => ("paused", counted(groups, "group paused", "groups paused")),
+            Trouble::AtLimit(ms) => ("at-limit", format!("at its limit, {} behind", age(ms))),
             Trouble::NearFull(percent) => ("near-full", format!("{percent}% full")),
             Trouble::NeverConsumed(waiting) => ("never-consumed", format!("never consumed, {} waiting", count(waiting))),
         };
@@ -194,6 +205,9 @@ mod tests {
             (QueueStats { unattended: 50, ..queue() }, 0, none(), Trouble::NoConsumer(50)),
             (QueueStats::default(), 0, Beside { responders: Some(0), ..none() }, Trouble::NoResponder),
             (QueueStats { behind_ms: BEHIND_MS, ..queue() }, 0, none(), Trouble::Behind(BEHIND_MS)),
+            (QueueStats { is_paused: true, paused_groups: 2, ..queue() }, 0, none(), Trouble::Paused(None)),
+            (QueueStats { paused_groups: 2, ..queue() }, 0, none(), Trouble::Paused(Some(2))),
+            (QueueStats { limited_ms: BEHIND_MS, ..queue() }, 0, none(), Trouble::AtLimit(BEHIND_MS)),
             (QueueStats { fill: 0.8, ..queue() }, 0, none(), Trouble::NearFull(80)),
             (QueueStats { unclaimed: 50, ..queue() }, 0, none(), Trouble::NeverConsumed(50)),
         ] {

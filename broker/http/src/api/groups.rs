@@ -6,6 +6,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
+use qwerq_proto::controls::InForce;
+use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, Opcode, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -16,10 +18,13 @@ use crate::HttpState;
 use crate::extract::{JsonBody, Path, Query, Session};
 use crate::problem::Problem;
 
+use super::own_options::GroupOptions;
+use super::pauses::{Pause, control, one_group};
+use super::queue_options::QueueOptions;
 use super::start_at;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
-    let groups = OpenApiRouter::new().routes(routes!(list)).routes(routes!(info, create, delete));
+    let groups = OpenApiRouter::new().routes(routes!(list)).routes(routes!(info, create, update, delete));
     groups.routes(routes!(seek)).routes(routes!(preview)).routes(routes!(commit))
 }
 
@@ -37,6 +42,13 @@ pub(crate) struct Group {
     consumers: u32,
     /// Ordering keys whose next message waits for the one before it.
     blocked_keys: u64,
+    /// The options that a group can have, as they are in force.
+    options: QueueOptions,
+    /// The names of those whose value is the group's own.
+    own_options: Vec<&'static str>,
+    /// It gets no messages, because it or its queue is paused.
+    paused: bool,
+    pauses: Vec<Pause>,
     /// Only after a seek: what it has done to messages.
     #[serde(skip_serializing_if = "Option::is_none")]
     effect: Option<GroupEffect>,
@@ -59,10 +71,29 @@ impl From<wire::Done> for GroupEffect {
     }
 }
 
-impl From<wire::GroupInfo> for Group {
-    fn from(group: wire::GroupInfo) -> Group {
-        let wire::GroupInfo { name, ack_floor, lag, in_flight, backing_off, consumers, blocked_keys } = group;
-        Group { name, ack_floor, lag, in_flight, backing_off, consumers, blocked_keys, effect: None }
+impl Group {
+    /// The groups of a queue, by name.
+    pub(super) fn all(queue: &wire::QueueInfo, controls: &wire::Controls) -> Vec<Group> {
+        let group = |group: &wire::GroupInfo| {
+            let wire::GroupInfo { name, ack_floor, lag, in_flight, backing_off, consumers, blocked_keys } = group.clone();
+            let InForce { options, own: own_options, pauses } = InForce::of(queue, controls, &name);
+            let (options, paused, pauses) = (options.into(), !pauses.is_empty(), pauses.into_iter().map(Pause::from).collect());
+            Group {
+                name,
+                ack_floor,
+                lag,
+                in_flight,
+                backing_off,
+                consumers,
+                blocked_keys,
+                options,
+                own_options,
+                paused,
+                pauses,
+                effect: None,
+            }
+        };
+        queue.groups.iter().map(group).collect()
     }
 }
 
@@ -82,12 +113,14 @@ pub(crate) struct SeekTo {
 }
 
 /// Where a new group begins.
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct NewGroup {
     /// `beginning`, which it is unless said, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`.
     #[schema(example = "beginning")]
     from: Option<String>,
+    /// Its own options, which hold from its first delivery on.
+    options: Option<GroupOptions>,
 }
 
 /// What a group has read of a stream.
@@ -98,14 +131,15 @@ pub(crate) struct Commit {
     offset: u64,
 }
 
-async fn groups_of(session: &mut LocalSession, name: String) -> Result<Vec<wire::GroupInfo>, Problem> {
-    let queue: wire::QueueInfo = session.ask(Opcode::QueueInfo, &wire::QueueName { name }).await?;
-    Ok(queue.groups)
+async fn groups_of(session: &mut LocalSession, name: String) -> Result<Vec<Group>, Problem> {
+    let request = wire::QueueName { name };
+    let queue: wire::QueueInfo = session.ask(Opcode::QueueInfo, &request).await?;
+    Ok(Group::all(&queue, &session.ask(Opcode::ControlsGet, &request).await?))
 }
 
 async fn group_of(session: &mut LocalSession, queue: String, group: &str) -> Result<Json<Group>, Problem> {
     let found = groups_of(session, queue.clone()).await?.into_iter().find(|known| known.name == group);
-    found.map(|group| Json(group.into())).ok_or_else(|| {
+    found.map(Json).ok_or_else(|| {
         Problem::from(ErrorCode::GroupNotFound.with(format!("queue `{queue}` has no group `{group}`")))
             .detail("queue", &queue)
             .detail("group", group)
@@ -119,7 +153,7 @@ async fn group_of(session: &mut LocalSession, queue: String, group: &str) -> Res
 )]
 pub(crate) async fn list(Session(mut session): Session, Path(queue): Path<String>) -> Result<Json<Groups>, Problem> {
     let groups = groups_of(&mut session, queue).await?;
-    Ok(Json(Groups { groups: groups.into_iter().map(Group::from).collect() }))
+    Ok(Json(Groups { groups }))
 }
 
 /// Look at a group
@@ -147,8 +181,32 @@ pub(crate) async fn create(
     JsonBody(new): JsonBody<NewGroup>,
 ) -> Result<Json<Group>, Problem> {
     let start_at = new.from.as_deref().map(start_at::parse).transpose()?;
-    let request = wire::GroupRequest { queue: queue.clone(), group: group.clone(), start_at };
-    let _: wire::Done = session.ask(Opcode::GroupCreate, &request).await?;
+    if let Some(options) = new.options {
+        let (change, create_at) = (Some(Change::Update(options.0)), Some(start_at.unwrap_or_default()));
+        let request = wire::Control { queue: queue.clone(), group: group.clone(), lane: None, change, create_at };
+        let _: wire::Controlled = session.ask(Opcode::Control, &request).await?;
+    } else {
+        let request = wire::GroupRequest { queue: queue.clone(), group: group.clone(), start_at };
+        let _: wire::Done = session.ask(Opcode::GroupCreate, &request).await?;
+    }
+    group_of(&mut session, queue, &group).await
+}
+
+/// Change the own options of a group
+///
+/// Those that are left out stay. `inherit` returns an option to the queue's value.
+#[utoipa::path(
+    patch, path = "/api/v1/queues/{queue}/groups/{group}", tag = "groups",
+    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
+    request_body = GroupOptions,
+    responses((status = 200, description = "The group", body = Group))
+)]
+pub(crate) async fn update(
+    Session(mut session): Session,
+    Path((queue, group)): Path<(String, String)>,
+    JsonBody(options): JsonBody<GroupOptions>,
+) -> Result<Json<Group>, Problem> {
+    let Json(_) = control(&mut session, (queue.clone(), one_group(group.clone())?, None), Change::Update(options.0)).await?;
     group_of(&mut session, queue, &group).await
 }
 

@@ -13,11 +13,14 @@ mod dead_letters;
 mod explain;
 mod finding;
 mod groups;
+mod lanes;
 mod leases;
 mod message;
 mod messages;
 mod new_headers;
 mod new_message;
+mod own_options;
+mod pauses;
 mod peek;
 mod queue_options;
 mod queues;
@@ -44,6 +47,8 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
         messages::routes(),
         leases::routes(),
         groups::routes(),
+        pauses::routes(),
+        lanes::routes(),
         dead_letters::routes(),
         explain::routes(),
         schemas::routes(),

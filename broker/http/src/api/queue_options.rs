@@ -100,7 +100,7 @@ impl PartialSchema for QueueOptions {
 }
 
 #[expect(deprecated, reason = "`example`, not `examples`, is what derived schemas have")]
-fn property(option: &QueueOption, default: Value) -> ObjectBuilder {
+pub(super) fn property(option: &QueueOption, default: Value) -> ObjectBuilder {
     let number = |format| {
         let number = ObjectBuilder::new().schema_type(SchemaType::from_iter([Type::Integer, Type::Null]));
         number.format(Some(SchemaFormat::KnownFormat(format))).minimum(Some(0))

@@ -2,7 +2,9 @@
 
 use axum::Json;
 use axum::http::StatusCode;
+use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::timestamp;
+use qwerq_proto::controls::paired;
 use qwerq_proto::{ErrorCode, Opcode, queue_update, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -14,6 +16,7 @@ use crate::extract::{JsonBody, NoBody, Nothing, Path, Query, Session, limit};
 use crate::problem::Problem;
 
 use super::groups::Group;
+use super::pauses::Pause;
 use super::queue_options::QueueOptions;
 use super::schema_version::SchemaVersion;
 
@@ -48,6 +51,10 @@ pub(crate) struct Queue {
     /// The active version of its contract, if it has one.
     contract: Option<SchemaVersion>,
     groups: Vec<Group>,
+    /// No group gets messages.
+    paused: bool,
+    /// The pause of the queue, if it has one.
+    pauses: Vec<Pause>,
     /// Every option, as in force.
     options: QueueOptions,
     /// Only after a change of options: what it means for the messages that are stored already.
@@ -56,9 +63,18 @@ pub(crate) struct Queue {
     notes: Vec<String>,
 }
 
-impl From<wire::QueueInfo> for Queue {
-    fn from(queue: wire::QueueInfo) -> Queue {
+impl Queue {
+    /// Asks for the queue's controls too.
+    async fn of(session: &mut LocalSession, queue: wire::QueueInfo) -> Result<Queue, Problem> {
+        let controls = session.ask(Opcode::ControlsGet, &wire::QueueName { name: queue.name.clone() }).await?;
+        Ok(Queue::with((queue, controls)))
+    }
+
+    fn with((queue, controls): (wire::QueueInfo, wire::Controls)) -> Queue {
         Queue {
+            groups: Group::all(&queue, &controls),
+            paused: controls.pause.is_some(),
+            pauses: controls.pause.into_iter().map(Pause::from).collect(),
             name: queue.name,
             depth: queue.depth,
             bytes: queue.bytes,
@@ -70,7 +86,6 @@ impl From<wire::QueueInfo> for Queue {
             next_seq: queue.next_seq,
             created_at: timestamp::format_ms(queue.created_at_ms),
             contract: queue.contract.map(SchemaVersion::from),
-            groups: queue.groups.into_iter().map(Group::from).collect(),
             options: queue.options.unwrap_or_default().into(),
             notes: Vec::new(),
         }
@@ -114,7 +129,7 @@ pub(crate) async fn list(Session(mut session): Session, Query(query): Query<List
     };
     let listed: wire::QueueListResponse = session.ask(Opcode::QueueList, &list).await?;
     let next = Some(listed.next).filter(|next| !next.is_empty());
-    Ok(Json(QueuePage { queues: listed.queues.into_iter().map(Queue::from).collect(), next }))
+    Ok(Json(QueuePage { queues: paired(listed.queues, listed.controls).map(Queue::with).collect(), next }))
 }
 
 /// Look at a queue
@@ -124,7 +139,7 @@ pub(crate) async fn list(Session(mut session): Session, Query(query): Query<List
 )]
 pub(crate) async fn info(Session(mut session): Session, Path(name): Path<String>) -> Result<Json<Queue>, Problem> {
     let queue: wire::QueueInfo = session.ask(Opcode::QueueInfo, &wire::QueueName { name }).await?;
-    Ok(Json(queue.into()))
+    Queue::of(&mut session, queue).await.map(Json)
 }
 
 /// Make a queue
@@ -142,7 +157,7 @@ pub(crate) async fn create(
 ) -> Result<Json<Queue>, Problem> {
     let create = wire::QueueCreate { name, options: Some(options.into()) };
     let queue: wire::QueueInfo = session.ask(Opcode::QueueCreate, &create).await?;
-    Ok(Json(queue.into()))
+    Queue::of(&mut session, queue).await.map(Json)
 }
 
 /// Change options of a queue
@@ -160,7 +175,8 @@ pub(crate) async fn update(
 ) -> Result<Json<Queue>, Problem> {
     let changes = wire::QueueOptions::from(options);
     let queue: wire::QueueInfo = session.ask(Opcode::QueueUpdate, &wire::QueueUpdate { name, options: Some(changes.clone()) }).await?;
-    Ok(Json(Queue { notes: queue_update::notes(&changes, &queue), ..queue.into() }))
+    let notes = queue_update::notes(&changes, &queue);
+    Ok(Json(Queue { notes, ..Queue::of(&mut session, queue).await? }))
 }
 
 /// What goes with a queue.

@@ -12,11 +12,14 @@ mod connections;
 mod consumer;
 mod contract;
 mod contracts;
+mod controls;
 mod dead_letters;
 mod diff;
 mod form;
 mod frame;
+mod group_options;
 mod instead;
+mod lanes;
 mod link;
 mod message;
 mod messages;
@@ -51,6 +54,8 @@ pub(super) fn pages() -> OpenApiRouter<HttpState> {
         .routes(routes!(settings::settings))
         .routes(routes!(options::create))
         .routes(routes!(queue::queue))
+        .routes(routes!(group_options::group_options))
+        .routes(routes!(lanes::lanes))
         .routes(routes!(messages::messages))
         .routes(routes!(publish::publish))
         .routes(routes!(dead_letters::dead_letters))

@@ -11,6 +11,7 @@ use crate::quantity::{bytes, count, counted};
 use super::asked::{Asked, QueueName};
 use super::choice::{Choice, choices};
 use super::consumer::{self, ConsumerView};
+use super::controls::{self, ControlRow};
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::message::parse_id;
 use super::overview::{RATES, Rate};
@@ -61,6 +62,7 @@ struct QueuePage {
     floor_word: &'static str,
     no_groups: &'static str,
     groups: Vec<GroupView>,
+    controls: Vec<ControlRow>,
     show_queue: bool,
     consumers: Vec<ConsumerView>,
     explanations: Vec<ExplanationView>,
@@ -87,7 +89,9 @@ pub(super) async fn queue(mut visit: Visit, QueueName(name): QueueName, Asked(qu
         Err(error) => (Vec::new(), Some(error.message)),
     };
     let consumers = consumer::of(&visit, Some(&name)).await?;
+    let set = visit.ask(Opcode::ControlsGet, &wire::QueueName { name: name.clone() }).await?;
     Ok(page(&QueuePage {
+        controls: controls::rows(&queue, &set),
         frame: visit.frame(name, if head.is_stream { Section::Streams } else { Section::Queues }),
         rates: RATES,
         figures: figures(&queue, &head),

@@ -14,6 +14,7 @@ use super::visit::Visit;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tab {
     Overview,
+    Lanes,
     Messages,
     Publish,
     DeadLetters,
@@ -66,6 +67,7 @@ impl QueueHead {
         let may = |right| visit.caller().who.may(right, &queue.name);
         let all = [
             (Tab::Overview, "Overview", here(""), true),
+            (Tab::Lanes, "Lanes", here("/lanes"), !is_dlq && !is_stream),
             (Tab::Messages, "Messages", here("/messages"), true),
             (Tab::Publish, "Publish", here("/publish"), !is_dlq && may(Right::Publish)),
             (Tab::DeadLetters, "Dead letters", here("/dead-letters"), !is_dlq),

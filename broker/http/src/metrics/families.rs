@@ -19,7 +19,7 @@ pub(crate) const QUEUES_ONE_BY_ONE: usize = 1_000;
 const GROUPS_ONE_BY_ONE: u64 = 5_000;
 
 /// Stands for all queues, or groups, where they are not shown one by one. Nothing has this name: names begin with a letter or a digit.
-const ALL: &str = "_all";
+pub(super) const ALL: &str = "_all";
 
 /// The Prometheus text of the counters and of `stats`. `one_by_one`: whether queues and groups are told apart; `None`: while there
 /// are not too many.
@@ -30,6 +30,7 @@ pub(crate) fn render(metrics: &Metrics, stats: &Stats, one_by_one: Option<bool>)
     messages(&mut page, metrics, stats);
     queues(&mut page, stats, queues_apart);
     groups(&mut page, stats, groups_apart);
+    super::controls::families(&mut page, stats, groups_apart);
     refusals(&mut page, metrics, stats, queues_apart);
     unknown_contracts(&mut page, metrics, stats, queues_apart);
     calls(&mut page, metrics);
@@ -177,6 +178,7 @@ fn queues(page: &mut Page, stats: &Stats, apart: bool) {
     family("qwerq_queue_in_flight", "Messages leased to consumers, by queue.", |queue| queue.in_flight);
     family("qwerq_queue_blocked_keys", "Ordering keys that wait for an earlier message.", |queue| queue.blocked_keys);
     family("qwerq_queue_consumers", "Open subscriptions and waiting fetches, by queue.", |queue| queue.consumers);
+    family("qwerq_queue_paused", "1: an operator has paused the whole queue.", |queue| u64::from(queue.is_paused));
     family("qwerq_queue_over_limit", "1: a dead letter queue beyond its limits.", |queue| u64::from(queue.over_limit));
 
     let mut ratio = |name: &str, help: &str, value: fn(&QueueStats) -> f64| {

@@ -4,6 +4,7 @@
 //! docs/monitoring.md explains every name. Read on in `families.rs`.
 
 mod cluster;
+mod controls;
 mod families;
 mod page;
 mod process;

@@ -1,0 +1,176 @@
+//! /api/v1/queues/{queue}/lanes: the largest lanes, and the exceptions and pauses of single ones.
+//!
+//! A lane's name stands in the body, because a path cannot hold every text: not the empty one, nor `..`.
+
+use axum::Json;
+use qwerq_proto::wire::control::Change;
+use qwerq_proto::{Opcode, wire};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::HttpState;
+use crate::extract::{JsonBody, Path, Query, Session, limit};
+use crate::problem::Problem;
+
+use super::own_options::LaneOptions;
+use super::pauses::{Controlled, Pause, control, one_group};
+use super::queue_options::QueueOptions;
+
+pub(super) fn routes() -> OpenApiRouter<HttpState> {
+    OpenApiRouter::new().routes(routes!(list, update)).routes(routes!(pause)).routes(routes!(resume))
+}
+
+/// A lane with its numbers. Delayed messages are not counted.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Lane {
+    /// Empty: the unnamed lane.
+    #[schema(example = "acme")]
+    name: String,
+    /// Messages that a group has neither settled nor leased.
+    waiting: u64,
+    in_flight: u64,
+    /// How long the oldest of the waiting messages has waited.
+    oldest_age_ms: Option<u64>,
+    /// `max_in_flight` and `rate` as they are in force for this lane.
+    options: QueueOptions,
+    /// The names of those options that come from an exception.
+    own_options: Vec<String>,
+    /// The lane itself is paused.
+    paused: bool,
+    pauses: Vec<Pause>,
+}
+
+/// The largest lanes, and all with an exception or a pause.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Lanes {
+    lanes: Vec<Lane>,
+    /// How many lanes have messages, an exception or a pause.
+    total: u64,
+    /// The group that the figures are of: the requested one, or the queue's only group; null: all groups.
+    group: Option<String>,
+    /// Sentences for people about settings that the lanes do not show.
+    notes: Vec<String>,
+}
+
+/// Which lanes.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LaneQuery {
+    /// Count for this group. Without it: for all groups.
+    group: Option<String>,
+    /// How many of the largest lanes; 20 unless said otherwise, 1,000 at most.
+    #[param(minimum = 1, maximum = 1000)]
+    limit: Option<usize>,
+}
+
+/// List the largest lanes of a queue
+#[utoipa::path(
+    get, path = "/api/v1/queues/{queue}/lanes", tag = "lanes", params(("queue" = String, Path, description = "The queue"), LaneQuery),
+    responses((status = 200, description = "Lanes, the largest first", body = Lanes))
+)]
+pub(crate) async fn list(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+    Query(query): Query<LaneQuery>,
+) -> Result<Json<Lanes>, Problem> {
+    let limit = u32::try_from(limit(query.limit, 20, 1_000)?).expect("the limit is small");
+    let request = wire::LaneList { queue, group: query.group.unwrap_or_default(), limit };
+    let wire::Lanes { lanes, total, group, notes } = session.ask(Opcode::LaneList, &request).await?;
+    let lanes = lanes.into_iter().map(|lane| Lane {
+        name: lane.name,
+        waiting: lane.waiting,
+        in_flight: lane.in_flight,
+        oldest_age_ms: lane.oldest_age_ms,
+        options: lane.options.unwrap_or_default().into(),
+        own_options: lane.own_options,
+        paused: !lane.pauses.is_empty(),
+        pauses: lane.pauses.into_iter().map(Pause::from).collect(),
+    });
+    Ok(Json(Lanes { lanes: lanes.collect(), total, group: Some(group).filter(|group| !group.is_empty()), notes }))
+}
+
+/// The limits of one lane.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LaneUpdate {
+    /// Empty: the unnamed lane.
+    #[schema(example = "acme")]
+    lane: String,
+    /// Only for this group. Without it: for all groups.
+    group: Option<String>,
+    options: LaneOptions,
+}
+
+/// The pause of one lane.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LanePause {
+    /// Empty: the unnamed lane.
+    #[schema(example = "acme")]
+    lane: String,
+    /// Only for this group. Without it: for all groups.
+    group: Option<String>,
+    /// Without it the pause lasts until somebody resumes.
+    #[schema(minimum = 1, example = 3_600_000)]
+    for_ms: Option<u64>,
+}
+
+/// The lane whose pause ends.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LaneResume {
+    /// Empty: the unnamed lane.
+    #[schema(example = "acme")]
+    lane: String,
+    /// The group that the pause was set for.
+    group: Option<String>,
+}
+
+fn target(queue: String, group: Option<String>, lane: String) -> Result<(String, String, Option<String>), Problem> {
+    Ok((queue, group.map(one_group).transpose()?.unwrap_or_default(), Some(lane)))
+}
+
+/// Give a lane other limits than all lanes have
+#[utoipa::path(
+    patch, path = "/api/v1/queues/{queue}/lanes", tag = "lanes", params(("queue" = String, Path, description = "The queue")),
+    request_body = LaneUpdate,
+    responses((status = 200, description = "It is changed", body = Controlled))
+)]
+pub(crate) async fn update(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+    JsonBody(LaneUpdate { lane, group, options }): JsonBody<LaneUpdate>,
+) -> Result<Json<Controlled>, Problem> {
+    control(&mut session, target(queue, group, lane)?, Change::Update(options.0)).await
+}
+
+/// Pause a lane
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/lanes/pause", tag = "lanes", params(("queue" = String, Path, description = "The queue")),
+    request_body = LanePause,
+    responses((status = 200, description = "The pause", body = Controlled))
+)]
+pub(crate) async fn pause(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+    JsonBody(LanePause { lane, group, for_ms }): JsonBody<LanePause>,
+) -> Result<Json<Controlled>, Problem> {
+    control(&mut session, target(queue, group, lane)?, Change::Pause(wire::PauseFor { for_ms })).await
+}
+
+/// Resume a lane
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/lanes/resume", tag = "lanes", params(("queue" = String, Path, description = "The queue")),
+    request_body = LaneResume,
+    responses((status = 200, description = "The pauses that remain, as notes", body = Controlled))
+)]
+pub(crate) async fn resume(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+    JsonBody(LaneResume { lane, group }): JsonBody<LaneResume>,
+) -> Result<Json<Controlled>, Problem> {
+    control(&mut session, target(queue, group, lane)?, Change::Resume(true)).await
+}

@@ -1,0 +1,102 @@
+//! Changes of the options of a group or a lane in JSON. Each field takes what the same field of a queue's options takes, or `inherit`.
+//!
+//! The table of [`qwerq_proto::queue_option`] says which options these are. `queue_options.rs` reads their values.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use qwerq_broker::queue_options::options_on_wire;
+use qwerq_core::options::SchemaMode;
+use qwerq_proto::controls::INHERIT;
+use qwerq_proto::queue_option::{Field, Scope, given};
+use qwerq_proto::{excerpt, wire};
+use serde::de::{Error, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use utoipa::openapi::RefOr;
+use utoipa::openapi::schema::{AdditionalProperties, ObjectBuilder, OneOfBuilder, Schema, Type};
+use utoipa::{PartialSchema, ToSchema};
+
+use super::queue_options::property;
+
+/// The changes for a group, or with `OF_LANE` for a lane.
+#[derive(Debug, Default)]
+pub(crate) struct OwnOptions<const OF_LANE: bool>(pub(super) wire::OptionChanges);
+
+/// The changes for a group.
+pub(crate) type GroupOptions = OwnOptions<false>;
+
+/// The changes for a lane.
+pub(crate) type LaneOptions = OwnOptions<true>;
+
+impl<const OF_LANE: bool> OwnOptions<OF_LANE> {
+    const SCOPE: Scope = if OF_LANE { Scope::Lane } else { Scope::Group };
+}
+
+impl<'de, const OF_LANE: bool> Deserialize<'de> for OwnOptions<OF_LANE> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Object(Self::SCOPE)).map(OwnOptions)
+    }
+}
+
+/// Reads the fields of an object. It refuses duplicate and unknown fields.
+struct Object(Scope);
+
+impl<'de> Visitor<'de> for Object {
+    type Value = wire::OptionChanges;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object with options")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<wire::OptionChanges, A::Error> {
+        let (mut set, mut inherit, mut seen) = (wire::QueueOptions::default(), Vec::new(), Vec::new());
+        while let Some(name) = fields.next_key::<String>()? {
+            let Some(option) = self.0.options().find(|option| option.name == name) else {
+                let known: Vec<_> = self.0.options().map(|option| option.name).collect();
+                return Err(A::Error::custom(format!("unknown field `{}`, expected one of {}", excerpt(&name), known.join(", "))));
+            };
+            if seen.contains(&option.name) {
+                return Err(A::Error::duplicate_field(option.name));
+            }
+            seen.push(option.name);
+            let value: &serde_json::value::RawValue = fields.next_value()?;
+            let read = match option.field {
+                _ if serde_json::from_str::<String>(value.get()).is_ok_and(|word| word == INHERIT) => {
+                    inherit.push(name);
+                    continue;
+                }
+                Field::Text(field) => serde_json::from_str(value.get()).map(|value| *field(&mut set) = value),
+                Field::U32(field) => serde_json::from_str(value.get()).map(|value| *field(&mut set) = value),
+                Field::U64(field) => serde_json::from_str(value.get()).map(|value| *field(&mut set) = value),
+            };
+            let takes = if matches!(option.field, Field::Text(_)) { "a string such as \"100/s\"" } else { "a whole number" };
+            read.map_err(|_| A::Error::custom(format!("`{name}` takes {takes}, or \"{INHERIT}\"")))?;
+        }
+        Ok(wire::OptionChanges { set: Some(set), inherit })
+    }
+}
+
+impl<const OF_LANE: bool> ToSchema for OwnOptions<OF_LANE> {
+    fn name() -> Cow<'static, str> {
+        Cow::Borrowed(if OF_LANE { "LaneOptions" } else { "GroupOptions" })
+    }
+}
+
+impl<const OF_LANE: bool> PartialSchema for OwnOptions<OF_LANE> {
+    fn schema() -> RefOr<Schema> {
+        let defaults = given(&options_on_wire(&qwerq_core::QueueOptions::default(), SchemaMode::Permissive));
+        let object = ObjectBuilder::new()
+            .description(Some("Own options. One that is left out stays as it is. The value `inherit` removes an own value."))
+            .additional_properties(Some(AdditionalProperties::FreeForm(false)));
+        let options = defaults.into_iter().filter(|(option, _)| option.scope >= Self::SCOPE);
+        let object = options.fold(object, |object, (option, default)| {
+            let value = property(Self::SCOPE.describing(option), default);
+            let inherit = ObjectBuilder::new().schema_type(Type::String).enum_values(Some([INHERIT]));
+            match option.field {
+                Field::Text(_) => object.property(option.name, value),
+                Field::U32(_) | Field::U64(_) => object.property(option.name, OneOfBuilder::new().item(value).item(inherit)),
+            }
+        });
+        object.into()
+    }
+}

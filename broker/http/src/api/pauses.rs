@@ -1,0 +1,139 @@
+//! /api/v1/queues/{queue}/pause and /resume, and the same for a group. `lanes.rs` pauses lanes with the same reply.
+
+use axum::Json;
+use qwerq_broker::front_end::LocalSession;
+use qwerq_broker::timestamp;
+use qwerq_proto::wire::control::Change;
+use qwerq_proto::{Opcode, wire};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::HttpState;
+use crate::extract::{JsonBody, NoBody, Nothing, Path, Session};
+use crate::problem::Problem;
+
+pub(super) fn routes() -> OpenApiRouter<HttpState> {
+    let of_queues = OpenApiRouter::new().routes(routes!(pause_queue)).routes(routes!(resume_queue));
+    of_queues.routes(routes!(pause_group)).routes(routes!(resume_group))
+}
+
+/// A pause that has not ended.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Pause {
+    /// The group that it was set for; null: it holds for all groups.
+    group: Option<String>,
+    /// When it ends; null: when somebody resumes.
+    #[schema(format = DateTime)]
+    until: Option<String>,
+}
+
+impl From<wire::Pause> for Pause {
+    fn from(pause: wire::Pause) -> Pause {
+        Pause { group: Some(pause.group).filter(|group| !group.is_empty()), until: pause.until_ms.map(timestamp::format_ms) }
+    }
+}
+
+/// How long a pause lasts.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PauseFor {
+    /// Without it the pause lasts until somebody resumes.
+    #[schema(minimum = 1, example = 3_600_000)]
+    for_ms: Option<u64>,
+}
+
+/// What holds after a change of a queue, a group or a lane.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Controlled {
+    /// Its own pause; null: it has none.
+    pause: Option<Pause>,
+    /// Sentences for people. After a resume they name other pauses that still stop its deliveries.
+    notes: Vec<String>,
+}
+
+/// Sends a CONTROL. An empty `group` stands for all groups.
+pub(super) async fn control(
+    session: &mut LocalSession,
+    (queue, group, lane): (String, String, Option<String>),
+    change: Change,
+) -> Result<Json<Controlled>, Problem> {
+    let request = wire::Control { queue, group, lane, change: Some(change), create_at: None };
+    let reply: wire::Controlled = session.ask(Opcode::Control, &request).await?;
+    Ok(Json(Controlled { pause: reply.pause.map(Pause::from), notes: reply.notes }))
+}
+
+/// Refuses an empty name, which the protocol would take for all groups.
+pub(super) fn one_group(name: String) -> Result<String, Problem> {
+    match name.is_empty() {
+        true => Err(Problem::new(qwerq_proto::ErrorCode::InvalidName, "the name of the group is empty; name a group")),
+        false => Ok(name),
+    }
+}
+
+/// Pause a queue
+///
+/// No group gets messages. Publishes and leases go on. It replaces an earlier pause of the queue.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/pause", tag = "queues", params(("queue" = String, Path, description = "Its name")),
+    request_body = PauseFor,
+    responses((status = 200, description = "The pause", body = Controlled))
+)]
+pub(crate) async fn pause_queue(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+    JsonBody(PauseFor { for_ms }): JsonBody<PauseFor>,
+) -> Result<Json<Controlled>, Problem> {
+    control(&mut session, (queue, String::new(), None), Change::Pause(wire::PauseFor { for_ms })).await
+}
+
+/// Resume a queue
+///
+/// Groups and lanes keep their own pauses. A queue that is not paused is no error.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/resume", tag = "queues", params(("queue" = String, Path, description = "Its name")),
+    request_body = Nothing,
+    responses((status = 200, description = "The pauses that remain, as notes", body = Controlled))
+)]
+pub(crate) async fn resume_queue(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+    NoBody: NoBody,
+) -> Result<Json<Controlled>, Problem> {
+    control(&mut session, (queue, String::new(), None), Change::Resume(true)).await
+}
+
+/// Pause a group
+///
+/// It gets no messages, and its leases go on. It replaces an earlier pause of the group.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/groups/{group}/pause", tag = "groups",
+    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
+    request_body = PauseFor,
+    responses((status = 200, description = "The pause", body = Controlled))
+)]
+pub(crate) async fn pause_group(
+    Session(mut session): Session,
+    Path((queue, group)): Path<(String, String)>,
+    JsonBody(PauseFor { for_ms }): JsonBody<PauseFor>,
+) -> Result<Json<Controlled>, Problem> {
+    control(&mut session, (queue, one_group(group)?, None), Change::Pause(wire::PauseFor { for_ms })).await
+}
+
+/// Resume a group
+///
+/// A group that is not paused is no error.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/groups/{group}/resume", tag = "groups",
+    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
+    request_body = Nothing,
+    responses((status = 200, description = "The pauses that remain, as notes", body = Controlled))
+)]
+pub(crate) async fn resume_group(
+    Session(mut session): Session,
+    Path((queue, group)): Path<(String, String)>,
+    NoBody: NoBody,
+) -> Result<Json<Controlled>, Problem> {
+    control(&mut session, (queue, one_group(group)?, None), Change::Resume(true)).await
+}

@@ -1,0 +1,65 @@
+//! The form for the own options of a group. A field says `inherit` while the queue's value holds.
+
+use askama::Template;
+use axum::response::Response;
+use qwerq_broker::token::Right;
+use qwerq_proto::controls::{INHERIT, InForce};
+use qwerq_proto::{ErrorCode, Opcode, excerpt, name, wire};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::asked::{Asked, QueueName};
+use super::frame::{ErrorPage, Frame, Section, page};
+use super::options::{OptionView, views};
+use super::queue_head::{QueueHead, Tab};
+use super::visit::Visit;
+
+/// Which group.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub(super) struct Which {
+    /// Name of the group.
+    group: String,
+}
+
+#[derive(Template)]
+#[template(path = "group_options.html")]
+struct GroupOptionsPage {
+    frame: Frame,
+    head: QueueHead,
+    group: String,
+    options: Vec<OptionView>,
+}
+
+/// The options of a group
+#[utoipa::path(
+    get, path = "/queues/{queue}/group-options", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Which),
+    responses(
+        (status = 200, description = "The page", body = String, content_type = "text/html"),
+        (status = 404, description = "A page that says that there is no such queue or group", body = String, content_type = "text/html"),
+    )
+)]
+pub(super) async fn group_options(
+    mut visit: Visit,
+    QueueName(queue_name): QueueName,
+    Asked(Which { group }): Asked<Which>,
+) -> Result<Response, ErrorPage> {
+    let queue = visit.queue(&queue_name).await?;
+    visit.demand(Right::Manage, &queue_name)?;
+    if queue.groups.iter().all(|known| known.name != group) {
+        return Err(visit.refused(ErrorCode::GroupNotFound.with(format!("queue `{queue_name}` has no group `{}`", excerpt(&group)))));
+    }
+    let head = QueueHead::of(&mut visit, &queue, Tab::Overview).await?;
+    let controls = visit.ask(Opcode::ControlsGet, &wire::QueueName { name: queue_name.clone() }).await?;
+    let (in_force, of_queue) = (InForce::of(&queue, &controls, &group), InForce::of(&queue, &controls, ""));
+    let has_lanes = !head.is_stream && !name::is_dlq(&queue_name);
+    let pairs = views(&in_force.options).into_iter().zip(views(&of_queue.options));
+    let options = pairs.filter(|(option, _)| has_lanes || !option.name.starts_with("lane_")).map(|(option, wider)| OptionView {
+        value: if in_force.own.contains(&option.name) { option.value } else { INHERIT.to_owned() },
+        about: format!("{} The queue has {}.", option.about, wider.value),
+        ..wider
+    });
+    let frame = visit.frame(format!("Group {group} of {queue_name}"), if head.is_stream { Section::Streams } else { Section::Queues });
+    Ok(page(&GroupOptionsPage { frame, head, group, options: options.collect() }))
+}

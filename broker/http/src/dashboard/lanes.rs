@@ -1,0 +1,114 @@
+//! The largest lanes of a queue, with the buttons that pause and resume them.
+//!
+//! The broker reads all messages to count them, so the page does not renew itself.
+
+use askama::Template;
+use axum::response::Response;
+use qwerq_proto::controls::{lane_name, summary};
+use qwerq_proto::{ErrorCode, Opcode, wire};
+use serde::Deserialize;
+use serde_json::json;
+use utoipa::IntoParams;
+
+use crate::quantity::{age, count, counted};
+
+use super::asked::{Asked, QueueName};
+use super::choice::{Choice, choices};
+use super::controls::{PauseForm, paused};
+use super::frame::{ErrorPage, Frame, Section, page};
+use super::queue_head::{QueueHead, Tab};
+use super::visit::Visit;
+
+/// The largest lanes that the page shows.
+const SHOWN: u32 = 50;
+
+/// For whom the lanes are counted.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub(super) struct Whose {
+    /// Name of a group. Empty: all groups.
+    group: String,
+}
+
+struct Row {
+    name: String,
+    is_unnamed: bool,
+    waiting: String,
+    in_flight: String,
+    oldest: String,
+    pauses: Vec<String>,
+    limits: Vec<String>,
+    form: PauseForm,
+}
+
+#[derive(Template)]
+#[template(path = "lanes.html")]
+struct LanesPage {
+    frame: Frame,
+    head: QueueHead,
+    groups: Vec<Choice>,
+    summary: String,
+    notes: Vec<String>,
+    rows: Vec<Row>,
+}
+
+/// The lanes of a queue
+#[utoipa::path(
+    get, path = "/queues/{queue}/lanes", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Whose),
+    responses(
+        (status = 200, description = "The page", body = String, content_type = "text/html"),
+        (status = 404, description = "A page that says that there is no such queue or group", body = String, content_type = "text/html"),
+    )
+)]
+pub(super) async fn lanes(
+    mut visit: Visit,
+    QueueName(name): QueueName,
+    Asked(Whose { group }): Asked<Whose>,
+) -> Result<Response, ErrorPage> {
+    let queue = visit.queue(&name).await?;
+    let head = QueueHead::of(&mut visit, &queue, Tab::Lanes).await?;
+    let request = wire::LaneList { queue: name.clone(), group: group.clone(), limit: SHOWN };
+    let lanes = match visit.try_ask(Opcode::LaneList, &request).await {
+        Ok(lanes) => lanes,
+        Err(error) if error.known_code() == Some(ErrorCode::WrongMode) => wire::Lanes { notes: vec![error.message], ..Default::default() },
+        Err(error) => return Err(visit.refused(error)),
+    };
+    let names = queue.groups.iter().map(|group| (group.name.as_str(), group.name.as_str()));
+    let (shown, all) = (lanes.lanes.len() as u64, counted(lanes.total, "lane", "lanes"));
+    Ok(page(&LanesPage {
+        frame: visit.frame(format!("Lanes of {name}"), Section::Queues),
+        head,
+        groups: choices(&std::iter::once(("", "all groups")).chain(names).collect::<Vec<_>>(), &group),
+        summary: if shown < lanes.total { format!("{} of {all}, the largest first", count(shown)) } else { all },
+        notes: lanes.notes,
+        rows: lanes.lanes.iter().map(|lane| row(&name, &group, lane)).collect(),
+    }))
+}
+
+/// `group` is the one that a new pause is for. Empty: all groups.
+fn row(queue: &str, group: &str, lane: &wire::Lane) -> Row {
+    // JSON keeps the characters that HTML would change, such as a carriage return.
+    let body = |group: &str| json!({"lane": lane.name, "group": Some(group).filter(|group| !group.is_empty())}).to_string();
+    let whose = |pause: &wire::Pause| match pause.group.as_str() {
+        same if same == group => String::new(),
+        "" => " for all groups".to_owned(),
+        other => format!(" for {other}"),
+    };
+    let name = lane_name(&lane.name).into_owned();
+    Row {
+        is_unnamed: lane.name.is_empty(),
+        waiting: count(lane.waiting),
+        in_flight: count(lane.in_flight),
+        oldest: lane.oldest_age_ms.map_or_else(|| "–".to_owned(), age),
+        pauses: lane.pauses.iter().map(|pause| paused(pause) + &whose(pause)).collect(),
+        limits: summary(&lane.options.clone().unwrap_or_default(), &lane.own_options),
+        form: PauseForm {
+            what: if lane.name.is_empty() { "the unnamed lane".to_owned() } else { format!("the lane {name}") },
+            path: format!("/api/v1/queues/{queue}/lanes"),
+            body: body(group),
+            resumes: lane.pauses.iter().map(|pause| (whose(pause), body(&pause.group))).collect(),
+        },
+        name,
+    }
+}

@@ -1,0 +1,58 @@
+//! The families about the pauses and limits of groups. No family has a label for lanes, because clients choose their names.
+//!
+//! `families.rs` decides whether groups are shown one by one.
+
+use std::time::Duration;
+
+use qwerq_broker::metrics::{GroupFigures, QueueStats, Stats};
+
+use super::families::ALL;
+use super::page::Page;
+
+/// The value of a group. `None`: the group has no sample.
+type OfGroup = fn(&GroupFigures) -> Option<String>;
+
+/// The sum over the groups of a queue. A family of limits has none.
+type Sum = Option<fn(&QueueStats) -> u64>;
+
+const FAMILIES: [(&str, &str, OfGroup, Sum); 5] = [
+    (
+        "qwerq_group_paused",
+        "1: an operator has paused the group or its queue.",
+        |group| Some(u8::from(group.is_paused).to_string()),
+        Some(|queue| queue.paused_groups),
+    ),
+    (
+        "qwerq_group_at_limit",
+        "1: a limit or the pause of a lane keeps messages from the group's consumers.",
+        |group| Some(u8::from(group.is_at_limit).to_string()),
+        Some(|queue| queue.limited_groups),
+    ),
+    ("qwerq_group_in_flight", "Messages leased to a group.", |group| Some(group.in_flight.to_string()), Some(|queue| queue.in_flight)),
+    (
+        "qwerq_group_max_in_flight",
+        "Most messages that a group may hold, if it has that limit.",
+        |group| (group.limits.max_in_flight != 0).then(|| group.limits.max_in_flight.to_string()),
+        None,
+    ),
+    (
+        "qwerq_group_max_rate",
+        "Most deliveries to a group in a second, if it has that limit.",
+        |group| group.limits.rate.map(|rate| (f64::from(rate.count) / Duration::from_millis(rate.span_ms).as_secs_f64()).to_string()),
+        None,
+    ),
+];
+
+pub(super) fn families(page: &mut Page, stats: &Stats, apart: bool) {
+    for (name, help, of_group, sum) in FAMILIES {
+        page.family(name, "gauge", help);
+        if let Some(sum) = sum.filter(|_| !apart) {
+            page.sample(name, &[("queue", ALL), ("group", ALL)], stats.queues.iter().map(sum).sum::<u64>());
+        }
+        for queue in stats.queues.iter().filter(|_| apart) {
+            for (group, value) in queue.groups.iter().filter_map(|group| Some((group, of_group(group)?))) {
+                page.sample(name, &[("queue", &queue.name), ("group", &group.name)], value);
+            }
+        }
+    }
+}
