@@ -43,7 +43,7 @@ impl Format {
 
     /// Lanes, priorities, limits, pauses, delay keys and schedules.
     ///
-    /// The state notes its first use in a row that loads before all others. So an older version refuses the data by that row.
+    /// The state notes its first use in [`Format::ROW`]. The store repeats the number where older versions look before they open it.
     pub const FLOW_CONTROL: Format = Format(4);
 
     /// The newest format that this version reads. A node announces it to the other nodes.

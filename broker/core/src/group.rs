@@ -130,19 +130,21 @@ impl Group {
 
     /// Settles one message; says whether it was unsettled.
     pub(crate) fn settle(&mut self, seq: Seq) -> bool {
-        if seq != self.floor && self.is_settled(seq) {
+        if seq < self.floor {
             return false;
         }
+        // A settled message has no attempts.
         if !self.attempts.is_empty() {
             self.attempts.remove(&seq);
         }
         if seq == self.floor {
             self.floor += 1;
             self.absorb();
-        } else {
-            self.settled.insert(seq..seq + 1);
+            return true;
         }
-        true
+        let before = self.settled.count();
+        self.settled.insert(seq..seq + 1);
+        self.settled.count() > before
     }
 
     /// Settles everything below `to`.

@@ -1,4 +1,4 @@
-//! A set of sequence numbers kept as intervals: a group's settled messages above its floor, a generation's removed messages.
+//! A set of sequence numbers kept as intervals: a group's settled messages above its floor, a generation's removed delayed messages.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,6 +10,8 @@ use crate::ids::Seq;
 pub struct IntervalSet {
     /// Start to end.
     intervals: BTreeMap<Seq, Seq>,
+    /// The sum of their lengths.
+    count: u64,
 }
 
 impl IntervalSet {
@@ -47,32 +49,26 @@ impl IntervalSet {
         if range.is_empty() {
             return;
         }
-        // Most messages are settled in order.
-        if let Some(mut last) = self.intervals.last_entry()
-            && *last.get() == range.start
+        self.count += range.end - range.start;
+        let mut end = range.end;
+        // From the right, the range absorbs what begins inside of it or at its end. Mostly one look finds the interval to extend.
+        while let Some((&start, found_end)) = self.intervals.range_mut(..=range.end).next_back()
+            && *found_end >= range.start
         {
-            last.insert(range.end);
-            return;
-        }
-        let (mut start, mut end) = (range.start, range.end);
-        if let Some((&left, &left_end)) = self.intervals.range(..=start).next_back() {
-            if left_end >= end {
+            self.count -= range.end.min(*found_end) - range.start.max(start);
+            end = end.max(*found_end);
+            if start <= range.start {
+                *found_end = end;
                 return;
             }
-            if left_end >= start {
-                start = left;
-            }
+            self.intervals.remove(&start);
         }
-        while let Some((&next, &next_end)) = self.intervals.range(start..=end).next() {
-            end = end.max(next_end);
-            self.intervals.remove(&next);
-        }
-        self.intervals.insert(start, end);
+        self.intervals.insert(range.start, end);
     }
 
     /// Takes out the interval that starts at `seq`, and says where it ends.
     pub fn take_starting_at(&mut self, seq: Seq) -> Option<Seq> {
-        self.intervals.remove(&seq)
+        self.intervals.remove(&seq).inspect(|end| self.count -= end - seq)
     }
 
     /// Drops everything below `seq`.
@@ -82,6 +78,7 @@ impl IntervalSet {
                 return;
             }
             self.intervals.remove(&start);
+            self.count -= end.min(seq) - start;
             if end > seq {
                 self.intervals.insert(seq, end);
                 return;
@@ -103,7 +100,7 @@ impl IntervalSet {
     /// How many numbers are in the set.
     #[must_use]
     pub fn count(&self) -> u64 {
-        self.intervals.iter().map(|(start, end)| end - start).sum()
+        self.count
     }
 }
 

@@ -16,6 +16,7 @@ mod delayed;
 pub mod dispatch;
 pub mod entry;
 mod format;
+mod gone;
 mod group;
 mod group_effect;
 mod ids;

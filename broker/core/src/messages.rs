@@ -1,21 +1,20 @@
-//! What memory keeps of a queue's stored messages: size, time and key hash in columns, 1,024 sequences a chunk. Payloads are elsewhere.
+//! What memory keeps of a queue's stored messages: size, time and properties, in chunks of 1,024 sequences. Payloads are elsewhere.
 //!
-//! A full chunk's columns are as narrow as what they hold allows (`column.rs`), so that a backlog takes 1 to 8 bytes a message.
+//! A plain backlog takes 1 to 8 bytes a message. `messages/chunk.rs` has the columns.
+
+mod chunk;
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::codec::{DecodeError, Decoder, put_varint};
-use crate::column::Column;
+use crate::codec::{DecodeError, Decoder};
 use crate::ids::{Millis, Seq};
-use crate::presence::Presence;
-use crate::properties::{Priority, Properties};
+use crate::properties::Properties;
+
+use chunk::Chunk;
 
 /// Sequences in one chunk, which is one row of the store.
 pub(crate) const CHUNK: u64 = 1_024;
-
-/// The time column's mark for a message that came too long after the chunk's first one.
-const LATE: u32 = u32::MAX;
 
 /// The live messages of one queue.
 #[derive(Debug, Clone, Default)]
@@ -26,32 +25,6 @@ pub struct Messages {
     bytes: u64,
     /// No message from here on has a lane or a priority.
     plain_from: Seq,
-}
-
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Chunk {
-    /// Chunk n holds sequences n * CHUNK and up.
-    number: u64,
-    /// Sequences so far, whether they still have a message or not.
-    length: usize,
-    live: u32,
-    present: Presence,
-    sizes: Column,
-    /// Admission times as differences from `base_time`; [`LATE`] where the difference is larger.
-    times: Column,
-    base_time: Millis,
-    /// The admission times of the last ones, which came 49 days after the first or later.
-    late: Vec<Millis>,
-    /// Key hashes; empty when no message of the chunk has a key.
-    keys: Vec<u64>,
-    /// Lane hashes; empty when no message of the chunk has a lane.
-    lanes: Vec<u64>,
-    /// Empty when all messages of the chunk have the default.
-    priorities: Vec<Priority>,
-    /// When messages expire, 0: never; empty when none of the chunk does.
-    expiries: Vec<Millis>,
-    /// The earliest and the latest of them; they stay when their messages go, so that they only ever span too much.
-    expiry_span: Option<(Millis, Millis)>,
 }
 
 /// What the columns say of one message.
@@ -73,73 +46,8 @@ impl Facts {
     }
 }
 
-impl Chunk {
-    /// Adds a sequence, with or without a message.
-    fn push(&mut self, size: Option<u32>, time: u32) {
-        if size.is_some() {
-            self.present.insert(self.length);
-            self.live += 1;
-        }
-        self.sizes.push(size.unwrap_or(0));
-        self.times.push(time);
-        self.length += 1;
-        if self.is_full() {
-            self.sizes.finish();
-            self.times.finish();
-        }
-    }
-
-    /// Only the newest chunk is not.
-    fn is_full(&self) -> bool {
-        self.length as u64 == CHUNK
-    }
-
-    /// Position and expiry of each stored message that has one.
-    fn live_expiries(&self) -> impl Iterator<Item = (u64, Millis)> {
-        let stored = self.expiries.iter().enumerate().filter(|(at, expiry)| **expiry != 0 && self.present.has(*at));
-        stored.map(|(at, expiry)| (at as u64, *expiry))
-    }
-
-    fn note_expiry(&mut self, expiry: Millis) {
-        if expiry != 0 {
-            let (earliest, latest) = self.expiry_span.unwrap_or((expiry, expiry));
-            self.expiry_span = Some((earliest.min(expiry), latest.max(expiry)));
-        }
-    }
-
-    /// The runs of sequences that have a message.
-    fn runs(&self) -> impl Iterator<Item = Range<Seq>> {
-        let first = self.number * CHUNK;
-        self.present.runs().map(move |run| first + run.start as u64..first + run.end as u64)
-    }
-
-    fn time(&self, at: usize) -> Millis {
-        match self.times.get(at) {
-            // A released version keeps no time of those.
-            LATE => self.late.iter().rev().nth(self.length - 1 - at).copied().unwrap_or(self.base_time + u64::from(LATE)),
-            time => self.base_time + u64::from(time),
-        }
-    }
-
-    /// What the column says of the time of the next message.
-    fn note_time(&mut self, time: Millis) -> u32 {
-        // The clock never goes back, so behind a late one there are only late ones.
-        match u32::try_from(time.saturating_sub(self.base_time)) {
-            Ok(time) if time != LATE && self.late.is_empty() => time,
-            _ => {
-                self.late.push(time);
-                LATE
-            }
-        }
-    }
-
-    /// Admission time of the newest message that it ever held.
-    fn last_time(&self) -> Millis {
-        self.length.checked_sub(1).map_or(self.base_time, |last| self.time(last))
-    }
-}
-
-fn split(seq: Seq) -> (u64, usize) {
+/// The number of a sequence's chunk, and its position there.
+pub(crate) fn split(seq: Seq) -> (u64, usize) {
     (seq / CHUNK, usize::try_from(seq % CHUNK).expect("below CHUNK"))
 }
 
@@ -187,17 +95,7 @@ impl Messages {
     #[must_use]
     pub fn get(&self, seq: Seq) -> Option<Facts> {
         let (number, at) = split(seq);
-        let chunk = self.chunk(number)?;
-        chunk.present.has(at).then(|| Facts {
-            size: chunk.sizes.get(at),
-            properties: Properties {
-                key: chunk.keys.get(at).copied().unwrap_or(0),
-                expires_at: chunk.expiries.get(at).copied().unwrap_or(0),
-                lane: chunk.lanes.get(at).copied().unwrap_or(0),
-                priority: chunk.priorities.get(at).copied().unwrap_or(Priority::DEFAULT),
-            },
-            at: chunk.time(at),
-        })
+        self.chunk(number)?.get(at)
     }
 
     /// The first stored sequence at or above `seq`.
@@ -256,35 +154,13 @@ impl Messages {
         debug_assert!(facts.size != u32::MAX, "a size is far below 4 GiB");
         let (number, at) = split(seq);
         if self.chunks.back().is_none_or(|chunk| chunk.number != number) {
-            self.chunks.push_back(Chunk { number, base_time: facts.at, ..Chunk::default() });
+            self.chunks.push_back(Chunk::new(number, facts.at));
         }
         let chunk = self.chunks.back_mut().expect("just pushed");
-        // After a purge the queue may begin in the middle of a chunk.
-        while chunk.length < at {
-            chunk.push(None, 0);
-        }
-        debug_assert_eq!(chunk.length, at, "sequences are given without gaps");
-        let time = chunk.note_time(facts.at);
-        chunk.push(Some(facts.size), time);
-        let Properties { key, expires_at, lane, priority } = facts.properties;
-        if lane != 0 {
-            chunk.lanes.resize(at, 0);
-            chunk.lanes.push(lane);
+        chunk.push(at, facts);
+        chunk.thin_if_sparse();
+        if facts.properties.has_lane_or_priority() {
             self.plain_from = seq + 1;
-        }
-        if priority != Priority::DEFAULT {
-            chunk.priorities.resize(at, Priority::DEFAULT);
-            chunk.priorities.push(priority);
-            self.plain_from = seq + 1;
-        }
-        if key != 0 || !chunk.keys.is_empty() {
-            chunk.keys.resize(at, 0);
-            chunk.keys.push(key);
-        }
-        if expires_at != 0 || !chunk.expiries.is_empty() {
-            chunk.expiries.resize(at, 0);
-            chunk.expiries.push(expires_at);
-            chunk.note_expiry(expires_at);
         }
         self.count += 1;
         self.bytes += u64::from(facts.size);
@@ -295,14 +171,14 @@ impl Messages {
         let (number, at) = split(seq);
         let Ok(index) = self.index(number) else { return false };
         let chunk = &mut self.chunks[index];
-        if !chunk.present.remove(at) {
-            return false;
-        }
-        self.bytes -= u64::from(chunk.sizes.get(at));
+        let Some(size) = chunk.remove(at) else { return false };
+        self.bytes -= u64::from(size);
         self.count -= 1;
-        chunk.live -= 1;
         if chunk.live == 0 && chunk.is_full() {
             self.chunks.remove(index);
+        } else if index > 0 {
+            // Messages mostly leave in order, so the first chunk is soon gone as a whole.
+            chunk.thin_if_sparse();
         }
         true
     }
@@ -318,9 +194,8 @@ impl Messages {
                 break;
             }
             let chunk = self.chunks.pop_front().expect("just looked at");
-            let sizes = chunk.present.runs().flatten().map(|at| u64::from(chunk.sizes.get(at)));
-            self.bytes -= sizes.sum::<u64>();
-            self.count -= u64::from(chunk.live);
+            self.bytes -= bytes_of(&chunk);
+            self.count -= chunk.live as u64;
             chunk.runs().for_each(&mut gone);
         }
         while let Some(seq) = self.next_at(0).filter(|seq| *seq < to) {
@@ -354,81 +229,31 @@ impl Messages {
     }
 
     pub(crate) fn encode_chunk(&self, number: u64, out: &mut Vec<u8>) {
-        let chunk = self.chunk(number).expect("only live chunks are encoded");
-        put_varint(out, chunk.length as u64);
-        put_varint(out, chunk.base_time);
-        for at in 0..chunk.length {
-            put_varint(out, if chunk.present.has(at) { u64::from(chunk.sizes.get(at)) + 1 } else { 0 });
-        }
-        let mut last = 0;
-        for time in (0..chunk.length).map(|at| chunk.times.get(at)) {
-            // Times rise, but for the zeros of a purged beginning.
-            put_varint(out, u64::from(time.wrapping_sub(last)));
-            last = time;
-        }
-        // Late times stand behind the keys of all messages, where released versions read and ignore them.
-        let keys = if chunk.late.is_empty() { chunk.keys.len() } else { chunk.length };
-        put_varint(out, (keys + chunk.late.len()) as u64);
-        for key in chunk.keys.iter().chain(std::iter::repeat(&0)).take(keys).chain(&chunk.late) {
-            out.extend_from_slice(&key.to_le_bytes());
-        }
-        put_varint(out, chunk.expiries.len() as u64);
-        for expiry in &chunk.expiries {
-            put_varint(out, *expiry);
-        }
-        // Only a chunk that has lanes or priorities goes on, so all others keep the first format.
-        if !chunk.lanes.is_empty() || !chunk.priorities.is_empty() {
-            put_varint(out, chunk.lanes.len() as u64);
-            out.extend(chunk.lanes.iter().flat_map(|lane| lane.to_le_bytes()));
-            put_varint(out, chunk.priorities.len() as u64);
-            out.extend(chunk.priorities.iter().map(|priority| priority.number()));
-        }
+        self.chunk(number).expect("only live chunks are encoded").encode(out);
     }
 
     /// Adds a chunk that was encoded; chunks come in ascending order.
     pub(crate) fn decode_chunk(&mut self, number: u64, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
-        let length = from.count("chunk length")?;
-        if length as u64 > CHUNK {
-            return Err(DecodeError::Invalid { field: "chunk length", value: length as u64 });
+        let mut chunk = Chunk::decode(number, from)?;
+        self.count += chunk.live as u64;
+        self.bytes += bytes_of(&chunk);
+        if let Some(last) = chunk.last_with_lane_or_priority() {
+            self.plain_from = number * CHUNK + last as u64 + 1;
         }
-        let mut chunk = Chunk { number, base_time: from.varint()?, ..Chunk::default() };
-        let mut sizes = Vec::with_capacity(length);
-        for _ in 0..length {
-            // 0: it has no message any more.
-            sizes.push(from.u32("message size")?.checked_sub(1));
-        }
-        let mut last = 0_u32;
-        for size in sizes {
-            last = last.wrapping_add(from.u32("message time")?);
-            chunk.push(size, last);
-            self.count += u64::from(size.is_some());
-            self.bytes += u64::from(size.unwrap_or(0));
-        }
-        for _ in 0..from.count("chunk keys")? {
-            chunk.keys.push(u64::from_le_bytes(from.array()?));
-        }
-        chunk.late = chunk.keys.split_off(length.min(chunk.keys.len()));
-        if chunk.keys.iter().all(|key| *key == 0) {
-            chunk.keys.clear();
-        }
-        for _ in 0..from.count("chunk expiries")? {
-            let expiry = from.varint()?;
-            chunk.expiries.push(expiry);
-            chunk.note_expiry(expiry);
-        }
-        if !from.is_empty() {
-            chunk.lanes = (0..from.count("chunk lanes")?).map(|_| from.array().map(u64::from_le_bytes)).collect::<Result<_, _>>()?;
-            chunk.priorities = (0..from.count("chunk priorities")?).map(|_| Priority::decode(from)).collect::<Result<_, _>>()?;
-            self.plain_from = number * CHUNK + chunk.lanes.len().max(chunk.priorities.len()).min(length) as u64;
-        }
+        chunk.thin_if_sparse();
         self.chunks.push_back(chunk);
         Ok(())
     }
 }
 
+fn bytes_of(chunk: &Chunk) -> u64 {
+    chunk.stored().map(|at| u64::from(chunk.size(at))).sum()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::properties::Priority;
 
     fn filled(range: std::ops::Range<Seq>) -> Messages {
         let mut messages = Messages::default();
@@ -562,5 +387,108 @@ mod tests {
         for time in 900..1_600 {
             assert_eq!(copy.first_since(time), messages.first_since(time), "since {time}");
         }
+    }
+
+    /// Messages with every property, of which each changes at its own pace.
+    fn with_everything(range: Range<Seq>) -> Messages {
+        let mut messages = Messages::default();
+        for seq in range {
+            let priority = Priority::new(u32::try_from(seq / 7 % 10).unwrap()).unwrap();
+            let properties = Properties { key: seq % 5, expires_at: seq % 3 * (9_000 + seq), lane: seq / 3 % 4, priority };
+            messages.push(seq, Facts { size: u32::try_from(seq % 300).unwrap(), properties, at: 1_000 + seq / 10 });
+        }
+        messages
+    }
+
+    fn reloaded(messages: &Messages) -> Messages {
+        let mut copy = Messages::default();
+        for number in messages.chunks.iter().map(|chunk| chunk.number).filter(|number| messages.chunk_is_live(*number)) {
+            let bytes = encoded(messages, number);
+            let mut from = Decoder::new(&bytes);
+            copy.decode_chunk(number, &mut from).unwrap();
+            from.finish().unwrap();
+        }
+        copy
+    }
+
+    fn encoded(messages: &Messages, number: u64) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        messages.encode_chunk(number, &mut bytes);
+        bytes
+    }
+
+    fn property_bytes(messages: &Messages) -> usize {
+        messages.chunks.iter().map(Chunk::property_bytes).sum()
+    }
+
+    #[test]
+    fn messages_keep_their_facts_however_few_of_their_chunk_are_left() {
+        const END: Seq = 4_500;
+        let whole = with_everything(100..END);
+        let mut messages = whole.clone();
+        for step in [1, 2, 6, 30, 210, 2_310] {
+            let stays = |seq: &Seq| seq % step == 1 % step;
+            (0..END).filter(|seq| !stays(seq)).for_each(|seq| _ = messages.remove(seq));
+            let left: Vec<_> = (100..END).filter(stays).map(|seq| (seq, whole.get(seq).unwrap())).collect();
+            for messages in [&messages, &reloaded(&messages)] {
+                assert_eq!((0..END).filter_map(|seq| Some((seq, messages.get(seq)?))).collect::<Vec<_>>(), left, "one in {step}");
+                assert_eq!(messages.bytes(), left.iter().map(|(_, facts)| u64::from(facts.size)).sum::<u64>());
+                let expired = left.iter().filter(|(_, facts)| facts.is_expired(20_000)).map(|(seq, _)| *seq);
+                assert!(messages.expired(0, 0, 20_000).eq(expired), "one in {step}");
+                for time in 990..1_460 {
+                    assert_eq!(messages.first_since(time), left.iter().find(|(_, facts)| facts.at >= time).map(|(seq, _)| *seq));
+                }
+                assert!(left.iter().all(|(seq, facts)| *seq < messages.plain_from() || !facts.properties.has_lane_or_priority()));
+            }
+        }
+    }
+
+    #[test]
+    fn a_message_that_waits_keeps_no_memory_of_its_neighbours() {
+        let facts = Facts { size: 1, properties: Properties { key: 1, expires_at: 2, lane: 3, priority: Priority::MAX }, at: 0 };
+        // Its neighbours leave before the chunk is full, or afterwards.
+        for lag in [0, 5_000] {
+            let mut messages = Messages::default();
+            for seq in 0..20 * CHUNK + lag {
+                if seq < 20 * CHUNK {
+                    messages.push(seq, facts);
+                }
+                if let Some(gone) = seq.checked_sub(lag).filter(|seq| seq % CHUNK != CHUNK - 1) {
+                    messages.remove(gone);
+                }
+            }
+            assert!(messages.chunks.iter().skip(1).all(|chunk| chunk.property_bytes() <= SPARSE_BYTES), "{lag}");
+            assert!(property_bytes(&reloaded(&messages)) <= 20 * SPARSE_BYTES, "{lag}");
+        }
+    }
+
+    /// Four slots with all properties.
+    const SPARSE_BYTES: usize = 100;
+
+    #[test]
+    fn lane_and_priority_take_nine_bytes_and_their_absence_none() {
+        for (lane, priority, bytes) in [(7, Priority::MAX, 9), (7, Priority::DEFAULT, 8), (0, Priority::MAX, 1), (0, Priority::DEFAULT, 0)]
+        {
+            let mut messages = Messages::default();
+            let facts = Facts { size: 1, properties: Properties { lane, priority, ..Properties::PLAIN }, at: 0 };
+            (700..2 * CHUNK).for_each(|seq| messages.push(seq, facts));
+            assert_eq!([property_bytes(&messages), property_bytes(&reloaded(&messages))], [bytes * 2_048; 2]);
+        }
+    }
+
+    #[test]
+    fn a_chunk_has_format_4_only_while_a_message_of_it_has_a_lane_or_a_priority() {
+        let (mut plain, mut messages) = (Messages::default(), Messages::default());
+        for (seq, lane, priority) in [(0, 0, Priority::DEFAULT), (1, 7, Priority::MAX), (2, 7, Priority::MAX)] {
+            plain.push(seq, Facts { size: 1, properties: Properties::PLAIN, at: 0 });
+            messages.push(seq, Facts { size: 1, properties: Properties { lane, priority, ..Properties::PLAIN }, at: 0 });
+        }
+        let runs = [1, 0, 0, 0, 0, 0, 0, 0, 0, 4, 2, 7, 0, 0, 0, 0, 0, 0, 0, 9];
+        assert_eq!(encoded(&messages, 0), [&encoded(&plain, 0)[..], &runs].concat());
+        for seq in [1, 2] {
+            assert!(plain.remove(seq) && messages.remove(seq));
+        }
+        assert_eq!(encoded(&messages, 0), encoded(&plain, 0));
+        assert_eq!((messages.plain_from(), reloaded(&messages).plain_from()), (3, 0));
     }
 }

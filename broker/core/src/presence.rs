@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use crate::ids::Seq;
 use crate::messages::CHUNK;
 
 #[expect(clippy::cast_possible_truncation, reason = "a chunk is small")]
@@ -40,6 +41,11 @@ impl Presence {
             at = first_bit(start, |word| !self.0[word]).unwrap_or(WORDS * 64);
             Some(start..at)
         })
+    }
+
+    /// The same runs as sequences of the chunk with this number.
+    pub(crate) fn seqs(&self, chunk: u64) -> impl Iterator<Item = Range<Seq>> {
+        self.runs().map(move |run| chunk * CHUNK + run.start as u64..chunk * CHUNK + run.end as u64)
     }
 }
 

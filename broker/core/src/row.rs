@@ -31,6 +31,7 @@ use crate::delayed::DelayedKey;
 use crate::format::{self, Format, OPTIONAL_QUEUE_ROWS, OPTIONAL_ROWS};
 use crate::group::Group;
 use crate::ids::{GroupId, MessageId, QueueId};
+use crate::messages::Messages;
 use crate::queue::{Queue, Remembered};
 use crate::retries::ClientId;
 use crate::schema::{SchemaFile, SchemaRecord};
@@ -95,7 +96,7 @@ pub(crate) fn shard(state: &State) -> RowChange {
 }
 
 pub(crate) fn format(format: Format) -> RowChange {
-    put(vec![b'A'], |out| out.push(format.0))
+    put(Format::ROW.to_vec(), |out| out.push(format.0))
 }
 
 pub(crate) fn dropped(id: QueueId) -> RowChange {
@@ -216,6 +217,40 @@ pub(crate) fn file(hash: [u8; 32], file: Option<&SchemaFile>) -> RowChange {
         Some(file) => put(key, |out| out.extend_from_slice(&file.bytes)),
         None => RowChange::Delete { key },
     }
+}
+
+impl Format {
+    /// The key of the row that notes the first use of a format from [`Format::FLOW_CONTROL`] on. Its value is the format's number.
+    pub const ROW: &'static [u8] = b"A";
+
+    /// The oldest format that holds a row of the state. Whatever the first format does not have counts as new, so a new kind of row
+    /// needs no line here. [`Format::ROW`] itself needs none.
+    #[must_use]
+    pub fn of_row(key: &[u8], value: &[u8]) -> Format {
+        match key {
+            [b'A' | b'S' | b'F', ..] => Format::FIRST,
+            [b'T', ..] => Format::TOKENS,
+            [b'Q', _, _, _, _, part, ..] if has_first_format(*part, &mut Decoder::new(value)) == Ok(true) => Format::FIRST,
+            _ => Format::NEWEST,
+        }
+    }
+}
+
+/// Whether the first format holds a row of a queue.
+fn has_first_format(part: u8, from: &mut Decoder<'_>) -> Result<bool, DecodeError> {
+    Ok(match part {
+        0 => Queue::decode(QueueId(0), from)?.options.format() == Format::FIRST,
+        3 => {
+            let mut messages = Messages::default();
+            messages.decode_chunk(0, from)?;
+            messages.plain_from() == 0
+        }
+        5 => {
+            let (version, _size, _key, _expiry) = (from.byte()?, from.varint()?, from.array::<8>()?, from.varint()?);
+            version == VERSION && from.is_empty()
+        }
+        _ => matches!(part, 1 | 2 | 4 | 6 | 30),
+    })
 }
 
 impl State {

@@ -18,6 +18,7 @@ use crate::controls::Controls;
 use crate::delayed::{DelayedKey, DelayedMessage};
 use crate::entry::{Applied, AttemptEnded, Body, Cause, Entry, Item, Publish, Settle};
 use crate::format::Format;
+use crate::gone::Gone;
 use crate::group::{Attempt, Group};
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::interval::IntervalSet;
@@ -68,6 +69,8 @@ struct Dirty {
     files: BTreeSet<[u8; 32]>,
     delayed: BTreeSet<(QueueId, DelayedKey)>,
     removed: BTreeMap<(QueueId, Space), IntervalSet>,
+    /// Removed messages that had a sequence. Their chunks have changed, too.
+    gone: Gone,
     dropped: Vec<QueueId>,
     tokens: BTreeSet<Arc<str>>,
     wall: bool,
@@ -114,9 +117,9 @@ impl State {
         self.format
     }
 
-    /// Notes that an entry has stored something in this format.
-    fn uses(&mut self, format: Format) {
-        if format > self.format {
+    /// Notes that something is stored in this format. Formats before [`Format::FLOW_CONTROL`] are not noted.
+    pub fn uses(&mut self, format: Format) {
+        if format > self.format && format >= Format::FLOW_CONTROL {
             (self.format, self.dirty.format) = (format, true);
         }
     }
@@ -411,7 +414,7 @@ impl State {
         }
         let before = queue.messages.count();
         queue.stored_lanes.remove_below(&queue.messages, to);
-        queue.messages.remove_below(to, |run| self.dirty.gone(id, run));
+        queue.messages.remove_below(to, |run| self.dirty.gone.insert(id, run));
         Applied::Floored { queue: id, to, delayed_to: 0, messages: before - queue.messages.count(), skipped }
     }
 
@@ -561,7 +564,8 @@ impl State {
 
     /// What changed since the last call, as rows of the store.
     pub fn take_changes(&mut self) -> Changes {
-        let dirty = std::mem::take(&mut self.dirty);
+        let mut dirty = std::mem::take(&mut self.dirty);
+        dirty.chunks.extend(dirty.gone.chunks());
         let mut rows = vec![row::shard(self)];
         rows.extend(dirty.format.then(|| row::format(self.format)));
         rows.extend(dirty.wall.then(|| row::wall_clock(&self.wall)));
@@ -582,7 +586,8 @@ impl State {
         }
         rows.extend(dirty.delayed.into_iter().filter_map(|(id, key)| Some(row::delayed(queue(id)?, key))));
         let ranges = |((id, space), set): ((QueueId, Space), IntervalSet)| set.iter().map(|range| (id, space, range)).collect::<Vec<_>>();
-        let removed = dirty.removed.into_iter().filter(|((id, _), _)| queue(*id).is_some()).flat_map(ranges).collect();
+        let live = dirty.gone.runs().into_iter().map(|(id, seqs)| (id, Space::Live, seqs));
+        let removed = live.chain(dirty.removed.into_iter().flat_map(ranges)).filter(|(id, ..)| queue(*id).is_some()).collect();
         Changes { rows, removed, dropped: dirty.dropped }
     }
 
@@ -648,12 +653,6 @@ impl Queue {
 }
 
 impl Dirty {
-    /// Messages went.
-    fn gone(&mut self, id: QueueId, seqs: Range<Seq>) {
-        self.chunks.extend((seqs.start / CHUNK..=(seqs.end - 1) / CHUNK).map(|chunk| (id, chunk)));
-        self.removed.entry((id, Space::Live)).or_default().insert(seqs);
-    }
-
     /// Messages were added to a queue.
     fn added(&mut self, id: QueueId, seqs: Range<Seq>) {
         self.queues.insert(id);
@@ -685,7 +684,7 @@ impl Removal {
 
     fn flush(&mut self, dirty: &mut Dirty) {
         if !self.run.is_empty() {
-            dirty.gone(self.queue, std::mem::replace(&mut self.run, 0..0));
+            dirty.gone.insert(self.queue, std::mem::replace(&mut self.run, 0..0));
         }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::State;
 use crate::delayed::{DelayedKey, DelayedMessage};
+use crate::format::Format;
 use crate::ids::{Millis, QueueId, Seq};
 use crate::messages::Facts;
 use crate::options::{Mode, QueueOptions};
@@ -36,6 +37,7 @@ impl State {
 
     /// Takes in stored messages that no row names, except those that all groups of a queue have settled. Call [`State::mend`] afterwards.
     pub fn adopt_messages(&mut self, id: QueueId, mut found: Vec<(Seq, Facts)>) {
+        found.iter_mut().for_each(|(_, facts)| self.adopt_facts(id, facts));
         let Some(queue) = self.queues.get_mut(&id) else { return };
         if queue.options.mode == Mode::Queue && !queue.groups.is_empty() {
             found.retain(|(seq, _)| !queue.groups.values().all(|group| group.is_settled(*seq)));
@@ -53,11 +55,21 @@ impl State {
     }
 
     /// Takes in a stored delayed message that no row names. Its time was in that row, so it is due at once.
-    pub fn adopt_delayed(&mut self, id: QueueId, number: u64, facts: Facts) {
+    pub fn adopt_delayed(&mut self, id: QueueId, number: u64, mut facts: Facts) {
+        self.adopt_facts(id, &mut facts);
         let Some(queue) = self.queues.get_mut(&id) else { return };
         let key = DelayedKey { due: facts.at.max(1), number };
         queue.delayed.insert(key, DelayedMessage { size: facts.size, properties: facts.properties });
         self.dirty.delayed.insert((id, key));
+    }
+
+    /// The stored form of a dead letter shows a lane and a priority, which its queue ignores. Elsewhere they need their format.
+    fn adopt_facts(&mut self, id: QueueId, facts: &mut Facts) {
+        if self.queue(id).is_some_and(Queue::is_dlq) {
+            facts.properties = facts.properties.of_dead_letter();
+        } else if facts.properties.has_lane_or_priority() {
+            self.uses(Format::FLOW_CONTROL);
+        }
     }
 
     /// Makes the rows that were loaded agree, in place of [`State::loaded`].

@@ -1,0 +1,121 @@
+//! The row of a [`Chunk`].
+//!
+//! | part | bytes |
+//! |---|---|
+//! | head | the number of positions, and the time of the first message |
+//! | sizes | for each position the size + 1, or 0 without a message |
+//! | times | for each position the difference from the one before |
+//! | keys | their number, and 8 bytes for each position so far; then the late times |
+//! | expiries | their number, and one for each position so far |
+//! | lanes and priorities, in format 4 | runs that cover the stored messages: how many messages, the lane in 8 bytes, the priority |
+//!
+//! The last part is there only while a stored message has a lane or a priority. Without it the row has the first format.
+
+use super::Chunk;
+use crate::codec::{DecodeError, Decoder, put_varint};
+use crate::messages::CHUNK;
+use crate::properties::{Priority, Properties};
+
+impl Chunk {
+    pub(in crate::messages) fn encode(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.length as u64);
+        put_varint(out, self.base_time);
+        for at in 0..self.length {
+            put_varint(out, if self.present.has(at) { u64::from(self.size(at)) + 1 } else { 0 });
+        }
+        let mut last = 0;
+        for time in (0..self.length).map(|at| self.times.get(self.slot(at))) {
+            // Times rise, but for the zeros of a purged beginning.
+            put_varint(out, u64::from(time.wrapping_sub(last)));
+            last = time;
+        }
+        // Late times stand behind the keys of all messages, where released versions read and ignore them.
+        let keys = if self.late.is_empty() { self.positions_of(&self.keys) } else { self.length };
+        put_varint(out, (keys + self.late.len()) as u64);
+        for key in self.by_position(&self.keys, keys).chain(self.late.iter().copied()) {
+            out.extend_from_slice(&key.to_le_bytes());
+        }
+        let expiries = self.positions_of(&self.expiries);
+        put_varint(out, expiries as u64);
+        self.by_position(&self.expiries, expiries).for_each(|expiry| put_varint(out, expiry));
+        if self.last_with_lane_or_priority().is_some() {
+            self.encode_lanes_and_priorities(out);
+        }
+    }
+
+    pub(in crate::messages) fn decode(number: u64, from: &mut Decoder<'_>) -> Result<Chunk, DecodeError> {
+        let length = from.count("chunk length")?;
+        if length as u64 > CHUNK {
+            return Err(DecodeError::Invalid { field: "chunk length", value: length as u64 });
+        }
+        let mut chunk = Chunk::new(number, from.varint()?);
+        let mut sizes = Vec::with_capacity(length);
+        for _ in 0..length {
+            // 0: it has no message any more.
+            sizes.push(from.u32("message size")?.checked_sub(1));
+        }
+        let mut last = 0_u32;
+        for size in sizes {
+            last = last.wrapping_add(from.u32("message time")?);
+            chunk.push_position(size, last);
+        }
+        for _ in 0..from.count("chunk keys")? {
+            chunk.keys.push(u64::from_le_bytes(from.array()?));
+        }
+        chunk.late = chunk.keys.split_off(length.min(chunk.keys.len()));
+        if chunk.keys.iter().all(|key| *key == 0) {
+            chunk.keys.clear();
+        }
+        for _ in 0..from.count("chunk expiries")? {
+            let expiry = from.varint()?;
+            chunk.expiries.push(expiry);
+            chunk.note_expiry(expiry);
+        }
+        if !from.is_empty() {
+            chunk.decode_lanes_and_priorities(from)?;
+        }
+        chunk.narrow_if_full();
+        Ok(chunk)
+    }
+
+    /// The position of the last stored message that has a lane or a priority.
+    pub(in crate::messages) fn last_with_lane_or_priority(&self) -> Option<usize> {
+        let slots = (0..self.lanes.len().max(self.priorities.len())).rev();
+        slots.filter(|slot| self.properties(*slot).has_lane_or_priority()).map(|slot| self.position(slot)).find(|at| self.present.has(*at))
+    }
+
+    /// How many positions a column reaches.
+    fn positions_of(&self, column: &[u64]) -> usize {
+        column.len().checked_sub(1).map_or(0, |last| self.position(last) + 1)
+    }
+
+    /// The values of a column for so many positions. A position without a value gets 0.
+    fn by_position(&self, column: &[u64], positions: usize) -> impl Iterator<Item = u64> {
+        let mut values = column.iter().enumerate().peekable();
+        (0..positions).map(move |at| values.next_if(|(slot, _)| self.position(*slot) == at).map_or(0, |(_, value)| *value))
+    }
+
+    fn encode_lanes_and_priorities(&self, out: &mut Vec<u8>) {
+        let properties = self.stored().map(|at| self.properties(self.slot(at)));
+        let pairs: Vec<_> = properties.map(|Properties { lane, priority, .. }| (lane, priority)).collect();
+        for run in pairs.chunk_by(PartialEq::eq) {
+            let (lane, priority) = run[0];
+            put_varint(out, run.len() as u64);
+            out.extend_from_slice(&lane.to_le_bytes());
+            out.push(priority.number());
+        }
+    }
+
+    fn decode_lanes_and_priorities(&mut self, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+        let present = self.present;
+        let mut stored = present.runs().flatten().peekable();
+        while stored.peek().is_some() {
+            let (messages, lane, priority) = (from.varint()?, u64::from_le_bytes(from.array()?), Priority::decode(from)?);
+            for _ in 0..messages {
+                let at = stored.next().ok_or(DecodeError::Invalid { field: "messages of a lane", value: messages })?;
+                self.push_lane_and_priority(at, lane, priority);
+            }
+        }
+        Ok(())
+    }
+}
