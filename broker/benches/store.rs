@@ -232,7 +232,7 @@ fn reads(criterion: &mut Criterion) {
     let (segments, locations) = Segments::fill(dir.path(), 1);
     let store = Store::open(&dir.path().join("store"), StoreOptions::default()).expect("a fresh directory opens");
     store.checkpoint(checkpoint(0, &locations), &segments).expect("there is space");
-    let reader = store.reader();
+    let mut reader = qwerq_broker::store::MessageReader::new(store.reader());
     let mut number = 0;
     let mut next = move || {
         number = (number + 7919) % MESSAGES;
@@ -240,11 +240,7 @@ fn reads(criterion: &mut Criterion) {
     };
     let mut group = criterion.benchmark_group("store");
     group.throughput(Throughput::Elements(1));
-    group.bench_function("read one of 256 bytes", |bencher| bencher.iter(|| reader.read(next())));
-    group.throughput(Throughput::Elements(256));
-    group.bench_function("read 256 of 256 bytes", |bencher| {
-        bencher.iter(|| reader.read_many(next(), 255 * 256 + 1, &mut |_, bytes| _ = black_box(bytes)));
-    });
+    group.bench_function("read one of 256 bytes", |bencher| bencher.iter(|| reader.with(next(), |bytes| black_box(bytes).len())));
     group.bench_function("measure the room", |bencher| bencher.iter(|| store.room()));
     group.finish();
 }

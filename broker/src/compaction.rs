@@ -3,6 +3,7 @@
 //! A lone broker's journal goes into the store first, so that no entry and no message stays in it. A node keeps its log, because only its
 //! cluster can say which entries count. `store/compaction.rs` makes the copy. This module repairs nothing; `doctor/` does.
 
+use std::convert::Infallible;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -13,8 +14,8 @@ use serde::Serialize;
 use crate::cluster::{self, Mark};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal, JournalError};
-use crate::shard::{CLUSTER_KINDS, JournalPayloads, Locations, checkpoint_of, load, refuse_lone_journal, replay};
-use crate::store::{FILE, NoJournal, Replacement, Store, StoreError, StoreOptions, has_nothing};
+use crate::shard::{CLUSTER_KINDS, JournalPayloads, Locations, checkpoint_of, load, logical_now, refuse_lone_journal, replay};
+use crate::store::{Checkpoint, FILE, NoJournal, Replacement, RowChange, Store, StoreError, StoreOptions, has_nothing};
 
 pub use crate::store::Step;
 
@@ -81,8 +82,17 @@ fn take_over_journal(data_dir: &Path, store: &Store) -> Result<Option<(Journal<D
     if is_log {
         return Ok(None);
     }
+    state.forget_ended_pauses(logical_now(&state));
     store.checkpoint(checkpoint_of(&mut state, &mut locations, journal.last()), &JournalPayloads(journal.reader()))?;
-    let format = if state.tokens().next().is_some() { Format::TOKENS } else { Format::FIRST };
+    let mut format = Format::FIRST;
+    store.load(|key, value| {
+        format = format.max(Format::of_row(key, value));
+        Ok::<_, Infallible>(())
+    })?;
+    if format < state.format() && format < Format::FLOW_CONTROL {
+        let rows = vec![RowChange::Delete { key: Format::ROW.to_vec() }];
+        store.checkpoint(Checkpoint { rows, applied: journal.last(), ..Checkpoint::default() }, &JournalPayloads(journal.reader()))?;
+    }
     Ok(Some((journal, format)))
 }
 

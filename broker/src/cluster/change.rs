@@ -125,6 +125,12 @@ impl Changer {
                  --cluster-node-id {id}?"
             ))
         })?;
+        let needed = self.standing.format.load(Ordering::Acquire);
+        if welcome.format < needed {
+            return Err(refused(format!(
+                "node {id} runs an older version, which cannot read the cluster's data (format {needed}); update that node, and add it again"
+            )));
+        }
         let address = Address { raft: raft_address.to_owned(), ..welcome.address };
         self.raft.add_learner(id, address, false).await.map_err(|error| self.failed("the node was not added", &error))?;
         tracing::info!(node = id, address = raft_address, "a node was added, and copies all data");

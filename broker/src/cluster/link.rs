@@ -1,13 +1,14 @@
 //! The shard's end of the cluster: it proposes turns, takes what is committed, and asks whether it may serve.
 
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Waker};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use qwerq_core::Format;
 use tokio::sync::oneshot;
 
 use super::committed::{Committed, Content, Queue};
@@ -35,6 +36,8 @@ pub(crate) struct Standing {
     pub(crate) serving: AtomicU64,
     /// The last entry that the shard has applied, as an index behind it.
     pub(crate) applied: AtomicU64,
+    /// The format that the shard's state needs.
+    pub(crate) format: AtomicU8,
     /// It is about to hand over and must not serve.
     pub(crate) yielding: AtomicBool,
     /// It sends no heartbeats, so that another node may lead.
@@ -207,6 +210,11 @@ impl<F: Files> Link<F> {
     /// Says whether the shard serves.
     pub(crate) fn set_serving(&self, term: Option<u64>) {
         self.standing.serving.store(term.unwrap_or(0), Ordering::Release);
+    }
+
+    /// Says which format a node must read to be added.
+    pub(crate) fn set_format(&self, format: Format) {
+        self.standing.format.store(format.0, Ordering::Release);
     }
 
     /// Proposes a turn. Whether it is committed shows when it comes back.

@@ -146,7 +146,7 @@ impl Examination {
     /// A broker without tokens lets everybody in. So one that has lost all its tokens gets a token that nobody can present.
     fn check_tokens(&mut self, data_dir: &Path, stored: &Stored) -> Result<(), DoctorError> {
         let lost_row = |is_such: fn(&[u8]) -> bool| stored.lost().any(|about| matches!(about, About::Row(key) if is_such(key)));
-        let may_be_token = |key: &[u8]| !matches!(key.first(), Some(b'Q' | b'F' | b'S'));
+        let may_be_token = |key: &[u8]| !matches!(key.first(), Some(b'A' | b'Q' | b'F' | b'S'));
         if !self.may_lack_tokens && !lost_row(may_be_token) && !stored.lost().any(|about| *about == About::Rows) {
             return Ok(());
         }

@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use prost::Message as _;
 use qwerq_core::stored::key_hash;
-use qwerq_core::{Body, DecodeError, DelayedKey, Facts, Millis, Properties, QueueId, Space, State};
+use qwerq_core::{Body, DecodeError, DelayedKey, Facts, Format, Millis, Priority, Properties, QueueId, Space, State};
 use qwerq_proto::wire;
 
 use super::examination::Examination;
@@ -118,7 +118,8 @@ impl Examination {
                 self.state.adopt_queue(now(), queue);
             }
             match self.state.load(key, value) {
-                Ok(()) => {}
+                // The row that notes the format may be lost.
+                Ok(()) => self.state.uses(Format::of_row(key, value)),
                 Err(DecodeError::Newer { .. }) => return Err(DoctorError::Newer(data_dir.to_owned())),
                 Err(error) => unreadable.push((key.clone(), error)),
             }
@@ -172,6 +173,7 @@ impl Examination {
     /// The queue of a row and what the row is, for people; its format is documented in the core's `row.rs`.
     pub(super) fn name_of_row(&self, key: &[u8]) -> (Option<String>, String) {
         let what = match (key.first(), part_of(key)) {
+            (Some(b'A'), _) => "the number of the format, which is found again",
             (Some(b'S'), _) => "counters, which are counted again",
             (Some(b'F'), _) => "a file of a contract, a known client, or a record of the audit trail",
             (Some(b'T'), _) => "a token, which is no longer valid; create it again",
@@ -181,6 +183,7 @@ impl Examination {
             (_, Some((_, 3))) => "times to live of up to 1,024 messages; the rest is restored",
             (_, Some((_, 4 | 6))) => "idempotency keys",
             (_, Some((_, 5))) => "the delay of a message",
+            (_, Some((_, 7))) => "a pause, the own options of a group, or exceptions for lanes; set them again",
             _ => "a row whose key cannot be read",
         };
         (part_of(key).map(|(id, _)| self.name_of(id)), what.to_owned())
@@ -195,7 +198,7 @@ fn part_of(key: &[u8]) -> Option<(QueueId, u8)> {
 
 /// Whether later records of the journal may mean other messages without this row.
 fn gives_positions(key: &[u8]) -> bool {
-    !matches!((key.first(), part_of(key)), (Some(b'F' | b'T'), _) | (_, Some((_, 1 | 4 | 6 | 30))))
+    !matches!((key.first(), part_of(key)), (Some(b'A' | b'F' | b'T'), _) | (_, Some((_, 1 | 4 | 6 | 7 | 30))))
 }
 
 /// What the state keeps of a message, from its stored form. When it expires is not in there.
@@ -204,7 +207,12 @@ fn facts_of(stored: &[u8]) -> Facts {
     let headers = message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
     let size = u32::try_from(message.payload.len() + headers).unwrap_or(u32::MAX - 1);
     let at = if stored.is_empty() { now() } else { message.published_at_ms };
-    Facts { size, properties: Properties { key: key_hash(&message.ordering_key), ..Properties::PLAIN }, at }
+    let priority = message.priority.and_then(Priority::new).unwrap_or(Priority::DEFAULT);
+    Facts {
+        size,
+        properties: Properties { key: key_hash(&message.ordering_key), expires_at: 0, lane: key_hash(&message.lane), priority },
+        at,
+    }
 }
 
 fn now() -> Millis {

@@ -209,7 +209,7 @@ pub enum Command {
     /// A checkpoint has ended.
     Checkpointed(Result<Checkpointed, StoreError>),
     /// These stored messages of a queue can be read without waiting for the disk.
-    Prefetched(qwerq_core::QueueId, std::ops::Range<qwerq_core::Seq>),
+    Prefetched(qwerq_core::QueueId, super::storage::prefetch::Prefetched),
     /// Something is committed: by the cluster, or a batch that was under way to the disk.
     Committed,
     /// Commit what there is and end.

@@ -113,6 +113,8 @@ pub struct Shard {
     traces: Traces,
     space: FreeSpace,
     token_mark: TokenMark,
+    /// The newest format of which the store was told.
+    noted_format: qwerq_core::Format,
     /// Publishes that wait for a checkpoint, and what their connections sent after them.
     held: VecDeque<Command>,
     new_queues: NewQueues,
@@ -187,6 +189,7 @@ impl Shard {
         self.end_batch()?;
         self.serve_new_queues()?;
         self.deliver()?;
+        self.payloads.begin_prefetch(self.clock.now());
         self.latencies.pour_into(&self.parts.metrics);
         self.hold_lease()?;
         self.sessions.flush();
@@ -309,8 +312,8 @@ impl Shard {
             }
             Command::Synced(outcome, checkpoint) => self.synced(outcome?, checkpoint),
             Command::Checkpointed(outcome) => self.checkpointed(outcome?)?,
-            Command::Prefetched(queue, seqs) => {
-                self.payloads.prefetched(queue, seqs);
+            Command::Prefetched(queue, done) => {
+                self.payloads.prefetched(queue, done);
                 self.dispatch.payloads_ready(queue);
             }
             // It only wakes the shard. The turn takes committed batches by itself.

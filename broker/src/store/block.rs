@@ -200,9 +200,19 @@ impl<'a> Block<'a> {
     /// Where its messages are in the journal, one for each number that it covers. A gap is also what cannot be read. Nothing: they are in the
     /// block.
     pub(super) fn places(&self) -> Vec<Location> {
-        let place = |index| self.get(self.first.number + u64::from(index)).ok().flatten().and_then(|place| Location::from_bytes(&place));
-        let numbers = if self.has_places { 0..self.count } else { 0..0 };
-        numbers.map(|index| place(index).unwrap_or(Location::GAP)).collect()
+        self.places_from(self.first.number).collect()
+    }
+
+    /// The same from a number of the block on.
+    pub(super) fn places_from(&self, number: u64) -> impl Iterator<Item = Location> {
+        let place = |number| self.get(number).ok().flatten().and_then(|place| Location::from_bytes(&place));
+        let numbers = if self.has_places { number..self.end() } else { 0..0 };
+        numbers.map(move |number| place(number).unwrap_or(Location::GAP))
+    }
+
+    /// Whether it has an entry for that key, which may be a gap.
+    pub(super) fn covers(&self, key: MessageKey) -> bool {
+        self.first.is_beside(key) && self.index(key.number).is_some()
     }
 
     /// Numbers that the block covers, gaps included.

@@ -1,7 +1,7 @@
 //! [`Builder`]: the one builder of a whole store. Snapshots from other nodes, restores, repairs and compaction write through it.
 //!
-//! It takes [`Piece`]s and does not know where they come from. No message of its store stays in a journal, so the tables have the first
-//! format. `replacement.rs` puts such a store in the place of another one.
+//! It takes [`Piece`]s and does not know where they come from. No message of its store stays in a journal, so only the rows decide
+//! its format. `replacement.rs` puts such a store in the place of another one.
 
 use std::path::Path;
 
@@ -111,6 +111,7 @@ impl Builder {
         }
         if let Some(applied) = applied {
             environment.put_applied(&mut txn, applied)?;
+            environment.put_oldest_format(&mut txn)?;
         }
         self.pending_bytes = 0;
         environment.commit(txn)

@@ -6,6 +6,8 @@
 use std::fs;
 use std::path::Path;
 
+use qwerq_core::Format;
+
 use super::free_pages::allocated;
 use super::{Builder, FILE, Payloads, Piece, Purpose, Replacement, Store, StoreError};
 use crate::limits::SEGMENT_BYTES;
@@ -91,6 +93,9 @@ impl Store {
             Ok(())
         })?;
         let store = builder.finish(snapshot.applied()?)?;
+        if keeps_journal && self.format()? >= Format::FLOW_CONTROL {
+            store.note_format(self.format()?)?;
+        }
         on_step(Step::Built);
         if !keeps_journal {
             replacement.new_journal(&store)?;

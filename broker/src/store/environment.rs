@@ -4,7 +4,7 @@
 //!
 //! | table | key | value |
 //! |---|---|---|
-//! | `meta` | `format` | u32: the [`Format`] of these tables, 1 or 3. The core checks the format of each row |
+//! | `meta` | `format` | u32: the [`Format`] of these tables, 1 or 3; from format 4 on that of the whole directory |
 //! | | `store-id` | 16 random bytes, made at creation |
 //! | | `applied` | term u64, index u64, journal checksum u32 |
 //! | | `journal` | nothing: there has been a journal. Stores of the first release get it at their next start |
@@ -30,6 +30,7 @@ use super::address_space;
 use super::dir_lock::{DirLock, denied};
 use super::pages;
 use super::readers::{Readers, Reading};
+use super::view::View;
 use super::{Applied, StoreError, StoreOptions};
 use crate::files::wait;
 
@@ -60,6 +61,8 @@ const READERS_MAX: u32 = 1024;
 
 #[derive(Debug)]
 pub(super) struct Environment {
+    // Dropped first: its transaction keeps the environment open.
+    pub(super) view: View,
     pub(super) env: Env<WithoutTls>,
     pub(super) rows: Table,
     pub(super) messages: Table,
@@ -111,9 +114,23 @@ impl Environment {
             Ok(CommitOrAbort::<_, ()>::Commit(tables))
         });
         let [meta, rows, messages, removed, unfinished, kept] = tables.map_err(fail)?.unwrap_commit();
-        let (dir, store_id, readers) = (dir.to_owned(), [0; 16], Readers::default());
-        let mut environment =
-            Self { env, rows, messages, removed, unfinished, kept, meta, store_id, dir, sync_delay, segment_bytes, readers, _lock: lock };
+        let (dir, store_id, readers, view) = (dir.to_owned(), [0; 16], Readers::default(), View::default());
+        let mut environment = Self {
+            view,
+            env,
+            rows,
+            messages,
+            removed,
+            unfinished,
+            kept,
+            meta,
+            store_id,
+            dir,
+            sync_delay,
+            segment_bytes,
+            readers,
+            _lock: lock,
+        };
         let txn = environment.read()?;
         let store_id = environment.meta(&txn, STORE_ID_KEY)?;
         drop(txn);
@@ -159,18 +176,20 @@ impl Environment {
         self.meta(txn, FORMAT_KEY).map(u32::from_le_bytes)
     }
 
-    /// Writes down the oldest format that holds what there is, so that older programs read the store while they can.
+    /// Writes down the oldest format that holds what there is, so that older programs read the store while they can. From format 4 on the
+    /// number stays, because it also speaks for the journal.
     pub(super) fn put_oldest_format(&self, txn: &mut RwTxn<'_>) -> Result<(), StoreError> {
-        let is_first = self.kept.is_empty(txn).map_err(|error| self.fail(error))?;
-        let format = u32::from(if is_first { Format::FIRST } else { Format::KEPT_MESSAGES }.0);
-        if self.format(txn)? != format {
-            put_sealed(self.meta, txn, FORMAT_KEY, &format.to_le_bytes()).map_err(|error| self.fail(error))?;
+        let fail = |error| self.fail(error);
+        let of_tables = if self.kept.is_empty(txn).map_err(fail)? { Format::FIRST } else { Format::KEPT_MESSAGES };
+        let row = self.rows.get(txn, Format::ROW).map_err(fail)?.and_then(|sealed| unseal(Format::ROW, sealed));
+        let oldest = u32::from(row.and_then(<[u8]>::first).map_or(of_tables.0, |of_rows| of_tables.0.max(*of_rows)));
+        let found = self.format(txn)?;
+        if oldest > found || oldest < found && found < u32::from(Format::FLOW_CONTROL.0) {
+            self.put_format(txn, oldest)?;
         }
         Ok(())
     }
 
-    /// Pretends that another program wrote the store.
-    #[cfg(test)]
     pub(super) fn put_format(&self, txn: &mut RwTxn<'_>, format: u32) -> Result<(), StoreError> {
         put_sealed(self.meta, txn, FORMAT_KEY, &format.to_le_bytes()).map_err(|e| self.fail(e))
     }
@@ -184,6 +203,11 @@ impl Environment {
         self.readers.begin(|| self.env.read_txn()).map_err(|error| self.fail(error))
     }
 
+    /// A read transaction that may outlive the call.
+    pub(super) fn read_owned(&self) -> Result<Reading<'static>, StoreError> {
+        self.readers.begin(|| self.env.clone().static_read_txn()).map_err(|error| self.fail(error))
+    }
+
     pub(super) fn write(&self) -> Result<RwTxn<'_>, StoreError> {
         self.env.write_txn().map_err(|error| self.fail(error))
     }
@@ -191,7 +215,8 @@ impl Environment {
     /// Makes a transaction durable. LMDB syncs twice for that: what was written, and the page that makes it valid.
     pub(super) fn commit(&self, txn: RwTxn<'_>) -> Result<(), StoreError> {
         wait(2 * self.sync_delay);
-        txn.commit().map_err(|error| self.fail(error))
+        let committed = txn.commit();
+        self.view.close(|| committed.map_err(|error| self.fail(error)))
     }
 
     /// Names the store in an LMDB error.

@@ -61,7 +61,8 @@ pub(super) fn allocated(environment: &Environment) -> u64 {
 
 /// `false`: a reader or a checkpoint came between, and it is to be tried again.
 fn punch(environment: &Environment, is_idle_for: &mut dyn FnMut(Duration) -> bool) -> Result<bool, StoreError> {
-    let mut has_no_readers = || (0..LOOKS.0).take_while(|_| is_idle_for(LOOKS.1)).any(|_| environment.readers.are_none());
+    let mut has_no_readers =
+        || (0..LOOKS.0).take_while(|_| is_idle_for(LOOKS.1)).any(|_| environment.view.close(|| environment.readers.are_none()));
     if !has_no_readers() {
         return Ok(false);
     }

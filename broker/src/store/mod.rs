@@ -21,6 +21,7 @@ mod error;
 mod free_pages;
 mod kept;
 mod message_key;
+mod message_reader;
 mod pages;
 mod payloads;
 mod reader;
@@ -32,11 +33,14 @@ mod salvage;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod view;
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+
+use qwerq_core::Format;
 
 use crate::limits::SEGMENT_BYTES;
 
@@ -52,6 +56,7 @@ pub use self::compaction::Step;
 pub(crate) use self::environment::{FILE, has_nothing};
 pub use self::error::StoreError;
 pub use self::message_key::MessageKey;
+pub use self::message_reader::MessageReader;
 pub use self::pages::{Commit, Defect};
 pub use self::payloads::{Location, Payloads};
 pub(crate) use self::reader::NoJournal;
@@ -169,6 +174,29 @@ impl Store {
         let mut txn = self.environment.write()?;
         self.environment.put_journal(&mut txn)?;
         self.environment.commit(txn)
+    }
+
+    /// Notes that the journal beside the store has entries of this format. From then on older versions refuse the directory, and so do their
+    /// doctors. If the store has an older number, the call waits for a running checkpoint.
+    ///
+    /// # Errors
+    /// When LMDB fails.
+    pub fn note_format(&self, format: Format) -> Result<(), StoreError> {
+        if self.format()? >= format {
+            return Ok(());
+        }
+        let mut txn = self.environment.write()?;
+        self.environment.put_format(&mut txn, format.0.into())?;
+        self.environment.commit(txn)
+    }
+
+    /// The format that a version must read to open the store.
+    ///
+    /// # Errors
+    /// When the record of it is corrupt.
+    pub fn format(&self) -> Result<Format, StoreError> {
+        let number = self.environment.format(&*self.environment.read()?)?;
+        Ok(u8::try_from(number).map_or(Format::NEWEST, Format))
     }
 
     /// Numbers of the journal's segments that messages are in. The journal must keep them.

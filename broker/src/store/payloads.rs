@@ -105,33 +105,54 @@ const HOLE_BYTES: u64 = 4096;
 /// Reads the payloads of a run of locations with few calls.
 pub(super) struct SpanReader<'a> {
     payloads: &'a dyn Payloads,
+    span: Span,
+}
+
+/// Bytes of the journal that were read in one call.
+#[derive(Default)]
+pub(super) struct Span {
     /// What `bytes` holds.
-    span: Location,
+    location: Location,
     bytes: Vec<u8>,
+}
+
+impl Span {
+    pub(super) fn holds(&self, wanted: Location) -> bool {
+        wanted.segment == self.location.segment && wanted.offset >= self.location.offset && wanted.end() <= self.location.end()
+    }
 }
 
 impl<'a> SpanReader<'a> {
     pub(super) fn new(payloads: &'a dyn Payloads) -> Self {
-        Self { payloads, span: Location::GAP, bytes: Vec::new() }
+        Self::resume(payloads, Span::default())
+    }
+
+    /// Goes on with what another one has read.
+    pub(super) fn resume(payloads: &'a dyn Payloads, span: Span) -> Self {
+        Self { payloads, span }
+    }
+
+    pub(super) fn into_span(self) -> Span {
+        self.span
     }
 
     /// The first payload of `upcoming`, which holds the locations that will be asked for next,
     /// in order.
     pub(super) fn read(&mut self, upcoming: &[Location]) -> Result<&[u8], StoreError> {
         let wanted = upcoming.first().copied().unwrap_or(Location::GAP);
-        if !self.holds(wanted) {
+        if !self.span.holds(wanted) {
             let span = span_of(upcoming);
             let expected = usize::try_from(span.len).expect("usize holds a u32");
-            let read = self.payloads.read(span, &mut self.bytes).and_then(|()| match self.bytes.len() {
+            let read = self.payloads.read(span, &mut self.span.bytes).and_then(|()| match self.span.bytes.len() {
                 bytes if bytes == expected => Ok(()),
                 bytes => Err(io::Error::other(format!("{bytes} bytes came instead"))),
             });
             read.map_err(|source| StoreError::Payload { location: span, source })?;
-            self.span = span;
+            self.span.location = span;
         }
-        let start = usize::try_from(wanted.offset - self.span.offset).expect("usize holds a u32");
+        let start = usize::try_from(wanted.offset - self.span.location.offset).expect("usize holds a u32");
         let len = usize::try_from(wanted.len).expect("usize holds a u32");
-        Ok(&self.bytes[start..start + len])
+        Ok(&self.span.bytes[start..start + len])
     }
 
     /// The same for one that must be as it was written.
@@ -141,12 +162,8 @@ impl<'a> SpanReader<'a> {
             return self.read(upcoming).map(Cow::Borrowed);
         }
         // What is read wrong once may only have been damaged on its way here.
-        self.span = Location::GAP;
+        self.span.location = Location::GAP;
         wanted.sound(self.read(upcoming)?).ok_or(StoreError::CorruptMessage(key))
-    }
-
-    fn holds(&self, wanted: Location) -> bool {
-        wanted.segment == self.span.segment && wanted.offset >= self.span.offset && wanted.end() <= self.span.end()
     }
 }
 

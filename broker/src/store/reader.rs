@@ -1,8 +1,9 @@
 //! [`StoreReader`] reads messages in short transactions.
 //!
-//! An open read transaction keeps LMDB from reusing pages, so a reader's ends with the call. `snapshot.rs` reads a whole store.
+//! An open read transaction keeps LMDB from reusing pages, so a reader's ends with the call. `message_reader.rs` reads the messages for
+//! deliveries, and `snapshot.rs` reads a whole store.
 
-use std::ops::{Bound, RangeInclusive};
+use std::ops::Range;
 use std::sync::Arc;
 
 use heed::RoTxn;
@@ -11,14 +12,14 @@ use super::block::Block;
 use super::environment::{Environment, unseal};
 use super::payloads::SpanReader;
 use super::removal::is_removed;
-use super::{Location, MessageKey, Payloads, StoreError};
+use super::{Location, MessageKey, MessageReader, Payloads, StoreError};
 
 /// Reads messages, from any thread.
 #[derive(Clone)]
 pub struct StoreReader {
-    environment: Arc<Environment>,
+    pub(super) environment: Arc<Environment>,
     /// Has the messages that stay there.
-    journal: Arc<dyn Payloads + Send + Sync>,
+    pub(super) journal: Arc<dyn Payloads + Send + Sync>,
 }
 
 /// What stands in for a journal where everything is in the store.
@@ -47,19 +48,11 @@ impl StoreReader {
     /// When the message fails its checksum, or LMDB fails.
     pub fn read(&self, key: MessageKey) -> Result<Option<Vec<u8>>, StoreError> {
         let txn = self.environment.read()?;
-        let block = self.environment.block_from(&txn, key)?;
-        let Some(block) = block.filter(|block| block.first().number <= key.number) else {
-            return Ok(None);
-        };
-        let removed = self.environment.removed_of(&txn, &block)?;
-        if removed.is_some_and(|bits| is_removed(bits, index_of(&block, key.number))) {
+        let Some(block) = self.environment.block_from(&txn, key)?.filter(|block| block.covers(key)) else { return Ok(None) };
+        if self.environment.removed_of(&txn, &block)?.is_some_and(|bits| is_removed(bits, index_of(&block, key.number))) {
             return Ok(None);
         }
-        let Some(entry) = block.get(key.number)? else { return Ok(None) };
-        match Location::from_bytes(&entry).filter(|_| block.has_places()) {
-            Some(location) => SpanReader::new(&*self.journal).read_sound(key, &[location]).map(|payload| Some(payload.into_owned())),
-            None => Ok(Some(entry.into_owned())),
-        }
+        MessageReader::new(self.clone()).with(key, <[u8]>::to_vec)
     }
 
     /// The bytes of a message that fails its checksum, as far as they are there.
@@ -82,48 +75,40 @@ impl StoreReader {
         }
     }
 
-    /// Gives `each` the messages of one queue and space in order, from `from.number` on, until
-    /// `bytes_max` bytes have been given or a damaged one comes; at least one, if there is one.
-    /// Returns the number to go on from, `None` at the end. `each` should be quick: a transaction
-    /// is open.
-    ///
-    /// # Errors
-    /// When the first message is damaged, or LMDB fails.
-    pub fn read_many(&self, from: MessageKey, bytes_max: usize, each: &mut dyn FnMut(u64, &[u8])) -> Result<Option<u64>, StoreError> {
-        let txn = self.environment.read()?;
-        let end = from.at(u64::MAX);
-        let each = &mut |key: MessageKey, payload: &[u8]| each(key.number, payload);
-        let next = scan_messages(&self.environment, &txn, &*self.journal, from..=end, bytes_max, each)?;
-        Ok(next.map(|key| key.number))
-    }
-
     /// Has the system read about `bytes_max` of one queue's messages from the disk, from `from.number` on, and checks none of them. Returns
-    /// the number behind the last one.
+    /// the numbers that it has covered, which include `from.number`, and their bytes.
     ///
     /// # Errors
     /// When a block is damaged, or the journal or LMDB fails.
-    pub fn prefetch(&self, from: MessageKey, bytes_max: usize) -> Result<u64, StoreError> {
+    pub fn prefetch(&self, from: MessageKey, bytes_max: usize) -> Result<(Range<u64>, usize), StoreError> {
         let txn = self.environment.read()?;
         let mut journal = SpanReader::new(&*self.journal);
-        let (mut next, mut bytes) = (from.number, 0);
+        // A number takes 8 bytes of a block or more, so this ends only the way over wide gaps.
+        let far = from.number + bytes_max as u64 / 8;
+        let (mut start, mut next, mut bytes) = (from.number, from.number, 0);
         while bytes < bytes_max
-            && let Some(block) = self.environment.block_from(&txn, from.at(next))?
+            && let Some(block) = self.environment.block_from(&txn, from.at(next))?.filter(|block| block.first().number <= far)
         {
+            if !block.has_places() {
+                (start, next, bytes) = (start.min(block.first().number), block.end(), bytes + block.touch());
+                continue;
+            }
             let removed = self.environment.removed_of(&txn, &block)?;
-            bytes += block.touch();
-            let places = block.places();
-            for (at, number) in (block.first().number..).take(places.len()).enumerate() {
-                if number < next || places[at].len == 0 || removed.is_some_and(|bits| is_removed(bits, index_of(&block, number))) {
-                    continue;
+            let mut places = Vec::new();
+            next = next.max(block.first().number);
+            for place in block.places_from(next) {
+                if place.len > 0 && !removed.is_some_and(|bits| is_removed(bits, index_of(&block, next))) {
+                    places.push(place);
+                    bytes += place.len as usize;
                 }
-                bytes += journal.read(&places[at..])?.len();
+                next += 1;
                 if bytes >= bytes_max {
-                    return Ok(number + 1);
+                    break;
                 }
             }
-            next = block.end();
+            (0..places.len()).try_for_each(|at| journal.read(&places[at..]).map(drop))?;
         }
-        Ok(next)
+        Ok((start..next.max(from.number + 1), bytes))
     }
 }
 
@@ -142,58 +127,6 @@ pub(super) fn scan_rows(
         }
     }
     Ok(())
-}
-
-fn scan_messages(
-    environment: &Environment,
-    txn: &RoTxn<'_>,
-    journal: &dyn Payloads,
-    keys: RangeInclusive<MessageKey>,
-    bytes_max: usize,
-    each: &mut dyn FnMut(MessageKey, &[u8]),
-) -> Result<Option<MessageKey>, StoreError> {
-    let (from, end) = keys.into_inner();
-    let mut reader = SpanReader::new(journal);
-    let start = environment.block_from(txn, from)?.map_or(from, |block| block.first());
-    let (start, end) = (start.to_bytes(), end.to_bytes());
-    let range = (Bound::Included(&start[..]), Bound::Included(&end[..]));
-    let blocks = environment.messages.range(txn, &range);
-    let mut bytes = 0;
-    for found in blocks.map_err(|error| environment.fail(error))? {
-        let (first, value) = found.map_err(|error| environment.fail(error))?;
-        let corrupt = || StoreError::CorruptRow { table: "messages", key: first.to_owned() };
-        let first = MessageKey::from_bytes(first).ok_or_else(corrupt)?;
-        let block = match Block::parse(first, value) {
-            Err(StoreError::CorruptBlock(damaged)) if bytes > 0 => return Ok(Some(damaged)),
-            block => block?,
-        };
-        let removed = environment.removed_of(txn, &block)?;
-        let start = if first.is_beside(from) { from.number.max(first.number) } else { first.number };
-        let places = block.places();
-        for number in start..block.end() {
-            if removed.is_some_and(|bits| is_removed(bits, index_of(&block, number))) {
-                continue;
-            }
-            let found = match block.get(number) {
-                Ok(Some(_)) if block.has_places() => {
-                    reader.read_sound(first.at(number), &places[index_of(&block, number) as usize..]).map(Some)
-                }
-                found => found,
-            };
-            let payload = match found {
-                Ok(Some(payload)) => payload,
-                Ok(None) => continue,
-                Err(StoreError::CorruptMessage(damaged)) if bytes > 0 => return Ok(Some(damaged)),
-                Err(error) => return Err(error),
-            };
-            if bytes > 0 && bytes >= bytes_max {
-                return Ok(Some(first.at(number)));
-            }
-            bytes += payload.len();
-            each(first.at(number), &payload);
-        }
-    }
-    Ok(None)
 }
 
 fn index_of(block: &Block<'_>, number: u64) -> u32 {

@@ -2,7 +2,8 @@
 //!
 //! A block is deleted with its last message. Until then a bitmap says which of its messages are
 //! gone; when most are, the block is rewritten with those that are left, so that a few old
-//! messages do not hold the space of many.
+//! messages do not hold the space of many. With lanes all blocks of a backlog become sparse at
+//! the same time, so a checkpoint rewrites only some of them, and those that are nearly empty.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +18,12 @@ use super::{Location, MessageKey, StoreError};
 /// A block is rewritten when fewer than one in this many of its bytes are in use.
 const SPARSE: usize = 4;
 
+/// Bytes of messages that a checkpoint rewrites at that share. Its last transaction holds them in memory.
+const REWRITTEN_BYTES: usize = 8 << 20;
+
+/// What replaces [`SPARSE`] after so many bytes.
+const NEARLY_EMPTY: usize = 32;
+
 /// A block below this size is not worth rewriting.
 const SMALL: usize = BLOCK_BYTES / 8;
 
@@ -26,6 +33,7 @@ pub(super) struct Removal<'a, 'txn> {
     open: Option<OpenBlock>,
     /// Bytes of removed messages that were in the journal.
     in_journal: BTreeMap<Part, u64>,
+    rewritten_bytes: usize,
 }
 
 /// A block that messages are being taken out of.
@@ -40,7 +48,7 @@ struct OpenBlock {
 
 impl<'a, 'txn> Removal<'a, 'txn> {
     pub(super) fn new(environment: &'a Environment, txn: &'a mut RwTxn<'txn>) -> Self {
-        Self { environment, txn, open: None, in_journal: BTreeMap::new() }
+        Self { environment, txn, open: None, in_journal: BTreeMap::new(), rewritten_bytes: 0 }
     }
 
     /// Removes the messages of these runs, which may overlap. Returns how much that was of what stays in the journal.
@@ -118,7 +126,8 @@ impl<'a, 'txn> Removal<'a, 'txn> {
         }
         let block = environment.block_from(self.txn, open.first)?.expect("the block was just read");
         let left: usize = (0..block.count()).filter(|index| !open.removed.holds(*index)).map(|index| block.len_at(index)).sum();
-        if block.payload_bytes() < SMALL || left * SPARSE >= block.payload_bytes() {
+        let sparse = if self.rewritten_bytes < REWRITTEN_BYTES { SPARSE } else { NEARLY_EMPTY };
+        if block.payload_bytes() < SMALL || left * sparse >= block.payload_bytes() {
             return put_sealed(environment.removed, self.txn, &key, &open.removed.0).map_err(fail);
         }
         let Some(rewritten) = rewritten(&block, &open.removed) else {
@@ -126,6 +135,7 @@ impl<'a, 'txn> Removal<'a, 'txn> {
         };
         environment.messages.delete(self.txn, &key).map_err(fail)?;
         environment.removed.delete(self.txn, &key).map_err(fail)?;
+        self.rewritten_bytes += left;
         rewritten.iter().try_for_each(|block| put_block(environment, self.txn, block))
     }
 }

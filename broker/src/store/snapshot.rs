@@ -24,8 +24,7 @@ pub struct Snapshot {
 
 impl Snapshot {
     pub(super) fn new(environment: Arc<Environment>) -> Result<Self, StoreError> {
-        let txn = environment.readers.begin(|| environment.env.clone().static_read_txn());
-        let txn = txn.map_err(|error| environment.fail(error))?;
+        let txn = environment.read_owned()?;
         Ok(Self { txn, environment, journal: Box::new(NoJournal) })
     }
 

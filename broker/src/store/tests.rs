@@ -227,26 +227,63 @@ fn a_dropped_queue_leaves_nothing() {
 }
 
 #[test]
-fn reads_go_on_where_they_stopped() {
+fn messages_are_read_in_any_order_and_as_of_the_last_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let mut segment = Segment::default();
     let store = open(dir.path());
-    let messages = vec![run(&mut segment, live(1, 0), &[100; 400]), run(&mut segment, live(2, 0), &[9])];
+    let mut reader = MessageReader::new(store.reader());
+    let mut has = |key| reader.with(key, |bytes| assert_eq!(bytes, payload(key, 300))).unwrap().is_some();
+    assert!(!has(live(1, 0)));
+    let messages = vec![run(&mut segment, live(1, 0), &[300; 1_000]), run(&mut segment, live(2, 0), &[300; 10])];
     store.checkpoint(Checkpoint { messages, ..Checkpoint::default() }, &segment).unwrap();
-    let reader = store.reader();
-    let read = |from, bytes_max| {
-        let mut numbers = Vec::new();
-        let next = reader.read_many(live(1, from), bytes_max, &mut |number, bytes| {
-            assert_eq!(bytes, payload(live(1, number), 100));
-            numbers.push(number);
-        });
-        (numbers.first().copied(), numbers.len(), next.unwrap())
+    for step in [1, 101, 999] {
+        assert!((0..1_000).all(|n| has(live(1, n * step % 1_000)) && has(live(2, n % 10))), "in steps of {step}");
+    }
+    assert!(!has(live(1, 1_000)) && !has(live(2, 10)) && !has(live(3, 0)));
+    // All blocks are rewritten, and later checkpoints use their pages again.
+    let removed = (0..100).map(|tens| removed(1, tens * 10 + 1..tens * 10 + 10)).collect();
+    store.checkpoint(Checkpoint { removed, ..Checkpoint::default() }, &segment).unwrap();
+    for round in 0..4 {
+        let messages = vec![run(&mut segment, live(3, round * 500), &[300; 500])];
+        store.checkpoint(Checkpoint { messages, ..Checkpoint::default() }, &segment).unwrap();
+        assert!((0..100).rev().all(|tens| has(live(1, tens * 10))) && has(live(3, round * 500)));
+    }
+}
+
+#[test]
+fn a_checkpoint_rewrites_a_bounded_part_of_a_backlog_that_is_sparse_everywhere() {
+    const MESSAGES: u64 = 60_000;
+    let dir = tempfile::tempdir().unwrap();
+    let mut segment = Segment::default();
+    let store = open(dir.path());
+    let messages = vec![run(&mut segment, live(1, 0), &vec![900; usize::try_from(MESSAGES).unwrap()])];
+    store.checkpoint(Checkpoint { messages, ..Checkpoint::default() }, &segment).unwrap();
+    let used_with_one_in = |step| {
+        let removed = (0..MESSAGES / step).map(|run| removed(1, run * step + 1..(run + 1) * step)).collect();
+        store.checkpoint(Checkpoint { removed, ..Checkpoint::default() }, &segment).unwrap();
+        assert_eq!(numbers(&store, 1).len() as u64, MESSAGES / step);
+        store.room().unwrap().map_used >> 20
     };
-    assert_eq!(read(0, 1), (Some(0), 1, Some(1)));
-    assert_eq!(read(5, 1000), (Some(5), 10, Some(15)));
-    assert_eq!(read(395, 1000), (Some(395), 5, None));
-    assert_eq!(read(400, 1000), (None, 0, None));
-    assert_eq!(read(0, usize::MAX), (Some(0), 400, None));
+    let blocks_with_removed = || store.environment.removed.len(&store.environment.read().unwrap()).unwrap();
+    used_with_one_in(5);
+    assert!((100..1_000).contains(&blocks_with_removed()), "{} of 1,667 blocks are not rewritten", blocks_with_removed());
+    assert!(used_with_one_in(100) < 8, "a few messages do not hold the space of many");
+}
+
+#[test]
+fn the_format_of_flow_control_stays_until_a_copy_without_its_row() {
+    use qwerq_core::Format;
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(&dir.path().join("noted"));
+    store.note_format(Format::FLOW_CONTROL).unwrap();
+    store.note_format(Format::FIRST).unwrap();
+    store.checkpoint(Checkpoint::default(), &Segment::default()).unwrap();
+    assert_eq!(store.format().unwrap(), Format::FLOW_CONTROL);
+    for (key, format) in [(Format::ROW, Format::FLOW_CONTROL), (b"S", Format::FIRST)] {
+        let mut builder = Builder::begin(&dir.path().join(format.0.to_string())).unwrap();
+        builder.add(Piece::Row(key, &[4])).unwrap();
+        assert_eq!(builder.finish(Applied::default()).unwrap().format().unwrap(), format);
+    }
 }
 
 #[test]
@@ -275,7 +312,7 @@ fn a_reader_and_a_snapshot_work_while_checkpoints_run() {
                 let key = live(1, number);
                 assert_eq!(reader.read(key).unwrap(), Some(payload(key, 300)));
             }
-            reader.read_many(live(2, 0), usize::MAX, &mut |_, _| {}).unwrap();
+            reader.prefetch(live(2, 0), 1 << 20).unwrap();
         }
     });
     assert_eq!(snapshot.applied().unwrap(), applied(1));
@@ -351,9 +388,7 @@ fn a_flipped_byte_is_detected_and_named() {
     let error = reader.read(live(7, 150)).unwrap_err().to_string();
     assert!(error.starts_with("message 150 of queue 7 is corrupt"), "{error}");
     assert!(reader.read(live(7, 149)).unwrap().is_some());
-    assert_eq!(reader.read_many(live(7, 0), usize::MAX, &mut |_, _| {}).unwrap(), Some(150), "those before it are read");
-    let error = reader.read_many(live(7, 150), usize::MAX, &mut |_, _| {}).unwrap_err().to_string();
-    assert!(error.starts_with("message 150 of queue 7 is corrupt"), "{error}");
+    assert!(reader.read(live(7, 151)).unwrap().is_some());
     drop((store, reader));
     flip("a value to be found");
     let store = open(dir.path());

@@ -19,6 +19,7 @@ use reply::{ItemReply, PublishReply, Reply};
 impl Shard {
     /// Sends the replies that waited for the commit.
     pub(super) fn answer(&mut self) -> Result<(), Fault> {
+        self.note_format();
         let mut replies = std::mem::take(&mut self.replies);
         self.admin.answered += replies.len();
         let now = runtime::now();

@@ -134,6 +134,7 @@ impl Shard {
             taken += 1;
         }
         self.interruption()?;
+        self.note_format();
         // These replies are for connections that were closed when the leadership ended.
         self.replies.clear();
         self.seek_leadership();

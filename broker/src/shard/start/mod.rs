@@ -234,6 +234,7 @@ impl Shard {
         Ok(Shard {
             clock: Clock::after(&state),
             token_mark: TokenMark::at_start(&parts.config.data_dir, &state),
+            noted_format: qwerq_core::Format::FIRST,
             // There is one shard.
             ids: MessageIds::of_shard(0),
             dispatch: Dispatch::new(&State::default(), 0),

@@ -8,6 +8,6 @@ pub(super) mod backup;
 pub(super) mod checkpoint;
 pub(super) mod free_space;
 pub(super) mod payloads;
-mod prefetch;
+pub(super) mod prefetch;
 mod tail;
 pub(super) mod token_mark;

@@ -6,30 +6,26 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::mpsc::Sender;
 
-use qwerq_core::{QueueId, Seq, Space};
+use qwerq_core::{Millis, QueueId, Seq, Space};
 use rustc_hash::FxHashMap;
 
 use crate::files::{DiskFiles, Files};
 use crate::journal::{Appended, Applied, JournalError, Position, Reader};
-use crate::store::{Location, MessageKey, MessageRun, StoreError, StoreReader};
+use crate::store::{Location, MessageKey, MessageReader, MessageRun, StoreError, StoreReader};
 
 use super::checkpoint::JournalPayloads;
-use super::prefetch::Prefetch;
+use super::prefetch::{Prefetch, Prefetched};
 use super::tail::Tail;
 use crate::shard::command::Command;
 use crate::shard::dead_letters::damage::{Damage, Damages};
 use crate::shard::fault::Fault;
-
-/// How much is read from the store at once, when somebody works through a backlog.
-const AHEAD_BYTES: usize = 256 << 10;
 
 /// Finds the stored form of messages.
 pub(in crate::shard) struct Payloads {
     pub(in crate::shard) locations: Locations,
     tail: Tail,
     journal: Reader<<DiskFiles as Files>::File>,
-    store: StoreReader,
-    ahead: Ahead,
+    store: MessageReader,
     /// A simulation has no threads that run by themselves, and does without.
     prefetch: Option<Prefetch>,
     /// Damaged messages, until the next commit makes them dead letters.
@@ -80,20 +76,6 @@ impl Positions {
             self.locations.pop_front();
             self.first += 1;
         }
-    }
-}
-
-/// Messages read from the store together with the one that was asked for.
-#[derive(Default)]
-struct Ahead {
-    of: Option<(QueueId, Space)>,
-    messages: VecDeque<(u64, Vec<u8>)>,
-}
-
-impl Ahead {
-    fn spans(&self, at: (QueueId, Space), number: u64) -> bool {
-        let ends = self.messages.front().zip(self.messages.back());
-        self.of == Some(at) && ends.is_some_and(|((first, _), (last, _))| (*first..=*last).contains(&number))
     }
 }
 
@@ -171,27 +153,39 @@ impl Locations {
 
 impl Payloads {
     pub(in crate::shard) fn new(locations: Locations, journal: Reader<<DiskFiles as Files>::File>, store: StoreReader) -> Payloads {
-        Payloads { locations, tail: Tail::default(), journal, store, ahead: Ahead::default(), prefetch: None, damages: Damages::default() }
+        Payloads {
+            locations,
+            tail: Tail::default(),
+            journal,
+            store: MessageReader::new(store),
+            prefetch: None,
+            damages: Damages::default(),
+        }
     }
 
     /// The same with a thread that waits for the disk, and tells `back` when it is done.
     pub(in crate::shard) fn with_prefetch(self, back: Sender<Command>) -> Payloads {
-        Payloads { prefetch: Some(Prefetch::new(self.store.clone(), back)), ..self }
+        Payloads { prefetch: Some(Prefetch::new(self.store.store().clone(), back)), ..self }
     }
 
     /// Whether a message can be read without waiting for the disk. If not, a [`Command::Prefetched`] comes for its queue.
     pub(in crate::shard) fn is_ready(&mut self, queue: QueueId, seq: Seq) -> bool {
         let at = (queue, Space::Live);
         // The system still has what was written since the last checkpoint.
-        self.locations.has(at, seq)
-            || self.ahead.spans(at, seq)
-            || self.prefetch.as_mut().is_none_or(|prefetch| prefetch.is_ready(queue, seq))
+        self.locations.has(at, seq) || self.prefetch.as_mut().is_none_or(|prefetch| prefetch.is_ready(queue, seq))
+    }
+
+    /// Asks the thread for all that was not ready in this turn.
+    pub(in crate::shard) fn begin_prefetch(&mut self, now: Millis) {
+        if let Some(prefetch) = &mut self.prefetch {
+            prefetch.begin(now);
+        }
     }
 
     /// Takes note of a [`Command::Prefetched`].
-    pub(in crate::shard) fn prefetched(&mut self, queue: QueueId, seqs: Range<Seq>) {
+    pub(in crate::shard) fn prefetched(&mut self, queue: QueueId, done: Prefetched) {
         if let Some(prefetch) = &mut self.prefetch {
-            prefetch.done(queue, seqs);
+            prefetch.done(queue, done);
         }
     }
 
@@ -251,40 +245,21 @@ impl Payloads {
 
     fn with_stored<T>(&mut self, at: (QueueId, Space), seq: u64, each: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, Fault> {
         let (queue, space) = at;
-        let first = MessageKey { queue: queue.0, space: store_space(space), number: seq };
-        let ahead = &mut self.ahead;
-        if ahead.of == Some(at) {
-            while ahead.messages.front().is_some_and(|(number, _)| *number < seq) {
-                ahead.messages.pop_front();
-            }
-        } else {
-            ahead.messages.clear();
-        }
-        if ahead.messages.front().is_none_or(|(number, _)| *number != seq) {
-            ahead.of = Some(at);
-            ahead.messages.clear();
-            let messages = &mut ahead.messages;
-            match self.store.read_many(first, AHEAD_BYTES, &mut |number, bytes| messages.push_back((number, bytes.to_vec()))) {
-                Ok(next) => {
-                    if let (Some(next), Space::Live, Some(prefetch)) = (next, space, &mut self.prefetch) {
-                        prefetch.stay_ahead(queue, next);
-                    }
+        let key = MessageKey { queue: queue.0, space: store_space(space), number: seq };
+        let damage = match self.store.with(key, each) {
+            Ok(Some(read)) => {
+                if let (Space::Live, Some(prefetch)) = (space, &mut self.prefetch) {
+                    prefetch.stay_ahead(queue, seq, self.store.is_in_order());
                 }
-                Err(error @ (StoreError::CorruptMessage(_) | StoreError::CorruptBlock(_))) => {
-                    let rest = self.store.remains(first)?;
-                    self.damages.note(at, seq, Damage { what: error.to_string(), rest });
-                    return Ok(None);
-                }
-                Err(error) => return Err(error.into()),
+                return Ok(Some(read));
             }
-        }
-        match ahead.messages.front() {
-            Some((number, bytes)) if *number == seq => Ok(Some(each(bytes))),
-            _ => {
-                let what = "it is neither in the journal nor in the store".to_owned();
-                self.damages.note(at, seq, Damage { what, rest: Vec::new() });
-                Ok(None)
+            Ok(None) => Damage { what: "it is neither in the journal nor in the store".to_owned(), rest: Vec::new() },
+            Err(error @ (StoreError::CorruptMessage(_) | StoreError::CorruptBlock(_))) => {
+                Damage { what: error.to_string(), rest: self.store.store().remains(key)? }
             }
-        }
+            Err(error) => return Err(error.into()),
+        };
+        self.damages.note(at, seq, damage);
+        Ok(None)
     }
 }

@@ -2,31 +2,40 @@
 //!
 //! It hands over no bytes and finds no damage: the shard reads and checks each message itself (`payloads.rs`). So a prefetch that fails, or
 //! whose pages the system has dropped again, costs time and nothing else (docs/adr/0036).
+//!
+//! After a jump it reads one block. Each part that is then read in order is followed by a larger one (docs/adr/0044). This file decides what
+//! is read, and `prefetch/worker.rs` reads it.
 
-use std::collections::BTreeMap;
-use std::io;
+mod worker;
+
 use std::ops::Range;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Sender, channel};
-use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::sync::mpsc::Sender;
 
-use qwerq_core::{QueueId, Seq};
-use rustc_hash::FxHashSet;
+use qwerq_core::{Millis, QueueId, Seq};
+use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::store::{MessageKey, StoreReader};
+use crate::store::StoreReader;
 
 use crate::shard::command::Command;
+use worker::Worker;
 
-/// Bytes of messages that one prefetch reads.
-const BYTES: usize = 2 << 20;
+/// Bytes that are read after a jump. A block is read whole, so this is mostly one block.
+const FIRST_BYTES: usize = 16 << 10;
 
-/// How long prefetched messages count as cached.
-const CACHED_FOR: Duration = Duration::from_secs(30);
+/// The part that follows another one is so many times as large.
+const GROWTH: usize = 4;
 
-/// Prefetches that are remembered at most.
-const REMEMBERED_MAX: usize = 16_384;
+/// Bytes of one part at most.
+const BYTES_MAX: usize = 2 << 20;
+
+/// After this time no message counts as cached any more.
+const CACHED_FOR_MS: Millis = 30_000;
+
+/// Sequences of a [`Word`].
+const WORD: u64 = 64;
+
+/// Words that are remembered at most. They take 4 MB.
+const WORDS_MAX: usize = 100_000;
 
 /// Knows which stored messages are cached, and asks for others.
 pub(super) struct Prefetch {
@@ -35,95 +44,158 @@ pub(super) struct Prefetch {
     back: Sender<Command>,
     /// It starts when it is needed.
     worker: Option<Worker>,
-    /// By queue and first position: the end, and when they were read.
-    cached: BTreeMap<(QueueId, Seq), (Seq, Instant)>,
-    /// A queue has one prefetch at a time.
-    running: FxHashSet<QueueId>,
+    known: Known,
+    /// What this turn has asked for.
+    wanted: Vec<Request>,
+    /// Requests that are wanted, or that the thread has.
+    open: usize,
 }
 
-struct Worker {
-    jobs: Sender<(QueueId, Seq)>,
-    stopped: Arc<AtomicBool>,
-    thread: JoinHandle<()>,
+/// What was prefetched since some time.
+#[derive(Default)]
+struct Known {
+    since: Millis,
+    /// By queue and sequence / [`WORD`].
+    words: FxHashMap<(QueueId, u64), Word>,
+    /// What is asked for when a marked message, or a later one of its word, is read.
+    marks: FxHashMap<(QueueId, Seq), Request>,
+    asked: FxHashSet<(QueueId, Seq)>,
+}
+
+/// A bit for each of [`WORD`] sequences.
+#[derive(Default)]
+struct Word {
+    cached: u64,
+    marked: u64,
+}
+
+/// A part that the thread is to read.
+#[derive(Debug, Clone, Copy)]
+struct Request {
+    queue: QueueId,
+    from: Seq,
+    bytes: usize,
+    /// It follows a part that is being read, and nobody waits for it yet.
+    is_ahead: bool,
+}
+
+/// What the thread has read of one queue.
+#[derive(Debug, Default)]
+pub struct Prefetched {
+    /// How many requests that answers.
+    requests: usize,
+    parts: Vec<Part>,
+}
+
+#[derive(Debug)]
+struct Part {
+    seqs: Range<Seq>,
+    bytes: usize,
+    is_ahead: bool,
 }
 
 impl Prefetch {
     pub(super) fn new(store: StoreReader, back: Sender<Command>) -> Prefetch {
-        Prefetch { store, back, worker: None, cached: BTreeMap::new(), running: FxHashSet::default() }
+        Prefetch { store, back, worker: None, known: Known::default(), wanted: Vec::new(), open: 0 }
     }
 
     /// Whether the shard should read a stored message now. If not, it gets a [`Command::Prefetched`] for the queue, and asks again.
     pub(super) fn is_ready(&mut self, queue: QueueId, seq: Seq) -> bool {
-        self.cached_until(queue, seq).is_some() || !self.request(queue, seq)
+        let is_cached = self.known.is_cached(queue, seq);
+        if !is_cached {
+            self.request(Request { queue, from: seq, bytes: FIRST_BYTES, is_ahead: false });
+        }
+        is_cached
     }
 
-    /// Stays one prefetch ahead of a consumer that will read `next`.
-    pub(super) fn stay_ahead(&mut self, queue: QueueId, next: Seq) {
-        let from = self.cached_until(queue, next).unwrap_or(next);
-        if self.cached_until(queue, from).is_none() {
-            self.request(queue, from);
+    /// Stays one part ahead of whoever has just read `seq`. `is_in_order`: the read before it was of the message before it.
+    pub(super) fn stay_ahead(&mut self, queue: QueueId, seq: Seq, is_in_order: bool) {
+        let Some(word) = self.known.words.get_mut(&(queue, seq / WORD)).filter(|word| word.cached & bit(seq) != 0) else {
+            // A request that is answered at once has read by itself.
+            if self.open == 0 {
+                let bytes = if is_in_order { BYTES_MAX } else { FIRST_BYTES };
+                self.request(Request { queue, from: seq, bytes, is_ahead: false });
+            }
+            return;
+        };
+        let passed = word.marked & (bit(seq) | (bit(seq) - 1));
+        if passed != 0 {
+            let mark = seq - seq % WORD + u64::from(passed.trailing_zeros());
+            word.marked &= !bit(mark);
+            if let Some(next) = self.known.marks.remove(&(queue, mark)).filter(|next| !self.known.is_cached(queue, next.from)) {
+                self.request(next);
+            }
         }
     }
 
-    /// Takes note of a prefetch that has ended.
-    pub(super) fn done(&mut self, queue: QueueId, seqs: Range<Seq>) {
-        self.running.remove(&queue);
-        if self.cached.len() >= REMEMBERED_MAX {
-            self.cached.clear();
+    /// Ends a turn: the thread gets all its requests together.
+    pub(super) fn begin(&mut self, now: Millis) {
+        if now.saturating_sub(self.known.since) >= CACHED_FOR_MS {
+            self.known = Known { since: now, ..Known::default() };
         }
-        self.cached.insert((queue, seqs.start), (seqs.end, Instant::now()));
-    }
-
-    /// The end of the prefetch that has read a message.
-    fn cached_until(&self, queue: QueueId, seq: Seq) -> Option<Seq> {
-        let (_, (end, read)) = self.cached.range((queue, 0)..=(queue, seq)).next_back()?;
-        (seq < *end && read.elapsed() < CACHED_FOR).then_some(*end)
-    }
-
-    /// Begins a prefetch unless the queue has one; says whether one runs now. None does if the system has no thread to give.
-    fn request(&mut self, queue: QueueId, from: Seq) -> bool {
-        if self.running.contains(&queue) {
-            return true;
+        if self.wanted.is_empty() {
+            return;
         }
         if self.worker.is_none() {
             self.worker = Worker::start(self.store.clone(), self.back.clone()).ok();
         }
-        self.worker.as_ref().is_some_and(|worker| worker.jobs.send((queue, from)).is_ok()) && self.running.insert(queue)
-    }
-}
-
-impl Worker {
-    fn start(store: StoreReader, back: Sender<Command>) -> io::Result<Worker> {
-        let (jobs, inbox) = channel::<(QueueId, Seq)>();
-        let stopped = Arc::new(AtomicBool::new(false));
-        let is_stopped = Arc::clone(&stopped);
-        let work = move || {
-            for (queue, from) in inbox.iter().take_while(|_| !is_stopped.load(Ordering::Relaxed)) {
-                let first = MessageKey { queue: queue.0, space: MessageKey::LIVE, number: from };
-                // A damaged or missing message counts as prefetched, so that the shard reads it and finds the damage itself.
-                let end = store.prefetch(first, BYTES).unwrap_or(from).max(from + 1);
-                drop(back.send(Command::Prefetched(queue, from..end)));
-            }
+        let wanted = std::mem::take(&mut self.wanted);
+        let refused = match &self.worker {
+            Some(worker) => worker.ask(wanted).err(),
+            None => Some(wanted),
         };
-        let thread = thread::Builder::new().name("prefetch".to_owned()).spawn(work)?;
-        Ok(Worker { jobs, stopped, thread })
+        // If the system has no thread to give, the shard reads by itself.
+        for Request { queue, from, .. } in refused.into_iter().flatten() {
+            let parts = vec![Part { seqs: from..from + WORD, bytes: 0, is_ahead: false }];
+            drop(self.back.send(Command::Prefetched(queue, Prefetched { requests: 1, parts })));
+        }
     }
-}
 
-impl Drop for Prefetch {
-    /// The thread holds the store open, and the next shard opens it again.
-    fn drop(&mut self) {
-        if let Some(Worker { jobs, stopped, thread }) = self.worker.take() {
-            stopped.store(true, Ordering::Relaxed);
-            drop(jobs);
-            // A thread that panicked has said so.
-            let _ = thread.join();
+    /// Takes note of what the thread has read.
+    pub(super) fn done(&mut self, queue: QueueId, Prefetched { requests, parts }: Prefetched) {
+        self.open = self.open.saturating_sub(requests);
+        if self.known.words.len().max(self.known.marks.len()).max(self.known.asked.len()) >= WORDS_MAX + self.open {
+            self.known = Known { since: self.known.since, ..Known::default() };
+        }
+        parts.into_iter().for_each(|part| self.known.add(queue, part));
+    }
+
+    fn request(&mut self, request: Request) {
+        if self.known.asked.insert((request.queue, request.from)) {
+            self.wanted.push(request);
+            self.open += 1;
         }
     }
 }
 
+impl Known {
+    fn is_cached(&self, queue: QueueId, seq: Seq) -> bool {
+        self.words.get(&(queue, seq / WORD)).is_some_and(|word| word.cached & bit(seq) != 0)
+    }
+
+    fn add(&mut self, queue: QueueId, Part { seqs, bytes, is_ahead }: Part) {
+        let last = seqs.end - 1;
+        for number in seqs.start / WORD..=last / WORD {
+            let (low, high) = (bit(seqs.start.max(number * WORD)), bit(last.min(number * WORD + WORD - 1)));
+            self.words.entry((queue, number)).or_default().cached |= high | (high - low);
+        }
+        // After a jump nobody knows whether the reader goes on, so it must read half of the part first.
+        let mark = if is_ahead { seqs.start } else { seqs.start.midpoint(seqs.end) };
+        self.words.entry((queue, mark / WORD)).or_default().marked |= bit(mark);
+        let bytes = (bytes * GROWTH).clamp(FIRST_BYTES, BYTES_MAX);
+        self.marks.insert((queue, mark), Request { queue, from: seqs.end, bytes, is_ahead: true });
+    }
+}
+
+/// The bit of a sequence in its word.
+fn bit(seq: Seq) -> u64 {
+    1 << (seq % WORD)
+}
+
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc::{Receiver, channel};
+
     use prost::Message;
     use qwerq_proto::{Opcode, wire};
 
@@ -202,10 +274,17 @@ mod tests {
         assert_eq!(delivered(&stepped).await, [(0, 0)]);
     }
 
-    #[test]
-    fn a_prefetch_reads_a_bounded_part_and_the_next_one_begins_at_its_end() {
-        // Small messages are in the store, and large ones stay in the journal.
-        for (bytes, count) in [(900, 8_000), (512 << 10, 60)] {
+    /// A prefetch of its own over a stored backlog.
+    struct Backlog {
+        queue: QueueId,
+        prefetch: Prefetch,
+        outcomes: Receiver<Command>,
+        _shard: Stepped,
+        _data: tempfile::TempDir,
+    }
+
+    impl Backlog {
+        fn of(count: u32, bytes: usize) -> Backlog {
             let data = tempfile::tempdir().expect("a folder");
             let mut stepped = Stepped::start(data.path());
             (0..count).for_each(|number| stepped.publish(number, "old", message(bytes)));
@@ -216,27 +295,57 @@ mod tests {
             stepped.checkpoint();
             let queue = stepped.shard.state.queue_named("old").expect("it was made").id;
             let (back, outcomes) = channel();
-            let journal = stepped.shard.log.journal().expect("it runs alone").reader();
-            let mut prefetch =
-                Prefetch::new(stepped.shard.store.reader().beside(crate::shard::storage::checkpoint::JournalPayloads(journal)), back);
-            let finish = |prefetch: &mut Prefetch| {
-                let Ok(Command::Prefetched(queue, seqs)) = outcomes.recv() else { panic!("the thread says nothing else") };
-                prefetch.done(queue, seqs.clone());
-                seqs
-            };
-
-            assert!(!prefetch.is_ready(queue, 1));
-            let first = finish(&mut prefetch);
-            assert!((BYTES * 3 / 4..BYTES * 5 / 4).contains(&(first.clone().count() * bytes)), "{first:?}");
-            assert!(first.clone().all(|seq| prefetch.is_ready(queue, seq)));
-            prefetch.stay_ahead(queue, 2);
-            assert_eq!(finish(&mut prefetch).start, first.end);
-            prefetch.stay_ahead(queue, 3);
-            assert!(prefetch.running.is_empty(), "one prefetch ahead is enough");
-
-            assert!(!prefetch.is_ready(queue, 1_000_000));
-            finish(&mut prefetch);
-            assert!(prefetch.is_ready(queue, 1_000_000), "nobody waits for ever for a message that is missing");
+            let prefetch = Prefetch::new(stepped.shard.store.reader().beside(stepped.shard.payloads.journal()), back);
+            Backlog { queue, prefetch, outcomes, _shard: stepped, _data: data }
         }
+
+        /// Ends a turn and waits for the thread. Returns the bytes that it has read.
+        fn finish(&mut self) -> usize {
+            self.prefetch.begin(0);
+            let mut bytes = 0;
+            while self.prefetch.open > 0 {
+                let Ok(Command::Prefetched(queue, done)) = self.outcomes.recv() else { panic!("the thread says nothing else") };
+                bytes += done.parts.iter().map(|part| part.bytes).sum::<usize>();
+                self.prefetch.done(queue, done);
+            }
+            bytes
+        }
+
+        fn is_ready(&mut self, seq: Seq) -> bool {
+            self.prefetch.is_ready(self.queue, seq)
+        }
+    }
+
+    #[test]
+    fn a_reader_in_order_waits_once_and_the_thread_stays_a_bounded_way_ahead() {
+        // Small messages are in the store, and large ones stay in the journal.
+        for (bytes, count) in [(900, 12_000), (512 << 10, 60)] {
+            let mut backlog = Backlog::of(count, bytes);
+            assert!(!backlog.is_ready(1));
+            let mut read = backlog.finish();
+            for seq in 1..u64::from(count) {
+                assert!(backlog.is_ready(seq), "{seq} of {bytes} bytes");
+                backlog.prefetch.stay_ahead(backlog.queue, seq, true);
+                read += backlog.finish();
+                assert!(read <= usize::try_from(seq).expect("few") * (bytes + 64) + 3 * BYTES_MAX, "{read} bytes at {seq}");
+            }
+            assert!(!backlog.is_ready(1_000_000));
+            backlog.finish();
+            assert!(backlog.is_ready(1_000_000), "nobody waits for ever for a message that is missing");
+        }
+    }
+
+    #[test]
+    fn the_jumps_of_a_turn_are_read_together_and_each_costs_about_a_block() {
+        let mut backlog = Backlog::of(8_000, 900);
+        let heads = || (0..20).map(|lane| lane * 400);
+        for _ in 0..2 {
+            assert!(heads().all(|seq| !backlog.is_ready(seq)));
+        }
+        assert_eq!(backlog.prefetch.open, 20, "each is asked for once");
+        assert!(backlog.finish() <= 20 * (48 << 10));
+        assert!(heads().all(|seq| backlog.is_ready(seq)));
+        backlog.prefetch.begin(CACHED_FOR_MS);
+        assert!(!backlog.is_ready(0), "the system may have dropped the pages");
     }
 }

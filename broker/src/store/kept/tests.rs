@@ -74,14 +74,17 @@ fn run(journal: &Journal, first: MessageKey, sizes: &[usize]) -> MessageRun {
 /// What a queue has.
 fn read(store: &Store, journal: &Journal, queue: u32) -> BTreeMap<MessageKey, Vec<u8>> {
     let reader = store.reader().beside(journal.clone());
-    let (mut found, mut from) = (BTreeMap::new(), Some(0));
-    while let Some(number) = from {
-        from = reader
-            .read_many(key(queue, number), 10_000, &mut |number, bytes| {
-                assert!(found.insert(key(queue, number), bytes.to_vec()).is_none(), "{number} is given once");
-            })
-            .unwrap();
-    }
+    let (mut found, mut in_order) = (BTreeMap::new(), crate::store::MessageReader::new(reader.clone()));
+    let read = store.snapshot().unwrap().beside(journal.clone()).read(|piece| {
+        if let crate::store::Piece::Message(key, bytes) = piece
+            && key.queue == queue
+        {
+            assert_eq!(in_order.with(key, <[u8]>::to_vec)?.as_deref(), Some(bytes));
+            assert!(found.insert(key, bytes.to_vec()).is_none(), "{key} is given once");
+        }
+        Ok::<_, StoreError>(())
+    });
+    read.unwrap();
     for (key, bytes) in found.iter().step_by(7) {
         assert_eq!(reader.read(*key).unwrap().as_ref(), Some(bytes));
     }
