@@ -37,6 +37,15 @@ fn a_backlog_after_an_outage_is_drained_whole() {
 }
 
 #[test]
+fn benches_of_lanes_work_off_each_backlog_and_the_small_lane_gets_its_turn() {
+    let value = figures(&["--scenario", "fairness", "--scenario", "lanes", "--messages", "20000", "--durability", "none"]);
+    assert_eq!(value("fairness.wait.messages"), 1.0);
+    for name in ["fairness.wait.p99_ms", "lanes.mixed_over_plain", "lanes.sorted_over_plain", "lanes.first_delivery_after_kill_ms"] {
+        assert!(value(name) > 0.0, "{name}");
+    }
+}
+
+#[test]
 fn under_load_on_a_slow_disk_every_message_waits_for_its_sync() {
     let load = ["--rate", "300", "--messages", "60", "--payload-bytes", "16", "--no-contract"];
     let disk = ["--scenario", "publish", "--scenario", "bare-log", "--disk-delay", "20ms"];

@@ -9,9 +9,11 @@ mod call;
 mod cluster;
 mod contracts;
 mod core;
+mod fairness;
 mod figure;
 mod holding;
 mod inside;
+mod lanes;
 mod latency;
 mod load;
 mod machine;
@@ -95,7 +97,7 @@ pub(crate) struct BenchArgs {
     /// How long each scenario sends
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = duration::parse)]
     duration: Duration,
-    /// Send this number of messages instead of sending for a time. For stalls: the length of the stream; everything else is in proportion
+    /// Send this number of messages instead of sending for a time. For stalls, fairness and lanes: the backlog; everything else is in proportion
     #[arg(long, value_name = "N", conflicts_with = "duration", value_parser = setting::count::<u64>)]
     messages: Option<u64>,
     /// Only with a contract

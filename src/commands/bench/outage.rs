@@ -45,10 +45,10 @@ pub(super) async fn run(target: &Target, load: &Load, sample: &Sample, contract:
     let publishers = [client];
     publish::publish(&publishers, &load, sample).await?;
     let client = &publishers[0];
-    let fresh = drain(client, &queue).await?;
+    let fresh = drain(client, &queue, MESSAGES).await?;
     publish::publish(&publishers, &load, sample).await?;
     fail(client, &queue).await?;
-    let after_outage = drain(client, &queue).await?;
+    let after_outage = drain(client, &queue, MESSAGES).await?;
     client.close().await?;
     load.clean_up(target).await?;
     Ok(Drains { after_outage, fresh })
@@ -78,11 +78,11 @@ async fn fail(client: &Client, queue: &str) -> Result<(), Failure> {
     Ok(subscription.close().await?)
 }
 
-/// Acknowledges everything; gives the time that it took.
-async fn drain(client: &Client, queue: &str) -> Result<Duration, Failure> {
+/// Acknowledges so many messages; gives the time that it took.
+pub(super) async fn drain(client: &Client, queue: &str, messages: u64) -> Result<Duration, Failure> {
     let started = Instant::now();
     let mut subscription = client.consume(queue, ConsumeOptions::new().prefetch(PREFETCH)).await?;
-    let mut left = MESSAGES;
+    let mut left = messages;
     let mut batch = Vec::new();
     while left > 0 {
         let Some(arrived) = subscription.next_batch(&mut batch).await else { break };

@@ -51,13 +51,16 @@ pub(super) async fn compare(bench: &Bench, scenario: Scenario, old: &Path, figur
         Scenario::Memory
         | Scenario::Monitoring
         | Scenario::Outage
+        | Scenario::Fairness
+        | Scenario::Lanes
         | Scenario::Contracts
         | Scenario::Cluster
         | Scenario::Tls
         | Scenario::BareLog
         | Scenario::Sizes => {
-            let failure =
-                Failure::usage("--compare does not measure memory, monitoring, outage, contracts, cluster, tls, bare-log and sizes");
+            let failure = Failure::usage(
+                "--compare does not measure memory, monitoring, outage, fairness, lanes, contracts, cluster, tls, bare-log and sizes",
+            );
             return Err(failure.next_step("name publish, round-trip, groups, keys, latency, call or stalls with --scenario"));
         }
     };

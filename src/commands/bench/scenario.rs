@@ -16,7 +16,9 @@ use super::process::{BrokerProcess, Launch};
 use super::stalls::{self, Sizes};
 use super::target::Target;
 use super::{MACHINE_TIME, machine_failure};
-use super::{bare_log, call, cluster, contracts, holding, machine, memory, monitoring, outage, pairs, publish, round_trip, single};
+use super::{
+    bare_log, call, cluster, contracts, fairness, holding, lanes, machine, memory, monitoring, outage, pairs, publish, round_trip, single,
+};
 use crate::failure::Failure;
 
 /// What `--scenario` names.
@@ -32,6 +34,10 @@ pub(super) enum Scenario {
     Keys,
     /// A backlog of which every message was nacked four times, drained beside one without
     Outage,
+    /// How long one lane's messages wait while another lane has 900,000 and all workers are busy
+    Fairness,
+    /// A backlog in 10,000 lanes beside one without; memory and restart with 100,000 lanes
+    Lanes,
     /// One message in flight, publish to deliver
     Latency,
     /// Request and reply, nothing stored
@@ -64,7 +70,17 @@ impl Scenario {
 
     /// Whether it kills its broker, reads its memory or starts several: that takes a process that the bench has started.
     pub(super) fn needs_a_process(self) -> bool {
-        matches!(self, Scenario::Memory | Scenario::Monitoring | Scenario::Contracts | Scenario::Cluster | Scenario::Tls | Scenario::Stalls)
+        matches!(
+            self,
+            Scenario::Fairness
+                | Scenario::Lanes
+                | Scenario::Memory
+                | Scenario::Monitoring
+                | Scenario::Contracts
+                | Scenario::Cluster
+                | Scenario::Tls
+                | Scenario::Stalls
+        )
     }
 
     /// The load that the flags ask for, with what makes this scenario special.
@@ -77,8 +93,17 @@ impl Scenario {
     }
 }
 
-/// Messages that the memory scenario queues.
+/// Messages that the scenarios `memory` and `lanes` queue.
 const QUEUED_MESSAGES: u64 = 1_000_000;
+
+/// Messages of the large lane of the scenario `fairness`.
+const LARGE_LANE: u64 = 900_000;
+
+/// Messages of its small lane at least, one in each second.
+const SMALL_LANE: u64 = 30;
+
+/// How often the scenario `lanes` works off each backlog.
+const LANE_ROUNDS: usize = 3;
 
 /// Consumer groups of the scenario `groups`.
 const GROUPS: usize = 10;
@@ -125,6 +150,8 @@ impl Bench {
             Scenario::Groups => self.round_trip_of("groups", &scenario.load(&self.load), figures).await,
             Scenario::Keys => self.round_trip_of("keys", &scenario.load(&self.load), figures).await,
             Scenario::Outage => self.outage(figures).await,
+            Scenario::Fairness => self.fairness(figures).await,
+            Scenario::Lanes => self.lanes(figures).await,
             Scenario::Latency => self.latency(figures).await,
             Scenario::Call => self.call(figures).await,
             Scenario::Validation => self.validation(figures).await,
@@ -208,6 +235,39 @@ impl Bench {
         let run = outage::run(&broker.target, &self.load, &self.sample, contract).await?;
         figures.add("outage.drain.per_s", run.per_second(), "msg/s");
         figures.add("outage.drain_over_fresh", run.ratio(), "x");
+        Ok(())
+    }
+
+    async fn fairness(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let (backlog, messages) = match self.load.until {
+            Until::Elapsed(time) => (LARGE_LANE, SMALL_LANE.max(time.as_secs())),
+            Until::Messages(backlog) => (backlog, (backlog * SMALL_LANE).div_ceil(LARGE_LANE)),
+        };
+        let waits = fairness::run(&self.launch, &self.sample, backlog, messages).await?;
+        figures.add("fairness.wait.p50_ms", waits.p50_us() / 1e3, "ms");
+        figures.add("fairness.wait.p99_ms", waits.percentile_us(99.0) / 1e3, "ms");
+        figures.add("fairness.wait.messages", waits.count() as f64, "msg");
+        Ok(())
+    }
+
+    async fn lanes(&self, figures: &mut Figures) -> Result<(), Failure> {
+        let (messages, rounds) = match self.load.until {
+            Until::Elapsed(_) => (QUEUED_MESSAGES, LANE_ROUNDS),
+            Until::Messages(messages) => (messages, 1),
+        };
+        for round in 0..rounds {
+            let [plain, mixed, sorted] = lanes::rates(&self.launch, &self.sample, messages, round).await?;
+            figures.add("lanes.plain.per_s", plain, "msg/s");
+            figures.add("lanes.mixed_over_plain", mixed / plain, "x");
+            figures.add("lanes.sorted_over_plain", sorted / plain, "x");
+        }
+        let [plain, lanes] = lanes::restarts(&self.launch, &self.sample, messages).await?;
+        if let Some((plain, lanes)) = plain.anonymous_bytes.zip(lanes.anonymous_bytes) {
+            figures.add("lanes.plain.anonymous_bytes", plain as f64, "B");
+            figures.add("lanes.more_anonymous_bytes", lanes as f64 - plain as f64, "B");
+        }
+        figures.add("lanes.plain.first_delivery_after_kill_ms", plain.first_delivery.as_secs_f64() * 1e3, "ms");
+        figures.add("lanes.first_delivery_after_kill_ms", lanes.first_delivery.as_secs_f64() * 1e3, "ms");
         Ok(())
     }
 
