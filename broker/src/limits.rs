@@ -150,6 +150,22 @@ const _: () =
     assert!(MOVED_BYTES + FRAME_BYTES_MAX + DEAD_LETTER_OVERHEAD_BYTES + MESSAGES_PER_ENTRY_MAX * BATCH_ITEM_BYTES <= BATCH_BYTES_MAX);
 const _: () = assert!(SEGMENT_BYTES as usize <= GENERATION_BYTES && GENERATION_BYTES <= GENERATION_BYTES_MAX);
 
+// Schedules. docs/schedules.md tells users of these limits.
+
+/// Most schedules of a broker or cluster.
+pub(crate) const SCHEDULES_MAX: usize = 20_000;
+
+/// Most bytes of payload and headers of a schedule's message.
+pub(crate) const SCHEDULE_MESSAGE_BYTES_MAX: usize = 256 << 10;
+
+/// Most bytes of the messages of all schedules. They stay in memory, and a checkpoint may have to write them all.
+pub(crate) const SCHEDULES_BYTES_MAX: usize = 32 << 20;
+
+/// What the run of a schedule takes in a batch at most.
+pub(crate) const SCHEDULED_BYTES_MAX: usize = SCHEDULE_MESSAGE_BYTES_MAX + DELIVERY_BYTES + NAME_BYTES_MAX + 2 * BATCH_ITEM_BYTES;
+
+const _: () = assert!(SCHEDULED_BYTES_MAX <= MOVED_BYTES && SCHEDULES_BYTES_MAX <= GENERATION_BYTES);
+
 // A connection.
 
 /// Largest publish window, in requests.

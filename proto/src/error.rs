@@ -105,6 +105,8 @@ codes! {
     Forbidden = 1022, "forbidden", "The token does not have the right that the request needs.";
     TokenNotFound = 1023, "token-not-found", "There is no token of that name.";
     TokenExists = 1024, "token-exists", "There is a token of that name already.";
+    ScheduleNotFound = 1031, "schedule-not-found", "The queue has no schedule of that name.";
+    ScheduleExists = 1032, "schedule-exists", "The schedule exists with other times or another message.";
     SchemaViolation = 1101, "schema-violation", "The payload breaks the queue's contract.";
     ContractRequired = 1102, "contract-required", "Strict mode: the queue has no contract.";
     SchemaNotFound = 1103, "schema-not-found", "The queue has no contract, or not that version of it.";

@@ -1275,6 +1275,161 @@ pub struct Redriven {
     #[prost(uint64, optional, tag = "4")]
     pub next_seq: ::core::option::Option<u64>,
 }
+/// SCHEDULE_CREATE and SCHEDULE_UPDATE: a message that the broker publishes again and again. An absent field has its default in a new
+/// schedule, and keeps its value in an update. Creating the same schedule again changes nothing.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduleSet {
+    /// The queue. SCHEDULE_CREATE creates a missing one, as PUBLISH does.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The name of the schedule, by the naming rule of queues.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// A cron expression with five fields, or a name such as `@daily`. Set this field or `every_ms`, not both.
+    #[prost(string, optional, tag = "3")]
+    pub cron: ::core::option::Option<::prost::alloc::string::String>,
+    /// An interval of at least a second. It counts from the creation.
+    #[prost(uint64, optional, tag = "4")]
+    pub every_ms: ::core::option::Option<u64>,
+    /// A time zone such as `Europe/Berlin`. Default: `UTC`.
+    #[prost(string, optional, tag = "5")]
+    pub tz: ::core::option::Option<::prost::alloc::string::String>,
+    /// `last` (default): one message goes for the newest of several times that have waited. `all`: one goes for each, at most 1,000.
+    #[prost(string, optional, tag = "6")]
+    pub missed: ::core::option::Option<::prost::alloc::string::String>,
+    /// The payload. Default: no bytes.
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    pub payload: ::core::option::Option<::prost::bytes::Bytes>,
+    /// At most 62 headers. They replace all former ones.
+    #[prost(message, repeated, tag = "8")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+    /// SCHEDULE_UPDATE: replace the headers even if `headers` is empty.
+    #[prost(bool, tag = "9")]
+    pub replaces_headers: bool,
+    /// Default: the name of the schedule. Empty: none.
+    #[prost(string, optional, tag = "10")]
+    pub ordering_key: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in `PublishItem`.
+    #[prost(string, optional, tag = "11")]
+    pub lane: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in `PublishItem`.
+    #[prost(uint32, optional, tag = "12")]
+    pub priority: ::core::option::Option<u32>,
+    /// The message expires this long after its scheduled time. 0: never. Default: the queue's `message_ttl`.
+    #[prost(uint64, optional, tag = "13")]
+    pub ttl_ms: ::core::option::Option<u64>,
+}
+/// SCHEDULE_INFO, SCHEDULE_PAUSE, SCHEDULE_RESUME, SCHEDULE_RUN and SCHEDULE_DELETE: names a schedule.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduleName {
+    /// The queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The name of the schedule.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+/// SCHEDULE_LIST: asks for one page of schedules, in the order of their queues and names.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduleList {
+    /// The queue. Empty: all queues that the token may look at.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The `next` of the previous page. Empty: the first page.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+}
+/// SCHEDULE_LIST_RESPONSE: the reply to SCHEDULE_LIST.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduleListResponse {
+    /// The schedules, each with one next time and without its message.
+    #[prost(message, repeated, tag = "1")]
+    pub schedules: ::prost::alloc::vec::Vec<ScheduleInfo>,
+    /// There are more. Ask again with this `after`.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+}
+/// SCHEDULE_INFO_RESPONSE: a schedule as it is now.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduleInfo {
+    /// The queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The name of the schedule.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Its cron expression. Empty: it has an interval.
+    #[prost(string, tag = "3")]
+    pub cron: ::prost::alloc::string::String,
+    /// Its interval. 0: it has a cron expression.
+    #[prost(uint64, tag = "4")]
+    pub every_ms: u64,
+    /// Its time zone.
+    #[prost(string, tag = "5")]
+    pub tz: ::prost::alloc::string::String,
+    /// `last` or `all`.
+    #[prost(string, tag = "6")]
+    pub missed: ::prost::alloc::string::String,
+    /// SCHEDULE_INFO only: its message. The fields are those of `ScheduleSet`.
+    #[prost(message, optional, tag = "7")]
+    pub message: ::core::option::Option<PublishItem>,
+    /// An operator has paused it.
+    #[prost(bool, tag = "8")]
+    pub paused: bool,
+    /// Its next five times. A paused schedule has none.
+    #[prost(message, repeated, tag = "9")]
+    pub next: ::prost::alloc::vec::Vec<ScheduleTime>,
+    /// Its newest message. Absent: it has published none.
+    #[prost(message, optional, tag = "10")]
+    pub last_run: ::core::option::Option<ScheduleRun>,
+    /// How many messages it has published.
+    #[prost(uint64, tag = "11")]
+    pub runs: u64,
+    /// Times without a message, because no broker ran or the clock was set forward.
+    #[prost(uint64, tag = "12")]
+    pub missed_down: u64,
+    /// Times without a message, because the queue refused it.
+    #[prost(uint64, tag = "13")]
+    pub missed_refused: u64,
+    /// Times without a message, because no group had settled the previous one.
+    #[prost(uint64, tag = "14")]
+    pub missed_unsettled: u64,
+    /// Times that a pause or an update has dropped.
+    #[prost(uint64, tag = "15")]
+    pub dropped: u64,
+    /// Times that are due and wait.
+    #[prost(uint64, tag = "16")]
+    pub waiting: u64,
+    /// Why it does not publish: `unsettled`, `refused`, `clock-set-back` or `unknown-times`. Empty: nothing holds it up.
+    #[prost(string, tag = "17")]
+    pub cause: ::prost::alloc::string::String,
+    /// The same in a sentence, with what to do.
+    #[prost(string, tag = "18")]
+    pub cause_text: ::prost::alloc::string::String,
+}
+/// A time of a schedule.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduleTime {
+    /// The time.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// The same in the schedule's zone, such as `2026-12-01T03:00:00+01:00`.
+    #[prost(string, tag = "2")]
+    pub local: ::prost::alloc::string::String,
+}
+/// A message that a schedule has published.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduleRun {
+    /// The time that it was for.
+    #[prost(message, optional, tag = "1")]
+    pub scheduled_for: ::core::option::Option<ScheduleTime>,
+    /// When it was published.
+    #[prost(message, optional, tag = "2")]
+    pub published_at: ::core::option::Option<ScheduleTime>,
+    /// Its position.
+    #[prost(uint64, tag = "3")]
+    pub seq: u64,
+}
 /// EXPLAIN: asks why a message, an ordering key or a group does not move. Set at most one of `id`, `seq` and `ordering_key`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Explain {

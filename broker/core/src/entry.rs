@@ -13,6 +13,7 @@ use crate::controls::Control;
 use crate::format::OPTIONAL_ENTRIES;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::options::QueueOptions;
+use crate::schedule;
 use crate::schema::SchemaRecord;
 use crate::sightings::{self, ClientKey};
 
@@ -144,6 +145,13 @@ pub enum Body {
         queue: QueueId,
         /// The version, with what is new.
         record: SchemaRecord,
+    },
+    /// An operator changes a schedule. Its runs are [`Body::Moved`].
+    Schedule {
+        /// Which schedule.
+        key: schedule::Key,
+        /// What changes.
+        change: schedule::Change,
     },
     /// Messages move to where they are delivered next: they fall due, are dead-lettered or redriven.
     Moved(Moved),
@@ -345,6 +353,8 @@ pub enum Applied {
     Group(QueueId, GroupId),
     /// The controls of a group changed, or those of its queue.
     Controlled(QueueId, Option<GroupId>),
+    /// A schedule appeared, changed or went.
+    Schedule(schedule::Key),
     /// A contract changed.
     Schema(QueueId),
     /// A token was made, changed or revoked.
@@ -376,6 +386,7 @@ impl Body {
             Body::SchemaRefreshed { .. } => 32,
             Body::Token { .. } => 33,
             Body::Controlled { .. } => 34,
+            Body::Schedule { .. } => 38,
             Body::Moved(_) => MOVED_KIND,
             Body::Removed { .. } => 15,
             Body::Purged { .. } => 16,
@@ -505,6 +516,7 @@ impl Entry {
                 put_varint(out, u64::from(queue.0));
                 record.encode(out);
             }
+            Body::Schedule { key, change } => change.encode(key, out),
             Body::SchemaDeleted { queue } => put_varint(out, u64::from(queue.0)),
             Body::SchemaActive { queue, version } | Body::SchemaRetired { queue, version } => {
                 put_varint(out, u64::from(queue.0));
@@ -557,6 +569,7 @@ impl Entry {
                 Body::Token { name, facts: is_there.then_some(facts) }
             }
             34 => Body::Controlled { queue: queue(from)?, group: optional_group(from)?, control: Control::decode(from)? },
+            38 => schedule::Change::decode(from).map(|(key, change)| Body::Schedule { key, change })?,
             MOVED_KIND => Body::Moved(Moved::decode(from)?),
             15 => Body::Removed { queue: queue(from)?, seqs: seqs(from)? },
             16 => Body::Purged { queue: queue(from)?, to: from.varint()?, delayed_to: from.varint()? },

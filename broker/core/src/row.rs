@@ -17,6 +17,8 @@
 //! | `Q` queue `5` due number | a delayed message |
 //! | `Q` queue `6` client | publishes that a client may send again |
 //! | `Q` queue `7` group | controls of a group, or without one of the queue: pause, own options, exceptions for lanes |
+//! | `Q` queue `10` name | a schedule: its times, its message, whether it is paused |
+//! | `Q` queue `11` name | the progress of a schedule: its last time, its last run, its counts |
 //! | `T` name | a token: a hash of its secret, and what it may do |
 //! | `a` to `z`; `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |
 //!
@@ -34,12 +36,17 @@ use crate::ids::{GroupId, MessageId, QueueId};
 use crate::messages::Messages;
 use crate::queue::{Queue, Remembered};
 use crate::retries::ClientId;
+use crate::schedule;
 use crate::schema::{SchemaFile, SchemaRecord};
 use crate::sightings;
 use crate::state::State;
 use crate::wall_clock::WallClock;
 
 const VERSION: u8 = 1;
+
+/// The parts of a queue that are a schedule, and its progress.
+pub(crate) const SCHEDULE: u8 = 10;
+pub(crate) const SCHEDULE_PROGRESS: u8 = 11;
 
 /// In place of a file's hash.
 const WALL_CLOCK: [u8; 32] = [0; 32];
@@ -189,6 +196,22 @@ pub(crate) fn delayed(queue: &Queue, at: DelayedKey) -> RowChange {
     }
 }
 
+pub(crate) fn schedule(state: &State, of: &schedule::Key) -> RowChange {
+    let key = keyed(of.0, SCHEDULE, of.1.as_bytes());
+    match state.schedules.get(of) {
+        Some(schedule) => put(key, |out| schedule.encode(out)),
+        None => RowChange::Delete { key },
+    }
+}
+
+pub(crate) fn schedule_progress(state: &State, of: &schedule::Key) -> RowChange {
+    let key = keyed(of.0, SCHEDULE_PROGRESS, of.1.as_bytes());
+    match state.schedules.get(of) {
+        Some(schedule) => put(key, |out| schedule.progress.encode(out)),
+        None => RowChange::Delete { key },
+    }
+}
+
 pub(crate) fn wall_clock(clock: &WallClock) -> RowChange {
     put([&b"F"[..], &WALL_CLOCK].concat(), |out| clock.encode(out))
 }
@@ -292,7 +315,10 @@ impl State {
                     self.queues.insert(id, queue);
                 } else {
                     let queue = self.queues.get_mut(&id).ok_or(DecodeError::Invalid { field: "queue of a row", value: u64::from(id.0) })?;
-                    load_part(queue, part, &mut at, &mut from)?;
+                    match part {
+                        SCHEDULE | SCHEDULE_PROGRESS => self.load_schedule(id, part, at.rest(), &mut from)?,
+                        _ => load_part(queue, part, &mut at, &mut from)?,
+                    }
                 }
             }
             b'T' => {

@@ -6,6 +6,7 @@
 mod controls;
 mod mend;
 mod moves;
+mod schedules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
@@ -27,6 +28,7 @@ use crate::options::{Mode, QueueOptions};
 use crate::queue::{Queue, Remembered};
 use crate::retries::{ClientId, RetryKey};
 use crate::row::{self, RowChange};
+use crate::schedule::{self, Schedules};
 use crate::schema::{SchemaFile, SchemaRecord};
 use crate::sightings::{ClientKey, Sightings};
 use crate::wall_clock::WallClock;
@@ -48,6 +50,7 @@ pub struct State {
     /// What is kept of each token, by its name. What it means is the shell's.
     pub(crate) tokens: BTreeMap<Arc<str>, Arc<[u8]>>,
     pub(crate) audit: Audit,
+    pub(crate) schedules: Schedules,
     /// When each queue's first delayed message falls due; follows from the queues.
     pub(crate) dues: BTreeSet<(Millis, QueueId)>,
     dirty: Dirty,
@@ -66,6 +69,8 @@ struct Dirty {
     retries: BTreeSet<(QueueId, ClientId)>,
     schemas: BTreeSet<(QueueId, u32)>,
     schema_marks: BTreeSet<QueueId>,
+    schedules: BTreeSet<schedule::Key>,
+    schedule_progress: BTreeSet<schedule::Key>,
     files: BTreeSet<[u8; 32]>,
     delayed: BTreeSet<(QueueId, DelayedKey)>,
     removed: BTreeMap<(QueueId, Space), IntervalSet>,
@@ -260,6 +265,7 @@ impl State {
             Body::SchemaRetired { queue, version } => self.schema_retired(queue, version),
             Body::SchemaDeleted { queue } => self.schema_deleted(queue),
             Body::SchemaRefreshed { queue, record } => self.schema_refreshed(queue, record),
+            Body::Schedule { key, change } => self.schedule_changed(key, change),
             Body::Moved(moved) => self.moved(now, moved),
             Body::Removed { queue, seqs } => self.removed(queue, seqs),
             Body::Purged { queue, to, delayed_to } => self.purged(queue, to, delayed_to),
@@ -444,6 +450,7 @@ impl State {
     fn queue_deleted(&mut self, id: QueueId) -> Applied {
         let Some(queue) = self.queues.remove(&id) else { return Applied::Nothing };
         self.names.remove(&queue.name);
+        self.schedules.remove_queue(id);
         // Whatever else is to be written of it is passed over.
         self.dirty.dropped.push(id);
         if let Some(first) = queue.delayed.first() {
@@ -581,6 +588,8 @@ impl State {
         rows.extend(dirty.retries.into_iter().filter_map(|(id, client)| Some(row::retries(queue(id)?, client))));
         rows.extend(dirty.schemas.into_iter().filter_map(|(id, version)| Some(row::schema(queue(id)?, version))));
         rows.extend(dirty.schema_marks.into_iter().filter_map(queue).map(row::schema_marks));
+        rows.extend(dirty.schedules.iter().filter(|key| queue(key.0).is_some()).map(|key| row::schedule(self, key)));
+        rows.extend(dirty.schedule_progress.iter().filter(|key| queue(key.0).is_some()).map(|key| row::schedule_progress(self, key)));
         for hash in dirty.files {
             rows.push(row::file(hash, self.files.get(&hash)));
         }

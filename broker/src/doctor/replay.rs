@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use qwerq_core::entry::{Moved, Origin, Publish};
-use qwerq_core::{Body, DecodeError, Entry, Millis};
+use qwerq_core::{Body, DecodeError, Entry, Millis, State};
 
 use super::examination::{Examination, Known};
 use super::report::Finding;
@@ -213,7 +213,7 @@ impl Examination {
             // Whoever proposed it may not have known the last one.
             *epoch = self.state.epoch() + 1;
         }
-        let body = if self.progress.only_adds { what_it_adds(body) } else { Some(body) };
+        let body = if self.progress.only_adds { what_it_adds(body, &self.state) } else { Some(body) };
         let Some(body) = body else {
             self.progress.passed_over += 1;
             return;
@@ -239,10 +239,13 @@ impl Examination {
 }
 
 /// The part of an entry that is right whatever came before it.
-fn what_it_adds(body: Body) -> Option<Body> {
+fn what_it_adds(body: Body, state: &State) -> Option<Body> {
     match body {
         Body::Moved(Moved { origin, items }) => Some(match origin {
             Origin::Due { queue, .. } | Origin::Redriven { to: queue, .. } => Body::Publish(Publish { queue, items }),
+            // The message stays even if the rows of its schedule are lost.
+            Origin::Scheduled(run) if !state.accepts_run(&run) => Body::Publish(Publish { queue: run.key.0, items }),
+            origin @ Origin::Scheduled(_) => Body::Moved(Moved { origin, items }),
             Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } => {
                 Body::Moved(Moved { origin: Origin::Invalid { queue, count: items.len() }, items })
             }

@@ -184,6 +184,8 @@ impl Examination {
             (_, Some((_, 4 | 6))) => "idempotency keys",
             (_, Some((_, 5))) => "the delay of a message",
             (_, Some((_, 7))) => "a pause, the own options of a group, or exceptions for lanes; set them again",
+            (_, Some((_, 10))) => "a schedule; create it again",
+            (_, Some((_, 11))) => "the counts of a schedule, and its times that have waited",
             _ => "a row whose key cannot be read",
         };
         (part_of(key).map(|(id, _)| self.name_of(id)), what.to_owned())

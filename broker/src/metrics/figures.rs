@@ -137,6 +137,10 @@ pub struct QueueStats {
     pub schema_version: u32,
     /// What has happened since the broker's start.
     pub activity: Activity,
+    /// How many schedules it has.
+    pub schedules: u64,
+    /// Those of them that are due and cannot publish.
+    pub schedules_waiting: u64,
     /// How many groups it has.
     pub group_count: u64,
     /// Messages that they have not settled, each group by itself.
@@ -172,6 +176,8 @@ impl Default for QueueStats {
             refuses: false,
             schema_version: 0,
             activity: Activity::default(),
+            schedules: 0,
+            schedules_waiting: 0,
             group_count: 0,
             lag: 0,
             groups: Vec::new(),
@@ -198,6 +204,10 @@ pub struct Activity {
     pub acked: u64,
     /// Became dead letters.
     pub dead_lettered: u64,
+    /// Published by its schedules.
+    pub schedule_runs: u64,
+    /// Times for which its schedules have published no message.
+    pub schedule_missed: u64,
 }
 
 /// What one group holds.

@@ -67,6 +67,7 @@ pub(crate) fn check(opcode: Opcode, request: &[u8]) -> Result<(), wire::Error> {
         Opcode::Control => const { &[List::of("names of options", &[6, 2])] },
         Opcode::CallResponse => const { &[List::of("headers", &[3]), List::of("details", &[4, 4])] },
         Opcode::SchemaRegister => const { &[List::of("source files", &[5])] },
+        Opcode::ScheduleCreate | Opcode::ScheduleUpdate => const { &[List::of("headers", &[8])] },
         Opcode::TokenCreate => const { &[List::of("rights", &[2])] },
         _ => &[],
     };

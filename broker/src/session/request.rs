@@ -152,6 +152,16 @@ fn subscription<'a>(consume: &'a wire::Consume, claim: Claim<'a>) -> Claim<'a> {
     Claim { need, subscription: Some(consume.subscription), ..claim }
 }
 
+/// A schedule publishes, so whoever changes one needs `publish` too.
+fn publishing<'a, M>(_: &'a M, claim: Claim<'a>) -> Claim<'a> {
+    Claim { besides: Some((Right::Publish, claim.queue)), ..claim }
+}
+
+/// A list of one queue's schedules is refused without the right. A list of all leaves queues out.
+fn of_one_queue<'a>(list: &'a wire::ScheduleList, claim: Claim<'a>) -> Claim<'a> {
+    Claim { need: if list.queue.is_empty() { claim.need } else { Need::Right(Right::Look) }, ..claim }
+}
+
 /// A dry run would have changed nothing.
 fn dry_run<'a>(register: &'a wire::SchemaRegister, claim: Claim<'a>) -> Claim<'a> {
     Claim { action: register.dry_run.then_some("contract.check"), ..claim }

@@ -21,6 +21,7 @@ mod monitoring;
 mod operations;
 mod publish;
 mod replication;
+mod schedules;
 mod start;
 mod storage;
 #[cfg(test)]
@@ -32,6 +33,7 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
+use qwerq_core::schedule::Agenda;
 use qwerq_core::{Dispatch, MessageIds, Pending, State};
 
 use crate::cluster::runtime;
@@ -92,6 +94,7 @@ pub struct Shard {
     ids: MessageIds,
     state: State,
     dispatch: Dispatch,
+    agenda: Agenda,
     pending: Pending,
     log: Log,
     pipeline: Pipeline,

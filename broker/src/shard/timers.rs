@@ -36,6 +36,8 @@ enum Timer {
     Searches,
     /// A LANE_LIST request has more to count.
     LaneLists,
+    /// A schedule is due, or tries its queue again.
+    Schedules,
     /// A backup may send its next part, or has to end.
     Backup,
     /// The last turn has left messages that it could deliver.
@@ -119,6 +121,7 @@ impl Timer {
         Timer::Delayed,
         Timer::Searches,
         Timer::LaneLists,
+        Timer::Schedules,
         Timer::Backup,
         Timer::Deliveries,
         Timer::Sync,
@@ -194,6 +197,13 @@ impl Timer {
             Timer::LaneLists => Row {
                 due: |shard| shard.admin.lane_lists.are_waiting().then_some(Due::Now),
                 action: Action::Batch(|shard, _| shard.admin().list_lanes_further()),
+            },
+            Timer::Schedules => Row {
+                due: |shard| shard.next_schedule().map(Due::At),
+                action: Action::Batch(|shard, _| {
+                    shard.run_schedules();
+                    Ok(())
+                }),
             },
             Timer::Backup => Row {
                 due: |shard| shard.backups.until_due().map(Due::In),

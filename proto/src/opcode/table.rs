@@ -81,6 +81,22 @@ macro_rules! opcode_table {
                 SchemaDelete = 0x72, "SCHEMA_DELETE", client, QueueName -> Done
                     { needs: Right(Contract), queue: name, audit: "contract.delete" };
                 SchemaClients = 0x73, "SCHEMA_CLIENTS", client, QueueName -> SchemaClientsResponse { needs: Right(Look), queue: name };
+                ScheduleCreate = 0xa8, "SCHEDULE_CREATE", client, ScheduleSet -> ScheduleInfoResponse
+                    { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.create" };
+                ScheduleUpdate = 0xa9, "SCHEDULE_UPDATE", client, ScheduleSet -> ScheduleInfoResponse
+                    { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.update" };
+                SchedulePause = 0xaa, "SCHEDULE_PAUSE", client, ScheduleName -> ScheduleInfoResponse
+                    { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.pause" };
+                ScheduleResume = 0xab, "SCHEDULE_RESUME", client, ScheduleName -> ScheduleInfoResponse
+                    { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.resume" };
+                ScheduleRun = 0xac, "SCHEDULE_RUN", client, ScheduleName -> ScheduleInfoResponse
+                    { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.run" };
+                ScheduleDelete = 0xad, "SCHEDULE_DELETE", client, ScheduleName -> Done
+                    { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.delete" };
+                ScheduleInfo = 0xae, "SCHEDULE_INFO", client, ScheduleName -> ScheduleInfoResponse
+                    { needs: Right(Look), queue: queue, large: true };
+                ScheduleList = 0xaf, "SCHEDULE_LIST", client, ScheduleList -> ScheduleListResponse
+                    { needs: Seen(Look), queue: queue, also: of_one_queue, large: true };
                 Audit = 0x75, "AUDIT", client, Audit -> AuditRecords { needs: Right(Admin), large: true };
                 TokenCreate = 0x80, "TOKEN_CREATE", client, TokenCreate -> Done { needs: Right(Admin), audit: "token.create" };
                 TokenRotate = 0x81, "TOKEN_ROTATE", client, TokenRotate -> Done { needs: Right(Admin), audit: "token.rotate" };
@@ -115,6 +131,8 @@ macro_rules! opcode_table {
                 DelayedCancelled = 0xa1, "DELAYED_CANCELLED", broker, DelayedCancelled;
                 Redriven = 0x6e, "REDRIVEN", broker, Redriven;
                 SchemaClientsResponse = 0x74, "SCHEMA_CLIENTS_RESPONSE", broker, SchemaClients;
+                ScheduleInfoResponse = 0xb0, "SCHEDULE_INFO_RESPONSE", broker, ScheduleInfo;
+                ScheduleListResponse = 0xb1, "SCHEDULE_LIST_RESPONSE", broker, ScheduleListResponse;
                 AuditRecords = 0x76, "AUDIT_RECORDS", broker, AuditRecords;
                 ClusterStatusResponse = 0x79, "CLUSTER_STATUS_RESPONSE", broker, ClusterStatusResponse;
                 TokenListResponse = 0x84, "TOKEN_LIST_RESPONSE", broker, TokenListResponse;

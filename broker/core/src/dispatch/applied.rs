@@ -46,7 +46,7 @@ impl Dispatch {
                 }
                 self.sweeps.again(*queue);
             }
-            Applied::Schema(_) | Applied::Token | Applied::Nothing => {}
+            Applied::Schedule(_) | Applied::Schema(_) | Applied::Token | Applied::Nothing => {}
         }
     }
 
@@ -70,7 +70,7 @@ impl Dispatch {
                 self.settled(state, GroupKey { queue: *queue, group: *group }, seqs.iter().copied());
             }
             Origin::Failed { queue, group: None, seqs } | Origin::Redriven { from: queue, seqs, .. } => self.removed(state, *queue, seqs),
-            Origin::Due { .. } | Origin::Invalid { .. } => {}
+            Origin::Due { .. } | Origin::Invalid { .. } | Origin::Scheduled(_) => {}
         }
     }
 

@@ -5,6 +5,7 @@ use super::{put_seqs, queue, seqs};
 use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::delayed::DelayedKey;
 use crate::ids::{GroupId, QueueId, Seq};
+use crate::schedule::Run;
 
 /// Messages move, each in one step: what is not where it was any more does not arrive either.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +53,8 @@ pub enum Origin {
         /// The only group that gets them; none: all of them.
         only: Option<GroupId>,
     },
+    /// A schedule publishes its message.
+    Scheduled(Box<Run>),
 }
 
 impl Origin {
@@ -62,6 +65,7 @@ impl Origin {
             Origin::Due { keys, .. } => keys.len(),
             Origin::Failed { seqs, .. } | Origin::Redriven { seqs, .. } => seqs.len(),
             Origin::Invalid { count, .. } => *count,
+            Origin::Scheduled(_) => 1,
         }
     }
 
@@ -94,6 +98,10 @@ impl Origin {
                 put_varint(out, u64::from(to.0));
                 put_optional_group(out, *only);
             }
+            Origin::Scheduled(run) => {
+                out.push(5);
+                run.encode(out);
+            }
         }
     }
 
@@ -108,6 +116,7 @@ impl Origin {
             2 => Origin::Failed { queue: queue(from)?, group: optional_group(from)?, seqs: seqs(from)? },
             3 => Origin::Invalid { queue: queue(from)?, count: from.count("invalid messages")? },
             4 => Origin::Redriven { from: queue(from)?, seqs: seqs(from)?, to: queue(from)?, only: optional_group(from)? },
+            5 => Origin::Scheduled(Box::new(Run::decode(from)?)),
             other => return Err(DecodeError::Newer { what: "origin", number: u64::from(other) }),
         })
     }

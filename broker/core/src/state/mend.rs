@@ -90,6 +90,7 @@ impl State {
             self.dirty.queues.insert(id);
             self.dirty.groups.extend(queue.groups.keys().map(|group| (id, *group)));
         }
+        self.mend_schedules();
         self.loaded();
     }
 }

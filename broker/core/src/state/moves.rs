@@ -57,6 +57,7 @@ impl State {
             Origin::Redriven { to, only, .. } => {
                 self.queues.get(to).is_some_and(|queue| only.is_none_or(|only| queue.groups.contains_key(&only)))
             }
+            Origin::Scheduled(run) => self.accepts_run(run),
         }
     }
 
@@ -64,6 +65,7 @@ impl State {
     fn destination(&mut self, now: Millis, origin: &Origin) -> QueueId {
         match origin {
             Origin::Due { queue, .. } | Origin::Redriven { to: queue, .. } => *queue,
+            Origin::Scheduled(run) => run.key.0,
             Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } => {
                 let name = self.queues[queue].dlq_name();
                 self.names.get(name.as_str()).copied().unwrap_or_else(|| {
@@ -82,6 +84,10 @@ impl State {
             Origin::Failed { queue, group: Some(group), seqs } => self.take_of_group(*queue, *group, seqs),
             Origin::Failed { queue, group: None, seqs } | Origin::Redriven { from: queue, seqs, .. } => self.take_of_all(*queue, seqs),
             Origin::Invalid { count, .. } => (0..*count).collect(),
+            Origin::Scheduled(run) => {
+                self.advance_schedule(run);
+                vec![0]
+            }
         }
     }
 

@@ -167,7 +167,7 @@ struct Counts {
 
 impl From<Activity> for Counts {
     fn from(activity: Activity) -> Counts {
-        let Activity { published, delivered, acked, dead_lettered } = activity;
+        let Activity { published, delivered, acked, dead_lettered, .. } = activity;
         Counts { published, delivered, acked, dead_lettered }
     }
 }

@@ -223,6 +223,7 @@ impl Admin<'_> {
             | Body::Floor { .. }
             | Body::SchemaFile { .. }
             | Body::Moved(_)
+            | Body::Schedule { .. }
             | Body::Removed { .. }
             | Body::SettledThrough { .. }
             | Body::KeysForgotten { .. }

@@ -16,6 +16,7 @@ use crate::session::{Action, Asker, RESERVED_HEADER};
 use crate::shard::lookup::{group_of, queue_of};
 use crate::shard::publish::lane::{check_lane, give_lane};
 use crate::shard::publish::priority_of;
+use crate::shard::publish::scheduled::SCHEDULE_HEADERS;
 
 use super::Admin;
 use super::audit::value;
@@ -233,7 +234,8 @@ impl Admin<'_> {
         let (mut lane, priority) = (dead_letter.lane.clone(), priority_of(dead_letter.priority));
         give_lane(self.parts(), queue, schema_version, &dead_letter.payload, &mut lane)?;
         check_lane(self.parts(), self.state(), queue, &lane, priority)?;
-        let kept = || dead_letter.headers.iter().filter(|header| !header.name.starts_with(RESERVED_HEADER));
+        let is_kept = |name: &str| !name.starts_with(RESERVED_HEADER) || SCHEDULE_HEADERS.contains(&name);
+        let kept = || dead_letter.headers.iter().filter(|header| is_kept(&header.name));
         let size = dead_letter.payload.len() + kept().map(|header| header.name.len() + header.value.len()).sum::<usize>();
         let message = NewMessage { size: size as u64, lane: &lane, idempotency_key: "" };
         let id = <[u8; 16]>::try_from(dead_letter.id.as_ref()).map(MessageId).expect("a stored id has 16 bytes");

@@ -45,6 +45,9 @@ impl Admin<'_> {
                 return Ok(Outcome::Compare(Box::new(Compare { candidate, bases, readers })));
             }
         };
+        if let Err(error) = self.check_version_accepts_schedules(queue, select.version) {
+            return Ok(Outcome::refused(error));
+        }
         let clients = self.clients_hit(queue, &checked, command.protected, self.clock().now());
         match refusal(queue, &checked, command.protected, clients) {
             Some(error) if !select.force => return Ok(Outcome::refused(error)),

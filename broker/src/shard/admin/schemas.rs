@@ -77,6 +77,11 @@ impl Admin<'_> {
             return Ok(Outcome::refused(error));
         }
         let known = queue.schemas().by_fingerprint(command.contract.fingerprint()).map(|record| record.version);
+        if !command.dry_run
+            && let Err(error) = self.check_accepts_schedules(queue, &command.contract)
+        {
+            return Ok(Outcome::refused(error));
+        }
         let checked = match self.check(queue, known, command.protected, &command.check) {
             Progress::Done(checked) => checked,
             Progress::Compare(bases, readers) => return Ok(Outcome::Compare(Box::new(Compare { candidate: None, bases, readers }))),
@@ -87,7 +92,10 @@ impl Admin<'_> {
         if command.dry_run {
             let record = self.new_record(queue, command);
             let version = wire::SchemaVersion { version: known.unwrap_or(record.version), ..version_on_wire(queue, &record) };
-            return Ok(Outcome::done(wire::SchemaResponse { version: Some(version), refused: refused.is_some(), ..response }));
+            let schedules = self.schedules_broken_by(queue, &command.contract);
+            let refused = refused.is_some() || !schedules.is_empty();
+            let findings = [schedules, response.findings].concat();
+            return Ok(Outcome::done(wire::SchemaResponse { version: Some(version), refused, findings, ..response }));
         }
         match refused {
             Some(error) if !command.force => return Ok(Outcome::refused(error)),

@@ -3,6 +3,7 @@
 //! This is the only file of `admin/` that sees the fields of the shard, and `broker/tests/layers.rs` checks that. It decides nothing.
 
 use qwerq_core::entry::Origin;
+use qwerq_core::schedule::{Agenda, Run};
 use qwerq_core::{Body, Dispatch, MessageId, NewMessage, Queue, QueueId, SessionId, Space, State};
 use qwerq_proto::wire;
 
@@ -46,6 +47,10 @@ impl Admin<'_> {
 
     pub(super) fn dispatch(&self) -> &Dispatch {
         &self.shard.dispatch
+    }
+
+    pub(super) fn agenda(&self) -> &Agenda {
+        &self.shard.agenda
     }
 
     pub(super) fn clock(&self) -> &Clock {
@@ -108,6 +113,16 @@ impl Admin<'_> {
     /// Adds an entry that moves admitted messages.
     pub(super) fn push_moved(&mut self, origin: Origin, messages: Vec<MovedMessage>) {
         self.shard.log.push_moved(self.shard.clock.now(), origin, messages);
+    }
+
+    /// Adds the run of a schedule to an empty batch, unless its queue refuses the message.
+    pub(super) fn push_run(&mut self, run: Run) -> Result<(), wire::Error> {
+        self.shard.publish_run(run)
+    }
+
+    /// Whether the first use of a queue may create it.
+    pub(super) fn may_create_queue(&self, name: &str) -> Result<(), wire::Error> {
+        self.shard.may_create(name)
     }
 
     /// Adds a new queue to the batch. The shard carries out `command` again after the commit.

@@ -48,7 +48,7 @@ pub(crate) fn apply_entry(
                 Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => {
                     forget_removed(state, locations, *queue, seqs);
                 }
-                Origin::Invalid { .. } => {}
+                Origin::Invalid { .. } | Origin::Scheduled(_) => {}
             }
             locations.add((*to, Space::Live), *first, moved.iter().map(|at| arriving[*at]));
         }

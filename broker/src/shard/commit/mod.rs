@@ -115,6 +115,7 @@ impl Shard {
             };
             self.firsts.push(first);
             self.dispatch.applied(&self.state, now, &applied);
+            self.agenda.applied(&self.state, &applied);
         }
         if let Some(buffer) = self.payloads.keep(appended) {
             self.log.reuse(buffer);
@@ -128,6 +129,14 @@ impl Shard {
                 self.activities.of(*queue).dead_lettered += count;
             }
             Origin::Redriven { .. } => self.parts.metrics.redriven.add(count),
+            Origin::Scheduled(run) => {
+                self.parts.metrics.published.add(count);
+                self.checkpoints.published(count);
+                let activity = self.activities.of(run.key.0);
+                activity.published += count;
+                activity.schedule_runs += count;
+                activity.schedule_missed += run.missed;
+            }
             Origin::Due { .. } => {}
         }
     }

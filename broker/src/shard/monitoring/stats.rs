@@ -48,6 +48,7 @@ impl Shard {
     /// What a queue holds; with `groups`, each group too.
     pub(in crate::shard) fn figures(&self, queue: &Queue, groups: bool) -> QueueStats {
         let (is_stream, now) = (queue.options.mode == Mode::Stream, self.clock.now());
+        let (schedules, schedules_waiting) = self.agenda.count(queue.id);
         let mut figures = QueueStats {
             name: queue.name.clone(),
             is_stream,
@@ -59,6 +60,8 @@ impl Shard {
             refuses: queue.options.on_full == OnFull::Reject,
             schema_version: queue.schemas().active().map_or(0, |record| record.version),
             activity: self.activities.get(queue.id),
+            schedules,
+            schedules_waiting,
             group_count: queue.groups().len() as u64,
             is_paused: queue.usual_rules().pause().holds(now),
             ..QueueStats::default()

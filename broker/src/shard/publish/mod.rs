@@ -3,6 +3,7 @@
 mod delayed;
 pub(super) mod lane;
 pub(super) mod new_queues;
+pub(super) mod scheduled;
 
 use bytes::Bytes;
 use qwerq_core::dispatch::{GroupKey, Reason};
@@ -166,9 +167,7 @@ impl Shard {
                 .detail("queue", queue));
         }
         if self.space.is_low {
-            return Err(ErrorCode::StorageFull
-                .with("the disk is almost full; consume or purge messages, or free some space, then publish again")
-                .retry_after_ms(1_000));
+            return Err(storage_full());
         }
         if let Some(queue) = self.state.queue_named(queue) {
             return Ok(Some(queue.id));
@@ -310,6 +309,11 @@ fn invalid_message(command: &PublishCommand, position: usize, id: MessageId, err
     let size = message_size(item) + cause.append(&mut stored) as u64;
     let size = u32::try_from(size).expect("a frame is smaller");
     MovedMessage { head: ItemHead { size, properties: properties(item, 0).of_dead_letter(), due: 0, dedup: None }, stored }
+}
+
+fn storage_full() -> wire::Error {
+    let text = "the disk is almost full; consume or purge messages, or free some space, then publish again";
+    ErrorCode::StorageFull.with(text).retry_after_ms(1_000)
 }
 
 /// An atomic publish is stored in one batch or not at all.

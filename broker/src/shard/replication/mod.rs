@@ -13,6 +13,7 @@ pub(super) mod waiting;
 use std::time::Instant;
 
 use bytes::Bytes;
+use qwerq_core::schedule::Agenda;
 use qwerq_core::{Body, Dispatch, Entry, Pending, SessionId, State};
 
 use crate::cluster::runtime;
@@ -257,6 +258,7 @@ impl Shard {
         self.parts.policies.clear();
         self.admin().restore_contracts()?;
         self.dispatch = Dispatch::new(&self.state, runtime::random());
+        self.agenda = Agenda::new(&self.state);
         self.pending = Pending::default();
         self.admin.clients = Clients::known(&self.state);
         let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
@@ -288,6 +290,7 @@ impl Shard {
         self.fetches = Fetches::default();
         self.large_replies = LargeReplies::default();
         self.dispatch = Dispatch::new(&State::default(), 0);
+        self.agenda = Agenda::default();
         self.pending = Pending::default();
         self.log.discard();
         self.more_due = false;

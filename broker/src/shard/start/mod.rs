@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
 
+use qwerq_core::schedule::Agenda;
 use qwerq_core::{Body, Dispatch, Entry, MessageIds, Pending, State};
 
 use crate::calls::Calls;
@@ -184,6 +185,7 @@ impl Shard {
         shard.commit()?;
         shard.admin.clients = Clients::known(&shard.state);
         shard.dispatch = Dispatch::new(&shard.state, runtime::random());
+        shard.agenda = Agenda::new(&shard.state);
         Ok(shard)
     }
 
@@ -238,6 +240,7 @@ impl Shard {
             // There is one shard.
             ids: MessageIds::of_shard(0),
             dispatch: Dispatch::new(&State::default(), 0),
+            agenda: Agenda::default(),
             store,
             commands,
             state,

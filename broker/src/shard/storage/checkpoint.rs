@@ -109,7 +109,7 @@ impl Checkpoints {
     }
 
     /// Whether the next generation is full while the last one is still being written. `for_little` allows some more bytes.
-    fn is_behind(&self, for_little: bool) -> bool {
+    pub(in crate::shard) fn is_behind(&self, for_little: bool) -> bool {
         self.running && self.bytes >= self.full_at() + if for_little { LITTLE_BYTES_MAX } else { 0 }
     }
 }

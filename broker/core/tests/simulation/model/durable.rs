@@ -82,6 +82,7 @@ impl Model {
             Body::ClientSeen { .. } | Body::ClientsWatched | Body::Audited { .. } | Body::Skipped { .. } => Applied::Nothing,
             Body::Controlled { queue, group, .. } => Applied::Controlled(*queue, *group),
             Body::Token { .. } => Applied::Token,
+            Body::Schedule { .. } => unreachable!("schedules have a simulation of their own"),
             Body::SchemaFile { .. }
             | Body::SchemaVersion { .. }
             | Body::SchemaActive { .. }

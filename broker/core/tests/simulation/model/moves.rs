@@ -25,6 +25,7 @@ impl Model {
         let to = match origin {
             Origin::Due { queue, .. } => *queue,
             Origin::Redriven { to, .. } => *to,
+            Origin::Scheduled(run) => run.key.0,
             Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } => {
                 let name = format!("{}.dlq", self.queues[queue].name);
                 self.create_queue(self.next_queue(), &name, &QueueOptions::for_dead_letters())
@@ -71,6 +72,7 @@ impl Model {
             }
             Origin::Invalid { queue, count } if self.queues.contains_key(queue) => (0..*count).collect(),
             Origin::Invalid { .. } => Vec::new(),
+            Origin::Scheduled(_) => unreachable!("schedules have a simulation of their own"),
         }
     }
 

@@ -1,0 +1,265 @@
+//! [`Agenda`]: what each schedule waits for, and which of its times are published next.
+//!
+//! It is volatile and the leader's, like dispatch. A schedule waits in one of three ordered sets: for a time, for the settlement of its
+//! previous message, or for another try at a queue that has refused it. So a schedule that waits costs nothing, and no step visits them all.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use super::{CATCH_UP_MAX, Key, Missed, Reason, Run, Times, of_queue};
+use crate::entry::{Applied, Origin};
+use crate::ids::{Millis, QueueId, Seq};
+use crate::options::Mode;
+use crate::state::State;
+
+/// How often refused schedules try again, in logical time.
+const RETRY_MS: Millis = 250;
+
+/// How many of them try at once. They take turns.
+const RETRIES_AT_ONCE: usize = 50;
+
+/// What the leader knows of its schedules.
+#[derive(Debug, Clone, Default)]
+pub struct Agenda {
+    slots: BTreeMap<Key, Slot>,
+    /// By the wall-clock time at which they are looked at.
+    times: BTreeSet<(Millis, Key)>,
+    /// By their previous message.
+    unsettled: BTreeMap<(QueueId, Seq), Key>,
+    /// In the order in which they were refused.
+    refused: BTreeMap<u64, Key>,
+    /// When the next of those try again, in logical time.
+    retry_at: Millis,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Slot {
+    place: Place,
+    /// Why the schedule has last waited, since its last run.
+    waiting: Option<Waiting>,
+}
+
+/// Which set has a schedule.
+#[derive(Debug, Clone, Copy, Default)]
+enum Place {
+    /// None: it is paused, or has no times.
+    #[default]
+    Nowhere,
+    Time(Millis),
+    Unsettled(Seq),
+    Refused(u64),
+}
+
+/// Why a time that is due is not published.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Waiting {
+    /// No group has settled the previous message, which has this position.
+    Unsettled(Seq),
+    /// The queue has refused the message with these words.
+    Refused(Box<str>),
+}
+
+impl Waiting {
+    /// Why times are missed meanwhile.
+    #[must_use]
+    pub fn reason(&self) -> Reason {
+        match self {
+            Waiting::Unsettled(_) => Reason::Unsettled,
+            Waiting::Refused(_) => Reason::Refused,
+        }
+    }
+}
+
+impl Agenda {
+    /// The agenda of a new leader. It looks at each schedule first.
+    #[must_use]
+    pub fn new(state: &State) -> Agenda {
+        let mut agenda = Agenda::default();
+        state.schedules().all.keys().for_each(|key| agenda.look_at(key));
+        agenda
+    }
+
+    /// Whether there is no schedule.
+    #[must_use]
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    /// The wall-clock time at which the next schedule is due.
+    #[must_use]
+    pub fn next_time(&self) -> Option<Millis> {
+        self.times.first().map(|(time, _)| *time)
+    }
+
+    /// The logical time at which refused schedules try again.
+    #[must_use]
+    pub fn next_retry(&self) -> Option<Millis> {
+        (!self.refused.is_empty()).then_some(self.retry_at)
+    }
+
+    /// Why a schedule waits although it is due.
+    #[must_use]
+    pub fn waiting(&self, key: &Key) -> Option<&Waiting> {
+        self.slots.get(key)?.waiting.as_ref()
+    }
+
+    /// How many schedules a queue has, and how many of them wait although they are due.
+    #[must_use]
+    pub fn count(&self, queue: QueueId) -> (u64, u64) {
+        of_queue(&self.slots, queue, "").fold((0, 0), |(all, waiting), (_, slot)| (all + 1, waiting + u64::from(slot.waiting.is_some())))
+    }
+
+    /// Takes a schedule that is due at the logical time `now`, at which the wall clock shows `wall`. It rests until it is
+    /// [planned](Agenda::plan).
+    pub fn take_due(&mut self, now: Millis, wall: Millis) -> Option<Key> {
+        if self.next_retry().is_some_and(|at| at <= now) {
+            self.retry_at = now + RETRY_MS;
+            self.retry(RETRIES_AT_ONCE);
+        }
+        let key = self.times.first().filter(|(time, _)| *time <= wall)?.1.clone();
+        self.put(&key, Place::Nowhere);
+        Some(key)
+    }
+
+    /// The runs of a schedule that are due, at most `max`. The schedule then waits for what follows them. If one of them is not proposed,
+    /// call [`Agenda::refuse`] or [`Agenda::look_at`], and leave out the others.
+    pub fn plan(&mut self, state: &State, key: &Key, times: &impl Times, wall: Millis, max: usize) -> Vec<Run> {
+        let mut runs = Vec::new();
+        let Some(schedule) = state.schedules().get(key).filter(|schedule| !schedule.is_paused) else { return runs };
+        let (mut after, missed) = (schedule.progress.through, schedule.definition.missed);
+        let due = times.count(after, wall);
+        let previous = schedule.progress.last_run.map(|run| run.seq).filter(|_| due > 0 && missed == Missed::Last);
+        if let Some(seq) = previous.filter(|seq| is_unsettled(state, key.0, *seq)) {
+            self.put(key, Place::Unsettled(seq)).waiting = Some(Waiting::Unsettled(seq));
+            return runs;
+        }
+        if due == 0
+            && let Some(slot) = self.slots.get_mut(key)
+        {
+            slot.waiting = None;
+        }
+        let reason = self.waiting(key).map_or(Reason::Down, Waiting::reason);
+        let mut skip = due.saturating_sub(if missed == Missed::Last { 1 } else { CATCH_UP_MAX });
+        while let Some(time) = times.next(after, skip) {
+            if time > wall || runs.len() == max {
+                self.put(key, Place::Time(time));
+                break;
+            }
+            runs.push(Run { key: key.clone(), after: Some(after), time, at: wall, missed: skip, reason });
+            (after, skip) = (time, 0);
+        }
+        runs
+    }
+
+    /// The queue has refused a schedule's message with the words `why`. The schedule tries again later.
+    pub fn refuse(&mut self, key: &Key, why: &str) {
+        let turn = self.refused.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.put(key, Place::Refused(turn)).waiting = Some(Waiting::Refused(why.into()));
+    }
+
+    /// Makes a schedule due, so that it is planned again.
+    pub fn look_at(&mut self, key: &Key) {
+        self.put(key, Place::Time(0));
+    }
+
+    /// Takes note of a durable change.
+    #[inline]
+    pub fn applied(&mut self, state: &State, applied: &Applied) {
+        if !self.is_empty() || matches!(applied, Applied::Schedule(_)) {
+            self.follow(state, applied);
+        }
+    }
+
+    fn follow(&mut self, state: &State, applied: &Applied) {
+        // No `_` arm: a new change must say whether it can end a message.
+        match applied {
+            Applied::Schedule(key) => match state.schedules().get(key) {
+                Some(schedule) if schedule.is_paused => self.put(key, Place::Nowhere).waiting = None,
+                Some(_) => self.look_at(key),
+                None => self.forget(key),
+            },
+            Applied::Queue(queue) if state.queue(*queue).is_none() => {
+                let keys: Vec<_> = of_queue(&self.slots, *queue, "").map(|(key, _)| key.clone()).collect();
+                keys.iter().for_each(|key| self.forget(key));
+            }
+            Applied::Settled(settle) => self.wake_among(state, settle.queue, &settle.seqs),
+            Applied::Removed { queue, seqs, .. } => self.wake_among(state, *queue, seqs),
+            Applied::Moved { origin, .. } => match origin {
+                Origin::Scheduled(run) if run.after.is_some() => self.ran(&run.key),
+                Origin::Failed { queue, seqs, .. } => self.wake_among(state, *queue, seqs),
+                _ => {}
+            },
+            Applied::Floored { queue, to, .. } => self.wake(state, *queue, 0..=*to),
+            Applied::Sought(queue, _) | Applied::Group(queue, _) => self.wake(state, *queue, 0..=Seq::MAX),
+            // Only streams have offsets, and they wait for no group.
+            Applied::SettledThrough(..) => {}
+            Applied::Published { .. }
+            | Applied::AttemptEnded(_)
+            | Applied::Queue(_)
+            | Applied::Controlled(..)
+            | Applied::Schema(_)
+            | Applied::Token
+            | Applied::Nothing => {}
+        }
+    }
+
+    /// A schedule has published a time.
+    fn ran(&mut self, key: &Key) {
+        let Some(slot) = self.slots.get_mut(key).filter(|slot| !matches!(slot.place, Place::Refused(_))) else { return };
+        if let Some(Waiting::Refused(_)) = slot.waiting.take() {
+            // A queue has room again, so the others need not wait for their turns.
+            self.retry(2);
+        }
+    }
+
+    fn retry(&mut self, count: usize) {
+        let keys: Vec<_> = self.refused.values().take(count).cloned().collect();
+        keys.iter().for_each(|key| self.look_at(key));
+    }
+
+    fn wake_among(&mut self, state: &State, queue: QueueId, seqs: &[Seq]) {
+        if self.unsettled.range((queue, 0)..=(queue, Seq::MAX)).next().is_some() {
+            seqs.iter().for_each(|seq| self.wake(state, queue, *seq..=*seq));
+        }
+    }
+
+    /// Makes the schedules due that have waited for one of these messages, if it has ended.
+    fn wake(&mut self, state: &State, queue: QueueId, seqs: RangeInclusive<Seq>) {
+        let waiting = self.unsettled.range((queue, *seqs.start())..=(queue, *seqs.end()));
+        let keys: Vec<_> = waiting.filter(|((_, seq), _)| !is_unsettled(state, queue, *seq)).map(|(_, key)| key.clone()).collect();
+        keys.iter().for_each(|key| self.look_at(key));
+    }
+
+    fn forget(&mut self, key: &Key) {
+        self.put(key, Place::Nowhere);
+        self.slots.remove(key);
+    }
+
+    /// Moves a schedule from its set into another one.
+    fn put(&mut self, key: &Key, place: Place) -> &mut Slot {
+        let slot = self.slots.entry(key.clone()).or_default();
+        match std::mem::replace(&mut slot.place, place) {
+            Place::Nowhere => {}
+            Place::Time(time) => drop(self.times.remove(&(time, key.clone()))),
+            Place::Unsettled(seq) => drop(self.unsettled.remove(&(key.0, seq))),
+            Place::Refused(turn) => drop(self.refused.remove(&turn)),
+        }
+        match place {
+            Place::Nowhere => {}
+            Place::Time(time) => drop(self.times.insert((time, key.clone()))),
+            Place::Unsettled(seq) => drop(self.unsettled.insert((key.0, seq), key.clone())),
+            Place::Refused(turn) => drop(self.refused.insert(turn, key.clone())),
+        }
+        slot
+    }
+}
+
+/// Whether a message is stored, and no group has settled it. A stream waits for no group.
+fn is_unsettled(state: &State, queue: QueueId, seq: Seq) -> bool {
+    state.queue(queue).is_some_and(|queue| {
+        queue.options.mode == Mode::Queue
+            && queue.messages().get(seq).is_some()
+            && !queue.groups().values().any(|group| group.is_settled(seq))
+    })
+}

@@ -1,0 +1,61 @@
+//! A version of a contract becomes active only if it accepts the messages of the queue's schedules. `force` does not override this,
+//! because the schedules would stop without a publisher who hears of it.
+//!
+//! It does not compare versions: `schema_check.rs` does.
+
+use qwerq_contracts::Contract;
+use qwerq_core::Queue;
+use qwerq_proto::{ErrorCode, SCHEDULE_RULE, printable, wire};
+
+use super::Admin;
+
+/// The most schedules that one answer names.
+const NAMED_MAX: usize = 20;
+
+const INSTEAD: &str = "give the schedule a message that both versions accept, or delete it and create it again afterwards";
+
+impl Admin<'_> {
+    /// A finding for each schedule whose message a contract refuses, unless it is the active version.
+    pub(super) fn schedules_broken_by(&self, queue: &Queue, contract: &Contract) -> Vec<wire::SchemaFinding> {
+        let active = queue.schemas().active();
+        if active.is_some_and(|active| active.fingerprint == *contract.fingerprint()) {
+            return Vec::new();
+        }
+        let unknown = self.parts().policies.unknown(&queue.name);
+        let findings = self.state().schedules().of(queue.id, "").filter_map(|((_, name), schedule)| {
+            let violation = contract.validate(&schedule.definition.message.payload, unknown).err()?;
+            Some(wire::SchemaFinding {
+                rule: SCHEDULE_RULE.to_owned(),
+                path: format!("schedule {name}"),
+                before: "its message is accepted".to_owned(),
+                after: violation.message,
+                breaks_new_readers: true,
+                what: "the new version refuses the message of a schedule".to_owned(),
+                instead: INSTEAD.to_owned(),
+                version: active.map_or(0, |active| active.version),
+                ..wire::SchemaFinding::default()
+            })
+        });
+        findings.take(NAMED_MAX).collect()
+    }
+
+    /// Checks a contract that is to become the active one.
+    pub(super) fn check_accepts_schedules(&self, queue: &Queue, contract: &Contract) -> Result<(), wire::Error> {
+        let findings = self.schedules_broken_by(queue, contract);
+        let Some(first) = findings.first() else { return Ok(()) };
+        let lines: String = findings.iter().map(|finding| format!("\n  {}: {}", finding.path, printable::line(&finding.after))).collect();
+        let text = format!(
+            "the contract of `{0}` must accept the messages of its schedules, even with --force:{lines}\n  \
+             {INSTEAD}; see `qwer-q schedule list -q {0}`",
+            queue.name
+        );
+        Err(ErrorCode::SchemaIncompatible.with(text).detail("queue", &queue.name).detail("rule", SCHEDULE_RULE).detail("path", &first.path))
+    }
+
+    /// The same for a registered version.
+    pub(super) fn check_version_accepts_schedules(&self, queue: &Queue, version: u32) -> Result<(), wire::Error> {
+        let contract = self.parts().registry.get(&queue.name);
+        let version = contract.as_ref().and_then(|contract| contract.version(version));
+        version.map_or(Ok(()), |version| self.check_accepts_schedules(queue, &version.contract))
+    }
+}

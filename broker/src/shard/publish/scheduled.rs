@@ -1,0 +1,139 @@
+//! The message of a schedule: it is checked and admitted like a publish, and gets headers that say which time it is for.
+//!
+//! This module does not know when a schedule runs. Read on in `schedules/mod.rs`.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use qwerq_core::entry::{ItemHead, Origin};
+use qwerq_core::options::SchemaMode;
+use qwerq_core::schedule::{Run, Template};
+use qwerq_core::{Priority, Queue, Rejection, State};
+use qwerq_proto::wire::{self, PublishItem};
+use qwerq_proto::{ErrorCode, size};
+
+use crate::limits::{HEADERS_MAX, SCHEDULE_MESSAGE_BYTES_MAX};
+use crate::policies::contract_required;
+use crate::shard::commit::log::MovedMessage;
+use crate::shard::connections::reply;
+use crate::shard::dead_letters::rfc3339;
+use crate::shard::{Parts, Shard};
+
+use super::lane::{check_lane, give_lane};
+use super::{check_item, content, message_size, new_message, priority_of, properties};
+
+/// The time that the message is for.
+const SCHEDULED_FOR: &str = "qwerq-scheduled-for";
+
+/// How many earlier times have got no message; absent: none.
+const MISSED: &str = "qwerq-missed";
+
+/// The headers that a run adds. A dead letter and its redrive keep them.
+pub(in crate::shard) const SCHEDULE_HEADERS: [&str; 2] = [SCHEDULED_FOR, MISSED];
+
+/// The most bytes of their names and values.
+const SCHEDULE_HEADER_BYTES: u64 = (SCHEDULED_FOR.len() + 24 + MISSED.len() + 20) as u64;
+
+/// A schedule's message as a client would publish it.
+pub(in crate::shard) fn item_of(message: &Template) -> PublishItem {
+    PublishItem {
+        payload: Bytes::from_owner(Arc::clone(&message.payload)),
+        headers: message.headers.iter().map(|(name, value)| wire::Header { name: name.clone(), value: value.clone() }).collect(),
+        ordering_key: message.ordering_key.clone(),
+        lane: message.lane.clone(),
+        priority: (message.priority != Priority::DEFAULT).then(|| message.priority.number().into()),
+        ttl_ms: message.ttl_ms,
+        ..PublishItem::default()
+    }
+}
+
+/// The reverse of [`item_of`]. It checks the rules that do not depend on the queue.
+pub(in crate::shard) fn template_of(item: PublishItem) -> Result<Template, wire::Error> {
+    check_item(&item)?;
+    let headers_max = HEADERS_MAX - SCHEDULE_HEADERS.len();
+    if item.headers.len() > headers_max {
+        return Err(ErrorCode::InvalidHeader.with(format!("{} headers; a schedule may have at most {headers_max}", item.headers.len())));
+    }
+    let bytes = message_size(&item);
+    if bytes > SCHEDULE_MESSAGE_BYTES_MAX as u64 {
+        let text = format!(
+            "the message has {bytes} bytes of payload and headers, and a schedule takes at most {}; send a reference to the data instead",
+            size::format(SCHEDULE_MESSAGE_BYTES_MAX as u64)
+        );
+        return Err(ErrorCode::MessageTooLarge.with(text).detail("bytes", bytes).detail("limit", SCHEDULE_MESSAGE_BYTES_MAX));
+    }
+    Ok(Template {
+        payload: item.payload[..].into(),
+        headers: item.headers.into_iter().map(|header| (header.name, header.value)).collect(),
+        ordering_key: item.ordering_key,
+        lane: item.lane,
+        priority: priority_of(item.priority),
+        ttl_ms: item.ttl_ms,
+    })
+}
+
+/// Checks that a queue takes a schedule's message whenever it has room.
+pub(in crate::shard) fn check_message(parts: &Parts, state: &State, queue: &Queue, message: &Template) -> Result<(), wire::Error> {
+    let (item, _) = accepted(parts, state, queue, message)?;
+    let (size, max) = (message_size(&item) + SCHEDULE_HEADER_BYTES, queue.options.max_message_bytes);
+    match size > u64::from(max) {
+        true => Err(reply::refusal(&Rejection::MessageTooLarge { queue: queue.name.to_string(), size, max })),
+        false => Ok(()),
+    }
+}
+
+/// The message with its lane, and the version of the contract that has accepted it.
+fn accepted(parts: &Parts, state: &State, queue: &Queue, message: &Template) -> Result<(PublishItem, u32), wire::Error> {
+    let mut item = item_of(message);
+    let contract = parts.registry.get(&queue.name);
+    let version = match contract.as_ref().and_then(|contract| contract.active()) {
+        Some(active) => {
+            let checked = active.contract.validate(&item.payload, parts.policies.unknown(&queue.name));
+            checked.map(|()| active.version).map_err(|violation| violation.to_error(active.version))?
+        }
+        None if parts.policies.mode(&queue.name) == SchemaMode::Strict => return Err(contract_required(&queue.name)),
+        None => 0,
+    };
+    give_lane(parts, queue, version, &item.payload, &mut item.lane)?;
+    check_lane(parts, state, queue, &item.lane, message.priority)?;
+    Ok((item, version))
+}
+
+impl Shard {
+    /// Puts the run of a schedule that exists into the batch, which has room for it, unless the queue refuses the message.
+    pub(in crate::shard) fn publish_run(&mut self, run: Run) -> Result<(), wire::Error> {
+        self.check_space()?;
+        let queue = self.state.queue(run.key.0).expect("a schedule has its queue");
+        let schedule = self.state.schedules().get(&run.key).expect("the caller has just found it");
+        let (mut item, version) = accepted(&self.parts, &self.state, queue, &schedule.definition.message)?;
+        let header = |name: &str, value| wire::Header { name: name.to_owned(), value };
+        item.headers.push(header(SCHEDULED_FOR, rfc3339(run.time)));
+        item.headers.extend((run.missed > 0).then(|| header(MISSED, run.missed.to_string())));
+        let (now, size) = (self.clock.now(), message_size(&item));
+        let message = new_message(&item, size);
+        queue.admit(&self.pending, now, &message).map_err(|rejection| self.refused(queue, now, &rejection))?;
+        let id = self.ids.next(now, queue.id);
+        self.pending.add(queue, &message, id);
+        let expires_at = match item.ttl_ms.unwrap_or(queue.options.message_ttl_ms) {
+            0 => 0,
+            ttl => self.clock.when(run.time).saturating_add(ttl),
+        };
+        let mut stored = Vec::with_capacity(item.payload.len() + 128);
+        content(&item, id, self.clock.wall_at(now), version).encode(&mut stored);
+        let size = u32::try_from(size).expect("admission checked the size");
+        let head = ItemHead { size, properties: properties(&item, expires_at), due: 0, dedup: None };
+        self.log.push_moved(now, Origin::Scheduled(Box::new(run)), vec![MovedMessage { head, stored }]);
+        Ok(())
+    }
+
+    /// Refuses a run while a publish would be refused for the disk, or would wait for it.
+    fn check_space(&self) -> Result<(), wire::Error> {
+        if self.space.is_low {
+            return Err(super::storage_full());
+        }
+        match self.checkpoints.is_behind(true) {
+            true => Err(ErrorCode::Overloaded.with("the disk does not keep up with the publishers; try again").retry_after_ms(1_000)),
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Cron expressions as people type them. `croner` parses them, and says which days, hours and minutes match.
+//!
+//! This module knows no time zone. Read on in `calendar.rs`.
+
+use croner::parser::{CronParser, FixedTimeRule};
+use croner::{Cron, JobType, Weekday};
+use jiff::civil::Date;
+use qwerq_proto::excerpt;
+
+/// Longest expression, in bytes. A list of all minutes and all hours fits.
+const EXPRESSION_BYTES_MAX: usize = 256;
+
+const NICKNAMES: [&str; 7] = ["@hourly", "@daily", "@midnight", "@weekly", "@monthly", "@yearly", "@annually"];
+
+/// `croner` knows only their first three letters.
+const NAMES: &str = "SUNDAY MONDAY TUESDAY WEDNESDAY THURSDAY FRIDAY SATURDAY \
+                     JANUARY FEBRUARY MARCH APRIL JUNE JULY AUGUST SEPTEMBER OCTOBER NOVEMBER DECEMBER";
+
+const FIELDS: &str = "minute, hour, day of the month, month and day of the week, such as `0 3 * * MON-FRI`";
+
+/// A cron expression.
+#[derive(Debug)]
+pub(in crate::shard) struct Expression {
+    cron: Cron,
+    /// The minutes of a day that match, counted from midnight, in order.
+    minutes: Vec<i64>,
+}
+
+impl Expression {
+    /// Reads an expression. The error is a sentence for the user.
+    pub(in crate::shard) fn parse(text: &str) -> Result<Expression, String> {
+        let wrong = |why: &str| format!("`{}` is not a cron expression: {why}", excerpt(text));
+        if text.len() > EXPRESSION_BYTES_MAX {
+            return Err(wrong(&format!("it has {} bytes; use at most {EXPRESSION_BYTES_MAX}", text.len())));
+        }
+        check_fields(&text.split_whitespace().collect::<Vec<_>>()).map_err(|why| wrong(&why))?;
+        let short = NAMES.split(' ').fold(text.to_ascii_uppercase(), |text, name| text.replace(name, &name[..3]));
+        // As in Vixie cron, `30 2,14 * * *` has fixed times. `0/10` is how Quartz and Kubernetes write `*/10`.
+        let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).sloppy_ranges(true).build();
+        let cron = parser.parse(&short).map_err(|error| wrong(&format!("{}; write {FIELDS}", cause(&error.to_string()))))?;
+        let of_hour: Vec<u32> = (0..60).filter(|minute| cron.pattern.minute_match(*minute).unwrap_or(false)).collect();
+        let hours = (0..24).filter(|hour| cron.pattern.hour_match(*hour).unwrap_or(false));
+        let minutes = hours.flat_map(|hour| of_hour.iter().map(move |minute| i64::from(hour * 60 + minute))).collect();
+        Ok(Expression { cron, minutes })
+    }
+
+    /// Whether it names times of the day, such as 02:30, and no rhythm, such as every 15 minutes.
+    pub(super) fn has_fixed_times(&self) -> bool {
+        self.cron.determine_job_type() == JobType::FixedTime
+    }
+
+    /// The minutes of a day that match, counted from midnight, in order.
+    pub(super) fn minutes_of(&self, day: Date) -> &[i64] {
+        let number = |value: i8| u32::from(value.unsigned_abs());
+        let (month, weekday) = (number(day.month()), Weekday::from_days_from_sunday(number(day.weekday().to_sunday_zero_offset())));
+        let pattern = &self.cron.pattern;
+        let matches = pattern.month_match(month).unwrap_or(false)
+            && pattern.day_match(day.year().into(), month, number(day.day()), weekday).unwrap_or(false);
+        if matches { &self.minutes } else { &[] }
+    }
+}
+
+/// Refuses the dialects of other schedulers, and says what to use instead.
+fn check_fields(fields: &[&str]) -> Result<(), String> {
+    let first = fields.first().map(|first| first.to_ascii_lowercase()).unwrap_or_default();
+    Err(match (first.as_str(), fields.len()) {
+        (name, 1) if NICKNAMES.contains(&name) => return Ok(()),
+        ("@reboot", _) => "a start of the broker is no time; publish the message when your service starts".to_owned(),
+        ("@every", _) => "give an interval instead, such as --every 30s".to_owned(),
+        (name, _) if name.starts_with('@') => format!("the names are {}, and each stands alone", NICKNAMES.join(", ")),
+        (setting, _) if setting.contains("tz=") => "give the time zone by itself, such as --tz Europe/Berlin".to_owned(),
+        (_, 5) => return Ok(()),
+        (_, count @ (6 | 7)) => format!("it has {count} fields, but no seconds or years are possible; write {FIELDS}, or use --every 30s"),
+        (_, count) => format!("it needs 5 fields and has {count}; write {FIELDS}"),
+    })
+}
+
+/// An error of `croner` without the names of its types.
+fn cause(error: &str) -> String {
+    let cause = error.split_once(": ").map_or(error, |(_, cause)| cause);
+    cause.trim_end_matches('.').replace("CronPattern", "it").replace("Position", "the value")
+}

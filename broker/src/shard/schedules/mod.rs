@@ -1,0 +1,88 @@
+//! Runs the schedules: when one is due by the wall clock, the leader puts its message into the batch.
+//!
+//! The core's `Agenda` decides which times are published, and `calendar.rs` says what the times are. `publish/scheduled.rs` makes the
+//! message. This module does not know requests: read on in `admin/schedules.rs` for those.
+
+pub(super) mod calendar;
+pub(super) mod expression;
+#[cfg(test)]
+mod tests;
+pub(super) mod zone;
+
+use std::time::Duration;
+
+use qwerq_core::Millis;
+use qwerq_core::schedule::{Key, Run};
+use qwerq_proto::Excerpt;
+
+use crate::cluster::runtime;
+use crate::limits::{MOVED_BYTES, SCHEDULED_BYTES_MAX};
+
+use super::Shard;
+use calendar::Calendar;
+
+/// The most schedules that one turn looks at, and the most messages that it publishes for them. Clients are served between turns.
+const RUNS_PER_TURN: usize = 256;
+
+/// How long one turn works on schedules.
+const TURN_TIME: Duration = Duration::from_millis(10);
+
+impl Shard {
+    /// The logical time at which a schedule needs a turn.
+    pub(super) fn next_schedule(&self) -> Option<Millis> {
+        self.agenda.next_time().map(|wall| self.clock.when(wall)).into_iter().chain(self.agenda.next_retry()).min()
+    }
+
+    /// Publishes what is due, as much as one turn takes.
+    pub(super) fn run_schedules(&mut self) {
+        if self.agenda.is_empty() {
+            return;
+        }
+        // An idle broker gets no command that would make it look at the wall clock.
+        self.follow_wall_clock();
+        let now = self.clock.now();
+        let (wall, began, bytes_max) = (self.clock.wall_at(now), runtime::now(), self.log.bytes() + MOVED_BYTES);
+        let mut left = RUNS_PER_TURN;
+        while left > 0
+            && let Some(key) = self.agenda.take_due(now, wall)
+        {
+            let runs = self.plan_runs(&key, wall, left);
+            left -= runs.len().max(1);
+            for run in runs {
+                if self.log.bytes() >= bytes_max || !self.log.has_room(SCHEDULED_BYTES_MAX) {
+                    return self.agenda.look_at(&key);
+                }
+                if let Err(error) = self.publish_run(run) {
+                    self.refuse_run(&key, &Excerpt::<512>::from(error.message));
+                    break;
+                }
+            }
+            if runtime::since(began) >= TURN_TIME {
+                return;
+            }
+        }
+    }
+
+    fn plan_runs(&mut self, key: &Key, wall: Millis, max: usize) -> Vec<Run> {
+        let Some(schedule) = self.state.schedules().get(key) else { return Vec::new() };
+        match Calendar::of(&schedule.definition, schedule.start) {
+            Ok(calendar) => self.agenda.plan(&self.state, key, &calendar, wall, max),
+            Err(why) => {
+                self.warn_of_schedule(key, &why);
+                Vec::new()
+            }
+        }
+    }
+
+    fn refuse_run(&mut self, key: &Key, why: &str) {
+        if self.agenda.waiting(key).is_none() {
+            self.warn_of_schedule(key, why);
+        }
+        self.agenda.refuse(key, why);
+    }
+
+    fn warn_of_schedule(&self, (queue, name): &Key, why: &str) {
+        let queue = self.state.queue(*queue).map(|queue| &*queue.name);
+        tracing::warn!(queue, schedule = &**name, why, "a schedule cannot publish; see `qwer-q schedule info`");
+    }
+}
