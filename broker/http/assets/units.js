@@ -31,3 +31,13 @@ export function priority(text) {
   if (!/^\d$/.test(text.trim())) throw new Error(`${JSON.stringify(text)} is not a priority; use 0 to 9, where 9 goes first`);
   return Number(text);
 }
+
+/** A value in JSON. A number stays as it is written, because a JavaScript number cannot hold every 64-bit integer. */
+export function json(text) {
+  return JSON.parse(text, (_, value, context) => {
+    if (typeof value !== "number") return value;
+    if (context && JSON.rawJSON) return JSON.rawJSON(context.source);
+    if (Number.isInteger(value) && !Number.isSafeInteger(value)) throw new Error("put a number as large as this into quotes");
+    return value;
+  });
+}

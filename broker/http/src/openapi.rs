@@ -33,6 +33,7 @@ const NAME: &str = "^[A-Za-z0-9][A-Za-z0-9._-]*$";
         (name = "groups", description = "Consumer groups: their progress, options and pauses"),
         (name = "lanes", description = "Lanes of a queue: their sizes, exceptions and pauses"),
         (name = "dead letters", description = "What failed: look, redrive, remove"),
+        (name = "schedules", description = "Messages that the broker publishes at set times"),
         (name = "schemas", description = "Contracts and their versions"),
         (name = "calls", description = "Requests with one reply"),
         (name = "streams", description = "Reading from a place"),

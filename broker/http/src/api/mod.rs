@@ -24,6 +24,8 @@ mod pauses;
 mod peek;
 mod queue_options;
 mod queues;
+mod schedule;
+mod schedules;
 mod schema_version;
 mod schemas;
 mod start_at;
@@ -51,6 +53,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
         lanes::routes(),
         dead_letters::routes(),
         explain::routes(),
+        schedules::routes(),
         schemas::routes(),
         streams::routes(),
         stats::routes(),

@@ -29,6 +29,7 @@ mod pager;
 mod publish;
 mod queue;
 mod queue_head;
+mod schedules;
 mod search;
 mod settings;
 mod sign_in;
@@ -60,6 +61,7 @@ pub(super) fn pages() -> OpenApiRouter<HttpState> {
         .routes(routes!(publish::publish))
         .routes(routes!(dead_letters::dead_letters))
         .routes(routes!(contract::contract))
+        .routes(routes!(schedules::schedules))
         .routes(routes!(diff::diff))
         .routes(routes!(options::options))
 }

@@ -18,6 +18,7 @@ pub(super) enum Tab {
     Messages,
     Publish,
     DeadLetters,
+    Schedules,
     Contract,
     Options,
 }
@@ -71,6 +72,7 @@ impl QueueHead {
             (Tab::Messages, "Messages", here("/messages"), true),
             (Tab::Publish, "Publish", here("/publish"), !is_dlq && may(Right::Publish)),
             (Tab::DeadLetters, "Dead letters", here("/dead-letters"), !is_dlq),
+            (Tab::Schedules, "Schedules", here("/schedules"), !is_dlq),
             (Tab::Contract, "Contract", here("/contract"), !is_dlq),
             (Tab::Options, "Options", here("/options"), may(Right::Manage)),
         ];

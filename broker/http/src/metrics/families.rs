@@ -31,6 +31,7 @@ pub(crate) fn render(metrics: &Metrics, stats: &Stats, one_by_one: Option<bool>)
     queues(&mut page, stats, queues_apart);
     groups(&mut page, stats, groups_apart);
     super::controls::families(&mut page, stats, groups_apart);
+    schedules(&mut page, stats, queues_apart);
     refusals(&mut page, metrics, stats, queues_apart);
     unknown_contracts(&mut page, metrics, stats, queues_apart);
     calls(&mut page, metrics);
@@ -99,6 +100,23 @@ fn unknown_contracts(page: &mut Page, metrics: &Metrics, stats: &Stats, apart: b
     for (queue, count) in counts {
         page.sample(NAME, &[("queue", &queue)], count);
     }
+}
+
+/// Only queues that have schedules, or have had some, are shown.
+fn schedules(page: &mut Page, stats: &Stats, apart: bool) {
+    let queues = || stats.queues.iter().filter(|queue| queue.schedules > 0 || queue.activity.schedule_runs > 0);
+    let mut family = |name: &str, kind: &str, help: &str, value: fn(&QueueStats) -> u64| {
+        page.family(name, kind, help);
+        if apart {
+            queues().for_each(|queue| page.sample(name, &[("queue", &queue.name)], value(queue)));
+        } else {
+            page.sample(name, &[("queue", ALL)], queues().map(value).sum::<u64>());
+        }
+    };
+    family("qwerq_schedules", "gauge", "Schedules, paused ones included.", |queue| queue.schedules);
+    family("qwerq_schedules_waiting", "gauge", "Schedules that are due and cannot publish.", |queue| queue.schedules_waiting);
+    family("qwerq_schedule_runs_total", "counter", "Messages that schedules have published.", |queue| queue.activity.schedule_runs);
+    family("qwerq_schedule_missed_total", "counter", "Times of schedules that got no message.", |queue| queue.activity.schedule_missed);
 }
 
 fn calls(page: &mut Page, metrics: &Metrics) {

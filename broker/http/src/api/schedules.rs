@@ -1,0 +1,196 @@
+//! /api/v1/queues/{queue}/schedules: messages that the broker publishes at set times. `schedule.rs` has their JSON.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use qwerq_broker::front_end::LocalSession;
+use qwerq_broker::token::Right;
+use qwerq_proto::{Opcode, wire};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::HttpState;
+use crate::extract::{JsonBody, NoBody, Nothing, Path, Query, Session};
+use crate::problem::Problem;
+
+use super::new_message::no_payload;
+use super::schedule::{Schedule, ScheduleSettings};
+
+pub(super) fn routes() -> OpenApiRouter<HttpState> {
+    let schedules = OpenApiRouter::new().routes(routes!(list_all)).routes(routes!(list)).routes(routes!(info, create, update, delete));
+    schedules.routes(routes!(pause)).routes(routes!(resume)).routes(routes!(run))
+}
+
+/// The queue and the name of a schedule.
+type Names = Path<(String, String)>;
+
+/// One page of schedules, without their messages.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Schedules {
+    schedules: Vec<Schedule>,
+    /// There are more: ask again with this as `after`.
+    next: Option<String>,
+}
+
+/// Which page.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct SchedulesQuery {
+    /// The `next` of the previous page.
+    after: Option<String>,
+}
+
+async fn listed(session: &mut LocalSession, queue: String, query: SchedulesQuery) -> Result<Json<Schedules>, Problem> {
+    let list = wire::ScheduleList { queue, after: query.after.unwrap_or_default() };
+    let page: wire::ScheduleListResponse = session.ask(Opcode::ScheduleList, &list).await?;
+    let schedules = page.schedules.into_iter().map(|info| Schedule::new(info, None)).collect();
+    Ok(Json(Schedules { schedules, next: Some(page.next).filter(|next| !next.is_empty()) }))
+}
+
+/// List the schedules of all queues
+#[utoipa::path(
+    get, path = "/api/v1/schedules", tag = "schedules", params(SchedulesQuery),
+    responses((status = 200, description = "Schedules, by queue and name", body = Schedules))
+)]
+pub(crate) async fn list_all(Session(mut session): Session, Query(query): Query<SchedulesQuery>) -> Result<Json<Schedules>, Problem> {
+    listed(&mut session, String::new(), query).await
+}
+
+/// List the schedules of a queue
+#[utoipa::path(
+    get, path = "/api/v1/queues/{queue}/schedules", tag = "schedules",
+    params(("queue" = String, Path, description = "Its name"), SchedulesQuery),
+    responses((status = 200, description = "Schedules, by name", body = Schedules))
+)]
+pub(crate) async fn list(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+    Query(query): Query<SchedulesQuery>,
+) -> Result<Json<Schedules>, Problem> {
+    listed(&mut session, queue, query).await
+}
+
+/// Look at a schedule
+#[utoipa::path(
+    get, path = "/api/v1/queues/{queue}/schedules/{schedule}", tag = "schedules",
+    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
+    responses((status = 200, description = "The schedule with its message", body = Schedule))
+)]
+pub(crate) async fn info(
+    State(state): State<HttpState>,
+    Session(mut session): Session,
+    Path((queue, name)): Names,
+) -> Result<Json<Schedule>, Problem> {
+    let info: wire::ScheduleInfo = session.ask(Opcode::ScheduleInfo, &wire::ScheduleName { queue, name }).await?;
+    let typed = state.contracts.active(&mut session, Opcode::ScheduleInfo, &info.queue).await.unwrap_or_default();
+    Ok(Json(Schedule::new(info, typed.as_ref())))
+}
+
+/// Create a schedule
+///
+/// It needs `cron` or `every_ms`, and a payload. Creating the same schedule again changes nothing.
+#[utoipa::path(
+    put, path = "/api/v1/queues/{queue}/schedules/{schedule}", tag = "schedules",
+    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
+    request_body = ScheduleSettings,
+    responses((status = 200, description = "The schedule", body = Schedule))
+)]
+pub(crate) async fn create(
+    State(state): State<HttpState>,
+    Session(mut session): Session,
+    Path(names): Names,
+    JsonBody(settings): JsonBody<ScheduleSettings>,
+) -> Result<Json<Schedule>, Problem> {
+    set(&state, &mut session, Opcode::ScheduleCreate, names, settings).await
+}
+
+/// Change a schedule
+///
+/// It begins anew if its times change, or if the clock was set back.
+#[utoipa::path(
+    patch, path = "/api/v1/queues/{queue}/schedules/{schedule}", tag = "schedules",
+    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
+    request_body = ScheduleSettings,
+    responses((status = 200, description = "The schedule", body = Schedule))
+)]
+pub(crate) async fn update(
+    State(state): State<HttpState>,
+    Session(mut session): Session,
+    Path(names): Names,
+    JsonBody(settings): JsonBody<ScheduleSettings>,
+) -> Result<Json<Schedule>, Problem> {
+    set(&state, &mut session, Opcode::ScheduleUpdate, names, settings).await
+}
+
+async fn set(
+    state: &HttpState,
+    session: &mut LocalSession,
+    opcode: Opcode,
+    (queue, name): (String, String),
+    settings: ScheduleSettings,
+) -> Result<Json<Schedule>, Problem> {
+    // Whoever lacks a right hears of that first, and not of a mistake in the body.
+    session.demand(opcode, Right::Manage, &queue)?;
+    session.demand(opcode, Right::Publish, &queue)?;
+    let typed = state.contracts.active(session, opcode, &queue).await?;
+    let request = settings.into_wire(queue, name, typed.as_ref())?;
+    if opcode == Opcode::ScheduleCreate && request.payload.is_none() {
+        return Err(no_payload());
+    }
+    Ok(Json(Schedule::new(session.ask(opcode, &request).await?, None)))
+}
+
+/// Delete a schedule
+///
+/// The messages that it has published stay.
+#[utoipa::path(
+    delete, path = "/api/v1/queues/{queue}/schedules/{schedule}", tag = "schedules",
+    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
+    responses((status = 204, description = "It is gone"))
+)]
+pub(crate) async fn delete(Session(mut session): Session, Path((queue, name)): Names) -> Result<StatusCode, Problem> {
+    let _: wire::Done = session.ask(Opcode::ScheduleDelete, &wire::ScheduleName { queue, name }).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Pause a schedule
+///
+/// Its times are dropped until it is resumed.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/schedules/{schedule}/pause", tag = "schedules",
+    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
+    request_body = Nothing,
+    responses((status = 200, description = "The schedule", body = Schedule))
+)]
+pub(crate) async fn pause(Session(mut session): Session, Path((queue, name)): Names, NoBody: NoBody) -> Result<Json<Schedule>, Problem> {
+    Ok(Json(Schedule::new(session.ask(Opcode::SchedulePause, &wire::ScheduleName { queue, name }).await?, None)))
+}
+
+/// Resume a schedule
+///
+/// It goes on with its next time.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/schedules/{schedule}/resume", tag = "schedules",
+    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
+    request_body = Nothing,
+    responses((status = 200, description = "The schedule", body = Schedule))
+)]
+pub(crate) async fn resume(Session(mut session): Session, Path((queue, name)): Names, NoBody: NoBody) -> Result<Json<Schedule>, Problem> {
+    Ok(Json(Schedule::new(session.ask(Opcode::ScheduleResume, &wire::ScheduleName { queue, name }).await?, None)))
+}
+
+/// Run a schedule now
+///
+/// It publishes its message once, even while it is paused. Its times stay as they are.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/schedules/{schedule}/run", tag = "schedules",
+    params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
+    request_body = Nothing,
+    responses((status = 200, description = "The schedule", body = Schedule))
+)]
+pub(crate) async fn run(Session(mut session): Session, Path((queue, name)): Names, NoBody: NoBody) -> Result<Json<Schedule>, Problem> {
+    Ok(Json(Schedule::new(session.ask(Opcode::ScheduleRun, &wire::ScheduleName { queue, name }).await?, None)))
+}
