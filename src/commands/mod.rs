@@ -25,6 +25,7 @@ mod peek;
 mod publish;
 mod queue;
 mod restore;
+mod schedule;
 mod schema;
 mod serve;
 #[cfg(test)]
@@ -82,6 +83,9 @@ pub(crate) enum Command {
     /// List dead letters, send them back, or remove them
     #[command(after_help = dlq::EXAMPLES)]
     Dlq(dlq::DlqArgs),
+    /// Publish a message at set times: create, change, show, pause and delete schedules
+    #[command(after_help = schedule::EXAMPLES)]
+    Schedule(schedule::ScheduleArgs),
     /// Send a request to a queue and print the reply
     #[command(after_help = call::EXAMPLES)]
     Call(call::CallArgs),
@@ -142,6 +146,7 @@ impl Command {
             Command::Group(args) => group::run(args),
             Command::Lane(args) => lane::run(args),
             Command::Dlq(args) => dlq::run(args),
+            Command::Schedule(args) => schedule::run(args),
             Command::Call(args) => call::run(args),
             Command::Explain(args) => explain::run(args),
             Command::Cluster(args) => cluster::run(args),

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use qwerq_contracts::compatibility::is_break;
+use qwerq_proto::SCHEDULE_RULE;
 
 use super::protected::{self, ProtectedArgs};
 use super::source::FileArgs;
@@ -70,6 +71,9 @@ pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
     output.flush()?;
     let refused_messages = shadow.map_or(0, |shadow| shadow.refused());
     match (checked.refused, refused_messages) {
+        (true, _) if let Some(first) = checked.findings.iter().find(|finding| finding.rule == SCHEDULE_RULE) => {
+            Err(Failure::failed(format!("the candidate refuses the message of {}", first.path)).next_step(&first.instead))
+        }
         (true, _) => Err(Failure::failed(finding::refusal(&checked))
             .next_step("change it as `instead` says, or register it with --force if nobody is left to break")),
         (false, 0) => Ok(()),

@@ -92,6 +92,7 @@ mod queue;
 mod reconnect;
 mod request;
 mod retry_key;
+mod schedules;
 mod schema_type;
 mod service;
 mod serving;

@@ -1,0 +1,98 @@
+//! `qwer-q schedule create` and `update`, which have the same flags.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use qwerq::Client;
+use qwerq_proto::{duration, wire};
+
+use super::{NameArgs, view};
+use crate::broker::contract::JsonContract;
+use crate::failure::Failure;
+use crate::input::message_option::{parse_lane, parse_priority};
+use crate::input::payload::{Bytes, parse_header, parse_hex, read_raw};
+use crate::input::text;
+
+#[derive(Debug, Args)]
+pub(super) struct SetArgs {
+    /// When it runs: minute, hour, day of the month, month and day of the week, such as '0 3 * * MON-FRI'; or a name such as @daily
+    #[arg(long, value_name = "EXPRESSION", conflicts_with = "every")]
+    cron: Option<String>,
+    /// Run at this interval, counted from now; at least 1s
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_ms)]
+    every: Option<u64>,
+    /// Time zone, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE")]
+    tz: Option<String>,
+    /// If several times have waited: `last` publishes the newest, and waits until the previous message is settled; `all` publishes each, at
+    /// most 1,000 [default: last]
+    #[arg(long, value_name = "last|all", value_parser = ["last", "all"], hide_possible_values = true)]
+    missed: Option<String>,
+    /// The message: JSON if the queue has a contract, else plain text
+    #[arg(long, value_name = "TEXT", group = "source", value_parser = text::argument)]
+    body: Option<String>,
+    /// The message: bytes in hexadecimal, sent as they are; '' is zero bytes
+    #[arg(long, value_name = "HEX", group = "source", value_parser = parse_hex)]
+    hex: Option<Bytes>,
+    /// The message: a file's bytes, sent as they are
+    #[arg(long, value_name = "FILE", group = "source")]
+    raw: Option<PathBuf>,
+    /// Header of the message; can be repeated. They replace all former headers
+    #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = parse_header)]
+    headers: Vec<(String, String)>,
+    /// Give the message no headers
+    #[arg(long, conflicts_with = "headers")]
+    no_headers: bool,
+    /// Ordering key of the message; '' lets runs overlap [default: the name of the schedule]
+    #[arg(long, value_name = "KEY")]
+    key: Option<String>,
+    /// Lane of the message, such as a tenant
+    #[arg(long, value_name = "LANE", value_parser = parse_lane)]
+    lane: Option<String>,
+    /// Priority of the message, from 0 to 9; a higher one goes first [default: 4]
+    #[arg(long, value_name = "N", value_parser = parse_priority)]
+    priority: Option<u8>,
+    /// Time after which the message expires if nobody has consumed it; it starts at the scheduled time [default: the queue's message_ttl]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_ms)]
+    ttl: Option<u64>,
+    #[command(flatten)]
+    schedule: NameArgs,
+}
+
+pub(super) async fn create(args: &SetArgs) -> Result<(), Failure> {
+    let client = args.schedule.broker.connect().await?;
+    let info = client.create_schedule(&request(&client, args).await?).await.map_err(|error| args.schedule.failure(error))?;
+    view::report(&args.schedule, &info, "is ready")
+}
+
+pub(super) async fn update(args: &SetArgs) -> Result<(), Failure> {
+    let client = args.schedule.broker.connect().await?;
+    let info = client.update_schedule(&request(&client, args).await?).await.map_err(|error| args.schedule.failure(error))?;
+    view::report(&args.schedule, &info, "is updated")
+}
+
+async fn request(client: &Client, args: &SetArgs) -> Result<wire::ScheduleSet, Failure> {
+    let payload = match (&args.body, &args.hex, &args.raw) {
+        (Some(text), ..) => Some(match JsonContract::fetch(client, &args.schedule.queue, None).await? {
+            Some(contract) => contract.encode(text).map_err(Failure::failed)?,
+            None => text.as_bytes().to_vec(),
+        }),
+        (_, Some(bytes), _) => Some(bytes.0.clone()),
+        (.., path) => path.as_deref().map(read_raw).transpose()?,
+    };
+    Ok(wire::ScheduleSet {
+        queue: args.schedule.queue.clone(),
+        name: args.schedule.name.clone(),
+        cron: args.cron.clone(),
+        every_ms: args.every,
+        tz: args.tz.clone(),
+        missed: args.missed.clone(),
+        payload: payload.map(Into::into),
+        headers: args.headers.iter().map(|(name, value)| wire::Header { name: name.clone(), value: value.clone() }).collect(),
+        replaces_headers: args.no_headers,
+        ordering_key: args.key.clone(),
+        lane: args.lane.clone(),
+        priority: args.priority.map(u32::from),
+        ttl_ms: args.ttl,
+    })
+}

@@ -1,0 +1,95 @@
+//! How schedules are shown: a line or a table for people, an object for programs.
+
+use qwerq_proto::duration;
+use qwerq_proto::wire::{ScheduleInfo, ScheduleTime};
+use serde_json::{Value, json};
+
+use super::NameArgs;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::output::table::{Table, Way};
+
+/// Says what a command has done to a schedule, such as `is paused`, and when the schedule runs next.
+pub(super) fn report(args: &NameArgs, info: &ScheduleInfo, done: &str) -> Result<(), Failure> {
+    let next = info.next.first().map(|time| format!("; its next time is {}", time.local)).unwrap_or_default();
+    let mut output = Output::stdout();
+    match args.json {
+        true => output.json(&json(info))?,
+        false => output.line(format!("schedule {} of {} {done}{next}", info.name, info.queue))?,
+    }
+    output.flush()
+}
+
+/// Schedules in a table, for people.
+pub(super) fn table(schedules: &[ScheduleInfo]) -> Table {
+    let columns = ["QUEUE", "SCHEDULE", "TIMES", "TZ", "STATE", "NEXT", ">RUNS", ">MISSED"];
+    let ways = [("RUNS", Way::Out), ("TZ", Way::Out), ("QUEUE", Way::KeepStart(16)), ("SCHEDULE", Way::KeepStart(16)), ("NEXT", Way::Out)];
+    let mut table = Table::new(&columns).giving_way(&ways);
+    for info in schedules {
+        table.row(vec![
+            info.queue.clone(),
+            info.name.clone(),
+            times(info),
+            info.tz.clone(),
+            state(info).to_owned(),
+            info.next.first().map_or("-", |time| time.local.as_str()).to_owned(),
+            info.runs.to_string(),
+            missed(info).to_string(),
+        ]);
+    }
+    table
+}
+
+/// Its cron expression or interval.
+pub(super) fn times(info: &ScheduleInfo) -> String {
+    if info.cron.is_empty() { format!("every {}", duration::format_ms(info.every_ms)) } else { info.cron.clone() }
+}
+
+/// Whether it runs, in a word.
+pub(super) fn state(info: &ScheduleInfo) -> &'static str {
+    match (info.paused, info.cause.is_empty()) {
+        (true, _) => "paused",
+        (false, true) => "active",
+        (false, false) => "waiting",
+    }
+}
+
+/// How many times it has missed.
+pub(super) fn missed(info: &ScheduleInfo) -> u64 {
+    info.missed_down + info.missed_refused + info.missed_unsettled
+}
+
+/// A text for JSON, which has `null` for an empty one.
+pub(super) fn text(text: &str) -> Option<&str> {
+    (!text.is_empty()).then_some(text)
+}
+
+/// A schedule for programs, as REST gives it.
+pub(super) fn json(info: &ScheduleInfo) -> Value {
+    let local = |time: &Option<ScheduleTime>| time.as_ref().map(|time| time.local.clone());
+    let last_run = info.last_run.as_ref();
+    let last_run =
+        last_run.map(|run| json!({ "scheduled_for": local(&run.scheduled_for), "published_at": local(&run.published_at), "seq": run.seq }));
+    json!({
+        "name": info.name,
+        "queue": info.queue,
+        "cron": text(&info.cron),
+        "every_ms": (info.every_ms > 0).then_some(info.every_ms),
+        "tz": info.tz,
+        "missed": info.missed,
+        "paused": info.paused,
+        "next": info.next.iter().map(|time| &time.local).collect::<Vec<_>>(),
+        "last_run": last_run,
+        "runs": info.runs,
+        "missed_times": {
+            "total": missed(info),
+            "down": info.missed_down,
+            "refused": info.missed_refused,
+            "unsettled": info.missed_unsettled,
+        },
+        "dropped": info.dropped,
+        "waiting": info.waiting,
+        "cause": text(&info.cause),
+        "cause_text": text(&info.cause_text),
+    })
+}
