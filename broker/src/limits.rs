@@ -135,6 +135,9 @@ pub(crate) const GENERATION_BYTES: usize = 64 << 20;
 /// Few are less than this. Memory holds the place of each, and a start takes longer with each.
 pub(crate) const GENERATION_MESSAGES: u64 = 64 << 10;
 
+/// Rows of delayed messages that fill a generation. A checkpoint has all of its rows in memory, and each takes about 200 bytes.
+pub(crate) const GENERATION_DELAYED: usize = 128 << 10;
+
 /// Journal bytes between two checkpoints at most. Large messages that are consumed before the next one are written once.
 pub(crate) const GENERATION_BYTES_MAX: usize = 256 << 20;
 

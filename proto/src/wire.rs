@@ -1193,6 +1193,62 @@ pub struct Peek {
     #[prost(message, optional, tag = "4")]
     pub start_at: ::core::option::Option<StartAt>,
 }
+/// PEEK_DELAYED: reads delayed messages in the order in which they fall due.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PeekDelayed {
+    /// The queue or stream.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The `next` of the page before. Empty: begin with the first message.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// How many messages to read, at most 1,000. 0: 1.
+    #[prost(uint32, tag = "3")]
+    pub max: u32,
+    /// Read only the message that has this delay key. Empty: all messages.
+    #[prost(string, tag = "4")]
+    pub delay_key: ::prost::alloc::string::String,
+}
+/// DUMP: reads the messages that a queue had at the first request: first those with a position, then the delayed ones by due time. Each
+/// one comes once, also if it falls due meanwhile. A connection has one dump at a time.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Dump {
+    /// The queue or stream.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The `next` of the page before, from the same connection. Empty: begin a dump.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// Leave out what this group has settled. Empty: read all messages.
+    #[prost(string, tag = "3")]
+    pub group: ::prost::alloc::string::String,
+}
+/// STORED_PAGE: the reply to PEEK_DELAYED and DUMP.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredPage {
+    /// The messages. A page of a dump may have none.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<StoredMessage>,
+    /// Ask again with this text in `after`. Empty: this is the last page.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+    /// DUMP: how many messages have come into the queue since the first request. The dump does not have them.
+    #[prost(uint64, tag = "3")]
+    pub later: u64,
+}
+/// A stored message with its times.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredMessage {
+    /// The message, without a lease. A delayed one has no `seq`.
+    #[prost(message, optional, tag = "1")]
+    pub message: ::core::option::Option<Delivered>,
+    /// When it falls due. Absent: it is not delayed.
+    #[prost(uint64, optional, tag = "2")]
+    pub due_at_ms: ::core::option::Option<u64>,
+    /// When it expires. Absent: never.
+    #[prost(uint64, optional, tag = "3")]
+    pub expires_at_ms: ::core::option::Option<u64>,
+}
 /// CANCEL_DELAYED: removes a message that is not due yet. Set one of `delay_key` and `id`. It must be correlated.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelDelayed {

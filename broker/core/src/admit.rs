@@ -1,9 +1,12 @@
 //! Admission: what is refused before the journal, counting what is pending. A refusal writes nothing and changes nothing.
 
+mod delay_keys;
+
 use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
 
+use crate::delayed::DelayedMessage;
 use crate::ids::{MessageId, Millis, QueueId, Seq};
 use crate::lane_counts::LaneCounts;
 use crate::options::{Mode, OnFull, QueueOptions};
@@ -63,6 +66,7 @@ struct PendingQueue {
     keys: FxHashMap<String, MessageId>,
     /// Those among them that count toward `dedup_max_keys`.
     counted_keys: u64,
+    delay_keys: delay_keys::PendingDelayKeys,
 }
 
 impl Pending {
@@ -111,6 +115,21 @@ impl Queue {
     /// # Errors
     /// The [`Rejection`] that the publisher gets.
     pub fn admit(&self, pending: &Pending, now: Millis, message: &NewMessage<'_>) -> Result<Admission, Rejection> {
+        self.admit_in_place_of(pending, now, message, None)
+    }
+
+    /// The same for a message that replaces [the holder of its delay key](Queue::holder_of). It takes that one's place and bytes, so
+    /// even a queue above its limits takes it, unless it is larger.
+    ///
+    /// # Errors
+    /// The [`Rejection`] that the publisher gets.
+    pub fn admit_in_place_of(
+        &self,
+        pending: &Pending,
+        now: Millis,
+        message: &NewMessage<'_>,
+        replaced: Option<DelayedMessage>,
+    ) -> Result<Admission, Rejection> {
         let options = &self.options;
         if message.size > u64::from(options.max_message_bytes) {
             return Err(Rejection::MessageTooLarge { queue: self.name.to_string(), size: message.size, max: options.max_message_bytes });
@@ -135,7 +154,8 @@ impl Queue {
         if options.lane_max_messages != 0 {
             let lane = key_hash(message.lane);
             let coming: u64 = pending.of(self.id).map(|pending| pending.lanes.of(lane, pending.messages)).sum();
-            if self.stored_in_lane(lane).unwrap_or(0) + coming >= options.lane_max_messages {
+            let messages = (self.stored_in_lane(lane).unwrap_or(0) + coming).saturating_sub(pending.freed_in_lane(self.id, lane));
+            if messages >= options.lane_max_messages && replaced.is_none_or(|replaced| replaced.properties.lane != lane) {
                 return Err(Rejection::LaneFull {
                     queue: self.name.to_string(),
                     lane: message.lane.to_owned(),
@@ -146,10 +166,14 @@ impl Queue {
         if options.on_full == OnFull::Reject && (options.max_messages != 0 || options.max_bytes != 0) {
             let sum = |(messages, bytes), pending: &PendingQueue| (messages + pending.messages, bytes + pending.bytes);
             let (messages, bytes) = pending.of(self.id).fold((0, 0), sum);
-            if options.max_messages != 0 && self.stored_messages() + messages >= options.max_messages {
+            let (freed_messages, freed_bytes) = pending.freed(self.id);
+            let messages = (self.stored_messages() + messages).saturating_sub(freed_messages);
+            if options.max_messages != 0 && replaced.is_none() && messages >= options.max_messages {
                 return Err(self.full("max_messages", options.max_messages, self.obstacle()));
             }
-            if options.max_bytes != 0 && self.stored_bytes() + bytes + message.size > options.max_bytes {
+            let bytes = (self.stored_bytes() + bytes).saturating_sub(freed_bytes);
+            let more = message.size.saturating_sub(replaced.map_or(0, |replaced| replaced.size.into()));
+            if options.max_bytes != 0 && (replaced.is_none() || more > 0) && bytes + more > options.max_bytes {
                 let is_too_large = message.size > options.max_bytes;
                 let obstacle = if is_too_large { Obstacle::Message(message.size) } else { self.obstacle() };
                 return Err(self.full("max_bytes", options.max_bytes, obstacle));

@@ -1,11 +1,16 @@
 //! A queue's delayed messages: what memory keeps of them until they fall due and get their sequence. Payloads are elsewhere.
+//!
+//! A message takes only the bytes of the properties that it has (`delayed/packed.rs`). The rules of delay keys are in `state/delays.rs`.
+
+mod packed;
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 
-use crate::codec::{DecodeError, Decoder, put_varint};
+use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::ids::Millis;
 use crate::properties::{Priority, Properties};
+
+use packed::Packed;
 
 /// Where a delayed message stands: by the time at which it falls due, then by the order of acceptance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -14,6 +19,11 @@ pub struct DelayedKey {
     pub due: Millis,
     /// Its number among the queue's delayed messages: from 0, without gaps, in order of acceptance. Payloads are found by it.
     pub number: u64,
+}
+
+impl DelayedKey {
+    /// No key is lower.
+    pub(crate) const FIRST: DelayedKey = DelayedKey { due: 0, number: 0 };
 }
 
 /// What is kept of a delayed message.
@@ -25,13 +35,42 @@ pub struct DelayedMessage {
     pub properties: Properties,
 }
 
-/// Each delayed message takes this much memory, so a new property is a cost to decide on.
-const _: () = assert!(size_of::<DelayedMessage>() == 40);
+impl DelayedMessage {
+    /// Appends its form in memory: the size, and unless that is all, a byte for the priority and for what follows, and the delay key.
+    fn pack(self, delay_key: &str, out: &mut Vec<u8>) {
+        put_varint(out, u64::from(self.size));
+        if self.properties == Properties::PLAIN && delay_key.is_empty() {
+            return;
+        }
+        let Properties { key, expires_at, lane, priority } = self.properties;
+        let numbers = [key, expires_at, lane];
+        out.push(numbers.iter().fold(priority.number(), |marks, number| marks << 1 | u8::from(*number != 0)));
+        numbers.iter().filter(|number| **number != 0).for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
+        out.extend_from_slice(delay_key.as_bytes());
+    }
+
+    /// The message and its delay key.
+    fn unpack(bytes: &[u8]) -> (DelayedMessage, &str) {
+        const PACKED: &str = "`pack` has written it";
+        let mut from = Decoder::new(bytes);
+        let size = from.u32("size").expect(PACKED);
+        let Ok(marks) = from.byte() else { return (DelayedMessage { size, properties: Properties::PLAIN }, "") };
+        let [key, expires_at, lane] =
+            [4, 2, 1].map(|bit| if marks & bit == 0 { 0 } else { u64::from_le_bytes(from.array().expect(PACKED)) });
+        let properties = Properties { key, expires_at, lane, priority: Priority::new(u32::from(marks >> 3)).expect(PACKED) };
+        (DelayedMessage { size, properties }, std::str::from_utf8(from.rest()).expect(PACKED))
+    }
+}
 
 /// The delayed messages of one queue.
 #[derive(Debug, Clone, Default)]
 pub struct Delayed {
-    messages: BTreeMap<DelayedKey, DelayedMessage>,
+    messages: Packed,
+    /// The last message that got each delay key, while it is here. It holds the key only until it is due.
+    delay_keys: BTreeMap<Box<str>, DelayedKey>,
+    /// Where a message is packed.
+    scratch: Vec<u8>,
+    count: u64,
     bytes: u64,
 }
 
@@ -39,7 +78,7 @@ impl Delayed {
     /// How many there are.
     #[must_use]
     pub fn count(&self) -> u64 {
-        self.messages.len() as u64
+        self.count
     }
 
     /// Their bytes of payload and headers.
@@ -51,19 +90,24 @@ impl Delayed {
     /// The next one to fall due.
     #[must_use]
     pub fn first(&self) -> Option<DelayedKey> {
-        self.messages.keys().next().copied()
+        self.messages.first()
     }
 
     /// The next one behind `key`; `None`: the first.
     #[must_use]
     pub fn after(&self, key: Option<DelayedKey>) -> Option<DelayedKey> {
-        let from = key.map_or(Bound::Unbounded, Bound::Excluded);
-        self.messages.range((from, Bound::Unbounded)).next().map(|(key, _)| *key)
+        self.behind(key).next().map(|(key, _)| key)
+    }
+
+    /// Those behind `key`, in the order in which they fall due; `None`: all of them.
+    pub fn behind(&self, key: Option<DelayedKey>) -> impl Iterator<Item = (DelayedKey, DelayedMessage)> {
+        let packed = self.messages.since(key.unwrap_or(DelayedKey::FIRST)).skip_while(move |(at, _)| Some(*at) == key);
+        packed.map(|(at, bytes)| (at, DelayedMessage::unpack(bytes).0))
     }
 
     /// All of them, in the order in which they fall due.
     pub fn iter(&self) -> impl Iterator<Item = (DelayedKey, DelayedMessage)> {
-        self.messages.iter().map(|(key, message)| (*key, *message))
+        self.behind(None)
     }
 
     /// Those that are due at `now`, in their order.
@@ -74,30 +118,58 @@ impl Delayed {
     /// One of them.
     #[must_use]
     pub fn get(&self, key: DelayedKey) -> Option<DelayedMessage> {
-        self.messages.get(&key).copied()
+        Some(DelayedMessage::unpack(self.messages.get(key)?).0)
     }
 
-    pub(crate) fn insert(&mut self, key: DelayedKey, message: DelayedMessage) {
+    /// The message that holds a delay key at `now`. One that is due holds none, even before it is moved.
+    #[must_use]
+    pub fn holder(&self, delay_key: &str, now: Millis) -> Option<DelayedKey> {
+        self.delay_keys.get(delay_key).copied().filter(|key| key.due > now)
+    }
+
+    /// Adds a message. An empty `delay_key` is none.
+    pub(crate) fn insert(&mut self, key: DelayedKey, message: DelayedMessage, delay_key: &str) {
         self.bytes += u64::from(message.size);
-        self.messages.insert(key, message);
+        self.count += 1;
+        self.scratch.clear();
+        message.pack(delay_key, &mut self.scratch);
+        self.messages.insert(key, &self.scratch);
+        // Another message with this delay key is due already. So its row loads first, and this message gets the key then too.
+        if !delay_key.is_empty() {
+            self.delay_keys.insert(delay_key.into(), key);
+        }
     }
 
     pub(crate) fn remove(&mut self, key: DelayedKey) -> Option<DelayedMessage> {
-        let message = self.messages.remove(&key)?;
+        let message = self.messages.remove(key, |bytes| {
+            let (message, delay_key) = DelayedMessage::unpack(bytes);
+            if !delay_key.is_empty() && self.delay_keys.get(delay_key) == Some(&key) {
+                self.delay_keys.remove(delay_key);
+            }
+            message
+        })?;
+        self.count -= 1;
         self.bytes -= u64::from(message.size);
         Some(message)
     }
 
-    pub(crate) fn encode(&self, key: DelayedKey, out: &mut Vec<u8>) {
-        let DelayedMessage { size, properties } = self.messages[&key];
+    /// Appends the value of a message's row, and says whether the message is there. Only lane, priority and delay key need format 4.
+    pub(crate) fn encode(&self, key: DelayedKey, out: &mut Vec<u8>) -> bool {
+        let Some((DelayedMessage { size, properties }, delay_key)) = self.messages.get(key).map(DelayedMessage::unpack) else {
+            return false;
+        };
         let Properties { key, expires_at, lane, priority } = properties;
         put_varint(out, u64::from(size));
         out.extend_from_slice(&key.to_le_bytes());
         put_varint(out, expires_at);
-        if properties.has_lane_or_priority() {
+        if properties.has_lane_or_priority() || !delay_key.is_empty() {
             out.extend_from_slice(&lane.to_le_bytes());
             out.push(priority.number());
         }
+        if !delay_key.is_empty() {
+            put_bytes(out, delay_key.as_bytes());
+        }
+        true
     }
 
     pub(crate) fn decode(&mut self, key: DelayedKey, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
@@ -106,7 +178,31 @@ impl Delayed {
         if !from.is_empty() {
             (properties.lane, properties.priority) = (u64::from_le_bytes(from.array()?), Priority::decode(from)?);
         }
-        self.insert(key, DelayedMessage { size, properties });
+        let delay_key = if from.is_empty() { "" } else { from.text()? };
+        self.insert(key, DelayedMessage { size, properties }, delay_key);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_is_pinned_and_has_only_what_its_message_uses() {
+        let old = Properties { key: 1, expires_at: 9, ..Properties::PLAIN };
+        let new = Properties { lane: 2, priority: Priority::MAX, ..old };
+        let first_format = [&[5][..], &1_u64.to_le_bytes(), &[9]].concat();
+        for (properties, delay_key, more) in
+            [(old, "", &[][..]), (new, "", &[2, 0, 0, 0, 0, 0, 0, 0, 9]), (old, "k", &[0, 0, 0, 0, 0, 0, 0, 0, 4, 1, b'k'])]
+        {
+            let (key, message) = (DelayedKey { due: 7, number: 0 }, DelayedMessage { size: 5, properties });
+            let (mut delayed, mut loaded, mut row) = (Delayed::default(), Delayed::default(), Vec::new());
+            delayed.insert(key, message, delay_key);
+            assert!(delayed.encode(key, &mut row));
+            assert_eq!(row, [&first_format[..], more].concat());
+            loaded.decode(key, &mut Decoder::new(&row)).unwrap();
+            assert_eq!((loaded.get(key), loaded.holder(delay_key, 6).is_some()), (Some(message), !delay_key.is_empty()));
+        }
     }
 }

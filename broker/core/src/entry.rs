@@ -3,6 +3,7 @@
 //! An entry is one journal record: the kind is the record's kind byte, the payload starts with a format version. Every entry is bounded;
 //! bulk work is a series of entries. Leases, credits, CALLs and metrics are never in here.
 
+mod cancelled;
 mod item;
 mod moved;
 mod passed_over;
@@ -17,6 +18,7 @@ use crate::schedule;
 use crate::schema::SchemaRecord;
 use crate::sightings::{self, ClientKey};
 
+pub use cancelled::Cancelled;
 use item::items;
 pub use item::{Item, ItemHead, ItemWriter};
 pub use moved::{Moved, Origin};
@@ -162,6 +164,13 @@ pub enum Body {
         /// Which messages.
         seqs: Vec<Seq>,
     },
+    /// A delayed message goes before it is due.
+    Cancelled {
+        /// Which queue.
+        queue: QueueId,
+        /// Which message.
+        which: Cancelled,
+    },
     /// Everything that a queue holds goes, what is delayed included.
     Purged {
         /// Which queue.
@@ -303,6 +312,15 @@ pub enum Applied {
         first_delayed: u64,
         /// The earliest expiry among those with a position.
         expiry: Option<Millis>,
+        /// The numbers of the delayed messages that they have replaced.
+        replaced: Vec<u64>,
+    },
+    /// A delayed message was cancelled.
+    Cancelled {
+        /// Which queue.
+        queue: QueueId,
+        /// Its number.
+        number: u64,
     },
     /// Messages moved.
     Moved {
@@ -389,6 +407,7 @@ impl Body {
             Body::Schedule { .. } => 38,
             Body::Moved(_) => MOVED_KIND,
             Body::Removed { .. } => 15,
+            Body::Cancelled { .. } => 35,
             Body::Purged { .. } => 16,
             Body::Sought { .. } => 17,
             Body::SettledThrough { .. } => 18,
@@ -526,6 +545,10 @@ impl Entry {
                 put_varint(out, u64::from(queue.0));
                 put_seqs(out, seqs);
             }
+            Body::Cancelled { queue, which } => {
+                put_varint(out, u64::from(queue.0));
+                which.encode(out);
+            }
             Body::Purged { queue, to, delayed_to } => {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, *to);
@@ -572,6 +595,7 @@ impl Entry {
             38 => schedule::Change::decode(from).map(|(key, change)| Body::Schedule { key, change })?,
             MOVED_KIND => Body::Moved(Moved::decode(from)?),
             15 => Body::Removed { queue: queue(from)?, seqs: seqs(from)? },
+            35 => Body::Cancelled { queue: queue(from)?, which: Cancelled::decode(from)? },
             16 => Body::Purged { queue: queue(from)?, to: from.varint()?, delayed_to: from.varint()? },
             17 => Body::Sought { queue: queue(from)?, group: group(from)?, to: from.varint()? },
             18 => Body::SettledThrough { queue: queue(from)?, group: group(from)?, through: from.varint()? },
@@ -674,6 +698,8 @@ mod tests {
             Body::SchemaDeleted { queue: QueueId(1) },
             Body::SchemaRefreshed { queue: QueueId(1), record: SchemaRecord::decode(&mut Decoder::new(&RECORD)).unwrap() },
             Body::Removed { queue: QueueId(1), seqs: vec![4, 9] },
+            Body::Cancelled { queue: QueueId(1), which: Cancelled::ByDelayKey("order-17".to_owned()) },
+            Body::Cancelled { queue: QueueId(1), which: Cancelled::At(DelayedKey { due: 500, number: 3 }) },
             Body::Purged { queue: QueueId(1), to: 7, delayed_to: 3 },
             Body::Sought { queue: QueueId(1), group: GroupId(4), to: 5 },
             Body::SettledThrough { queue: QueueId(1), group: GroupId(4), through: 5 },

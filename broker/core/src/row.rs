@@ -14,7 +14,7 @@
 //! | `Q` queue `3` chunk | sizes, times and properties of 1,024 sequences |
 //! | `Q` queue `4` key | an idempotency key |
 //! | `Q` queue `30` | contract: retired versions, how many were deleted |
-//! | `Q` queue `5` due number | a delayed message |
+//! | `Q` queue `5` due number | a delayed message: size, properties, delay key |
 //! | `Q` queue `6` client | publishes that a client may send again |
 //! | `Q` queue `7` group | controls of a group, or without one of the queue: pause, own options, exceptions for lanes |
 //! | `Q` queue `10` name | a schedule: its times, its message, whether it is paused |
@@ -24,6 +24,7 @@
 //!
 //! Numbers in keys are big-endian, so that a queue's rows are neighbours and load in this order.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use crate::audit;
@@ -70,6 +71,11 @@ pub enum RowChange {
     DeletePrefix {
         /// The start of their keys.
         prefix: Vec<u8>,
+    },
+    /// All rows in a range of keys are gone. Comes before the puts of the same checkpoint into that range.
+    DeleteRange {
+        /// The lowest key and the highest.
+        keys: Box<RangeInclusive<Vec<u8>>>,
     },
 }
 
@@ -183,17 +189,18 @@ pub(crate) fn retries(queue: &Queue, client: ClientId) -> RowChange {
     if queue.retries.encode(&client, &mut value) { RowChange::Put { key, value } } else { RowChange::Delete { key } }
 }
 
+fn delayed_key(id: QueueId, at: DelayedKey) -> Vec<u8> {
+    [&queue_key(id, 5)[..], &at.due.to_be_bytes(), &at.number.to_be_bytes()].concat()
+}
+
 pub(crate) fn delayed(queue: &Queue, at: DelayedKey) -> RowChange {
-    let mut rest = at.due.to_be_bytes().to_vec();
-    rest.extend_from_slice(&at.number.to_be_bytes());
-    let key = keyed(queue.id, 5, &rest);
-    match queue.delayed.get(at) {
-        Some(_) => put(key, |out| {
-            out.push(VERSION);
-            queue.delayed.encode(at, out);
-        }),
-        None => RowChange::Delete { key },
-    }
+    let key = delayed_key(queue.id, at);
+    let mut value = vec![VERSION];
+    if queue.delayed.encode(at, &mut value) { RowChange::Put { key, value } } else { RowChange::Delete { key } }
+}
+
+pub(crate) fn delayed_through(queue: &Queue, last: DelayedKey) -> RowChange {
+    RowChange::DeleteRange { keys: Box::new(delayed_key(queue.id, DelayedKey::FIRST)..=delayed_key(queue.id, last)) }
 }
 
 pub(crate) fn schedule(state: &State, of: &schedule::Key) -> RowChange {

@@ -4,6 +4,7 @@
 //! Messages that change their place (due, dead-lettered, redriven, purged) and groups that do are in `state/moves.rs`.
 
 mod controls;
+mod delays;
 mod mend;
 mod moves;
 mod schedules;
@@ -16,7 +17,7 @@ use rustc_hash::FxHashMap;
 
 use crate::audit::{Audit, Audited};
 use crate::controls::Controls;
-use crate::delayed::{DelayedKey, DelayedMessage};
+use crate::delayed::DelayedKey;
 use crate::entry::{Applied, AttemptEnded, Body, Cause, Entry, Item, Publish, Settle};
 use crate::format::Format;
 use crate::gone::Gone;
@@ -73,6 +74,8 @@ struct Dirty {
     schedule_progress: BTreeSet<schedule::Key>,
     files: BTreeSet<[u8; 32]>,
     delayed: BTreeSet<(QueueId, DelayedKey)>,
+    /// A queue's rows of delayed messages up to this one are gone. Messages that came since then are in `delayed`.
+    delayed_through: BTreeMap<QueueId, DelayedKey>,
     removed: BTreeMap<(QueueId, Space), IntervalSet>,
     /// Removed messages that had a sequence. Their chunks have changed, too.
     gone: Gone,
@@ -131,7 +134,8 @@ impl State {
 
     /// The same for the messages of an entry.
     fn uses_items(&mut self, items: &[Item]) {
-        if self.format < Format::FLOW_CONTROL && items.iter().any(|item| item.properties.has_lane_or_priority()) {
+        if self.format < Format::FLOW_CONTROL && items.iter().any(|item| item.properties.has_lane_or_priority() || item.delay_key.is_some())
+        {
             self.uses(Format::FLOW_CONTROL);
         }
     }
@@ -268,6 +272,7 @@ impl State {
             Body::Schedule { key, change } => self.schedule_changed(key, change),
             Body::Moved(moved) => self.moved(now, moved),
             Body::Removed { queue, seqs } => self.removed(queue, seqs),
+            Body::Cancelled { queue, which } => self.cancelled(queue, which),
             Body::Purged { queue, to, delayed_to } => self.purged(queue, to, delayed_to),
             Body::Sought { queue, group, to } => self.sought(queue, group, to),
             Body::SettledThrough { queue, group, through } => self.settled_through(queue, group, through),
@@ -308,8 +313,11 @@ impl State {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let (first, first_delayed) = (queue.next_seq, queue.next_delayed);
         let due_before = queue.delayed.first();
-        let mut expiry = None;
+        let (mut expiry, mut replaced) = (None, Vec::new());
         for item in &publish.items {
+            if let Some(delay_key) = &item.delay_key {
+                replaced.extend(queue.replace(delay_key, now, &mut self.dirty));
+            }
             let seq = if item.due == 0 {
                 expiry = earlier(expiry, item.properties.expires_at);
                 Some(queue.push(now, item))
@@ -334,10 +342,10 @@ impl State {
         self.dirty.retries.extend(queue.retries.forget(now).into_iter().map(|client| (id, client)));
         self.dirty.added(id, first..queue.next_seq);
         let count = u32::try_from(queue.next_seq - first).expect("an entry is bounded");
-        if queue.next_delayed > first_delayed {
+        if queue.next_delayed > first_delayed || !replaced.is_empty() {
             self.reschedule_due(id, due_before);
         }
-        Applied::Published { queue: id, first, count, first_delayed, expiry }
+        Applied::Published { queue: id, first, count, first_delayed, expiry, replaced }
     }
 
     fn settle(&mut self, now: Millis, settle: Settle) -> Applied {
@@ -593,6 +601,7 @@ impl State {
         for hash in dirty.files {
             rows.push(row::file(hash, self.files.get(&hash)));
         }
+        rows.extend(dirty.delayed_through.into_iter().filter_map(|(id, key)| Some(row::delayed_through(queue(id)?, key))));
         rows.extend(dirty.delayed.into_iter().filter_map(|(id, key)| Some(row::delayed(queue(id)?, key))));
         let ranges = |((id, space), set): ((QueueId, Space), IntervalSet)| set.iter().map(|range| (id, space, range)).collect::<Vec<_>>();
         let live = dirty.gone.runs().into_iter().map(|(id, seqs)| (id, Space::Live, seqs));
@@ -641,15 +650,6 @@ impl Queue {
         self.stored_lanes.add(item.properties.lane);
         self.next_seq += 1;
         seq
-    }
-
-    /// Stores a message until it falls due.
-    fn delay(&mut self, item: &Item) -> DelayedKey {
-        let key = DelayedKey { due: item.due, number: self.next_delayed };
-        self.delayed.insert(key, DelayedMessage { size: item.size, properties: item.properties });
-        self.stored_lanes.add(item.properties.lane);
-        self.next_delayed += 1;
-        key
     }
 
     /// Lets a group begin at `floor`. What others settled is gone; for this group it counts as settled, so that whatever it has not

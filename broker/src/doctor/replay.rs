@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use qwerq_core::entry::{Moved, Origin, Publish};
+use qwerq_core::entry::{Cancelled, Moved, Origin, Publish};
 use qwerq_core::{Body, DecodeError, Entry, Millis, State};
 
 use super::examination::{Examination, Known};
@@ -196,7 +196,7 @@ impl Examination {
             Ok(Entry { now, body }) if is_sound => (now, body),
             // Its messages become dead letters and keep their positions. Nothing else of a damaged record can be believed.
             Ok(Entry { body: Body::Publish(mut publish), .. }) if self.is_plausible(&publish) => {
-                publish.items.iter_mut().for_each(|item| item.dedup = None);
+                publish.items.iter_mut().for_each(|item| (item.dedup, item.delay_key) = (None, None));
                 (self.state.clock(), Body::Publish(publish))
             }
             found => {
@@ -255,6 +255,7 @@ fn what_it_adds(body: Body, state: &State) -> Option<Body> {
         | Body::AttemptEnded(_)
         | Body::Floor { .. }
         | Body::Removed { .. }
+        | Body::Cancelled { which: Cancelled::At(_), .. }
         | Body::Purged { .. }
         | Body::Sought { .. }
         | Body::SettledThrough { .. }

@@ -182,7 +182,7 @@ impl Examination {
             (_, Some((_, 2))) => "a consumer group and what it had acknowledged",
             (_, Some((_, 3))) => "times to live of up to 1,024 messages; the rest is restored",
             (_, Some((_, 4 | 6))) => "idempotency keys",
-            (_, Some((_, 5))) => "the delay of a message",
+            (_, Some((_, 5))) => "the delay and the delay key of a message",
             (_, Some((_, 7))) => "a pause, the own options of a group, or exceptions for lanes; set them again",
             (_, Some((_, 10))) => "a schedule; create it again",
             (_, Some((_, 11))) => "the counts of a schedule, and its times that have waited",

@@ -66,6 +66,10 @@ pub struct Metrics {
     pub dead_lettered: Counter,
     /// Dead letters that went back.
     pub redriven: Counter,
+    /// Delayed messages that a publish with the same delay key has replaced.
+    pub replaced: Counter,
+    /// Delayed messages that were cancelled.
+    pub cancelled: Counter,
     /// Failed messages that their queue dropped.
     pub dropped: Counter,
     /// Messages whose time to live passed, for each group that had not settled them.
@@ -130,6 +134,8 @@ impl Default for Metrics {
             nacked: Counter::default(),
             dead_lettered: Counter::default(),
             redriven: Counter::default(),
+            replaced: Counter::default(),
+            cancelled: Counter::default(),
             dropped: Counter::default(),
             expired: Counter::default(),
             damaged: Counter::default(),

@@ -184,7 +184,7 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
             return Err(ErrorCode::HelloRequired.with("HELLO is the first frame of a connection, and only the first").into());
         }
         Request::Operation(request) => {
-            if matches!(opcode, Opcode::Explain | Opcode::LaneList | Opcode::Backup) && ask.request_id.is_none() {
+            if matches!(opcode, Opcode::Explain | Opcode::LaneList | Opcode::CancelDelayed | Opcode::Backup) && ask.request_id.is_none() {
                 let text = format!("{} must carry a request id; set the flag CORRELATED", opcode.name());
                 return Err(ErrorCode::CorrelationRequired.with(text).into());
             }

@@ -274,11 +274,12 @@ impl Command {
         }
     }
 
-    /// Whether it must keep its place behind what its connection sent before: publishes, and what is answered in order.
+    /// Whether it must keep its place behind what its connection sent before: publishes, cancels, and what is answered in order.
     #[must_use]
     pub fn is_in_order(&self) -> bool {
         match self {
             Command::Publish(_) | Command::Reply { .. } => true,
+            Command::Operation(_, operation) if matches!(**operation, Operation::CancelDelayed(_)) => true,
             other => other.asker().is_some_and(|asker| asker.request_id.is_none()),
         }
     }

@@ -16,6 +16,7 @@ mod dead_letters;
 mod delivery;
 mod fault;
 mod format;
+mod listing;
 mod lookup;
 mod monitoring;
 mod operations;
@@ -67,9 +68,11 @@ use connections::sessions::Sessions;
 use delivery::DeliverFrames;
 use delivery::fetch::Fetches;
 use delivery::transit::Transits;
+use listing::dump::Dumps;
 use monitoring::activity::Activities;
 use monitoring::latencies::Latencies;
 use monitoring::traces::Traces;
+use publish::cancel::Searches;
 use publish::new_queues::NewQueues;
 use replication::InCluster;
 use storage::backup::Backups;
@@ -123,6 +126,9 @@ pub struct Shard {
     new_queues: NewQueues,
     /// More delayed messages are due than the last turn moved.
     more_due: bool,
+    /// Cancels that still search for their message.
+    cancels: Searches,
+    dumps: Dumps,
     syncs: Syncs,
     stopping: bool,
     /// In a cluster: whether and how this shard serves.

@@ -34,10 +34,9 @@ impl Shard {
             Operation::SchemaClients(queue) => self.admin().schema_clients(asker, &queue.name),
             Operation::SchemaDelete(queue) => self.admin().schema_delete(asker, &queue.name)?,
             Operation::Peek(peek) => self.peek(asker, peek)?,
-            Operation::CancelDelayed(_) => {
-                let error = qwerq_proto::ErrorCode::Unsupported.with("this broker cannot cancel a delayed message");
-                self.replies.push(super::connections::reply::error(asker, &error));
-            }
+            Operation::PeekDelayed(peek) => self.peek_delayed(asker, peek)?,
+            Operation::Dump(dump) => self.dump(asker, dump)?,
+            Operation::CancelDelayed(cancel) => self.cancel_delayed(asker, cancel)?,
             Operation::Explain(explain) => self.admin().explain(asker, explain.clone())?,
             Operation::DeadLetters(dead_letters) => self.admin().dead_letters(asker, dead_letters)?,
             Operation::Redrive(redrive) => self.admin().redrive(asker, redrive)?,

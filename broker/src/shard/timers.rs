@@ -32,6 +32,8 @@ enum Timer {
     Denials,
     /// A delayed message is due.
     Delayed,
+    /// A cancel by id has not found its message yet.
+    Cancels,
     /// An EXPLAIN request has not found its message yet.
     Searches,
     /// A LANE_LIST request has more to count.
@@ -118,6 +120,7 @@ impl Timer {
         Timer::Fetches,
         Timer::KnownClients,
         Timer::Denials,
+        Timer::Cancels,
         Timer::Delayed,
         Timer::Searches,
         Timer::LaneLists,
@@ -189,6 +192,10 @@ impl Timer {
             Timer::Delayed => Row {
                 due: |shard| shard.more_due.then_some(Due::Now).or_else(|| shard.state.next_due().map(Due::At)),
                 action: Action::Batch(Shard::fall_due),
+            },
+            Timer::Cancels => Row {
+                due: |shard| (!shard.cancels.is_empty()).then_some(Due::Now),
+                action: Action::Batch(|shard, _| shard.search_to_cancel()),
             },
             Timer::Searches => Row {
                 due: |shard| shard.admin.is_searching().then_some(Due::Now),

@@ -262,6 +262,9 @@ fn change_row(environment: &Environment, txn: &mut RwTxn<'_>, change: &RowChange
         RowChange::Put { key, value } => put_sealed(rows, txn, key, value).map(|()| key.len() + value.len()),
         RowChange::Delete { key } => rows.delete(txn, key).map(|_| 0),
         RowChange::DeletePrefix { prefix } => delete_prefix(rows, txn, prefix).map(|()| 0),
+        RowChange::DeleteRange { keys } => {
+            rows.delete_range(txn, &(Bound::Included(&keys.start()[..]), Bound::Included(&keys.end()[..]))).map(|_| 0)
+        }
     };
     let bytes = bytes.map_err(|error| environment.fail(error))?;
     Ok(u64::try_from(bytes).expect("a length fits"))

@@ -165,6 +165,8 @@ fn rows_change_in_the_order_given() {
     assert_eq!(change(vec![delete("a1"), delete("not there")]), "a a2 b");
     assert_eq!(change(vec![delete_prefix(b"a"), put("a3", "")]), "a3 b");
     assert_eq!(change(vec![put("a4", ""), delete_prefix(b"a3"), delete_prefix(b"\xff")]), "a4 b");
+    let range = RowChange::DeleteRange { keys: Box::new(b"a".to_vec()..=b"a6".to_vec()) };
+    assert_eq!(change(vec![put("a6", ""), put("a7", ""), range, put("a5", "")]), "a5 a7 b");
     assert_eq!(change(vec![delete_prefix(b"")]), "");
 }
 

@@ -71,6 +71,8 @@ macro_rules! opcode_table {
                     { needs: Right(Manage), queue: queue, audit: "group.delete" };
                 Peek = 0x69, "PEEK", client, Peek -> Fetched { needs: Right(Look), queue: queue, large: true };
                 CancelDelayed = 0xa0, "CANCEL_DELAYED", client, CancelDelayed -> DelayedCancelled { needs: Right(Publish), queue: queue };
+                PeekDelayed = 0xa2, "PEEK_DELAYED", client, PeekDelayed -> StoredPage { needs: Right(Look), queue: queue, large: true };
+                Dump = 0xa4, "DUMP", client, Dump -> StoredPage { needs: Right(Look), queue: queue, large: true };
                 Explain = 0x6a, "EXPLAIN", client, Explain -> Explained { needs: Right(Look), queue: queue };
                 DeadLetters = 0x6c, "DEAD_LETTERS", client, DeadLetters -> Fetched { needs: Right(Look), queue: queue, large: true };
                 Redrive = 0x6d, "REDRIVE", client, Redrive -> Redriven { needs: Right(Manage), also: redrive, audit: "dlq.redrive" };
@@ -129,6 +131,7 @@ macro_rules! opcode_table {
                 QueuePurged = 0x66, "QUEUE_PURGED", broker, Purged;
                 Explained = 0x6b, "EXPLAINED", broker, Explained;
                 DelayedCancelled = 0xa1, "DELAYED_CANCELLED", broker, DelayedCancelled;
+                StoredPage = 0xa3, "STORED_PAGE", broker, StoredPage;
                 Redriven = 0x6e, "REDRIVEN", broker, Redriven;
                 SchemaClientsResponse = 0x74, "SCHEMA_CLIENTS_RESPONSE", broker, SchemaClients;
                 ScheduleInfoResponse = 0xb0, "SCHEDULE_INFO_RESPONSE", broker, ScheduleInfo;

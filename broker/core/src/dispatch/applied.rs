@@ -46,7 +46,7 @@ impl Dispatch {
                 }
                 self.sweeps.again(*queue);
             }
-            Applied::Schedule(_) | Applied::Schema(_) | Applied::Token | Applied::Nothing => {}
+            Applied::Cancelled { .. } | Applied::Schedule(_) | Applied::Schema(_) | Applied::Token | Applied::Nothing => {}
         }
     }
 

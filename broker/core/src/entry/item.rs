@@ -14,7 +14,9 @@ const ITEM_HAS_DUE: u8 = 4;
 const ITEM_HAS_EXPIRY: u8 = 8;
 const ITEM_HAS_LANE: u8 = 16;
 const ITEM_HAS_PRIORITY: u8 = 32;
-const ITEM_FLAGS: u8 = ITEM_HAS_KEY | ITEM_HAS_DEDUP | ITEM_HAS_DUE | ITEM_HAS_EXPIRY | ITEM_HAS_LANE | ITEM_HAS_PRIORITY;
+const ITEM_HAS_DELAY_KEY: u8 = 64;
+const ITEM_FLAGS: u8 =
+    ITEM_HAS_KEY | ITEM_HAS_DEDUP | ITEM_HAS_DUE | ITEM_HAS_EXPIRY | ITEM_HAS_LANE | ITEM_HAS_PRIORITY | ITEM_HAS_DELAY_KEY;
 
 /// What the state keeps of a message; the rest is in its stored form, which the journal holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +31,8 @@ pub struct Item {
     pub stored: Range<u32>,
     /// The idempotency key, with the id that a duplicate is answered with.
     pub dedup: Option<Box<(String, MessageId)>>,
+    /// It replaces the delayed message with this key, and holds the key itself while it is delayed. Only a publish has one.
+    pub delay_key: Option<Box<str>>,
 }
 
 /// What an item says of its message beside the stored form. It has no default, so that each writer names every field.
@@ -75,6 +79,15 @@ impl ItemWriter {
     /// # Panics
     /// When the entry grows to 4 GiB; frames are far smaller.
     pub fn item(&mut self, out: &mut Vec<u8>, head: ItemHead, store: impl FnOnce(&mut Vec<u8>)) {
+        self.item_with_delay_key(out, head, "", store);
+    }
+
+    /// The same for a message of a publish, which may have a delay key. An empty one is none.
+    ///
+    /// # Panics
+    /// As [`ItemWriter::item`].
+    pub fn item_with_delay_key(&mut self, out: &mut Vec<u8>, head: ItemHead, delay_key: &str, store: impl FnOnce(&mut Vec<u8>)) {
+        let delay_key: Option<Box<str>> = (!delay_key.is_empty()).then(|| delay_key.into());
         let ItemHead { size, properties, due, dedup } = head;
         let Properties { key, expires_at, lane, priority } = properties;
         let flag = |given: bool, flag: u8| if given { flag } else { 0 };
@@ -84,7 +97,8 @@ impl ItemWriter {
                 | flag(due != 0, ITEM_HAS_DUE)
                 | flag(expires_at != 0, ITEM_HAS_EXPIRY)
                 | flag(lane != 0, ITEM_HAS_LANE)
-                | flag(priority != Priority::DEFAULT, ITEM_HAS_PRIORITY),
+                | flag(priority != Priority::DEFAULT, ITEM_HAS_PRIORITY)
+                | flag(delay_key.is_some(), ITEM_HAS_DELAY_KEY),
         );
         put_varint(out, u64::from(size));
         if key != 0 {
@@ -106,6 +120,9 @@ impl ItemWriter {
             put_bytes(out, text.as_bytes());
             out.extend_from_slice(&id.0);
         }
+        if let Some(text) = &delay_key {
+            put_bytes(out, text.as_bytes());
+        }
         // The stored form's length is known only once it is written, so its four bytes are filled in afterwards.
         let length_at = out.len();
         out.extend_from_slice(&[0; 4]);
@@ -115,7 +132,7 @@ impl ItemWriter {
         out[length_at..from].copy_from_slice(&length.to_le_bytes());
         let offset = u32::try_from(from - self.start).expect("an entry is far below 4 GiB");
         self.positioned += u32::from(due == 0);
-        self.items.push(Item { size, properties, due, stored: offset..offset + length, dedup: dedup.map(Box::new) });
+        self.items.push(Item { size, properties, due, stored: offset..offset + length, dedup: dedup.map(Box::new), delay_key });
     }
 
     /// How many items so far get a position at once.
@@ -153,10 +170,18 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
         let lane = if has(ITEM_HAS_LANE) { u64::from_le_bytes(from.array()?) } else { 0 };
         let priority = if has(ITEM_HAS_PRIORITY) { Priority::decode(from)? } else { Priority::DEFAULT };
         let dedup = if has(ITEM_HAS_DEDUP) { Some(Box::new((from.text()?.to_owned(), MessageId(from.array()?)))) } else { None };
+        let delay_key = if has(ITEM_HAS_DELAY_KEY) { Some(from.text()?.into()) } else { None };
         let length = u32::from_le_bytes(from.array()?);
         let start = u32::try_from(from.at()).map_err(|_| DecodeError::Truncated)?;
         from.take(length as usize)?;
-        items.push(Item { size, properties: Properties { key, expires_at, lane, priority }, due, stored: start..start + length, dedup });
+        items.push(Item {
+            size,
+            properties: Properties { key, expires_at, lane, priority },
+            due,
+            stored: start..start + length,
+            dedup,
+            delay_key,
+        });
     }
     Ok(items)
 }

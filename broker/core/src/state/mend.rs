@@ -59,7 +59,7 @@ impl State {
         self.adopt_facts(id, &mut facts);
         let Some(queue) = self.queues.get_mut(&id) else { return };
         let key = DelayedKey { due: facts.at.max(1), number };
-        queue.delayed.insert(key, DelayedMessage { size: facts.size, properties: facts.properties });
+        queue.delayed.insert(key, DelayedMessage { size: facts.size, properties: facts.properties }, "");
         self.dirty.delayed.insert((id, key));
     }
 
@@ -128,7 +128,7 @@ mod tests {
     const ORDERS: QueueId = QueueId(0);
 
     fn publish(state: &mut State, count: usize) {
-        let item = Item { size: 1, properties: Properties::PLAIN, due: 0, stored: 0..1, dedup: None };
+        let item = Item { size: 1, properties: Properties::PLAIN, due: 0, stored: 0..1, dedup: None, delay_key: None };
         state.apply(Entry { now: 5, body: Body::Publish(Publish { queue: ORDERS, items: vec![item; count] }) });
     }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Removal, Space, State, earlier};
+use super::{Removal, State, earlier};
 use crate::delayed::DelayedKey;
 use crate::entry::{Applied, Moved, Origin};
 use crate::group::Group;
@@ -94,15 +94,7 @@ impl State {
     fn take_delayed(&mut self, id: QueueId, keys: &[DelayedKey]) -> Vec<usize> {
         let queue = self.queues.get_mut(&id).expect("the destination is this queue");
         let before = queue.delayed.first();
-        let mut taken = Vec::with_capacity(keys.len());
-        for (at, key) in keys.iter().enumerate() {
-            if let Some(message) = queue.delayed.remove(*key) {
-                queue.stored_lanes.remove(message.properties.lane);
-                taken.push(at);
-                self.dirty.delayed.insert((id, *key));
-                self.dirty.removed.entry((id, Space::Delayed)).or_default().insert(key.number..key.number + 1);
-            }
-        }
+        let taken = (0..keys.len()).filter(|at| queue.remove_delayed(keys[*at], &mut self.dirty)).collect();
         self.reschedule_due(id, before);
         taken
     }

@@ -514,6 +514,7 @@ impl Scenario {
                 RowChange::Put { key, value } => drop(self.rows.insert(key, value)),
                 RowChange::Delete { key } => drop(self.rows.remove(&key)),
                 RowChange::DeletePrefix { prefix } => self.rows.retain(|key, _| !key.starts_with(&prefix)),
+                RowChange::DeleteRange { keys } => self.rows.retain(|key, _| !keys.contains(key)),
             }
         }
         self.in_rows = self.journal.len();

@@ -5,6 +5,7 @@
 //! The rules are in `model/`; `world/` holds the shell's part: batches, the journal,
 //! checkpoints and crashes. docs/testing.md says what is tried.
 
+mod delay_keys;
 #[expect(clippy::unwrap_used, reason = "a panic is how the model says that a rule is broken")]
 mod model;
 #[path = "../support/random.rs"]

@@ -225,6 +225,7 @@ impl Admin<'_> {
             | Body::Moved(_)
             | Body::Schedule { .. }
             | Body::Removed { .. }
+            | Body::Cancelled { .. }
             | Body::SettledThrough { .. }
             | Body::KeysForgotten { .. }
             | Body::WallClock { .. }

@@ -39,6 +39,10 @@ pub(crate) fn apply_entry(
     }
     let applied = state.apply(qwerq_core::Entry { now, body });
     match &applied {
+        Applied::Published { queue, replaced, .. } => {
+            replaced.iter().for_each(|number| locations.remove((*queue, Space::Delayed), *number..number + 1));
+        }
+        Applied::Cancelled { queue, number } => locations.remove((*queue, Space::Delayed), *number..number + 1),
         Applied::Settled(settle) => forget_removed(state, locations, settle.queue, &settle.seqs),
         Applied::Moved { origin, to, first, moved, .. } => {
             match origin {

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use qwerq_core::dispatch::{DeadLetter, GroupKey};
 use qwerq_core::entry::{
-    AttemptEnded, Ended, ItemHead, ItemWriter, MESSAGES_PER_ENTRY_MAX, MOVED_KIND, Moved, Origin, PUBLISH_KIND, Publish, Settle,
+    AttemptEnded, Cancelled, Ended, ItemHead, ItemWriter, MESSAGES_PER_ENTRY_MAX, MOVED_KIND, Moved, Origin, PUBLISH_KIND, Publish, Settle,
 };
 use qwerq_core::{Body, Entry, Millis, Proposal, QueueId, Seq};
 use rustc_hash::FxHashMap;
@@ -228,11 +228,19 @@ impl Log {
         }
     }
 
-    /// Whether the next batch may be collected before this one is applied. That is so if this one has only new messages, settlements, and
-    /// notes that admission does not read, and need not be split.
+    /// Whether the next batch may be collected before this one is applied. That is so if this one has only new messages, cancels by delay
+    /// key, settlements, and notes that admission does not read, and need not be split.
     pub(super) fn may_go_ahead(&self) -> bool {
-        let is_simple =
-            |logged: &Logged| matches!(logged.body, Body::Publish(_) | Body::Settle(_) | Body::ClientSeen { .. } | Body::WallClock { .. });
+        let is_simple = |logged: &Logged| {
+            matches!(
+                logged.body,
+                Body::Publish(_)
+                    | Body::Cancelled { which: Cancelled::ByDelayKey(_), .. }
+                    | Body::Settle(_)
+                    | Body::ClientSeen { .. }
+                    | Body::WallClock { .. }
+            )
+        };
         let has_ended = |group| self.ended.get(group).is_some_and(|ended| !ended.is_empty());
         let settle_bytes = |group| SETTLE_ENTRY_BYTES + self.settles.get(group).map_or(0, Vec::len) * SETTLEMENT_BYTES;
         self.dead_letters.is_empty()

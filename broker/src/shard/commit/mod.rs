@@ -106,9 +106,19 @@ impl Shard {
             let locate = |range: &_| Location::within(start, record, range);
             let applied = apply_entry(&mut self.state, &mut self.payloads.locations, logged.now, logged.body, locate);
             let first = match &applied {
-                Applied::Published { first, .. } => *first,
-                Applied::Moved { origin, moved, .. } => {
+                Applied::Published { first, replaced, .. } => {
+                    if !replaced.is_empty() {
+                        self.parts.metrics.replaced.add(replaced.len() as u64);
+                    }
+                    *first
+                }
+                Applied::Cancelled { .. } => {
+                    self.parts.metrics.cancelled.add(1);
+                    0
+                }
+                Applied::Moved { origin, first, moved, .. } => {
                     self.count_moved(origin, moved.len() as u64);
+                    self.dumps.moved(origin, *first, moved);
                     0
                 }
                 _ => 0,
@@ -137,7 +147,7 @@ impl Shard {
                 activity.schedule_runs += count;
                 activity.schedule_missed += run.missed;
             }
-            Origin::Due { .. } => {}
+            Origin::Due { .. } => self.checkpoints.published(count),
         }
     }
 }

@@ -3,8 +3,8 @@
 //! less (docs/adr/0034).
 //!
 //! A batch is applied and answered when it and all earlier batches are committed. So nothing that a client has seen can be lost. Until
-//! then, `Pending` counts the messages of all of them for admission. Only new messages and settlements overlap; [`Shard::commit`] waits for
-//! all batches. The cluster's part is in `replication/`.
+//! then, `Pending` counts the messages of all of them for admission. Only new messages, cancels and settlements overlap; [`Shard::commit`]
+//! waits for all batches. The cluster's part is in `replication/`.
 
 use std::collections::VecDeque;
 use std::io;
@@ -224,7 +224,9 @@ impl Reply {
         match self {
             Reply::Publish(reply) => !reply.items.iter().all(|item| matches!(item, ItemReply::Refused(_) | ItemReply::Duplicate { .. })),
             // The end of a subscription confirms the settlements before it.
-            Reply::Frames { bytes, .. } => [Opcode::Settled, Opcode::SubscriptionEnded].iter().any(|it| bytes.starts_with(&[*it as u8])),
+            Reply::Frames { bytes, .. } => {
+                [Opcode::Settled, Opcode::SubscriptionEnded, Opcode::DelayedCancelled].iter().any(|it| bytes.starts_with(&[*it as u8]))
+            }
             Reply::Fetch(_) | Reply::End(_) => false,
         }
     }

@@ -14,7 +14,7 @@ use crate::cluster::runtime;
 use crate::config::Durability;
 
 use super::{Fault, Shard};
-use reply::{ItemReply, PublishReply, Reply};
+use reply::{ItemReply, Mark, PublishReply, Reply};
 
 impl Shard {
     /// Sends the replies that waited for the commit.
@@ -61,19 +61,21 @@ impl Shard {
         let mut duplicates = 0;
         for item in reply.items {
             match item {
-                ItemReply::Stored { id, entry, at } => {
+                ItemReply::Stored { id, entry, at, replaced } => {
                     let seq = self.firsts[entry] + u64::from(at);
-                    reply::put_stored_result(&mut results, id, Some(seq), reply.schema_version, false);
+                    reply::put_stored_result(&mut results, id, Some(seq), reply.schema_version, replaced.then_some(Mark::Replaced));
                 }
-                ItemReply::Delayed { id } => reply::put_stored_result(&mut results, id, None, reply.schema_version, false),
+                ItemReply::Delayed { id, replaced } => {
+                    reply::put_stored_result(&mut results, id, None, reply.schema_version, replaced.then_some(Mark::Replaced))
+                }
                 ItemReply::Duplicate { id, seq } => {
                     duplicates += 1;
-                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, true);
+                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, Some(Mark::Duplicate));
                 }
                 ItemReply::DuplicateOfPending { id, queue, key } => {
                     duplicates += 1;
                     let seq = self.state.queue(queue).and_then(|queue| queue.remembered(&key));
-                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, true);
+                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, Some(Mark::Duplicate));
                 }
                 ItemReply::Refused(error) => {
                     self.parts.metrics.refused(&error);
@@ -109,6 +111,7 @@ impl Shard {
         self.admin().client_gone(session, now);
         self.forget_fetches(session);
         self.backups.closed(session);
+        self.dumps.closed(session);
         for proposal in self.dispatch.disconnect(&self.state, now, session, graceful) {
             self.propose(now, proposal);
         }

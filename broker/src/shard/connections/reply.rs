@@ -64,9 +64,9 @@ pub(in crate::shard) struct PublishReply {
 #[derive(Debug)]
 pub(in crate::shard) enum ItemReply {
     /// Stored by an entry of the batch, at a position in it.
-    Stored { id: MessageId, entry: usize, at: u32 },
+    Stored { id: MessageId, entry: usize, at: u32, replaced: bool },
     /// Stored until it falls due; it has no position yet.
-    Delayed { id: MessageId },
+    Delayed { id: MessageId, replaced: bool },
     /// It breaks the contract, and went to the dead letters.
     DeadLettered { id: MessageId, error: Box<wire::Error> },
     /// Seen before; the first may have had no position yet.
@@ -104,11 +104,18 @@ pub(in crate::shard) fn refusal_in(frames: &[u8]) -> Option<wire::Error> {
     wire::Error::decode(frame.payload).ok()
 }
 
+/// A flag of a result, by the number of its field.
+#[derive(Clone, Copy)]
+pub(super) enum Mark {
+    Duplicate = 4,
+    Replaced = 7,
+}
+
 /// One result of a PUBLISH_ACK, appended as a field of it. Written by hand, since there is one for each message.
-pub(super) fn put_stored_result(out: &mut Vec<u8>, id: MessageId, seq: Option<Seq>, schema_version: u32, duplicate: bool) {
+pub(super) fn put_stored_result(out: &mut Vec<u8>, id: MessageId, seq: Option<Seq>, schema_version: u32, mark: Option<Mark>) {
     let seq_len = seq.map_or(0, |seq| 1 + varint_len(seq));
     let version_len = if schema_version == 0 { 0 } else { 1 + varint_len(u64::from(schema_version)) };
-    let length = 18 + seq_len + version_len + if duplicate { 2 } else { 0 };
+    let length = 18 + seq_len + version_len + if mark.is_some() { 2 } else { 0 };
     out.push(1 << 3 | 2);
     qwerq_core::stored::varint(out, length as u64);
     field_bytes(out, 1, &id.0);
@@ -118,8 +125,8 @@ pub(super) fn put_stored_result(out: &mut Vec<u8>, id: MessageId, seq: Option<Se
     if schema_version != 0 {
         field_varint(out, 3, u64::from(schema_version));
     }
-    if duplicate {
-        field_varint(out, 4, 1);
+    if let Some(mark) = mark {
+        field_varint(out, mark as u8, 1);
     }
 }
 
@@ -214,8 +221,8 @@ mod tests {
     fn a_publish_ack_written_by_hand_is_what_prost_reads() {
         let id = MessageId([7; 16]);
         let mut results = Vec::new();
-        put_stored_result(&mut results, id, Some(300), 2, false);
-        put_stored_result(&mut results, id, None, 0, true);
+        put_stored_result(&mut results, id, Some(300), 2, None);
+        put_stored_result(&mut results, id, None, 0, Some(Mark::Duplicate));
         put_refused_result(&mut results, ErrorCode::QueueFull.with("full"));
         let asker = Asker::in_tests(SessionId(1), None);
         let mut frame = Vec::new();

@@ -91,7 +91,7 @@ impl Traces {
         let Some(tracer) = &self.tracer else { return };
         for Traced { at, parent, checked } in traced {
             let (message, error, is_stored) = match &items[*at] {
-                ItemReply::Stored { id, .. } | ItemReply::Delayed { id } => (Some(*id), None, true),
+                ItemReply::Stored { id, .. } | ItemReply::Delayed { id, .. } => (Some(*id), None, true),
                 ItemReply::Duplicate { id, .. } | ItemReply::DuplicateOfPending { id, .. } => (Some(*id), None, false),
                 ItemReply::DeadLettered { id, error } => (Some(*id), Some(error.name.clone()), true),
                 ItemReply::Refused(error) => (None, Some(error.name.clone()), false),

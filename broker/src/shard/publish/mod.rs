@@ -1,5 +1,6 @@
 //! Publishing: from a decoded, validated request to an entry in the batch. The payload is copied once, into the batch's buffer.
 
+pub(super) mod cancel;
 mod delayed;
 pub(super) mod lane;
 pub(super) mod new_queues;
@@ -10,7 +11,10 @@ use qwerq_core::dispatch::{GroupKey, Reason};
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::options::{OnInvalid, SchemaMode};
 use qwerq_core::stored::{Content, key_hash};
-use qwerq_core::{Admission, MessageId, Millis, NewMessage, Obstacle, Priority, Properties, Queue, QueueId, QueueOptions, Rejection};
+use qwerq_core::{
+    Admission, DelayedMessage, MessageId, Millis, NewMessage, Obstacle, Pending, Priority, Properties, Queue, QueueId, QueueOptions,
+    Rejection,
+};
 use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{ErrorCode, LANE_BYTES_MAX, MESSAGE_ID_BYTES, PRIORITY_MAX, excerpt, name};
 
@@ -18,10 +22,12 @@ use crate::limits::{BATCH_ITEM_BYTES, DELAY_KEY_BYTES_MAX, KEY_BYTES_MAX, MOVED_
 use crate::policies::contract_required;
 use crate::session::check_headers;
 
+use super::clock::Clock;
 use super::command::{Command, PublishCommand};
 use super::commit::log::MovedMessage;
 use super::connections::reply::{self, ItemReply, PublishReply, Reply};
 use super::dead_letters::Cause;
+use super::format::check_flow_control;
 use super::{Fault, Shard};
 use lane::{check_lane, give_lanes};
 
@@ -53,7 +59,9 @@ impl Shard {
             is_long = !self.log.has_room(bytes);
         }
         let mut items = Vec::with_capacity(command.publish.items.len());
-        if command.publish.atomic && !self.admits_all(queue, &command, &mut items) {
+        // An atomic publish is checked and stored at one time. Otherwise a message that it replaces could fall due in between.
+        let checked_at = command.publish.atomic.then(|| self.clock.now());
+        if checked_at.is_some_and(|now| !self.admits_all(queue, &command, now, &mut items)) {
             self.reply_publish(&mut command, items);
             return Ok(());
         }
@@ -65,7 +73,7 @@ impl Shard {
             if is_long && !command.publish.atomic {
                 self.make_room(batch_bytes(chunk))?;
             }
-            let now = self.clock.now();
+            let now = checked_at.unwrap_or_else(|| self.clock.now());
             let entry = self.firsts.len() + self.log.len();
             let (mut writer, payload_at) = self.log.begin_publish(now, queue, chunk.len());
             for item in chunk {
@@ -92,20 +100,12 @@ impl Shard {
                     Ok(Admission::New) => {
                         let at = writer.positioned();
                         let id = self.message_id(queue, item, now);
-                        let size = message_size(item);
                         let target = self.state.queue(queue).expect("just found or created");
-                        self.pending.add(target, &new_message(item, size), id);
-                        let options = &target.options;
-                        let (due, expires_at) = times(options, item, now, item.deliver_at_ms.map(|wall| self.clock.when(wall)));
-                        let head = ItemHead {
-                            size: u32::try_from(size).expect("admission checked the size"),
-                            properties: properties(item, expires_at),
-                            due,
-                            dedup: (!item.idempotency_key.is_empty()).then(|| (item.idempotency_key.clone(), id)),
-                        };
+                        let (head, replaced) = accept(&mut self.pending, target, &self.clock, now, item, id);
+                        let due = head.due;
                         let content = content(item, id, self.clock.wall_at(now), command.schema_version);
-                        writer.item(self.log.buffer(), head, |out| content.encode(out));
-                        if due == 0 { ItemReply::Stored { id, entry, at } } else { ItemReply::Delayed { id } }
+                        writer.item_with_delay_key(self.log.buffer(), head, &item.delay_key, |out| content.encode(out));
+                        if due == 0 { ItemReply::Stored { id, entry, at, replaced } } else { ItemReply::Delayed { id, replaced } }
                     }
                 });
             }
@@ -199,21 +199,16 @@ impl Shard {
     }
 
     /// Whether an atomic publish can be stored as a whole; if not, `items` says why.
-    fn admits_all(&mut self, queue: QueueId, command: &PublishCommand, items: &mut Vec<ItemReply>) -> bool {
+    fn admits_all(&mut self, queue: QueueId, command: &PublishCommand, now: Millis, items: &mut Vec<ItemReply>) -> bool {
         let mut violations = command.violations.iter().peekable();
         let mut pending = self.pending.clone();
-        let now = self.clock.now();
         let mut refused = 0;
         let mut verdicts: Vec<Option<wire::Error>> = Vec::with_capacity(command.publish.items.len());
         for (at, item) in command.publish.items.iter().enumerate() {
             let violation = violations.next_if(|(position, _)| *position == at).map(|(_, error)| error.clone());
             let verdict = violation.map_or_else(|| self.admit(&pending, queue, item, now), Err);
             if matches!(verdict, Ok(Admission::New)) {
-                pending.add(
-                    self.state.queue(queue).expect("just found or created"),
-                    &new_message(item, message_size(item)),
-                    MessageId([0; 16]),
-                );
+                accept(&mut pending, self.state.queue(queue).expect("just found or created"), &self.clock, now, item, MessageId([0; 16]));
             }
             refused += usize::from(verdict.is_err());
             verdicts.push(verdict.err());
@@ -229,12 +224,16 @@ impl Shard {
         false
     }
 
-    fn admit(&self, pending: &qwerq_core::Pending, queue: QueueId, item: &PublishItem, now: u64) -> Result<Admission, wire::Error> {
+    fn admit(&self, pending: &Pending, queue: QueueId, item: &PublishItem, now: u64) -> Result<Admission, wire::Error> {
         check_item(item)?;
         let queue = self.state.queue(queue).expect("just found or created");
         check_lane(&self.parts, &self.state, queue, &item.lane, priority_of(item.priority))?;
         let message = new_message(item, message_size(item));
-        queue.admit(pending, now, &message).map_err(|rejection| self.refused(queue, now, &rejection))
+        if !item.delay_key.is_empty() {
+            check_flow_control(&self.parts, &self.state, "a delay key")?;
+        }
+        let replaced = queue.holder_of(pending, now, &item.delay_key);
+        queue.admit_in_place_of(pending, now, &message, replaced).map_err(|rejection| self.refused(queue, now, &rejection))
     }
 
     /// The error for a rejection. If a group keeps the queue full, the error says how long that group has had no consumer.
@@ -280,6 +279,21 @@ impl Shard {
             traced,
         }));
     }
+}
+
+/// Counts an admitted item as pending. Gives its head, and whether it replaces a delayed message.
+#[inline]
+fn accept(pending: &mut Pending, queue: &Queue, clock: &Clock, now: Millis, item: &PublishItem, id: MessageId) -> (ItemHead, bool) {
+    let size = message_size(item);
+    pending.add(queue, &new_message(item, size), id);
+    let (due, expires_at) = times(&queue.options, item, now, item.deliver_at_ms.map(|wall| clock.when(wall)));
+    let (size, properties) = (u32::try_from(size).expect("admission checked the size"), properties(item, expires_at));
+    let replaced = queue.holder_of(pending, now, &item.delay_key);
+    if !item.delay_key.is_empty() {
+        pending.pass_delay_key(queue.id, &item.delay_key, replaced, (due != 0).then_some((due, DelayedMessage { size, properties })));
+    }
+    let dedup = (!item.idempotency_key.is_empty()).then(|| (item.idempotency_key.clone(), id));
+    (ItemHead { size, properties, due, dedup }, replaced.is_some())
 }
 
 /// The dead letter of an item that breaks the contract. `now` is the time of the wall clock.

@@ -294,6 +294,8 @@ impl Shard {
         self.pending = Pending::default();
         self.log.discard();
         self.more_due = false;
+        self.cancels.clear();
+        self.dumps.clear();
         self.frames.has_more = false;
         self.pipeline.abandon();
     }

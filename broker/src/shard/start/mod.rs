@@ -266,6 +266,8 @@ impl Shard {
             held: VecDeque::new(),
             new_queues: NewQueues::default(),
             more_due: false,
+            cancels: super::Searches::default(),
+            dumps: super::Dumps::default(),
             syncs: Syncs::new(),
             stopping: false,
             in_cluster: in_cluster.map(Box::new),

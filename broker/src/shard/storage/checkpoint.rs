@@ -1,5 +1,5 @@
 //! When checkpoints happen, and what waits for them. A generation is the part of the journal between two checkpoints. It ends at 64 MiB,
-//! later if it has few messages, or after some seconds.
+//! later if it has few messages, earlier if it has many delayed ones, or after some seconds.
 //!
 //! One checkpoint runs at a time. If the next generation fills before it ends, publishes wait, but acks do not. Connections that publish
 //! little are held much later than those that filled the generation.
@@ -12,7 +12,7 @@ use crate::cluster::runtime;
 use crate::config::Durability;
 use crate::files::{DiskFiles, Files};
 use crate::journal::{self, Applied, Journal, Synced, Syncer};
-use crate::limits::{GENERATION_BYTES, GENERATION_BYTES_MAX, GENERATION_MESSAGES, LITTLE_BYTES_MAX};
+use crate::limits::{GENERATION_BYTES, GENERATION_BYTES_MAX, GENERATION_DELAYED, GENERATION_MESSAGES, LITTLE_BYTES_MAX};
 use crate::session::Place;
 use crate::store::{self, Checkpoint, Checkpointed, Checkpointer, RemovedRun, Room};
 
@@ -34,6 +34,8 @@ pub(in crate::shard) struct Checkpoints {
     bytes: usize,
     /// Messages published in them.
     messages: u64,
+    /// Rows of delayed messages that have changed in them.
+    delayed: usize,
     /// Journal bytes that few messages may fill.
     bytes_max: usize,
     /// Journal bytes that the checkpoint which runs takes over.
@@ -59,6 +61,7 @@ impl Checkpoints {
             age: GENERATION_AGE,
             bytes,
             messages: 0,
+            delayed: 0,
             bytes_max,
             writing: 0,
             since: now,
@@ -105,12 +108,15 @@ impl Checkpoints {
 
     /// Whether the next checkpoint should begin.
     pub(in crate::shard) fn is_due(&self) -> bool {
-        !self.running && self.bytes > 0 && (self.bytes >= self.full_at() || self.until_old().is_zero())
+        !self.running
+            && self.bytes > 0
+            && (self.bytes >= self.full_at() || self.delayed >= GENERATION_DELAYED || self.until_old().is_zero())
     }
 
     /// Whether the next generation is full while the last one is still being written. `for_little` allows some more bytes.
     pub(in crate::shard) fn is_behind(&self, for_little: bool) -> bool {
-        self.running && self.bytes >= self.full_at() + if for_little { LITTLE_BYTES_MAX } else { 0 }
+        let has_many_rows = self.delayed >= GENERATION_DELAYED && !for_little;
+        self.running && (has_many_rows || self.bytes >= self.full_at() + if for_little { LITTLE_BYTES_MAX } else { 0 })
     }
 }
 
@@ -170,6 +176,7 @@ impl Shard {
     }
 
     pub(in crate::shard) fn checkpoint_if_due(&mut self) -> Result<(), Fault> {
+        self.checkpoints.delayed = self.state.unsaved_delayed();
         // A checkpoint must include all that is written. If batches are under way, the next turn waits for them.
         if self.checkpoints.is_due() && self.pipeline.is_empty() {
             self.begin_checkpoint()?;
@@ -212,6 +219,7 @@ impl Shard {
         checkpoint.open_segment = self.log.journal().map(|journal| journal.segment());
         self.checkpoints.writing = std::mem::take(&mut self.checkpoints.bytes);
         self.checkpoints.messages = 0;
+        self.checkpoints.delayed = 0;
         self.checkpoints.running = true;
         self.checkpoints.is_wanted = false;
         self.backup_checkpoint_begins();

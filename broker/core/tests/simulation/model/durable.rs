@@ -83,6 +83,7 @@ impl Model {
             Body::Controlled { queue, group, .. } => Applied::Controlled(*queue, *group),
             Body::Token { .. } => Applied::Token,
             Body::Schedule { .. } => unreachable!("schedules have a simulation of their own"),
+            Body::Cancelled { .. } => unreachable!("`delay_keys.rs` simulates cancels"),
             Body::SchemaFile { .. }
             | Body::SchemaVersion { .. }
             | Body::SchemaActive { .. }
@@ -120,6 +121,7 @@ impl Model {
             count: u32::try_from(live().count()).unwrap(),
             first_delayed,
             expiry: earliest(live().map(|item| item.properties.expires_at)),
+            replaced: Vec::new(),
         }
     }
 

@@ -37,6 +37,7 @@ impl World {
                     self.rows.remove(&key);
                 }
                 RowChange::DeletePrefix { prefix } => self.rows.retain(|key, _| !key.starts_with(&prefix)),
+                RowChange::DeleteRange { keys } => self.rows.retain(|key, _| !keys.contains(key)),
             }
         }
         self.rows_at = at;

@@ -1,0 +1,68 @@
+//! Delay keys in admission: which message a publish will replace, or a cancel will remove, once all that is pending is applied.
+//!
+//! It changes no state. `state/delays.rs` applies the entries, and must come to the same result.
+
+use rustc_hash::FxHashMap;
+
+use super::Pending;
+use crate::delayed::DelayedMessage;
+use crate::ids::{Millis, QueueId};
+use crate::lane_counts::LaneCounts;
+use crate::queue::Queue;
+
+/// What one batch does to the delay keys of one queue.
+#[derive(Debug, Clone, Default)]
+pub(super) struct PendingDelayKeys {
+    /// The message that has each key after the batch, and when it is due.
+    holders: FxHashMap<Box<str>, Option<(Millis, DelayedMessage)>>,
+    /// The messages that the batch removes.
+    freed_messages: u64,
+    /// Their bytes.
+    freed_bytes: u64,
+    freed_lanes: LaneCounts,
+}
+
+impl Pending {
+    /// Notes that a delay key passes from the message `gone`, which is removed, to the message `next`, which is due at its time.
+    pub fn pass_delay_key(
+        &mut self,
+        queue: QueueId,
+        delay_key: &str,
+        gone: Option<DelayedMessage>,
+        next: Option<(Millis, DelayedMessage)>,
+    ) {
+        let pending = self.queues.entry(queue).or_default();
+        pending.delay_keys.holders.insert(delay_key.into(), next);
+        if let Some(gone) = gone {
+            pending.delay_keys.freed_messages += 1;
+            pending.delay_keys.freed_bytes += u64::from(gone.size);
+            pending.delay_keys.freed_lanes.add(gone.properties.lane);
+        }
+    }
+
+    /// The messages of a queue that are replaced or cancelled, and their bytes.
+    pub(super) fn freed(&self, queue: QueueId) -> (u64, u64) {
+        let batches = self.of(queue).map(|pending| &pending.delay_keys);
+        batches.fold((0, 0), |(messages, bytes), batch| (messages + batch.freed_messages, bytes + batch.freed_bytes))
+    }
+
+    /// How many of them are in a lane.
+    pub(super) fn freed_in_lane(&self, queue: QueueId, lane: u64) -> u64 {
+        self.of(queue).map(|pending| pending.delay_keys.freed_lanes.of(lane, pending.delay_keys.freed_messages)).sum()
+    }
+}
+
+impl Queue {
+    /// The message that holds a delay key at `now`, with all that is pending. An empty key has none.
+    #[must_use]
+    #[inline]
+    pub fn holder_of(&self, pending: &Pending, now: Millis, delay_key: &str) -> Option<DelayedMessage> {
+        if delay_key.is_empty() {
+            return None;
+        }
+        match pending.of(self.id).filter_map(|pending| pending.delay_keys.holders.get(delay_key)).last() {
+            Some(holder) => holder.filter(|(due, _)| *due > now).map(|(_, message)| message),
+            None => self.delayed.get(self.delayed.holder(delay_key, now)?),
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! [`Packed`]: a sorted map from [`DelayedKey`] to a few bytes, which takes little more memory than those bytes.
+//!
+//! Neighbours share one buffer, a run. A record in it has its key as two differences from the run's base, and then its value. This module
+//! does not know what a value means. Read on in `delayed.rs`.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::DelayedKey;
+use crate::codec::{Decoder, put_bytes, put_varint};
+
+/// A longer run is split. A search reads half a run, and each run costs about 140 bytes besides its records.
+const RUN_BYTES: usize = 512;
+
+/// The map.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Packed {
+    /// No run is empty. Each one stands under a key that is at most its first, and above all keys of the run before it.
+    runs: BTreeMap<DelayedKey, Run>,
+}
+
+#[derive(Debug, Clone)]
+struct Run {
+    base: DelayedKey,
+    /// No key of the run is higher.
+    last: DelayedKey,
+    bytes: Vec<u8>,
+}
+
+struct Record<'a> {
+    key: DelayedKey,
+    value: &'a [u8],
+    /// Where it is in its run.
+    place: Range<usize>,
+}
+
+impl Packed {
+    /// The entries from `from` on, in order.
+    pub(super) fn since(&self, from: DelayedKey) -> impl Iterator<Item = (DelayedKey, &[u8])> {
+        let start = self.runs.range(..=from).next_back().map_or(from, |(start, _)| *start);
+        let records = self.runs.range(start..).flat_map(|(_, run)| run.records());
+        records.skip_while(move |record| record.key < from).map(|record| (record.key, record.value))
+    }
+
+    pub(super) fn first(&self) -> Option<DelayedKey> {
+        Some(self.runs.first_key_value()?.1.records().next()?.key)
+    }
+
+    pub(super) fn get(&self, key: DelayedKey) -> Option<&[u8]> {
+        Some(self.runs.range(..=key).next_back()?.1.find(key)?.value)
+    }
+
+    /// Adds an entry with a new key.
+    pub(super) fn insert(&mut self, key: DelayedKey, value: &[u8]) {
+        if self.runs.first_key_value().is_none_or(|(start, _)| key < *start) {
+            let first = self.runs.pop_first().map_or_else(|| Run::new(key), |(_, run)| run);
+            self.runs.insert(key, first);
+        }
+        let (_, run) = self.runs.range_mut(..=key).next_back().expect("the first run begins at the key or before it");
+        run.insert(key, value);
+        if run.bytes.len() > RUN_BYTES
+            && let Some(half) = run.split()
+        {
+            self.runs.insert(half.base, half);
+        }
+    }
+
+    /// Removes an entry, and gives what `read` makes of its value.
+    pub(super) fn remove<T>(&mut self, key: DelayedKey, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        let (&start, run) = self.runs.range_mut(..=key).next_back()?;
+        let Record { value, place, .. } = run.find(key)?;
+        let removed = read(value);
+        run.bytes.drain(place);
+        if run.bytes.is_empty() {
+            self.runs.remove(&start);
+        } else if run.bytes.len() < run.bytes.capacity() / 4 {
+            run.bytes.shrink_to_fit();
+        }
+        Some(removed)
+    }
+}
+
+impl Run {
+    fn new(base: DelayedKey) -> Run {
+        Run { base, last: base, bytes: Vec::new() }
+    }
+
+    fn records(&self) -> impl Iterator<Item = Record<'_>> {
+        let mut from = Decoder::new(&self.bytes);
+        std::iter::from_fn(move || {
+            let start = from.at();
+            let due = add_difference(self.base.due, from.varint().ok()?);
+            let number = add_difference(self.base.number, from.varint().ok()?);
+            Some(Record { key: DelayedKey { due, number }, value: from.bytes().ok()?, place: start..from.at() })
+        })
+    }
+
+    fn find(&self, key: DelayedKey) -> Option<Record<'_>> {
+        self.records().find(|record| record.key >= key).filter(|record| record.key == key)
+    }
+
+    fn insert(&mut self, key: DelayedKey, value: &[u8]) {
+        // Messages with the same delay come in order, and need no search.
+        let next = if key >= self.last { None } else { self.records().find(|record| record.key > key).map(|record| record.place.start) };
+        let end = self.bytes.len();
+        // A buffer that doubles would be half empty.
+        if self.bytes.capacity() - end < value.len() + 16 {
+            self.bytes.reserve_exact(value.len() + RUN_BYTES / 4);
+        }
+        put_varint(&mut self.bytes, difference(key.due, self.base.due));
+        put_varint(&mut self.bytes, difference(key.number, self.base.number));
+        put_bytes(&mut self.bytes, value);
+        let length = self.bytes.len() - end;
+        self.bytes[next.unwrap_or(end)..].rotate_right(length);
+        self.last = self.last.max(key);
+    }
+
+    /// Takes off the records of the second half, unless one record reaches from the first half to the end.
+    fn split(&mut self) -> Option<Run> {
+        let mut moving = self.records().skip_while(|record| record.place.start < self.bytes.len() / 2).peekable();
+        let (mut half, at) = moving.peek().map(|first| (Run::new(first.key), first.place.start))?;
+        moving.for_each(|record| half.insert(record.key, record.value));
+        self.bytes.truncate(at);
+        self.bytes.shrink_to_fit();
+        self.last = half.base;
+        Some(half)
+    }
+}
+
+/// `value - base` in zigzag form, so that a small difference is short in both directions.
+fn difference(value: u64, base: u64) -> u64 {
+    let difference = value.wrapping_sub(base).cast_signed();
+    (difference << 1 ^ difference >> 63).cast_unsigned()
+}
+
+fn add_difference(base: u64, zigzag: u64) -> u64 {
+    base.wrapping_add((zigzag >> 1) ^ (zigzag & 1).wrapping_neg())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn agrees_with_a_plain_map(
+            steps in prop::collection::vec((prop_oneof![0..40_u64, any::<u64>()], prop_oneof![9 => 0..9_usize, 1 => 0..320_usize], 0..3_u8), 0..200),
+        ) {
+            let (mut packed, mut plain) = (Packed::default(), BTreeMap::<DelayedKey, Vec<u8>>::new());
+            for (number, (due, length, what)) in (0..).zip(steps) {
+                let key = DelayedKey { due, number };
+                let next = plain.range(key..).next().map(|(key, value)| (*key, value.clone()));
+                prop_assert_eq!(packed.since(key).next().map(|(key, value)| (key, value.to_vec())), next.clone());
+                prop_assert_eq!(packed.remove(key, <[u8]>::to_vec), None);
+                if let Some((key, value)) = next.filter(|_| what == 0) {
+                    prop_assert_eq!(packed.get(key), Some(&value[..]));
+                    prop_assert_eq!(packed.remove(key, <[u8]>::to_vec), plain.remove(&key));
+                } else {
+                    let value = vec![number.to_le_bytes()[0]; length];
+                    packed.insert(key, &value);
+                    plain.insert(key, value);
+                }
+                prop_assert_eq!(packed.first(), plain.keys().next().copied());
+            }
+            prop_assert!(packed.since(DelayedKey::FIRST).eq(plain.iter().map(|(key, value)| (*key, &value[..]))));
+        }
+    }
+
+    #[test]
+    fn a_small_value_takes_few_bytes_in_whatever_order_it_comes() {
+        const COUNT: u64 = 20_000;
+        let orders: [fn(u64) -> u64; 3] = [|number| number, |number| COUNT - number, |number| number * 7_919 % COUNT * 1_000];
+        for due in orders {
+            let mut packed = Packed::default();
+            (0..COUNT).for_each(|number| packed.insert(DelayedKey { due: 1_800_000_000_000 + due(number), number }, &[1]));
+            let bytes: usize = packed.runs.values().map(|run| run.bytes.capacity() + 2 * size_of::<(DelayedKey, Run)>()).sum();
+            assert!(bytes as u64 <= 16 * COUNT, "{bytes} bytes");
+        }
+    }
+}

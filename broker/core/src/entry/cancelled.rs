@@ -1,0 +1,33 @@
+//! How an entry names the delayed message that a client has cancelled.
+
+use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::delayed::DelayedKey;
+
+/// A delayed message that is cancelled.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Cancelled {
+    /// The last one that got this delay key, which is not empty.
+    ByDelayKey(String),
+    /// The one at this place. The shard has found it by its id.
+    At(DelayedKey),
+}
+
+impl Cancelled {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            Cancelled::ByDelayKey(delay_key) => put_bytes(out, delay_key.as_bytes()),
+            Cancelled::At(DelayedKey { due, number }) => {
+                put_bytes(out, b"");
+                put_varint(out, *due);
+                put_varint(out, *number);
+            }
+        }
+    }
+
+    pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Cancelled, DecodeError> {
+        Ok(match from.text()? {
+            "" => Cancelled::At(DelayedKey { due: from.varint()?, number: from.varint()? }),
+            delay_key => Cancelled::ByDelayKey(delay_key.to_owned()),
+        })
+    }
+}

@@ -1,0 +1,68 @@
+//! Delayed messages that come and go: they are stored, replaced under their delay key, cancelled, or taken when they fall due.
+//!
+//! An entry names a delay key and not its message, because that message may be in a batch that is not applied yet. `admit/delay_keys.rs`
+//! foresees what happens here, so that the shard can answer.
+
+use super::{Dirty, Space, State};
+use crate::delayed::{DelayedKey, DelayedMessage};
+use crate::entry::{Applied, Cancelled, Item};
+use crate::format::Format;
+use crate::ids::{Millis, QueueId};
+use crate::queue::Queue;
+
+impl State {
+    /// How many rows of delayed messages the next checkpoint must write one by one.
+    #[must_use]
+    pub fn unsaved_delayed(&self) -> usize {
+        self.dirty.delayed.len()
+    }
+
+    pub(super) fn cancelled(&mut self, id: QueueId, which: Cancelled) -> Applied {
+        self.uses(Format::FLOW_CONTROL);
+        let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
+        let key = match which {
+            // The client is told that the message is removed. So it goes, whatever the time is now.
+            Cancelled::ByDelayKey(delay_key) => queue.delayed.holder(&delay_key, 0),
+            Cancelled::At(key) => Some(key),
+        };
+        let before = queue.delayed.first();
+        let Some(key) = key.filter(|key| queue.remove_delayed(*key, &mut self.dirty)) else { return Applied::Nothing };
+        self.reschedule_due(id, before);
+        Applied::Cancelled { queue: id, number: key.number }
+    }
+}
+
+impl Queue {
+    /// Stores a message until it falls due.
+    pub(super) fn delay(&mut self, item: &Item) -> DelayedKey {
+        let key = DelayedKey { due: item.due, number: self.next_delayed };
+        let message = DelayedMessage { size: item.size, properties: item.properties };
+        self.delayed.insert(key, message, item.delay_key.as_deref().unwrap_or_default());
+        self.stored_lanes.add(item.properties.lane);
+        self.next_delayed += 1;
+        key
+    }
+
+    /// Removes the message that holds a delay key, and gives its number.
+    pub(super) fn replace(&mut self, delay_key: &str, now: Millis, dirty: &mut Dirty) -> Option<u64> {
+        let key = self.delayed.holder(delay_key, now)?;
+        self.remove_delayed(key, dirty).then_some(key.number)
+    }
+
+    /// Removes a delayed message, and says whether it was there. Its idempotency key stays, so that a late retry does not bring it back.
+    pub(super) fn remove_delayed(&mut self, key: DelayedKey, dirty: &mut Dirty) -> bool {
+        let is_first = self.delayed.first() == Some(key);
+        let Some(message) = self.delayed.remove(key) else { return false };
+        self.stored_lanes.remove(message.properties.lane);
+        if is_first {
+            // However many messages fall due, one range deletes their rows.
+            let through = dirty.delayed_through.entry(self.id).or_insert(key);
+            *through = key.max(*through);
+            dirty.delayed.remove(&(self.id, key));
+        } else {
+            dirty.delayed.insert((self.id, key));
+        }
+        dirty.removed.entry((self.id, Space::Delayed)).or_default().insert(key.number..key.number + 1);
+        true
+    }
+}

@@ -1,0 +1,123 @@
+//! CANCEL_DELAYED: removes a message that is not due yet.
+//!
+//! A cancel by delay key joins the batch like a publish, so many of them share a sync. A cancel by id must read stored messages. It reads
+//! a bounded number in each turn. The reply waits for the commit, so `removed` is durable.
+
+use std::collections::VecDeque;
+
+use qwerq_core::entry::Cancelled;
+use qwerq_core::stored::Fields;
+use qwerq_core::{Body, DelayedKey, QueueId, Space};
+use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
+
+use crate::limits::{DELAY_KEY_BYTES_MAX, LISTED_BYTES_MAX, LISTED_MAX};
+use crate::session::Asker;
+use crate::shard::connections::reply;
+use crate::shard::format::check_flow_control;
+use crate::shard::lookup::queue_of;
+use crate::shard::{Fault, Shard};
+
+/// The cancels that still search. They take turns.
+pub(in crate::shard) type Searches = VecDeque<Search>;
+
+/// A cancel by id.
+pub(in crate::shard) struct Search {
+    asker: Asker,
+    queue: QueueId,
+    id: [u8; MESSAGE_ID_BYTES],
+    /// Messages from this number on were published after the cancel.
+    end: u64,
+    /// The last message that it has looked at.
+    after: Option<DelayedKey>,
+}
+
+impl Shard {
+    pub(in crate::shard) fn cancel_delayed(&mut self, asker: Asker, cancel: &wire::CancelDelayed) -> Result<(), Fault> {
+        let found = check(cancel).and_then(|()| Ok(queue_of(&self.state, &cancel.queue)?.id));
+        match (found, <[u8; MESSAGE_ID_BYTES]>::try_from(cancel.id.as_ref())) {
+            (Err(error), _) => self.replies.push(reply::error(asker, &error)),
+            (Ok(queue), Err(_)) => self.cancel_by_key(asker, queue, &cancel.delay_key),
+            (Ok(queue), Ok(id)) => {
+                // The message may be in a batch that is not applied yet.
+                self.commit()?;
+                let found = self.state.queue(queue).expect("no batch deletes a queue beside other entries");
+
+                self.cancels.push_back(Search { asker, queue, id, end: found.next_delayed(), after: None });
+            }
+        }
+        Ok(())
+    }
+
+    fn cancel_by_key(&mut self, asker: Asker, queue: QueueId, delay_key: &str) {
+        let now = self.clock.now();
+        // A message has a delay key only if all nodes read format 4, so nobody needs to be asked.
+        let gone = self.state.queue(queue).expect("just found").holder_of(&self.pending, now, delay_key);
+        if gone.is_some() {
+            self.pending.pass_delay_key(queue, delay_key, gone, None);
+            self.log.push(now, Body::Cancelled { queue, which: Cancelled::ByDelayKey(delay_key.to_owned()) });
+        }
+        self.answer_cancel(asker, gone.is_some());
+    }
+
+    /// Goes on with one of the searches: one step a turn, however many there are.
+    pub(in crate::shard) fn search_to_cancel(&mut self) -> Result<(), Fault> {
+        let Some(mut search) = self.cancels.pop_front() else { return Ok(()) };
+        let delayed = self.state.queue(search.queue).into_iter().flat_map(|queue| queue.delayed().behind(search.after));
+        let next: Vec<_> = delayed.take(LISTED_MAX).collect();
+        let is_last = next.len() < LISTED_MAX;
+        let mut bytes = 0;
+        for (key, message) in next {
+            if bytes >= LISTED_BYTES_MAX {
+                self.cancels.push_back(search);
+                return Ok(());
+            }
+            search.after = Some(key);
+            if key.number < search.end {
+                bytes += message.size as usize;
+                let id = self.payloads.with_in((search.queue, Space::Delayed), key.number, |stored| Fields::of(stored).id())?;
+                if id.flatten() == Some(search.id) && self.cancel_at(&search, key)? {
+                    return Ok(());
+                }
+            }
+        }
+        if is_last {
+            self.answer_cancel(search.asker, false);
+        } else {
+            self.cancels.push_back(search);
+        }
+        Ok(())
+    }
+
+    /// Removes a message that has the id, unless it is due or gone by now. Says whether the cancel is answered.
+    fn cancel_at(&mut self, search: &Search, key: DelayedKey) -> Result<bool, Fault> {
+        // A pending entry may remove it.
+        self.commit()?;
+        let now = self.clock.now();
+        if key.due <= now || self.state.queue(search.queue).is_none_or(|queue| queue.delayed().get(key).is_none()) {
+            return Ok(false);
+        }
+        if let Err(error) = check_flow_control(&self.parts, &self.state, "a cancel") {
+            self.replies.push(reply::error(search.asker, &error));
+            return Ok(true);
+        }
+        // Admission does not know of this entry, so it is committed at once.
+        self.log.push(now, Body::Cancelled { queue: search.queue, which: Cancelled::At(key) });
+        self.answer_cancel(search.asker, true);
+        self.commit()?;
+        Ok(true)
+    }
+
+    fn answer_cancel(&mut self, asker: Asker, removed: bool) {
+        self.replies.push(reply::frame(asker, Opcode::DelayedCancelled, &wire::DelayedCancelled { removed }));
+    }
+}
+
+fn check(cancel: &wire::CancelDelayed) -> Result<(), wire::Error> {
+    let text = match (cancel.delay_key.len(), cancel.id.len()) {
+        (1..=DELAY_KEY_BYTES_MAX, 0) | (0, MESSAGE_ID_BYTES) => return Ok(()),
+        (0, 0) | (1.., 1..) => "name the message to cancel either by its delay key or by its id".to_owned(),
+        (0, bytes) => format!("a message id has {MESSAGE_ID_BYTES} bytes, this one {bytes}"),
+        (bytes, 0) => format!("delay_key has {bytes} bytes, at most {DELAY_KEY_BYTES_MAX} are allowed"),
+    };
+    Err(ErrorCode::InvalidArgument.with(text))
+}
