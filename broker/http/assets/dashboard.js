@@ -3,13 +3,14 @@
 // A form with data-method and data-path is sent to the API as JSON; its answer is said in its own <output>, then the page's
 // <main> is fetched anew. Everything is delegated from the document, so that what is fetched anew works too. With data-preview the
 // question before the change has the counts that this path gives. data-body is JSON that is sent with the form's values.
+// data-not-removed is said if the answer has `removed: false`.
 
 import { send } from "./api.js";
 import { startCandidates } from "./candidate.js";
 import { confirmed } from "./confirm.js";
 import { startFreshness } from "./freshness.js";
 import { startLive } from "./live.js";
-import { done, say } from "./page.js";
+import { done, refresh, say } from "./page.js";
 import { startPublishing } from "./publish.js";
 import { startDeadLetters } from "./dead_letters.js";
 import { startSearch } from "./search.js";
@@ -76,6 +77,7 @@ async function act(form, submitter) {
     buttons.forEach((button) => (button.disabled = true));
     const answer = await send(data.method, path, body);
     if (data.then?.startsWith("/")) return location.assign(data.then.replace("{name}", encodeURIComponent(answer?.name ?? "")));
+    if (data.notRemoved && !answer.removed) return await refresh().then(() => say(data.notRemoved, "bad"));
     const notes = (answer?.notes ?? []).map((note) => `${note}.`);
     await done([sentence(data.done ?? "Done.", { ...answer, ...answer?.effect }), ...notes].join(" "));
   } catch (problem) {

@@ -10,6 +10,7 @@ mod candidate;
 pub(super) mod clients;
 pub(super) mod cluster;
 mod dead_letters;
+mod delayed;
 mod explain;
 mod finding;
 mod groups;
@@ -52,6 +53,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
         pauses::routes(),
         lanes::routes(),
         dead_letters::routes(),
+        delayed::routes(),
         explain::routes(),
         schedules::routes(),
         schemas::routes(),

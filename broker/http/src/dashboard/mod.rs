@@ -14,6 +14,7 @@ mod contract;
 mod contracts;
 mod controls;
 mod dead_letters;
+mod delayed;
 mod diff;
 mod form;
 mod frame;
@@ -58,6 +59,7 @@ pub(super) fn pages() -> OpenApiRouter<HttpState> {
         .routes(routes!(group_options::group_options))
         .routes(routes!(lanes::lanes))
         .routes(routes!(messages::messages))
+        .routes(routes!(delayed::delayed))
         .routes(routes!(publish::publish))
         .routes(routes!(dead_letters::dead_letters))
         .routes(routes!(contract::contract))

@@ -1,0 +1,146 @@
+//! /api/v1/queues/{queue}/delayed: the messages that are not due yet, and cancelling one.
+
+use axum::Json;
+use axum::extract::State;
+use qwerq_broker::timestamp;
+use qwerq_proto::{Opcode, wire};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::HttpState;
+use crate::extract::{JsonBody, Path, Query, Session, limit};
+use crate::problem::Problem;
+
+use super::message::{Payload, headers, id_text, parse_id};
+
+pub(super) fn routes() -> OpenApiRouter<HttpState> {
+    OpenApiRouter::new().routes(routes!(list_delayed)).routes(routes!(cancel_delayed))
+}
+
+/// Which delayed messages.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct DelayedQuery {
+    /// The `next` of the page before.
+    after: Option<String>,
+    /// Only the message with this delay key.
+    delay_key: Option<String>,
+    /// At most so many; 20 unless said, 1,000 at most.
+    #[param(minimum = 1, maximum = 1000)]
+    limit: Option<usize>,
+}
+
+/// Delayed messages, in the order in which they fall due.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct DelayedPage {
+    messages: Vec<DelayedMessage>,
+    /// There are more: ask again with `after` set to this.
+    next: Option<String>,
+}
+
+/// A message that is not due yet. It has no position.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct DelayedMessage {
+    #[schema(example = "01KBCS6XTW0000000000000001")]
+    id: String,
+    queue: String,
+    headers: std::collections::BTreeMap<String, String>,
+    #[schema(format = DateTime)]
+    published_at: String,
+    #[schema(format = DateTime)]
+    due_at: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delay_key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ordering_key: Option<String>,
+    /// Absent: the unnamed lane.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lane: Option<String>,
+    /// Absent: 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    priority: Option<u32>,
+    /// The version of the contract that it keeps.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema_version: Option<u32>,
+    #[serde(flatten)]
+    payload: Payload,
+}
+
+/// List delayed messages
+#[utoipa::path(
+    get, path = "/api/v1/queues/{queue}/delayed", tag = "messages",
+    params(("queue" = String, Path, description = "Its name"), DelayedQuery),
+    responses((status = 200, description = "Delayed messages, by due time", body = DelayedPage))
+)]
+pub(crate) async fn list_delayed(
+    State(state): State<HttpState>,
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+    Query(query): Query<DelayedQuery>,
+) -> Result<Json<DelayedPage>, Problem> {
+    let max = u32::try_from(limit(query.limit, 20, 1_000)?).expect("1,000 at most");
+    let (after, delay_key) = (query.after.unwrap_or_default(), query.delay_key.unwrap_or_default());
+    let page: wire::StoredPage =
+        session.ask(Opcode::PeekDelayed, &wire::PeekDelayed { queue: queue.clone(), after, max, delay_key }).await?;
+    let given = |text: String| Some(text).filter(|text| !text.is_empty());
+    let (mut messages, mut known) = (Vec::with_capacity(page.messages.len()), (0, None));
+    for stored in page.messages {
+        let message = stored.message.unwrap_or_default();
+        let version = message.schema_version;
+        if known.0 != version {
+            known = (version, if version == 0 { None } else { state.contracts.version(&mut session, &queue, version).await });
+        }
+        messages.push(DelayedMessage {
+            id: id_text(&message.id),
+            queue: queue.clone(),
+            headers: headers(&message.headers),
+            published_at: timestamp::format_ms(message.published_at_ms),
+            due_at: timestamp::format_ms(stored.due_at_ms.unwrap_or_default()),
+            payload: Payload::new(&message.payload, known.1.as_ref().map(|typed| &typed.types.message)),
+            delay_key: given(message.delay_key),
+            ordering_key: given(message.ordering_key),
+            lane: given(message.lane),
+            priority: message.priority,
+            schema_version: Some(version).filter(|version| *version > 0),
+        });
+    }
+    Ok(Json(DelayedPage { messages, next: given(page.next) }))
+}
+
+/// The message to cancel. Give one of both.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Cancel {
+    #[schema(example = "order-17")]
+    delay_key: Option<String>,
+    /// The broker searches for it, so a delay key is faster.
+    id: Option<String>,
+}
+
+/// What a cancel did.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Cancelled {
+    /// The message is removed, and nobody gets it. Otherwise the queue has no such message, or it is due already.
+    removed: bool,
+}
+
+/// Cancel a delayed message
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/delayed/cancel", tag = "messages",
+    params(("queue" = String, Path, description = "Its name")),
+    request_body = Cancel,
+    responses((status = 200, description = "Whether there was such a message", body = Cancelled))
+)]
+pub(crate) async fn cancel_delayed(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+    JsonBody(cancel): JsonBody<Cancel>,
+) -> Result<Json<Cancelled>, Problem> {
+    let id = cancel.id.as_deref().map(parse_id).transpose()?.unwrap_or_default();
+    let request = wire::CancelDelayed { queue, delay_key: cancel.delay_key.unwrap_or_default(), id };
+    let cancelled: wire::DelayedCancelled = session.ask(Opcode::CancelDelayed, &request).await?;
+    Ok(Json(Cancelled { removed: cancelled.removed }))
+}
