@@ -7,6 +7,7 @@ mod audit;
 mod backup;
 mod bench;
 mod call;
+mod cancel;
 mod cert;
 mod cluster;
 mod compact;
@@ -74,6 +75,9 @@ pub(crate) enum Command {
     /// Show stored messages without consuming them
     #[command(after_help = peek::EXAMPLES)]
     Peek(peek::PeekArgs),
+    /// Remove a delayed message before it is due
+    #[command(after_help = cancel::EXAMPLES)]
+    Cancel(cancel::CancelArgs),
     /// List, create, show, limit, pause, move and delete the consumer groups of a queue
     #[command(after_help = group::EXAMPLES)]
     Group(group::GroupArgs),
@@ -143,6 +147,7 @@ impl Command {
             Command::Publish(args) => publish::run(args),
             Command::Consume(args) => consume::run(args),
             Command::Peek(args) => peek::run(args),
+            Command::Cancel(args) => cancel::run(args),
             Command::Group(args) => group::run(args),
             Command::Lane(args) => lane::run(args),
             Command::Dlq(args) => dlq::run(args),

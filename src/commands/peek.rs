@@ -4,6 +4,7 @@ use clap::Args;
 
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
+use crate::input::message_option::parse_delay_key;
 use crate::input::queue_arg::QueueArg;
 use crate::input::setting;
 use crate::output::Output;
@@ -14,9 +15,13 @@ const PAGE: u64 = 256;
 
 /// What `--help` says below the flags.
 pub(super) const EXAMPLES: &str = "\
+To move messages to another queue or broker, use `qwer-q queue dump` and `qwer-q queue load`.
+
 Examples:
   qwer-q peek orders
   qwer-q peek orders -n 1 --from-seq 1200 | jq .body
+  qwer-q peek reminders --delayed -n 100
+  qwer-q peek reminders --delayed --delay-key order-17 | jq -r .due_at
   qwer-q peek orders.dlq";
 
 #[derive(Debug, Args)]
@@ -29,6 +34,12 @@ pub(crate) struct PeekArgs {
     /// Begin at this position
     #[arg(long, value_name = "SEQ", default_value_t = 0)]
     from_seq: u64,
+    /// Show the delayed messages instead, in the order in which they fall due
+    #[arg(long, conflicts_with = "from_seq")]
+    delayed: bool,
+    /// Show only the delayed message with this delay key
+    #[arg(long, value_name = "KEY", conflicts_with = "from_seq", value_parser = parse_delay_key)]
+    delay_key: Option<String>,
     /// Print one JSON object per message; this is the default
     #[arg(long)]
     json: bool,
@@ -37,7 +48,29 @@ pub(crate) struct PeekArgs {
 }
 
 pub(crate) fn run(args: PeekArgs) -> Result<(), Failure> {
-    broker::block_on(peek(args))
+    if args.delayed || args.delay_key.is_some() { broker::block_on(peek_delayed(args)) } else { broker::block_on(peek(args)) }
+}
+
+async fn peek_delayed(args: PeekArgs) -> Result<(), Failure> {
+    let client = args.broker.connect().await?;
+    let mut output = Output::stdout();
+    let mut contracts = MessageLines::default();
+    let (mut after, mut left) = (None::<String>, args.count);
+    while left > 0 {
+        let max = u32::try_from(left.min(PAGE)).expect("a page is small");
+        let page = match &args.delay_key {
+            Some(key) => client.peek_delay_key(&args.queue, key).await.map(|found| (Vec::from_iter(found), None)),
+            None => client.peek_delayed(&args.queue, after.as_deref(), max).await.map(|page| (page.messages, page.next)),
+        };
+        let (messages, next) = page.map_err(|error| broker::failure(error, Some(&args.queue)))?;
+        for message in &messages {
+            output.bytes_line(contracts.delayed_line(&client, &args.queue, message).await?)?;
+        }
+        output.flush()?;
+        left = if next.is_some() { left.saturating_sub(messages.len() as u64) } else { 0 };
+        after = next;
+    }
+    Ok(())
 }
 
 async fn peek(args: PeekArgs) -> Result<(), Failure> {

@@ -4,7 +4,7 @@
 //! and a broker that restarts is waited for.
 //! What a payload means is `broker/contract.rs`'s business, how a result reads `publish/receipt.rs`'s.
 
-mod reading;
+mod envelopes;
 mod receipt;
 mod refusals;
 
@@ -24,10 +24,10 @@ use crate::failure::Failure;
 use crate::input::message_option::{parse_delay_key, parse_lane, parse_priority};
 use crate::input::payload::{Bytes, parse_header, parse_hex, read_raw};
 use crate::input::queue_arg::QueueAndBodyArgs;
+use crate::input::reading::{self, LINES_AHEAD, Line, Room};
 use crate::input::text;
 use crate::input::time;
 use crate::output::{self, Output, progress};
-use reading::{LINES_AHEAD, Line, Room};
 use receipt::{ReceiptLine, Tally, words};
 use refusals::{Ranges, Refusals};
 
@@ -403,6 +403,7 @@ impl Encoder {
             io::ErrorKind::InvalidData => Failure::failed(error.to_string()),
             _ => Failure::failed(format!("cannot read it: {error}")),
         })?;
+        envelopes::warn_once(&text);
         self.payload(&text).map_err(|why| {
             let failure = Failure::failed(why);
             match text.trim_start().as_bytes() {

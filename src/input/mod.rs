@@ -9,6 +9,7 @@ pub(crate) mod own_options;
 pub(crate) mod payload;
 pub(crate) mod queue_arg;
 pub(crate) mod queue_option;
+pub(crate) mod reading;
 pub(crate) mod setting;
 pub(crate) mod start_at;
 pub(crate) mod text;

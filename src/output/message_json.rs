@@ -7,7 +7,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 
 use base64::Engine;
-use qwerq::{Client, Delivery, Peeked};
+use qwerq::{Client, Delivery, Peeked, StoredMessage};
 use qwerq_contracts::json::Json;
 use qwerq_proto::PRIORITY_DEFAULT;
 use serde::Serialize;
@@ -20,13 +20,18 @@ use crate::input::time;
 #[derive(Debug, Serialize)]
 pub(crate) struct MessageLine {
     id: String,
-    seq: u64,
+    /// None while it is delayed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    seq: Option<u64>,
     queue: String,
     /// Of a delivery.
     #[serde(skip_serializing_if = "Option::is_none")]
     attempt: Option<u32>,
     headers: BTreeMap<String, String>,
     published_at: String,
+    /// Of a delayed message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ordering_key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -76,6 +81,12 @@ impl MessageLines {
         self.text(client, line, message.schema_version, &message.payload).await
     }
 
+    /// The line of a delayed message of `queue`.
+    pub(crate) async fn delayed_line(&mut self, client: &Client, queue: &str, delayed: &StoredMessage) -> Result<String, Failure> {
+        let line = MessageLine { seq: None, due_at: delayed.due_at.map(time::format), ..MessageLine::peeked(queue, &delayed.message) };
+        self.text(client, line, delayed.message.schema_version, &delayed.message.payload).await
+    }
+
     async fn text(&mut self, client: &Client, mut line: MessageLine, version: u32, payload: &[u8]) -> Result<String, Failure> {
         let contract = self.version(client, &line.queue, version).await?;
         // What JSON cannot hold (an Any of an unknown type, say) is shown as it is.
@@ -99,7 +110,8 @@ impl MessageLine {
     fn delivered(delivery: &Delivery) -> MessageLine {
         MessageLine {
             id: delivery.id.to_string(),
-            seq: delivery.seq,
+            seq: Some(delivery.seq),
+            due_at: None,
             queue: delivery.queue().to_owned(),
             attempt: Some(delivery.attempt).filter(|attempt| *attempt > 0),
             headers: owned(delivery.headers.iter()),
@@ -119,7 +131,8 @@ impl MessageLine {
     fn peeked(queue: &str, message: &Peeked) -> MessageLine {
         MessageLine {
             id: message.id.to_string(),
-            seq: message.seq,
+            seq: Some(message.seq),
+            due_at: None,
             queue: queue.to_owned(),
             attempt: None,
             headers: owned(message.headers.iter()),
@@ -164,7 +177,8 @@ mod tests {
     fn line(body: Option<Json>) -> MessageLine {
         MessageLine {
             id: "01J".into(),
-            seq: 7,
+            seq: Some(7),
+            due_at: None,
             queue: "orders".into(),
             attempt: Some(1),
             headers: owned([("source", "shop")].into_iter()),

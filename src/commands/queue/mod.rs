@@ -1,11 +1,15 @@
 //! `qwer-q queue`: queues, their options and how full they are.
 //!
-//! One file a verb. How a queue is shown is in `view.rs`; its options are in `input/queue_option.rs`.
+//! One file a verb. How a queue is shown is in `view.rs`, and the file of `dump` and `load` in `dump_file.rs`. Its options are in
+//! `input/queue_option.rs`.
 
 mod create;
 mod delete;
+mod dump;
+mod dump_file;
 mod info;
 mod list;
+mod load;
 mod pause;
 mod purge;
 mod update;
@@ -56,6 +60,12 @@ enum QueueCommand {
     /// End the pause of a queue. Groups and lanes keep their own pauses
     #[command(after_help = "Examples:\n  qwer-q queue resume orders")]
     Resume(pause::ResumeArgs),
+    /// Write all messages of a queue to stdout, for `queue load`; they stay in the queue
+    #[command(after_help = dump::EXAMPLES)]
+    Dump(dump::DumpArgs),
+    /// Publish the messages of a `queue dump` from stdin, with their ids, headers, keys and times
+    #[command(after_help = load::EXAMPLES)]
+    Load(load::LoadArgs),
     /// Remove all messages of a queue, with delayed and leased ones; groups, options and contract stay
     #[command(after_help = "Examples:\n  qwer-q queue purge orders\n  qwer-q queue purge orders --yes      # in a script")]
     Purge(DestroyArgs),
@@ -74,10 +84,17 @@ pub(crate) fn run(args: QueueArgs) -> Result<(), Failure> {
             QueueCommand::Info(args) => info::run(args).await,
             QueueCommand::Pause(args) => pause::pause(args).await,
             QueueCommand::Resume(args) => pause::resume(args).await,
+            QueueCommand::Dump(args) => dump::run(args).await,
+            QueueCommand::Load(args) => load::run(args).await,
             QueueCommand::Purge(args) => purge::run(args).await,
             QueueCommand::Delete(args) => delete::run(args).await,
         }
     })
+}
+
+/// `1 message`, `2 messages`.
+fn messages(count: u64) -> String {
+    format!("{count} {}", if count == 1 { "message" } else { "messages" })
 }
 
 /// A limit that does nothing should not look like one. `given`: whether the command sets it.

@@ -1,6 +1,6 @@
 //! `qwer-q queue purge`.
 
-use super::DestroyArgs;
+use super::{DestroyArgs, messages};
 use crate::failure::Failure;
 use crate::output::{progress, say};
 
@@ -11,6 +11,5 @@ pub(super) async fn run(args: DestroyArgs) -> Result<(), Failure> {
     let progress = progress::spinner("{spinner} removing ({elapsed})");
     let removed = client.purge_queue(name).await?;
     progress.finish_and_clear();
-    let noun = if removed == 1 { "message" } else { "messages" };
-    say(format!("removed {removed} {noun} from queue {name}"))
+    say(format!("removed {} from queue {name}", messages(removed)))
 }

@@ -199,6 +199,7 @@ impl Agenda {
             | Applied::Queue(_)
             | Applied::Controlled(..)
             | Applied::Schema(_)
+            | Applied::Cancelled { .. }
             | Applied::Token
             | Applied::Nothing => {}
         }

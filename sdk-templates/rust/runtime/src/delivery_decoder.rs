@@ -78,7 +78,7 @@ impl Fetched {
 }
 
 impl Arrival {
-    fn decode(frame: &Bytes, message: &[u8]) -> Result<Arrival, Error> {
+    pub(crate) fn decode(frame: &Bytes, message: &[u8]) -> Result<Arrival, Error> {
         let mut arrival = Arrival::default();
         let mut fields = Fields::new(message);
         while let Some(field) = fields.next()? {

@@ -6,29 +6,29 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use crate::input::text;
+use super::text;
 
 /// Lines that are read ahead of the publisher.
-pub(super) const LINES_AHEAD: usize = 1024;
+pub(crate) const LINES_AHEAD: usize = 1024;
 
 /// Bytes of lines that are read and not yet done with. One line may have as many.
 const BYTES_AHEAD: u32 = 64 << 20;
 
 /// A line that is not blank.
-pub(super) struct Line {
+pub(crate) struct Line {
     /// Its number, from 1.
-    pub(super) number: u64,
-    pub(super) text: io::Result<String>,
-    pub(super) room: Room,
+    pub(crate) number: u64,
+    pub(crate) text: io::Result<String>,
+    pub(crate) room: Room,
 }
 
 /// The memory that a line takes. Dropped, it is there for other lines.
-pub(super) struct Room {
+pub(crate) struct Room {
     _bytes: Option<OwnedSemaphorePermit>,
 }
 
 /// Reads until the input ends or nobody listens.
-pub(super) fn lines(input: impl Read + Send + 'static, bytes_max: usize) -> mpsc::Receiver<Line> {
+pub(crate) fn lines(input: impl Read + Send + 'static, bytes_max: usize) -> mpsc::Receiver<Line> {
     lines_within(BYTES_AHEAD, input, bytes_max)
 }
 

@@ -1,0 +1,101 @@
+//! Stored messages with their times, page by page: the delayed messages of a queue, or all of its messages. Reading leases nothing.
+
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use qwerq_proto::{Opcode, wire};
+
+use crate::client::Client;
+use crate::delivery::Peeked;
+use crate::delivery_decoder::Arrival;
+use crate::error::Error;
+use crate::fields::{Fields, Value, text};
+use crate::request::Repeat;
+use crate::wire_time::from_epoch_millis;
+
+/// A stored message with its times.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoredMessage {
+    /// The message. The `seq` of a delayed one is 0: it gets its position when it is due.
+    pub message: Peeked,
+    /// When it falls due; none: it is not delayed.
+    pub due_at: Option<SystemTime>,
+    /// When it expires; none: never.
+    pub expires_at: Option<SystemTime>,
+}
+
+/// A page of stored messages.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoredPage {
+    /// The messages. A page of a dump may have none, and still have a next one.
+    pub messages: Vec<StoredMessage>,
+    /// The `after` of the next page; none: this is the last one.
+    pub next: Option<String>,
+    /// Of a dump: how many messages have come into the queue since its first page. The dump does not have them.
+    pub later: u64,
+}
+
+impl Client {
+    /// Looks at up to `max` delayed messages, in the order in which they fall due. `after` is the `next` of the page before.
+    ///
+    /// # Errors
+    /// `queue-not-found`, `unsupported` if the broker is too old; see [`Error`].
+    pub async fn peek_delayed(&self, queue: &str, after: Option<&str>, max: u32) -> Result<StoredPage, Error> {
+        let request =
+            wire::PeekDelayed { queue: queue.to_owned(), after: after.unwrap_or_default().to_owned(), max, delay_key: String::new() };
+        self.page("listing delayed messages", Opcode::PeekDelayed, &request).await
+    }
+
+    /// Looks at the delayed message that has a delay key.
+    ///
+    /// # Errors
+    /// See [`Client::peek_delayed`].
+    pub async fn peek_delay_key(&self, queue: &str, delay_key: &str) -> Result<Option<StoredMessage>, Error> {
+        let request = wire::PeekDelayed { queue: queue.to_owned(), delay_key: delay_key.to_owned(), ..wire::PeekDelayed::default() };
+        let page = self.page("listing delayed messages", Opcode::PeekDelayed, &request).await?;
+        // An empty key would ask for the first of all messages.
+        Ok(page.messages.into_iter().find(|found| found.message.delay_key.as_deref() == Some(delay_key)))
+    }
+
+    /// Reads a page of the messages that a queue had at the first page: those with a position, and then the delayed ones. Each comes once,
+    /// also if it falls due meanwhile. With `group` it leaves out what that group has settled. A client has one dump at a time.
+    ///
+    /// # Errors
+    /// As [`Client::peek_delayed`]; `group-not-found`; `invalid-argument` if the connection was lost since the first page.
+    pub async fn dump(&self, queue: &str, group: Option<&str>, after: Option<&str>) -> Result<StoredPage, Error> {
+        let (group, after) = (group.unwrap_or_default().to_owned(), after.unwrap_or_default().to_owned());
+        self.page("a dump", Opcode::Dump, &wire::Dump { queue: queue.to_owned(), after, group }).await
+    }
+
+    async fn page(&self, what: &'static str, opcode: Opcode, request: &impl prost::Message) -> Result<StoredPage, Error> {
+        let frame = self.ask_needing(Some(what), opcode, request, Repeat::Safe).await?.expect(Opcode::StoredPage)?;
+        let mut page = StoredPage::default();
+        let mut fields = Fields::new(&frame);
+        while let Some(field) = fields.next()? {
+            match field {
+                (1, Value::Bytes(message)) => page.messages.push(decode(&frame, message)?),
+                (2, Value::Bytes(next)) => page.next = Some(text(next)?).filter(|next| !next.is_empty()),
+                (3, Value::Varint(later)) => page.later = later,
+                _ => {}
+            }
+        }
+        Ok(page)
+    }
+}
+
+/// Reads a `wire::StoredMessage` that is a part of `frame`.
+fn decode(frame: &Bytes, message: &[u8]) -> Result<StoredMessage, Error> {
+    let (mut arrival, mut due_at, mut expires_at) = (Arrival::default(), None, None);
+    let mut fields = Fields::new(message);
+    while let Some(field) = fields.next()? {
+        match field {
+            (1, Value::Bytes(delivered)) => arrival = Arrival::decode(frame, delivered)?,
+            (2, Value::Varint(ms)) => due_at = Some(from_epoch_millis(ms)),
+            (3, Value::Varint(ms)) => expires_at = Some(from_epoch_millis(ms)),
+            _ => {}
+        }
+    }
+    Ok(StoredMessage { message: Peeked::new(arrival), due_at, expires_at })
+}

@@ -1,0 +1,135 @@
+//! `qwer-q queue dump`: the messages of a queue to stdout, page by page. `dump_file.rs` has the format, and `load.rs` reads it.
+
+use clap::Args;
+use indicatif::ProgressBar;
+use qwerq::{Client, ErrorCode, QueueInfo, StoredPage};
+use serde::Serialize;
+
+use super::dump_file::{End, Entry, Head, put_line};
+use super::messages;
+use crate::broker::{self, BrokerArgs, valid_name};
+use crate::failure::Failure;
+use crate::input::queue_arg::QueueArg;
+use crate::output::{self, Output, progress};
+
+/// Messages of one request to an older broker.
+const PAGE: u32 = 1_000;
+
+/// What `--help` says below the flags.
+pub(super) const EXAMPLES: &str = "\
+The dump has the messages that the queue holds when it begins, with delayed and leased ones. Stop publishers and consumers first.
+
+Examples:
+  qwer-q queue dump orders > orders.jsonl
+  qwer-q queue dump orders --group billing > billing.jsonl
+  qwer-q queue dump orders -b old:9876 | qwer-q queue load orders -b new:9876";
+
+#[derive(Debug, Args)]
+pub(super) struct DumpArgs {
+    #[command(flatten)]
+    queue: QueueArg,
+    /// Leave out the messages that this consumer group has settled
+    #[arg(short, long, value_name = "GROUP", value_parser = valid_name)]
+    group: Option<String>,
+    #[command(flatten)]
+    broker: BrokerArgs,
+}
+
+pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
+    let (client, queue, group) = (args.broker.connect().await?, &*args.queue, args.group.as_deref());
+    let failure = |error| broker::failure(error, Some(queue));
+    let info = client.queue_info(queue).await.map_err(failure)?;
+    let mut file = DumpFile { count: 0, progress: progress::counter("{spinner} {human_pos} messages, {per_sec}", true) };
+    let mut warnings = match client.dump(queue, group, None).await {
+        Ok(first) => file.copy(&client, queue, group, first).await?,
+        Err(error) if error.code() == Some(ErrorCode::Unsupported) => file.copy_from_older(&client, &info, group).await?,
+        Err(error) => return Err(failure(error)),
+    };
+    write_line(&End { end_of_dump: file.count }).await?;
+    file.progress.finish_and_clear();
+    let is_stream = info.options.as_ref().is_some_and(|options| options.mode() == "stream");
+    let stored = info.depth - info.delayed;
+    if let Some(ahead) = info.groups.iter().find(|other| other.lag < stored).filter(|_| group.is_none() && !is_stream) {
+        warnings.push(format!(
+            "the group {} has settled {} of the dump, and would get that again after a load; --group leaves out what a group has settled",
+            ahead.name,
+            messages(stored - ahead.lag)
+        ));
+    }
+    warnings.iter().for_each(|warning| output::note(format!("warning: {warning}")));
+    Ok(())
+}
+
+/// The dump on stdout. Its methods give warnings for the user.
+struct DumpFile {
+    count: u64,
+    progress: ProgressBar,
+}
+
+impl DumpFile {
+    async fn copy(&mut self, client: &Client, queue: &str, group: Option<&str>, mut page: StoredPage) -> Result<Vec<String>, Failure> {
+        write_line(&Head::new(queue, Vec::new())).await?;
+        loop {
+            self.add(page.messages.into_iter().map(|stored| Entry::new(stored.message, stored.due_at, stored.expires_at))).await?;
+            let Some(next) = page.next else { break };
+            page = client.dump(queue, group, Some(&next)).await.map_err(|error| cut(error, queue))?;
+        }
+        let later = format!("the dump lacks {} that came into the queue while it ran", messages(page.later));
+        Ok((page.later > 0).then_some(later).into_iter().collect())
+    }
+
+    /// An older broker has only PEEK. That shows neither delayed messages nor times to live.
+    async fn copy_from_older(&mut self, client: &Client, info: &QueueInfo, group: Option<&str>) -> Result<Vec<String>, Failure> {
+        let queue = &info.name;
+        let mut missing = Vec::from_iter((info.delayed > 0).then(|| format!("the delayed messages ({})", info.delayed)));
+        missing.push("the times to live".to_owned());
+        let mut warnings =
+            vec![format!("the broker is too old for a whole dump. This one lacks {}. Update the broker to get all", missing.join(" and "))];
+        let mut from_seq = 0;
+        if let Some(name) = group {
+            let lost = || {
+                Failure::failed(format!("queue `{queue}` has no group `{name}`"))
+                    .next_step(format!("`qwer-q group list -q {queue}` shows the groups"))
+            };
+            from_seq = info.groups.iter().find(|group| group.name == name).ok_or_else(lost)?.ack_floor;
+            warnings.push(format!("the dump begins at the first message that {name} has not settled; {name} may have settled later ones"));
+        }
+        write_line(&Head::new(queue, missing)).await?;
+        while from_seq < info.next_seq {
+            let page = client.peek(queue, from_seq, PAGE).await.map_err(|error| cut(error, queue))?;
+            from_seq = page.last().map_or(info.next_seq, |last| last.seq + 1);
+            self.add(page.into_iter().filter(|message| message.seq < info.next_seq).map(|message| Entry::new(message, None, None))).await?;
+        }
+        Ok(warnings)
+    }
+
+    async fn add(&mut self, entries: impl Iterator<Item = Entry>) -> Result<(), Failure> {
+        let mut text = String::new();
+        for entry in entries {
+            put_line(&mut text, &entry);
+            self.count += 1;
+        }
+        self.progress.set_position(self.count);
+        write(text).await
+    }
+}
+
+async fn write_line(line: &impl Serialize) -> Result<(), Failure> {
+    let mut text = String::new();
+    put_line(&mut text, line);
+    write(text).await
+}
+
+/// Writes on another thread. So the connection stays alive, however slow the reader is.
+async fn write(text: String) -> Result<(), Failure> {
+    let write = move || {
+        let mut output = Output::stdout();
+        output.bytes(text.as_bytes())?;
+        output.flush()
+    };
+    tokio::task::spawn_blocking(write).await.expect("writing does not panic")
+}
+
+fn cut(error: qwerq::Error, queue: &str) -> Failure {
+    broker::failure(error, Some(queue)).context("the dump is not whole, and has no end mark").next_step("make the dump again")
+}

@@ -1,0 +1,219 @@
+//! The file of `queue dump` and `queue load`: a head, one line of JSON for each message, and an end mark with their number.
+//!
+//! It is written in ASCII, so that a shell which converts its text changes no key. This module knows no broker. docs/moving.md has the
+//! format.
+
+use std::io;
+use std::time::SystemTime;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use qwerq::{Message, Peeked, PublishOptions};
+use qwerq_proto::{PRIORITY_DEFAULT, excerpt};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::failure::Failure;
+use crate::input::time;
+
+/// The version of the format.
+const VERSION: u64 = 1;
+
+/// The first line.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Head {
+    qwerq_dump: u64,
+    queue: String,
+    dumped_at: String,
+    /// What an older broker could not give. Such a dump has no times to live.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) missing: Vec<String>,
+}
+
+impl Head {
+    pub(super) fn new(queue: &str, missing: Vec<String>) -> Head {
+        Head { qwerq_dump: VERSION, queue: queue.to_owned(), dumped_at: time::format(SystemTime::now()), missing }
+    }
+}
+
+/// The last line.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct End {
+    /// The number of messages.
+    pub(super) end_of_dump: u64,
+}
+
+/// The line of a message.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Entry {
+    id: String,
+    /// Only for people: a loaded message is published anew.
+    #[serde(default)]
+    published_at: String,
+    /// Name and value, in their order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    headers: Vec<(String, String)>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ordering_key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lane: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    priority: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delay_key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at: Option<String>,
+    payload_base64: String,
+}
+
+/// A message that was read. Its options have no time to live yet, because that counts from the publish.
+pub(super) struct Dumped {
+    pub(super) message: Message,
+    pub(super) expires_at: Option<SystemTime>,
+}
+
+impl Entry {
+    pub(super) fn new(message: Peeked, due_at: Option<SystemTime>, expires_at: Option<SystemTime>) -> Entry {
+        Entry {
+            id: message.id.to_string(),
+            published_at: time::format(message.published_at),
+            headers: message.headers.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            ordering_key: message.ordering_key,
+            lane: message.lane,
+            priority: Some(message.priority).filter(|priority| *priority != PRIORITY_DEFAULT),
+            delay_key: message.delay_key,
+            due_at: due_at.map(time::format),
+            expires_at: expires_at.map(time::format),
+            payload_base64: BASE64.encode(&message.payload),
+        }
+    }
+
+    /// `keeps` chooses the headers by their names.
+    fn read(self, keeps: &mut dyn FnMut(&str) -> bool) -> Result<Dumped, String> {
+        let at = |text: Option<String>| text.map(|text| time::parse(&text)).transpose();
+        let mut options = PublishOptions {
+            id: Some(self.id.parse().map_err(|error| format!("id: {error}"))?),
+            headers: self.headers.into_iter().filter(|(name, _)| keeps(name)).collect(),
+            ordering_key: self.ordering_key,
+            deliver_at: at(self.due_at)?,
+            ..PublishOptions::default()
+        };
+        if let Some(lane) = self.lane {
+            options = options.lane(lane);
+        }
+        if let Some(priority) = self.priority {
+            options = options.priority(priority);
+        }
+        if let Some(key) = self.delay_key {
+            options = options.delay_key(key);
+        }
+        let payload = BASE64.decode(&self.payload_base64).map_err(|error| format!("payload_base64: {error}"))?;
+        Ok(Dumped { message: Message::new(payload).with(options), expires_at: at(self.expires_at)? })
+    }
+}
+
+/// Appends a line.
+pub(super) fn put_line(out: &mut String, line: &impl Serialize) {
+    let json = serde_json::to_string(line).expect("strings and numbers always serialise");
+    if json.bytes().all(|byte| byte < 0x7f) {
+        out.push_str(&json);
+    } else {
+        for unit in json.encode_utf16() {
+            match u8::try_from(unit) {
+                Ok(byte @ ..0x7f) => out.push(char::from(byte)),
+                _ => out.push_str(&format!("\\u{unit:04x}")),
+            }
+        }
+    }
+    out.push('\n');
+}
+
+/// What a line of the file is.
+pub(super) enum Read {
+    Head(Head),
+    Message(Box<Dumped>),
+    End,
+}
+
+/// Reads the lines of a file, and checks that it is whole. Several dumps may follow one another.
+#[derive(Debug, Default)]
+pub(super) struct Reader {
+    /// The messages since the last head. `None`: no dump is open.
+    open: Option<u64>,
+    /// The number of the last line.
+    line: u64,
+}
+
+impl Reader {
+    /// Reads a line that is not blank. `keeps` chooses the headers by their names.
+    pub(super) fn read(&mut self, number: u64, text: io::Result<String>, keeps: &mut dyn FnMut(&str) -> bool) -> Result<Read, Failure> {
+        self.line = number;
+        let wrong = |why: &str| {
+            Failure::failed(format!("line {number} of the dump cannot be read: {}", excerpt(why)))
+                .next_step("correct the line, or make the dump again")
+        };
+        let text = text.map_err(|error| wrong(&error.to_string()))?;
+        let Some(count) = &mut self.open else { return self.begin(&text) };
+        let error = match serde_json::from_str::<Entry>(&text) {
+            Ok(entry) => {
+                *count += 1;
+                return entry.read(keeps).map(|dumped| Read::Message(Box::new(dumped))).map_err(|why| wrong(&why));
+            }
+            Err(error) => error,
+        };
+        match serde_json::from_str::<End>(&text) {
+            Ok(End { end_of_dump }) if end_of_dump == *count => {
+                self.open = None;
+                Ok(Read::End)
+            }
+            Ok(End { end_of_dump }) => {
+                Err(Failure::failed(format!("the end mark in line {number} counts {end_of_dump} messages, but the dump has {count}"))
+                    .next_step("make the dump again; if you have added or removed lines on purpose, correct `end_of_dump`"))
+            }
+            Err(_) if error.is_eof() || text.contains("\"qwerq_dump\"") => Err(self.cut()),
+            // The position is always in line 1 of this text.
+            Err(_) => Err(wrong(&error.to_string().replace(" at line 1 column", " at column"))),
+        }
+    }
+
+    fn begin(&mut self, text: &str) -> Result<Read, Failure> {
+        let object: Map<String, Value> = serde_json::from_str(text).unwrap_or_default();
+        match serde_json::from_value::<Head>(Value::Object(object)).unwrap_or_default() {
+            head @ Head { qwerq_dump: VERSION, .. } => {
+                self.open = Some(0);
+                Ok(Read::Head(head))
+            }
+            Head { qwerq_dump: 0, .. } => {
+                let next = match text.trim_start().as_bytes() {
+                    [b'{'] => "each line is one object; `jq -c .` writes the file so",
+                    [b'[', ..] => "each line is one object; `jq -c '.[]'` writes the file so",
+                    [b'{', ..] => "make the file with `qwer-q queue dump QUEUE`; `qwer-q publish` takes lines that are payloads",
+                    _ => "give the file as `qwer-q queue dump QUEUE` wrote it: not compressed, and without lines from stderr",
+                };
+                Err(Failure::failed(format!("line {} is not the head of a dump", self.line)).next_step(next))
+            }
+            Head { qwerq_dump, .. } => {
+                Err(Failure::failed(format!("the dump has format {qwerq_dump}, and this version reads format {VERSION}"))
+                    .next_step("load it with the version of qwer-q that wrote it"))
+            }
+        }
+    }
+
+    /// The input has ended.
+    pub(super) fn finish(&self) -> Result<(), Failure> {
+        match (self.line, self.open) {
+            (0, _) => Err(Failure::failed("the input is empty").next_step("give the output of `qwer-q queue dump QUEUE` on stdin")),
+            (_, Some(_)) => Err(self.cut()),
+            (_, None) => Ok(()),
+        }
+    }
+
+    fn cut(&self) -> Failure {
+        Failure::failed(format!("the dump is cut off at line {}: its end mark is missing", self.line))
+            .next_step("copy the file again, or make the dump again")
+    }
+}

@@ -1,0 +1,314 @@
+//! `qwer-q queue load`: publishes the messages of a dump in their order. `dump_file.rs` reads the lines.
+//!
+//! One atomic publish is under way at a time, and the first refusal ends the load. So the queue always has a beginning of the dump, and
+//! `--skip` goes on behind it. Idempotency keys cover a load that could not say how far it came.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, IsTerminal, Seek, SeekFrom};
+use std::os::fd::AsFd;
+use std::time::{Duration, SystemTime};
+
+use clap::Args;
+use indicatif::ProgressBar;
+use qwerq::{Error, ErrorCode, Message, Published, Publisher};
+use qwerq_proto::name;
+use serde::Serialize;
+
+use super::dump_file::{Dumped, Read, Reader};
+use super::messages;
+use crate::broker::{self, BrokerArgs, ReconnectArgs};
+use crate::failure::Failure;
+use crate::input::interruption::Interruption;
+use crate::input::queue_arg::QueueArg;
+use crate::input::reading::{self, Line};
+use crate::input::text;
+use crate::output::{self, Output, progress};
+
+/// Messages of one publish at most.
+const BATCH_MESSAGES: usize = 1_000;
+
+/// Bytes of their lines at most, unless it is one message.
+const BATCH_BYTES: usize = 2 << 20;
+
+/// The idempotency keys that a queue remembers by default.
+const DEDUP_MAX_KEYS: u64 = 1_000_000;
+
+/// The names of left-out headers that the warning shows at most.
+const HEADER_NAMES_MAX: usize = 16;
+
+/// What `--help` says below the flags.
+pub(super) const EXAMPLES: &str = "\
+If the load stops, it says how to go on with --skip. Within the queue's dedup window you can also run the same command again.
+
+Examples:
+  qwer-q queue load orders < orders.jsonl
+  qwer-q queue load orders --skip 52000 < orders.jsonl
+  zstd -dc orders.jsonl.zst | qwer-q queue load orders";
+
+#[derive(Debug, Args)]
+pub(super) struct LoadArgs {
+    #[command(flatten)]
+    queue: QueueArg,
+    /// Leave out the first N messages of the dump, to go on with a load that has stopped
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    skip: u64,
+    /// Print one JSON object: loaded, duplicates, expired, replaced, dead_lettered
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    broker: BrokerArgs,
+    #[command(flatten)]
+    reconnect: ReconnectArgs,
+}
+
+pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
+    let queue = &*args.queue;
+    if name::is_dlq(queue) {
+        return Err(Failure::failed(format!("`{queue}` holds dead letters, and only the broker writes to it"))
+            .next_step("load the dead letters into their queue to try them again, or into a new queue to keep them"));
+    }
+    if io::stdin().is_terminal() {
+        return Err(Failure::usage("the dump must come on stdin").next_step(format!("qwer-q queue load {queue} < FILE")));
+    }
+    check_file().map_err(|failure| failure.context("nothing was loaded"))?;
+    let client = args.broker.builder().reconnect(args.reconnect.policy()).connect().await?;
+    // The queue may be new, and the token may only be allowed to publish.
+    let keys_max = client.queue_info(queue).await.ok().and_then(|info| info.options?.dedup_max_keys).unwrap_or(DEDUP_MAX_KEYS);
+    let mut load = Load {
+        publisher: client.publisher(queue),
+        batch: Vec::new(),
+        done: args.skip,
+        // Other publishers need the rest of the queue's keys.
+        keyed_through: args.skip.saturating_add(keys_max / 2),
+        counts: Counts::default(),
+        broker_headers: BTreeSet::new(),
+        progress: progress::counter("{spinner} {human_pos} messages, {per_sec}", true),
+    };
+    let outcome = load.all(args.skip).await;
+    load.progress.finish_and_clear();
+    if !load.broker_headers.is_empty() {
+        let names = Vec::from_iter(load.broker_headers).join(", ");
+        output::note(format!("warning: only a broker sets these headers, so the loaded messages do not have them: {names}"));
+    }
+    outcome?;
+    let mut output = Output::stdout();
+    match args.json {
+        true => output.json(&load.counts)?,
+        false => output.line(load.counts.words(queue))?,
+    }
+    output.flush()
+}
+
+/// If stdin is a file, this reads all of it, and goes back. So a cut or damaged file loads nothing.
+fn check_file() -> Result<(), Failure> {
+    let unreadable = |error: io::Error| Failure::failed(format!("cannot read stdin: {error}"));
+    let mut file = File::from(io::stdin().as_fd().try_clone_to_owned().map_err(unreadable)?);
+    if !file.metadata().map_err(unreadable)?.is_file() {
+        return Ok(());
+    }
+    let (start, mut reader) = (file.stream_position().map_err(unreadable)?, Reader::default());
+    for (number, line) in (1..).zip(text::Lines::new(file.try_clone().map_err(unreadable)?, text::JSON_BYTES_MAX)) {
+        if !line.as_ref().is_ok_and(|line| line.trim().is_empty()) {
+            reader.read(number, line, &mut |_| false)?;
+        }
+    }
+    reader.finish()?;
+    file.seek(SeekFrom::Start(start)).map(drop).map_err(unreadable)
+}
+
+/// What became of the messages.
+#[derive(Debug, Default, Serialize)]
+struct Counts {
+    loaded: u64,
+    /// An earlier load has stored them.
+    duplicates: u64,
+    /// They were left out.
+    expired: u64,
+    /// Delayed messages of the queue that loaded ones have replaced.
+    replaced: u64,
+    dead_lettered: u64,
+}
+
+impl Counts {
+    fn add(&mut self, published: &Published) {
+        self.replaced += u64::from(published.replaced);
+        match (published.duplicate, &published.dead_lettered) {
+            (true, _) => self.duplicates += 1,
+            (_, Some(_)) => self.dead_lettered += 1,
+            _ => self.loaded += 1,
+        }
+    }
+
+    fn words(&self, queue: &str) -> String {
+        let others = [
+            (self.duplicates, "stored by an earlier load"),
+            (self.expired, "expired and left out"),
+            (self.replaced, "in place of a delayed message with the same delay key"),
+            (self.dead_lettered, "to the dead letter queue"),
+        ];
+        let others: String = others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("; {count} {what}")).collect();
+        format!("loaded {} into queue {queue}{others}", messages(self.loaded))
+    }
+}
+
+/// A load in progress. Messages are numbered from 1, in the order of the input.
+struct Load {
+    publisher: Publisher,
+    /// Messages that are read and not sent yet, with their numbers.
+    batch: Vec<(u64, Message)>,
+    /// All messages up to this one are stored or left out.
+    done: u64,
+    /// Messages up to this one get an idempotency key.
+    keyed_through: u64,
+    counts: Counts,
+    /// The `qwerq-` headers that were left out.
+    broker_headers: BTreeSet<String>,
+    progress: ProgressBar,
+}
+
+impl Load {
+    async fn all(&mut self, skip: u64) -> Result<(), Failure> {
+        let interruption = Interruption::catch();
+        let mut lines = reading::lines(io::stdin(), text::JSON_BYTES_MAX);
+        let (mut reader, mut number, mut bytes, mut knows_ttl) = (Reader::default(), 0, 0, true);
+        loop {
+            let line = tokio::select! {
+                biased;
+                () = interruption.happened() => return Err(self.stopped(Failure::failed("the load was interrupted"))),
+                line = lines.recv() => line,
+            };
+            let Some(Line { number: line, text, .. }) = line else { break };
+            let length = text.as_ref().map_or(0, String::len);
+            if self.batch.len() == BATCH_MESSAGES || bytes + length > BATCH_BYTES {
+                self.send_batch().await?;
+                bytes = 0;
+            }
+            let broker_headers = &mut self.broker_headers;
+            let keeps = &mut |name: &str| {
+                let is_reserved = name.starts_with("qwerq-");
+                if is_reserved && broker_headers.len() < HEADER_NAMES_MAX {
+                    broker_headers.insert(qwerq_proto::excerpt(name).to_string());
+                }
+                !is_reserved
+            };
+            match reader.read(line, text, keeps).map_err(|failure| self.unreadable(failure))? {
+                Read::Head(head) => {
+                    knows_ttl = head.missing.is_empty();
+                    if !knows_ttl {
+                        output::note(format!("warning: the dump is from an older broker, and lacks {}", head.missing.join(" and ")));
+                    }
+                }
+                Read::Message(dumped) => {
+                    number += 1;
+                    if number > skip {
+                        bytes += length;
+                        match timed(*dumped, knows_ttl, SystemTime::now()) {
+                            Some(message) => self.batch.push((number, message)),
+                            None => self.counts.expired += 1,
+                        }
+                    }
+                }
+                Read::End => self.send_batch().await?,
+            }
+        }
+        reader.finish().map_err(|failure| self.unreadable(failure))?;
+        match number < skip {
+            true => Err(Failure::usage(format!("--skip is {skip}, but the dump has only {}", messages(number)))
+                .next_step("check that it is the same dump")),
+            false => Ok(()),
+        }
+    }
+
+    /// Publishes the batch. After a refusal it tries smaller parts, until it has found the message that is refused.
+    async fn send_batch(&mut self) -> Result<(), Failure> {
+        let batch = std::mem::take(&mut self.batch);
+        let (mut rest, mut size) = (&batch[..], BATCH_MESSAGES);
+        while let Some(&(first, _)) = rest.first() {
+            let is_keyed = first <= self.keyed_through;
+            if !is_keyed && self.counts.duplicates > 0 && self.counts.loaded == 0 {
+                return Err(Failure::failed(format!(
+                    "an earlier load has stored the first {}; the queue does not remember how many more",
+                    messages(self.done)
+                ))
+                .next_step("go on with the --skip that the earlier load printed, or load into a new queue"));
+            }
+            let length = rest.iter().take(size).take_while(|(number, _)| !is_keyed || *number <= self.keyed_through).count();
+            let (part, last) = (&rest[..length], rest[length - 1].0);
+            match self.publish(part, is_keyed).await {
+                Ok(results) => {
+                    results.iter().for_each(|published| self.counts.add(published));
+                    (self.done, rest, size) = (last, &rest[length..], 2 * length);
+                    self.progress.set_position(last);
+                }
+                Err(error) if error.maybe_stored() => return Err(self.unanswered(error, part, is_keyed)),
+                Err(Error::Refused(_)) if length > 1 => size = length / 2,
+                Err(error) if is_keyed && error.code() == Some(ErrorCode::DedupFull) => self.keyed_through = first - 1,
+                Err(error) => {
+                    self.done = first - 1;
+                    return Err(self.refused(error, &part[0].1));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn publish(&self, part: &[(u64, Message)], is_keyed: bool) -> Result<Vec<Published>, Error> {
+        let messages = part.iter().map(|(number, message)| match is_keyed {
+            // Ids need not be unique, so the key has the number too.
+            true => message.clone().idempotency_key(format!("load:{}:{number}", id_of(message))),
+            false => message.clone(),
+        });
+        match part.len() {
+            // Only a publish that is not atomic can become a dead letter, in a queue with `--on-invalid dlq`.
+            1 => self.publisher.publish_batch(messages).await.into_iter().collect(),
+            _ => self.publisher.publish_atomic(messages).await,
+        }
+    }
+
+    /// Adds how far the load has come, and how to go on.
+    fn stopped(&self, failure: Failure) -> Failure {
+        failure
+            .context(format!("done: the first {} of the dump", messages(self.done)))
+            .context(format!("to go on, run the load again with --skip {}", self.done))
+    }
+
+    fn unreadable(&self, failure: Failure) -> Failure {
+        match self.done {
+            0 => failure.context("nothing was loaded"),
+            _ => self.stopped(failure).context("that number fits only this dump; a new dump may have other messages"),
+        }
+    }
+
+    fn refused(&self, error: Error, message: &Message) -> Failure {
+        let (number, is_refusal) = (self.done + 1, matches!(error, Error::Refused(_)));
+        let failure = broker::failure(error, Some(self.publisher.queue()));
+        let failure = self.stopped(failure.context(format!("not loaded: message {number} of the dump, with the id {}", id_of(message))));
+        if is_refusal { failure.context(format!("to leave that message out, use --skip {number}")) } else { failure }
+    }
+
+    /// The broker has stored all of `part`, or none of it.
+    fn unanswered(&self, error: Error, part: &[(u64, Message)], is_keyed: bool) -> Failure {
+        let ((last, message), queue) = (part.last().expect("a part is not empty"), self.publisher.queue());
+        let unknown = format!("the broker did not answer for messages {} to {last}; it has stored all of them or none", part[0].0);
+        let check = format!("if `qwer-q explain {queue} --id {}` finds the last of them, use --skip {last} instead", id_of(message));
+        let check = if is_keyed { format!("within the queue's dedup window that stores nothing twice; later, {check}") } else { check };
+        self.stopped(broker::failure(error, Some(queue)).context(unknown)).context(check)
+    }
+}
+
+fn id_of(message: &Message) -> qwerq::MessageId {
+    message.options.id.expect("each message of a dump has its id")
+}
+
+/// The message with the delay and the time to live that keep its times, whatever the queue's defaults are. `None`: it has expired.
+fn timed(Dumped { mut message, expires_at }: Dumped, knows_ttl: bool, now: SystemTime) -> Option<Message> {
+    let options = &mut message.options;
+    options.delay = options.deliver_at.is_none().then_some(Duration::ZERO);
+    options.ttl = match expires_at {
+        Some(expires_at) => Some(expires_at.duration_since(options.deliver_at.map_or(now, |due| due.max(now))).ok()?),
+        // 0 means for ever.
+        None => knows_ttl.then_some(Duration::ZERO),
+    };
+    Some(message)
+}
