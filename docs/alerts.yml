@@ -61,7 +61,7 @@ groups:
           description: "{{ $labels.queue }} on {{ $labels.instance }} refuses nothing and grows. Redrive or purge it."
       - alert: QwerqNoConsumers
         expr: >-
-          (qwerq_group_lag > 0) and (qwerq_group_consumers == 0)
+          (qwerq_group_lag > 0) and (qwerq_group_consumers == 0) unless (qwerq_group_paused > 0)
           unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
         for: 10m
         labels:
@@ -69,6 +69,16 @@ groups:
         annotations:
           summary: "Nobody consumes"
           description: "Group {{ $labels.group }} of {{ $labels.queue }} on {{ $labels.instance }} has {{ $value }} messages and no consumer."
+      - alert: QwerqGroupPaused
+        expr: >-
+          (qwerq_group_lag > 0) and (qwerq_group_paused > 0)
+          unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
+        for: 6h
+        labels:
+          severity: warning
+        annotations:
+          summary: "A group is still paused"
+          description: "Group {{ $labels.group }} of {{ $labels.queue }} on {{ $labels.instance }} has {{ $value }} messages and has been paused for 6 hours."
       # Older brokers have only the second metric.
       - alert: QwerqQueueNearFull
         expr: >-
@@ -92,7 +102,7 @@ groups:
           description: "Messages of {{ $labels.queue }} on {{ $labels.instance }} wait {{ $value | humanizeDuration }} for group {{ $labels.group }}."
       - alert: QwerqLagGrows
         expr: >-
-          deriv(qwerq_group_lag[30m]) > 0 and qwerq_group_lag > 1000
+          deriv(qwerq_group_lag[30m]) > 0 and qwerq_group_lag > 1000 unless (qwerq_group_paused > 0)
           unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
         for: 30m
         labels:

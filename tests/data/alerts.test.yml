@@ -111,6 +111,24 @@ tests:
               summary: "Nobody consumes"
               description: "Group billing of orders on b has 7 messages and no consumer."
 
+  - name: a paused group needs no consumer and may fall behind, but a long pause is reported
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_group_lag{instance="b", queue="orders", group="crm"}', values: "2000+10x400" }
+      - { series: 'qwerq_group_consumers{instance="b", queue="orders", group="crm"}', values: "0x400" }
+      - { series: 'qwerq_group_paused{instance="b", queue="orders", group="crm"}', values: "1x400" }
+    alert_rule_test:
+      - { eval_time: 5h, alertname: QwerqNoConsumers }
+      - { eval_time: 5h, alertname: QwerqLagGrows }
+      - { eval_time: 5h, alertname: QwerqGroupPaused }
+      - eval_time: 6h
+        alertname: QwerqGroupPaused
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: b, queue: orders, group: crm }
+            exp_annotations:
+              summary: "A group is still paused"
+              description: "Group crm of orders on b has 5600 messages and has been paused for 6 hours."
+
   - name: a queue that is nearly full
     interval: 1m
     input_series:
