@@ -10,10 +10,14 @@ mod client_text;
 mod commands;
 // The variable by which tests choose how the broker commits.
 mod commit_modes;
+// Pauses, and the own options of groups.
+mod controls;
 // What commands say about the messages that a change concerns.
 mod effects;
 // Text, addresses and variables in the forms in which people have them.
 mod forms;
+// `lane`: the list, exceptions and pauses.
+mod lanes;
 // The options of `publish` and `consume`.
 mod messages;
 // What an operator does to queues, groups and dead letters.

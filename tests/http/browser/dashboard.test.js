@@ -108,6 +108,11 @@ before(async () => {
   await api("PUT", "/queues/events", { mode: "stream" });
   await publish("events", Array.from({ length: 120 }, (_, number) => ({ payload_text: `event ${number} ${SCRIPT}` })));
   await api("PUT", "/queues/events/groups/indexer", {});
+  await publish("tenants", ["acme", "acme", IMAGE, "x".repeat(128), ""].map((lane) => ({ payload_text: "x", lane })));
+  await api("PUT", "/queues/tenants/groups/audit", {});
+  await api("PUT", "/queues/tenants/groups/sender", { options: { rate: "100/s", lane_max_in_flight: 5 } });
+  await api("POST", "/queues/tenants/groups/audit/pause", { for_ms: 86_400_000 });
+  await api("POST", "/queues/tenants/lanes/pause", { lane: IMAGE });
   await api("PUT", "/queues/bytes", {});
   await publish("bytes", [{ payload_base64: "AP8QoLDA" }, { payload_text: IMAGE }]);
 });
@@ -134,6 +139,9 @@ const PAGES = {
   "no-contract": "/queues/bytes/contract",
   diff: "/queues/orders/contract/diff?from=1&to=1",
   options: "/queues/orders/options",
+  limited: "/queues/tenants",
+  lanes: "/queues/tenants/lanes?group=sender",
+  "group-options": "/queues/tenants/group-options?group=sender",
   stream: "/queues/events",
   "stream-messages": "/queues/events/messages",
   "dlq-messages": "/queues/orders.dlq/messages",
@@ -636,6 +644,40 @@ test("a group of a stream is moved and removed", async (t) => {
   await notice(page, "The group is gone.");
   await page.goto("/queues/log/messages?from=7");
   assert.equal(await page.locator(".entry").count(), 2);
+});
+
+test("a queue, a group and a lane are paused and resumed, and a group is limited", async (t) => {
+  const lane = `a\r\n${IMAGE}`;
+  await publish("held", { payload_text: "x", lane });
+  await api("PUT", "/queues/held/groups/crm", {});
+  const { page } = await visit(t, "/queues/held");
+  const press = (name) => page.getByRole("button", { name }).click();
+  const offers = (name) => page.getByRole("button", { name }).waitFor();
+  await page.getByLabel("Length of the pause of the group crm").fill("1h");
+  await press("Pause the group crm");
+  await page.locator("#controls").getByText(/^paused until/).waitFor();
+  await press("Pause the queue");
+  await offers("Resume the queue");
+  await press("Resume the group crm");
+  await notice(page, "queue held is still paused");
+  await page.goto("/?q=held");
+  await page.locator("[data-queue=held]").getByText("paused", { exact: true }).waitFor();
+
+  await page.goto("/queues/held/lanes");
+  await press(/^Pause the lane/);
+  await offers(/^Resume the lane/);
+  assert.deepEqual((await api("GET", "/queues/held/lanes")).lanes.map(({ name, paused }) => [name, paused]), [[lane, true]]);
+  await press(/^Resume the lane/);
+  await offers(/^Pause the lane/);
+
+  for (const [value, own] of [["5", ["max_in_flight"]], ["inherit", []]]) {
+    await page.goto("/queues/held");
+    await leads(page, () => page.getByRole("link", { name: "Edit the limits of the group crm" }).click());
+    await page.locator("[name=max_in_flight]").fill(value);
+    await press("Save changes");
+    await notice(page, "The options are changed.");
+    assert.deepEqual((await api("GET", "/queues/held/groups/crm")).own_options, own);
+  }
 });
 
 test("what does not move is explained", async (t) => {

@@ -3,6 +3,7 @@
 mod access;
 mod calls;
 mod clients;
+mod controls;
 mod dead_letters;
 mod documents;
 mod generated;

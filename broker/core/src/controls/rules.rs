@@ -2,8 +2,11 @@
 //!
 //! The narrowest setting wins: the lane in the group, the lane in the queue, the group, the queue. A pause of any of them stops deliveries.
 
+use std::sync::LazyLock;
+
 use super::{Controls, OwnLimits, Pause};
 use crate::group::Group;
+use crate::ids::Millis;
 use crate::options::QueueOptions;
 use crate::queue::Queue;
 use crate::rate::Rate;
@@ -42,7 +45,7 @@ impl Queue {
     /// What is in force for a group that has no controls of its own.
     #[must_use]
     pub fn usual_rules(&self) -> Rules<'_> {
-        static NONE: std::sync::LazyLock<Controls> = std::sync::LazyLock::new(Controls::default);
+        static NONE: LazyLock<Controls> = LazyLock::new(Controls::default);
         Rules { options: &self.options, queue: &self.controls, group: &NONE }
     }
 }
@@ -82,7 +85,7 @@ impl Rules<'_> {
 
     /// Whether the group or one of its lanes has a limit, or a lane has a pause.
     #[must_use]
-    pub fn limits_anything(self, now: crate::ids::Millis) -> bool {
+    pub fn limits_anything(self, now: Millis) -> bool {
         let mut exceptions = self.queue.lanes.values().chain(self.group.lanes.values());
         [self.limits(), self.usual_lane_limits()] != [Limits::default(); 2] || exceptions.any(|exception| exception.is_in_force(now))
     }

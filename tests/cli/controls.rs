@@ -1,0 +1,117 @@
+//! An operator pauses queues and groups, and gives groups their own options.
+
+use serde_json::{Value, json};
+
+use crate::support::broker::Broker;
+use crate::support::cli::{contains_all, done, fails, json_lines};
+use crate::support::patience::until;
+
+/// The arguments of a command line without quotes.
+pub(crate) fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+/// The queue `orders` with the groups `crm` and `mail`.
+fn with_groups() -> Broker {
+    let broker = Broker::start(&[]);
+    for line in ["queue create orders", "group create crm -q orders", "group create mail -q orders"] {
+        done(&broker, &words(line));
+    }
+    broker
+}
+
+fn group(broker: &Broker, name: &str) -> Value {
+    json_lines(broker, &["group", "info", name, "-q", "orders", "--json"]).remove(0)
+}
+
+fn recorded(broker: &Broker, action: &str) -> Vec<Value> {
+    json_lines(broker, &["audit", "--json"]).into_iter().filter(|record| record["action"] == action).collect()
+}
+
+#[test]
+fn a_group_has_its_own_options_until_it_inherits_again() {
+    let broker = with_groups();
+    done(&broker, &words("queue update orders --max-in-flight 9 --rate 5/s"));
+    let update = "group update crm -q orders --rate 100/s --max-in-flight none --max-deliveries 2 --retry-backoff 2s";
+    assert_eq!(done(&broker, &words(update)), "group crm of orders is updated\n");
+    let crm = group(&broker, "crm");
+    let options = json!({"rate": "100/s", "max_in_flight": 0, "lane_rate": "none", "lane_max_in_flight": 0, "max_deliveries": 2,
+        "retry_backoff_first_ms": 2_000, "retry_backoff_max_ms": 60_000, "visibility_timeout_ms": 30_000});
+    assert_eq!(crm["options"], options);
+    assert_eq!(crm["own_options"], json!(["max_deliveries", "retry_backoff_first_ms", "retry_backoff_max_ms", "max_in_flight", "rate"]));
+    let info = done(&broker, &words("group info crm -q orders")).split_whitespace().collect::<Vec<_>>().join(" ");
+    contains_all(&info, &["rate 100/s group", "retry_backoff 2s..1m group", "visibility_timeout 30s queue"]);
+    contains_all(&done(&broker, &words("queue info orders")), &["max_in_flight none (own), rate 100/s (own)", "max_in_flight 9, rate 5/s"]);
+
+    done(&broker, &words("group update crm -q orders --rate inherit --retry-backoff inherit"));
+    let crm = group(&broker, "crm");
+    assert_eq!((&crm["options"]["rate"], &crm["own_options"]), (&json!("5/s"), &json!(["max_deliveries", "max_in_flight"])));
+    let record = recorded(&broker, "group.update").into_iter().find(|record| record["changes"][2]["after"] == "inherit");
+    assert_eq!(record.expect("it is recorded")["changes"][2], json!({"name": "rate", "before": "100/s", "after": "inherit"}));
+}
+
+#[test]
+fn a_wrong_value_changes_nothing_and_creates_no_group() {
+    let broker = with_groups();
+    done(&broker, &words("queue create log --mode stream"));
+    for (exit, line, says) in [
+        (2, "group update crm -q orders --max-in-flight 5 --rate 1/h", "less than one a minute"),
+        (2, "group update crm -q orders --max-deliveries none", "whole number"),
+        (2, "group update crm -q orders", "nothing would change"),
+        (2, "group pause crm -q orders --for 0", "longer than 0"),
+        (1, "group pause crm -q orders --for 9999999d", "leave its length out"),
+        (1, "group pause mails -q orders", "did you mean mail?"),
+        (1, "group update audit -q orders --rate 1/s", "`qwer-q group create audit -q orders`"),
+        (1, "group create crm -q orders --rate 1/s", "`qwer-q group update`"),
+        (1, "group create reader -q log --rate 1/s --lane-rate 1/s", "is a stream, which has no lanes"),
+        (1, "queue pause order", "did you mean orders?"),
+    ] {
+        contains_all(&fails(&broker, exit, &words(line)), &[says]);
+    }
+    let crm = group(&broker, "crm");
+    assert_eq!((&crm["own_options"], &crm["paused"]), (&json!([]), &json!(false)));
+    assert_eq!(done(&broker, &words("group list log --json")), "");
+    done(&broker, &words("group create reader -q log --rate 1/s"));
+    assert_eq!(json_lines(&broker, &words("group list log --json"))[0]["own_options"], json!(["rate"]));
+}
+
+#[test]
+fn a_resume_names_the_pauses_that_remain_and_repeating_is_no_error() {
+    let broker = with_groups();
+    assert_eq!(done(&broker, &words("queue resume orders")), "queue orders is resumed\n");
+    for _ in 0..2 {
+        assert_eq!(done(&broker, &words("queue pause orders")), "queue orders is paused until resumed\n");
+    }
+    assert_eq!((recorded(&broker, "queue.pause").len(), recorded(&broker, "queue.resume").len()), (1, 0));
+    let said = done(&broker, &words("group pause crm -q orders --for 1h"));
+    let pauses = group(&broker, "crm")["pauses"].clone();
+    assert_eq!((&pauses[0], &pauses[1]["group"]), (&json!({"group": null, "until": null}), &json!("crm")));
+    contains_all(&said, &["group crm of orders is paused until 2"]);
+    let until = qwerq_broker::timestamp::parse_ms(pauses[1]["until"].as_str().expect("a time")).expect("RFC 3339");
+    let created = json_lines(&broker, &words("queue info orders --json")).remove(0);
+    assert!(until >= qwerq_broker::timestamp::parse_ms(created["created_at"].as_str().expect("a time")).expect("RFC 3339") + 3_500_000);
+    contains_all(&done(&broker, &words("queue list")), &["PAUSED", "until resumed"]);
+    contains_all(&done(&broker, &words("group list orders")), &["until resumed (queue)"]);
+    contains_all(
+        &done(&broker, &words("group resume mail -q orders")),
+        &["queue orders is still paused until resumed", "queue resume orders"],
+    );
+    contains_all(&done(&broker, &words("queue resume orders")), &["group crm of orders is still paused until 2"]);
+    assert_eq!([group(&broker, "crm")["paused"].clone(), group(&broker, "mail")["paused"].clone()], [true, false]);
+}
+
+#[test]
+fn a_pause_ends_by_itself_and_goes_with_its_group() {
+    let broker = with_groups();
+    done(&broker, &words("group pause crm -q orders"));
+    contains_all(&done(&broker, &words("group pause crm -q orders --for 1ms")), &["replaces its pause until resumed"]);
+    until("the pause ends", || group(&broker, "crm")["paused"] == false);
+    for line in ["group pause crm -q orders", "group seek crm -q orders --from end"] {
+        done(&broker, &words(line));
+    }
+    assert_eq!(group(&broker, "crm")["paused"], true);
+    for line in ["group delete crm -q orders", "group create crm -q orders"] {
+        done(&broker, &words(line));
+    }
+    assert_eq!(group(&broker, "crm")["paused"], false);
+}
