@@ -73,6 +73,9 @@ pub const PRIORITY_MAX: u8 = 9;
 /// The priority of a message that has none.
 pub const PRIORITY_DEFAULT: u8 = 4;
 
+/// The rule of a finding that says that a version of a contract lacks the field of `lane_by`. `force` does not pass it.
+pub const LANE_RULE: &str = "lane-field";
+
 /// The rule of a finding that says that a version of a contract refuses the message of a schedule. `force` does not pass it.
 pub const SCHEDULE_RULE: &str = "schedule-message";
 

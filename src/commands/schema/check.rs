@@ -2,7 +2,7 @@
 
 use clap::Args;
 use qwerq_contracts::compatibility::is_break;
-use qwerq_proto::SCHEDULE_RULE;
+use qwerq_proto::{LANE_RULE, SCHEDULE_RULE};
 
 use super::protected::{self, ProtectedArgs};
 use super::source::FileArgs;
@@ -71,6 +71,9 @@ pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
     output.flush()?;
     let refused_messages = shadow.map_or(0, |shadow| shadow.refused());
     match (checked.refused, refused_messages) {
+        (true, _) if let Some(first) = checked.findings.iter().find(|finding| finding.rule == LANE_RULE) => {
+            Err(Failure::failed(format!("the candidate lacks the field `{}`, which gives the lane", first.path)).next_step(&first.instead))
+        }
         (true, _) if let Some(first) = checked.findings.iter().find(|finding| finding.rule == SCHEDULE_RULE) => {
             Err(Failure::failed(format!("the candidate refuses the message of {}", first.path)).next_step(&first.instead))
         }

@@ -6,7 +6,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use qwerq_broker::timestamp;
 use qwerq_proto::{ErrorCode, wire};
-use serde::Deserialize;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
@@ -42,6 +43,7 @@ pub(crate) struct NewMessage {
     lane: Option<String>,
     /// 0 to 9; a higher priority goes first. The default is 4.
     #[schema(maximum = 9, example = 9)]
+    #[serde(deserialize_with = "priority")]
     priority: Option<u32>,
     /// Names a delayed message, and replaces the one that has this name. At most 256 bytes.
     delay_key: Option<String>,
@@ -55,6 +57,11 @@ pub(crate) struct NewMessage {
     /// An id of the publisher's own, written as a ULID.
     #[schema(example = "01KBCS6XTW0000000000000001")]
     id: Option<String>,
+}
+
+/// Reads a number. The broker checks its range.
+fn priority<'de, D: Deserializer<'de>>(value: D) -> Result<Option<u32>, D::Error> {
+    Option::deserialize(value).map_err(|_| D::Error::custom("the priority is a whole number from 0 to 9, where 9 goes first"))
 }
 
 impl NewMessage {

@@ -5,7 +5,7 @@
 
 use qwerq_contracts::Contract;
 use qwerq_core::Queue;
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, LANE_RULE, wire};
 
 use super::Admin;
 
@@ -39,21 +39,31 @@ impl Admin<'_> {
     }
 }
 
+/// The finding for a contract that lacks the field.
+pub(super) fn lane_field_lost_by(queue: &Queue, contract: &Contract) -> Option<wire::SchemaFinding> {
+    let path = Some(&queue.options.lane_by).filter(|path| !path.is_empty())?;
+    let wrong = contract.lane_field(path).err()?;
+    Some(wire::SchemaFinding {
+        rule: LANE_RULE.to_owned(),
+        path: path.clone(),
+        before: "the queue takes its lanes from this field".to_owned(),
+        after: format!("{}; {}", wrong.cause(), wrong.suggestion()),
+        breaks_old_readers: true,
+        what: "the new version lacks the field that gives the lane".to_owned(),
+        instead: format!("keep the field, or change the option first: qwer-q queue update {} --lane-by FIELD|none", queue.name),
+        version: queue.schemas().active().map_or(0, |active| active.version),
+        ..wire::SchemaFinding::default()
+    })
+}
+
 /// Checks a contract that is to become the active one. `force` does not override this.
 pub(super) fn check_keeps_lane_field(queue: &Queue, contract: &Contract) -> Result<(), wire::Error> {
-    let (name, path) = (&queue.name, &queue.options.lane_by);
-    if path.is_empty() {
-        return Ok(());
-    }
-    contract.lane_field(path).map(drop).map_err(|wrong| {
-        let text = format!(
-            "queue `{name}` takes its lanes from `{path}`, so its contract must have that field, even with --force:\n  {}; {}\n  \
-             keep the field, or change the option first: qwer-q queue update {name} --lane-by FIELD|none",
-            wrong.cause(),
-            wrong.suggestion()
-        );
-        ErrorCode::SchemaIncompatible.with(text).detail("queue", name).detail("path", path)
-    })
+    let Some(wire::SchemaFinding { path, after, instead, .. }) = lane_field_lost_by(queue, contract) else { return Ok(()) };
+    let name = &queue.name;
+    let text = format!(
+        "queue `{name}` takes its lanes from `{path}`, so its contract must have that field, even with --force:\n  {after}\n  {instead}"
+    );
+    Err(ErrorCode::SchemaIncompatible.with(text).detail("queue", name).detail("rule", LANE_RULE).detail("path", path))
 }
 
 /// Checks that a queue can do without its contract.

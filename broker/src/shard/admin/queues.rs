@@ -59,7 +59,10 @@ impl Admin<'_> {
             }
             Some(queue) if merged(&queue.options, &given, false)? == queue.options => Ok(None),
             Some(_) => Err(ErrorCode::QueueExists
-                .with(format!("queue `{0}` exists with other options; see `qwer-q queue info {0}`", create.name))
+                .with(format!(
+                    "queue `{0}` exists with other options; see `qwer-q queue info {0}`, and change them with `qwer-q queue update {0}`",
+                    create.name
+                ))
                 .detail("queue", &create.name)),
         }
     }

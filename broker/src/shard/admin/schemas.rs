@@ -12,10 +12,11 @@ use qwerq_contracts::{Contract, Fingerprint, SchemaError, StoredFiles, descripto
 use rustc_hash::FxHashMap;
 
 use crate::session::Asker;
+use crate::shard::format::check_options;
 use crate::shard::lookup::{check_new_queue, queue_of};
 
 use super::Admin;
-use super::lane_by::check_keeps_lane_field;
+use super::lane_by::{check_keeps_lane_field, lane_field_lost_by};
 use super::schema_check::{Progress, refusal};
 use crate::shard::Fault;
 use crate::shard::command::{Compare, RegisterCommand};
@@ -64,21 +65,20 @@ impl Admin<'_> {
         {
             return Ok(Outcome::refused(ErrorCode::SchemaInvalid.with(breach.to_string())));
         }
+        let defaults = &self.parts().config.queue_defaults;
         let id = match self.state().queue_named(&command.queue) {
             Some(queue) => queue.id,
-            None => match check_new_queue(&command.queue) {
+            None => match check_new_queue(&command.queue).and_then(|()| check_options(self.parts(), self.state(), defaults)) {
                 Err(error) => return Ok(Outcome::refused(error)),
                 Ok(()) if command.dry_run => return Ok(Outcome::done(self.first_version(command))),
                 Ok(()) => self.create_queue(&command.queue)?,
             },
         };
         let queue = self.state().queue(id).expect("just found or created");
-        if let Err(error) = check_keeps_lane_field(queue, &command.contract) {
-            return Ok(Outcome::refused(error));
-        }
         let known = queue.schemas().by_fingerprint(command.contract.fingerprint()).map(|record| record.version);
         if !command.dry_run
-            && let Err(error) = self.check_accepts_schedules(queue, &command.contract)
+            && let Err(error) =
+                check_keeps_lane_field(queue, &command.contract).and_then(|()| self.check_accepts_schedules(queue, &command.contract))
         {
             return Ok(Outcome::refused(error));
         }
@@ -92,9 +92,10 @@ impl Admin<'_> {
         if command.dry_run {
             let record = self.new_record(queue, command);
             let version = wire::SchemaVersion { version: known.unwrap_or(record.version), ..version_on_wire(queue, &record) };
-            let schedules = self.schedules_broken_by(queue, &command.contract);
-            let refused = refused.is_some() || !schedules.is_empty();
-            let findings = [schedules, response.findings].concat();
+            let mut findings = Vec::from_iter(lane_field_lost_by(queue, &command.contract));
+            findings.extend(self.schedules_broken_by(queue, &command.contract));
+            let refused = refused.is_some() || !findings.is_empty();
+            findings.extend(response.findings);
             return Ok(Outcome::done(wire::SchemaResponse { version: Some(version), refused, findings, ..response }));
         }
         match refused {
