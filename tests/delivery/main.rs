@@ -15,6 +15,8 @@ mod explain;
 mod fetch;
 // Frames that break the protocol: what the answer is, and that nobody else notices.
 mod frames;
+// How a message gets its lane and priority, and when a lane is full.
+mod lane_options;
 // Queues that come with their first message.
 mod new_queues;
 // Readers without a group.

@@ -318,6 +318,8 @@ test("a message is written in typed inputs, and what cannot be sent is said at i
   assert.equal((await api("GET", "/queues/form")).depth, 0, "what was refused was not sent");
   await page.getByLabel(/^placed_at/).fill("2026-01-31T12:00:00Z");
   await page.getByLabel("Ordering key").fill("customer-1");
+  await page.getByLabel("Lane", { exact: true }).fill("acme");
+  await page.getByLabel("Priority", { exact: true }).fill("0");
   await page.getByRole("button", { name: "Add a header" }).click();
   await page.getByLabel("Header name").fill("source");
   await page.getByLabel("Header value").fill("dashboard");
@@ -337,6 +339,7 @@ test("a message is written in typed inputs, and what cannot be sent is said at i
     placedAt: "2026-01-31T12:00:00Z",
   });
   assert.deepEqual([message.ordering_key, message.headers], ["customer-1", { source: "dashboard" }]);
+  assert.deepEqual([message.lane, message.priority], ["acme", 0]);
 });
 
 test("the form and the JSON are two views of one message", async (t) => {
@@ -362,10 +365,10 @@ test("a queue without a contract takes text", async (t) => {
   await api("PUT", "/queues/text", {});
   const { page } = await visit(t, "/queues/text/publish");
   await page.getByLabel("Payload as text").fill("hellö");
-  await page.getByLabel("Delay").fill("1h");
+  await page.getByLabel("Delay", { exact: true }).fill("1h");
   await page.getByRole("button", { name: "Publish", exact: true }).click();
   await page.getByText(/Published \w{26}, delayed/).waitFor();
-  await page.getByLabel("Delay").fill("soon");
+  await page.getByLabel("Delay", { exact: true }).fill("soon");
   await page.getByRole("button", { name: "Publish", exact: true }).click();
   await page.getByText("is written as 500ms").waitFor();
 });

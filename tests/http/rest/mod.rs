@@ -9,6 +9,7 @@ mod documents;
 mod generated;
 mod groups;
 mod leases;
+mod message_options;
 mod messages;
 mod queues;
 mod schemas;

@@ -3,6 +3,7 @@
 
 mod cases;
 mod contracts;
+mod lanes;
 mod oracle;
 #[path = "../../../../tests/support/payloads.rs"]
 mod payloads;
