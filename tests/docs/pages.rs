@@ -5,10 +5,12 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use crate::support::broker::Broker;
 use crate::support::examples::WAYS;
-use crate::support::page::{Page, without_ids_and_times};
+use crate::support::http::ask;
+use crate::support::page::{Block, Page, without_ids_and_times};
 use crate::support::{report, tool};
 
 fn root() -> &'static Path {
@@ -27,6 +29,23 @@ fn every_command_does_what_the_quickstart_in_rust_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let compared = Page::read("docs/quickstart-rust.md").run(&Broker::start(&[]), folder.path(), |_| {});
     assert!(compared >= 2, "the page shows what its commands print, not only {compared} times");
+}
+
+#[test]
+fn the_recipes_of_flow_control_do_what_their_page_shows() {
+    if !tool::are_installed(&["jq"]) {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let (broker, mut began) = (Broker::start(&[]), Vec::new());
+    let note = |block: &Block| began.push((block.text.contains("--rate 100/s"), Instant::now()));
+    let compared = Page::read("docs/flow-control.md").run(&broker, folder.path(), note);
+    assert!(compared >= 3, "the page shows what its commands print, not only {compared} times");
+    let limited = began.iter().position(|(has_rate, _)| *has_rate).expect("a recipe has a rate");
+    assert!(began[limited + 1].1 - began[limited].1 > Duration::from_secs(1), "150 messages have passed in one second");
+    let fetch = br#"{"group": "crm", "max": 10, "wait_ms": 50000}"#;
+    let fetched = ask(broker.http, "POST", "/api/v1/queues/orders/fetch", &[("content-type", "application/json")], fetch).ok();
+    assert_eq!(fetched["messages"].as_array().map(Vec::len), Some(5));
 }
 
 #[test]
