@@ -23,11 +23,13 @@ const PAYLOAD: [u8; 256] = [7; 256];
 struct Kind {
     /// Ordering keys in use; 0: none.
     keys: u64,
+    /// Lanes in use; 0: none.
+    lanes: u64,
     is_idempotent: bool,
     groups: u32,
 }
 
-const PLAIN: Kind = Kind { keys: 0, is_idempotent: false, groups: 1 };
+const PLAIN: Kind = Kind { keys: 0, lanes: 0, is_idempotent: false, groups: 1 };
 
 fn empty(groups: u32) -> State {
     let mut state = State::default();
@@ -58,8 +60,9 @@ fn publish(state: &mut State, dispatch: &mut Dispatch, buffer: &mut Vec<u8>, kin
             let id = MessageId([1; 16]);
             pending.add(state.queue(QUEUE).expect("created"), &message, id);
             let key = if kind.keys == 0 { 0 } else { 1 + number % kind.keys };
+            let lane = if kind.lanes == 0 { 0 } else { 1 + number % kind.lanes };
             let dedup = kind.is_idempotent.then_some((idempotency_key, id));
-            let head = ItemHead { size: 256, properties: Properties { key, ..Properties::PLAIN }, due: 0, dedup };
+            let head = ItemHead { size: 256, properties: Properties { key, lane, ..Properties::PLAIN }, due: 0, dedup };
             writer.item(buffer, head, |out| out.extend_from_slice(&PAYLOAD));
         }
         let applied = state.apply(Entry { now: NOW, body: Body::Publish(Publish { queue: QUEUE, items: writer.finish() }) });
@@ -73,10 +76,11 @@ fn consume(state: &mut State, dispatch: &mut Dispatch) {
     let mut leases = Vec::new();
     let mut left = MESSAGES;
     while left > 0 {
+        dispatch.next_step();
         while let Some(delivery) = dispatch.next_delivery(state, NOW, &mut |_, _| true) {
             leases.push(delivery.lease_id);
         }
-        assert!(!leases.is_empty(), "everything is delivered");
+        assert!(!leases.is_empty() || dispatch.is_interrupted(), "everything is delivered");
         left -= leases.len() as u64;
         let seqs = leases.drain(..).map(|id| match dispatch.ack(session, id) {
             Ok(Proposal::Settle { seq, .. }) => seq,
@@ -101,6 +105,8 @@ fn bench(criterion: &mut Criterion) {
     let kinds = [
         ("plain", PLAIN),
         ("1000 ordering keys", Kind { keys: 1_000, ..PLAIN }),
+        ("10 lanes", Kind { lanes: 10, ..PLAIN }),
+        ("4000 lanes", Kind { lanes: 4_000, ..PLAIN }),
         ("idempotency keys", Kind { is_idempotent: true, ..PLAIN }),
         ("3 groups", Kind { groups: 3, ..PLAIN }),
         ("10 groups", Kind { groups: 10, ..PLAIN }),

@@ -1,7 +1,9 @@
 //! What a durable change means for leases, retries, key locks and whoever waits.
 
+use super::group_run::Context;
 use super::isolation::Isolation;
-use super::{Dispatch, GroupKey};
+use super::limits::Start;
+use super::{Dispatch, GroupKey, adaptive};
 use crate::entry::{Applied, AttemptEnded, Origin};
 use crate::group::Group;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
@@ -10,6 +12,7 @@ use crate::state::State;
 impl Dispatch {
     /// Takes note of a durable change.
     pub fn applied(&mut self, state: &State, now: Millis, applied: &Applied) {
+        self.leases.applied_at = now;
         match applied {
             Applied::Published { queue, expiry, .. } => self.arrived(state, *queue, *expiry),
             Applied::Settled(settle) => {
@@ -36,13 +39,14 @@ impl Dispatch {
                     self.floor_group(state, key, floor);
                 }
             }
-            Applied::Queue(queue) | Applied::Controlled(queue, _) => self.queue_changed(state, *queue),
+            Applied::Queue(queue) | Applied::Controlled(queue, None) => self.queue_changed(state, *queue),
+            Applied::Controlled(queue, Some(group)) => self.rules_changed(state, GroupKey { queue: *queue, group: *group }),
             Applied::Group(queue, group) => {
                 let key = GroupKey { queue: *queue, group: *group };
-                if state.queue(*queue).is_none_or(|queue| !queue.groups().contains_key(group)) {
-                    self.drop_group(key);
-                } else if !self.groups.contains_key(&key) {
-                    self.add_group(state, key);
+                match Context::of(state, key, now) {
+                    None => self.drop_group(key),
+                    Some(context) if !self.groups.contains_key(&key) => self.add_group(context, Start::default()),
+                    Some(_) => {}
                 }
                 self.sweeps.again(*queue);
             }
@@ -74,14 +78,24 @@ impl Dispatch {
         }
     }
 
-    /// New options may end a pause, decide otherwise about suspects, or ask for what was not watched; a queue that is gone needs nothing any more.
+    /// New options or controls may change limits and pauses, and decide otherwise about suspects.
+    fn rules_changed(&mut self, state: &State, key: GroupKey) {
+        let (Some(queue), Some(run)) = (state.queue(key.queue), self.groups.get_mut(&key)) else { return };
+        run.review();
+        let was_controlled = std::mem::replace(&mut run.is_controlled, adaptive::is_controlled(queue, &queue.groups()[&key.group]));
+        if was_controlled && !run.is_controlled {
+            self.open_windows(key);
+        }
+        self.retention.use_changed(key);
+        self.make_runnable(key);
+    }
+
+    /// New options may also ask for what was not watched; a queue that is gone needs nothing any more.
     fn queue_changed(&mut self, state: &State, id: QueueId) {
         let queue = state.queue(id);
         for key in self.keys_of(id) {
             if queue.is_some() {
-                self.groups.get_mut(&key).expect("just listed").review_suspects();
-                self.retention.use_changed(key);
-                self.make_runnable(key);
+                self.rules_changed(state, key);
             } else {
                 self.drop_group(key);
             }
@@ -103,6 +117,8 @@ impl Dispatch {
             if let Some(counter) = run.leased.remove(&seq) {
                 self.leases.end(run, &mut self.subscriptions, &mut self.closed, counter);
                 self.retention.lease_ended(key, run);
+            } else {
+                run.lanes.may_hold_settled = true;
             }
             if let Some(at) = run.forget(seq, group) {
                 self.retries.remove(&(at, key, seq));
@@ -136,7 +152,7 @@ impl Dispatch {
             }
             let run = self.groups.get_mut(&key).expect("looked up above");
             if ended.not_before <= now {
-                run.ready.insert(ended.seq);
+                run.bring_back(ended.seq);
             } else {
                 run.backing_off.insert(ended.seq, ended.not_before);
                 self.retries.insert((ended.not_before, key, ended.seq));
@@ -201,6 +217,7 @@ impl Dispatch {
     fn drop_group(&mut self, key: GroupKey) {
         let Some(run) = self.groups.remove(&key) else { return };
         self.listed.remove(&key);
+        self.steps.forget(key, &run);
         run.backing_off.iter().for_each(|(seq, at)| {
             self.retries.remove(&(*at, key, *seq));
         });

@@ -23,6 +23,12 @@ pub struct Consumer {
 }
 
 impl Dispatch {
+    /// The queue that an open subscription of a group consumes.
+    #[must_use]
+    pub fn queue_of_subscription(&self, key: SubscriptionKey) -> Option<QueueId> {
+        self.subscriptions.get(&key).map(|subscription| subscription.group.queue)
+    }
+
     /// Every consumer, by connection.
     pub fn consumers(&self) -> impl Iterator<Item = Consumer> {
         let subscriptions = self.subscriptions.iter().map(|(key, subscription)| Consumer {

@@ -1,11 +1,14 @@
 //! Why a message, an ordering key or a group does not move, as far as state and leases tell. Words for people are the shell's, and so is
-//! what only payloads tell: ids, and dead letters.
+//! what only payloads tell: ids, and dead letters. Limits and turns are in `explain_flow.rs`.
 
+use crate::dispatch::eligibility::horizon;
+use crate::dispatch::explain_flow::Scope;
+use crate::dispatch::group_run::Context;
 use crate::dispatch::isolation::{Isolation, is_suspect};
 use crate::dispatch::{Dispatch, GroupKey};
-use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId};
-use crate::queue::Queue;
+use crate::properties::Priority;
+use crate::rate::Rate;
 use crate::state::State;
 
 /// Messages that a search for an ordering key looks at, at most; they are in memory.
@@ -73,6 +76,45 @@ pub enum Obstacle {
         /// How many the queue allows: its option `max_unsettled`.
         limit: u64,
     },
+    /// An operator has paused the deliveries.
+    PausedByOperator {
+        /// Whose.
+        scope: Scope,
+        /// Until the pause ends; `None`: an operator must end it.
+        remaining_ms: Option<u64>,
+    },
+    /// The group or the lane has as many leases as it may.
+    AtLimit {
+        /// Which.
+        scope: Scope,
+        /// Its leases. They are more than the limit if that was lowered.
+        in_flight: u64,
+        /// How many it may have.
+        limit: u64,
+    },
+    /// The group or the lane has had as many deliveries as its rate allows.
+    OverRate {
+        /// Which.
+        scope: Scope,
+        /// Its rate.
+        rate: Rate,
+        /// Until the next delivery.
+        remaining_ms: u64,
+    },
+    /// The consumers are busy, and more urgent messages wait.
+    LowerPriority {
+        /// The message's own.
+        priority: Priority,
+        /// How many, up to [`AHEAD_COUNTED_MAX`](super::AHEAD_COUNTED_MAX).
+        ahead: u64,
+    },
+    /// The consumers are busy, and other lanes have their turn first.
+    OtherLanes {
+        /// How many.
+        ahead: u64,
+        /// The leases of the message's lane.
+        in_flight: u64,
+    },
     /// Nothing: it goes to the next consumer.
     Ready,
     /// The group has settled everything.
@@ -113,6 +155,11 @@ impl Obstacle {
             Obstacle::NoCredit(_) => "no-credit",
             Obstacle::SilentConsumers(_) => "silent-consumers",
             Obstacle::Paused { .. } => "paused",
+            Obstacle::PausedByOperator { .. } => "paused-by-operator",
+            Obstacle::AtLimit { .. } => "at-limit",
+            Obstacle::OverRate { .. } => "over-rate",
+            Obstacle::LowerPriority { .. } => "lower-priority",
+            Obstacle::OtherLanes { .. } => "other-lanes",
             Obstacle::Ready => "ready",
             Obstacle::Idle => "idle",
         }
@@ -132,7 +179,7 @@ impl Dispatch {
     /// What is in the way of one message in a group that exists.
     #[must_use]
     pub fn explain_message(&self, state: &State, now: Millis, key: GroupKey, seq: Seq) -> Obstacle {
-        let Some((queue, group)) = find(state, key) else { return Obstacle::NotFound };
+        let Some(context @ Context { queue, group, .. }) = Context::of(state, key, now) else { return Obstacle::NotFound };
         let (Some(run), true) = (self.groups.get(&key), seq < queue.next_seq()) else { return Obstacle::NotFound };
         if group.is_settled(seq) {
             return Obstacle::Settled;
@@ -148,10 +195,13 @@ impl Dispatch {
             let attempts = group.attempts().get(&seq).map_or(0, |attempt| attempt.ended);
             return Obstacle::BackingOff { attempts, remaining_ms: until.saturating_sub(now) };
         }
-        if let Some(holder) = run.key_holder(facts.properties.key).filter(|holder| *holder != seq) {
+        if let Some(holder) = run.keys.holder(facts.properties.key).filter(|holder| *holder != seq) {
             return Obstacle::KeyBlocked { by: holder, because: Box::new(self.explain_message(state, now, key, holder)) };
         }
-        let waits_alone = run.suspects.contains(&seq) || (run.ready.contains(&seq) && is_suspect(queue, group, seq));
+        if let Some(obstacle) = run.explain_limits(context, facts.properties.lane) {
+            return obstacle;
+        }
+        let waits_alone = run.suspects.contains_key(&seq) || (run.ready.contains(&seq) && is_suspect(queue, group, seq));
         match run.isolation.filter(|_| waits_alone) {
             Some(Isolation::Running { counter }) => {
                 Obstacle::IsolatedSuspect { after: self.leases.get(counter).map(|lease| lease.seq), remaining_ms: None }
@@ -159,10 +209,13 @@ impl Dispatch {
             Some(Isolation::Reserved { until, .. }) => {
                 Obstacle::IsolatedSuspect { after: None, remaining_ms: Some(until.saturating_sub(now)) }
             }
-            None if run.is_paused_at(queue, group, seq) => {
+            None if seq >= horizon(context) && !run.was_delivered(seq) => {
                 Obstacle::Paused { intervals: group.settled_intervals() as u64, limit: queue.options.max_unsettled }
             }
-            None => self.explain_consumers(key).unwrap_or(Obstacle::Ready),
+            None => match self.explain_consumers(key) {
+                Some(busy @ Obstacle::NoCredit(_)) if !waits_alone => run.explain_turn(context, facts.properties).unwrap_or(busy),
+                other => other.unwrap_or(Obstacle::Ready),
+            },
         }
     }
 
@@ -170,29 +223,30 @@ impl Dispatch {
     #[must_use]
     pub fn explain_key(&self, state: &State, now: Millis, key: GroupKey, hash: u64) -> Head {
         let nothing = Head { seq: None, obstacle: Obstacle::NotFound };
-        let (Some((queue, group)), Some(run)) = (find(state, key), self.groups.get(&key)) else { return nothing };
+        let (Some(Context { queue, group, .. }), Some(run)) = (Context::of(state, key, now), self.groups.get(&key)) else { return nothing };
         let fresh = || {
             let mut fresh = run.fresh(queue, group).take(LOOKED_AT_MAX);
             fresh.find(|seq| queue.messages().get(*seq).is_some_and(|facts| facts.properties.key == hash))
         };
-        let Some(seq) = run.key_holder(hash).or_else(fresh) else { return nothing };
+        let Some(seq) = run.keys.holder(hash).or_else(fresh) else { return nothing };
         Head { seq: Some(seq), obstacle: self.explain_message(state, now, key, seq) }
     }
 
     /// What is in the way of a group: of what it would deliver next, or else of the first message that it has not settled.
     #[must_use]
     pub fn explain_group(&self, state: &State, now: Millis, key: GroupKey) -> Head {
-        let (Some((queue, group)), Some(run)) = (find(state, key), self.groups.get(&key)) else {
+        let (Some(context @ Context { queue, group, .. }), Some(run)) = (Context::of(state, key, now), self.groups.get(&key)) else {
             return Head { seq: None, obstacle: Obstacle::NotFound };
         };
         if queue.lag(group) == 0 {
             return Head { seq: None, obstacle: Obstacle::Idle };
         }
         // One that waits for its ordering key is nothing that a consumer could have.
-        let fresh = run.fresh(queue, group).take(LOOKED_AT_MAX).find(|seq| !run.waits_for_key(queue, *seq));
-        let next = run.ready.first().copied().or(fresh).or(run.suspects.first().copied());
+        let fresh = || run.fresh(queue, group).take(LOOKED_AT_MAX).find(|seq| !run.waits_for_key(queue, *seq));
+        let next = run.next_in_lanes(context).or(run.ready.first().copied()).or_else(fresh).or(run.suspects.keys().next().copied());
         let seq = next.unwrap_or_else(|| group.ack_floor());
-        let obstacle = next.and_then(|_| self.explain_consumers(key));
+        let lane = queue.messages().get(seq).map_or(0, |facts| facts.properties.lane);
+        let obstacle = next.and_then(|_| run.explain_limits(context, lane).or_else(|| self.explain_consumers(key)));
         Head { seq: Some(seq), obstacle: obstacle.unwrap_or_else(|| self.explain_message(state, now, key, seq)) }
     }
 
@@ -231,9 +285,4 @@ impl Dispatch {
         let obstacle = if consumers.silent == consumers.all { Obstacle::SilentConsumers } else { Obstacle::NoCredit };
         Some(obstacle(consumers))
     }
-}
-
-fn find(state: &State, key: GroupKey) -> Option<(&Queue, &Group)> {
-    let queue = state.queue(key.queue)?;
-    Some((queue, queue.groups().get(&key.group)?))
 }

@@ -79,7 +79,7 @@ impl Failure<'_> {
 }
 
 impl Dispatch {
-    /// Ends a delivery as failed; the message comes back after the queue's backoff, or after `delay_ms`.
+    /// Ends a delivery as failed; the message comes back after its group's backoff, or after `delay_ms`.
     ///
     /// # Errors
     /// [`Rejection::StaleLease`].
@@ -118,8 +118,9 @@ impl Dispatch {
     /// Holds a lease whose delivery failed and counts, and says what becomes of its message.
     pub(super) fn end_attempt(&mut self, state: &State, counter: u64, failure: &Failure<'_>) -> Proposal {
         let lease = self.hold(counter);
-        let options = &state.queue(lease.group.queue).expect("a leased message's queue exists").options;
-        if lease.attempt >= options.max_deliveries { fail(state, lease, Reason::MaxDeliveries, failure) } else { retry(lease, failure) }
+        let queue = state.queue(lease.group.queue).expect("a leased message's queue exists");
+        let max_deliveries = queue.rules(&queue.groups()[&lease.group.group]).max_deliveries();
+        if lease.attempt >= max_deliveries { fail(state, lease, Reason::MaxDeliveries, failure) } else { retry(lease, failure) }
     }
 }
 

@@ -4,14 +4,26 @@
 //! A consumer without leases gets the suspect at once. Otherwise the least loaded one is reserved: it gets nothing new until it is idle
 //! and then the suspect, or after one visibility timeout the suspect beside what it still has. While a suspect is leased nothing else
 //! goes to its consumer. A group isolates one suspect at a time. Which messages are suspects is in [`is_suspect`].
+//!
+//! A suspect skips the turns of lanes and priorities, but obeys limits and pauses. Nobody is reserved for one that cannot go.
 
-use crate::dispatch::group_run::Picked;
+use crate::dispatch::choice::Picked;
+use crate::dispatch::group_run::Context;
+use crate::dispatch::lanes::Slot;
 use crate::dispatch::{Delivery, Dispatch, GroupKey};
 use crate::group::Group;
 use crate::ids::{Millis, Seq, SubscriptionKey};
 use crate::options::OnFailure;
 use crate::queue::Queue;
 use crate::state::State;
+
+/// A message that waits to be delivered alone.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Suspect {
+    pub(super) lane: Slot,
+    /// When a consumer was first reserved for it. A limit may end each reservation at once, so its wait counts from then.
+    pub(super) reserved_since: Option<Millis>,
+}
 
 /// How far a group is with the suspect whose turn it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,6 +32,8 @@ pub(crate) enum Isolation {
     Reserved {
         /// Which.
         consumer: SubscriptionKey,
+        /// For which suspect.
+        suspect: Seq,
         /// When the suspect goes out anyway.
         until: Millis,
     },
@@ -34,49 +48,41 @@ pub(crate) enum Isolation {
 pub(crate) fn is_suspect(queue: &Queue, group: &Group, seq: Seq) -> bool {
     !group.attempts().is_empty()
         && queue.on_failure() != OnFailure::RetryForever
-        && group.attempts().get(&seq).is_some_and(|attempt| attempt.suspect && attempt.ended + 1 >= queue.options.max_deliveries)
+        && group.attempts().get(&seq).is_some_and(|attempt| attempt.suspect && attempt.ended + 1 >= queue.rules(group).max_deliveries())
 }
 
 impl Dispatch {
     /// Delivers a suspect, if one waits and a consumer is free for it.
-    pub(super) fn deliver_isolated(&mut self, state: &State, now: Millis, key: GroupKey) -> Option<Delivery> {
-        if !self.has_suspects(state, now, key) {
-            return None;
-        }
-        let to = self.consumer_for_suspect(now, key)?;
-        Some(self.isolate(state, now, key, to))
+    pub(super) fn deliver_isolated(&mut self, context: Context<'_>, key: GroupKey) -> Option<Delivery> {
+        let suspect = self.next_suspect(context, key)?;
+        let to = self.consumer_for_suspect(context.now, key, suspect.seq)?;
+        Some(self.isolate(context, key, to, &suspect))
     }
 
     /// Delivers a suspect to a consumer without leases, whether or not another one is reserved.
-    pub(super) fn isolate_to(&mut self, state: &State, now: Millis, key: GroupKey, to: SubscriptionKey) -> Option<Delivery> {
-        self.has_suspects(state, now, key).then(|| self.isolate(state, now, key, to))
+    pub(super) fn isolate_to(&mut self, context: Context<'_>, key: GroupKey, to: SubscriptionKey) -> Option<Delivery> {
+        self.next_suspect(context, key).map(|suspect| self.isolate(context, key, to, &suspect))
     }
 
-    /// Whether the next suspect may go. Nobody stays reserved for suspects that are no more.
-    fn has_suspects(&mut self, state: &State, now: Millis, key: GroupKey) -> bool {
-        let (Some(run), Some(queue)) = (self.groups.get_mut(&key), state.queue(key.queue)) else { return false };
-        let Some(group) = queue.groups().get(&key.group) else { return false };
-        run.sift_ready(queue, group, now);
-        if !run.may_isolate() {
-            return false;
-        }
-        run.forget_spent_suspects(queue, group, now);
-        let found = !run.suspects.is_empty();
-        if !found {
+    /// The suspect that can go. Nobody stays reserved for another one.
+    fn next_suspect(&mut self, context: Context<'_>, key: GroupKey) -> Option<Picked> {
+        let run = self.groups.get(&key).filter(|run| run.may_isolate())?;
+        let next = run.pick_suspect(context);
+        if matches!(run.isolation, Some(Isolation::Reserved { suspect, .. }) if next.is_none_or(|next| next.seq != suspect)) {
             self.unreserve(key);
         }
-        found
+        next
     }
 
     /// Who gets the suspect now; if nobody can yet, somebody is reserved, as far as there is anybody.
-    fn consumer_for_suspect(&mut self, now: Millis, key: GroupKey) -> Option<SubscriptionKey> {
+    fn consumer_for_suspect(&mut self, now: Millis, key: GroupKey, suspect: Seq) -> Option<SubscriptionKey> {
         let run = &self.groups[&key];
         if let Some(idle) = run.idle() {
             return Some(idle);
         }
         match run.isolation {
             Some(Isolation::Running { .. }) => None,
-            Some(Isolation::Reserved { consumer, until }) => {
+            Some(Isolation::Reserved { consumer, until, .. }) => {
                 let reserved = &self.subscriptions[&consumer];
                 if reserved.in_flight == 0 || (until <= now && reserved.is_able()) {
                     return Some(consumer);
@@ -85,26 +91,28 @@ impl Dispatch {
             }
             None => {
                 let consumer = run.least_loaded()?;
-                self.reserve(now, key, consumer);
-                None
+                (self.reserve(now, key, consumer, suspect) <= now).then_some(consumer)
             }
         }
     }
 
-    fn reserve(&mut self, now: Millis, key: GroupKey, consumer: SubscriptionKey) {
+    /// Says until when.
+    fn reserve(&mut self, now: Millis, key: GroupKey, consumer: SubscriptionKey, suspect: Seq) -> Millis {
         let run = self.groups.get_mut(&key).expect("the group has a suspect");
         let subscription = self.subscriptions.get_mut(&consumer).expect("offered subscriptions are open");
         run.withdraw(consumer, subscription);
         subscription.reserved = true;
-        let until = now.saturating_add(subscription.visibility_timeout_ms);
-        run.isolation = Some(Isolation::Reserved { consumer, until });
+        let since = run.suspects.get_mut(&suspect).expect("the caller has picked it").reserved_since.get_or_insert(now);
+        let until = since.saturating_add(subscription.visibility_timeout_ms);
+        run.isolation = Some(Isolation::Reserved { consumer, suspect, until });
         self.isolations.insert((until, key));
+        until
     }
 
     /// Offers a reserved consumer again.
     pub(super) fn unreserve(&mut self, key: GroupKey) {
         let Some(run) = self.groups.get_mut(&key) else { return };
-        let Some(Isolation::Reserved { consumer, until }) = run.isolation else { return };
+        let Some(Isolation::Reserved { consumer, until, .. }) = run.isolation else { return };
         run.isolation = None;
         self.isolations.remove(&(until, key));
         let subscription = self.subscriptions.get_mut(&consumer).expect("a reserved subscription is open");
@@ -125,13 +133,11 @@ impl Dispatch {
         }
     }
 
-    fn isolate(&mut self, state: &State, now: Millis, key: GroupKey, to: SubscriptionKey) -> Delivery {
+    fn isolate(&mut self, context: Context<'_>, key: GroupKey, to: SubscriptionKey, suspect: &Picked) -> Delivery {
         self.unreserve(key);
         let run = self.groups.get_mut(&key).expect("the group has a suspect");
-        let seq = run.suspects.pop_first().expect("the caller has looked");
-        let queue = state.queue(key.queue).expect("a suspect is in a queue");
         let subscription = self.subscriptions.get_mut(&to).expect("offered subscriptions are open");
-        let delivery = self.leases.grant(now, run, to, subscription, Picked::new(queue, &queue.groups()[&key.group], seq));
+        let delivery = self.leases.grant(context, run, to, subscription, suspect);
         run.withdraw(to, subscription);
         subscription.reserved = true;
         run.isolation = Some(Isolation::Running { counter: delivery.lease_id.counter });
@@ -152,7 +158,7 @@ impl Dispatch {
         for key in keys {
             let run = &self.groups[&key];
             let group = &state.queue(key.queue).expect("a group's queue exists").groups()[&key.group];
-            for seq in &run.suspects {
+            for seq in run.suspects.keys() {
                 let is_elsewhere = run.ready.contains(seq) || run.leased.contains_key(seq);
                 assert!(!is_elsewhere, "{seq} waits to be isolated and is leased or ready at once");
                 assert!(group.is_settled(*seq) || group.attempts().contains_key(seq), "the suspect {seq} has attempts");

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
 
-use super::group_run::{GroupRun, Picked};
+use super::choice::Picked;
+use super::group_run::{Context, GroupRun};
+use super::lanes::Slot;
 use super::leases::Leases;
 use super::subscription::Subscription;
 use super::{Delivery, Dispatch, Ending, GroupKey, Proposal};
@@ -71,6 +73,7 @@ pub(crate) struct Lease {
     pub(crate) secret: u64,
     pub(crate) group: GroupKey,
     pub(crate) seq: Seq,
+    pub(crate) lane: Slot,
     /// Who got it.
     pub(crate) subscription: SubscriptionKey,
     /// Which of those that had this key one after the other.
@@ -97,19 +100,21 @@ impl Leases {
     /// Leases a message that its group has picked.
     pub(super) fn grant(
         &mut self,
-        now: Millis,
+        context: Context<'_>,
         run: &mut GroupRun,
         to: SubscriptionKey,
         subscription: &mut Subscription,
-        picked: Picked,
+        picked: &Picked,
     ) -> Delivery {
-        let Picked { seq, bytes, attempt, at } = picked;
+        let (Picked { seq, bytes, attempt, at, lane, .. }, now) = (*picked, context.now);
+        run.take(context, picked);
         let counter = self.next_number();
         let lease_id = self.ids.id(counter);
         let lease = Lease {
             secret: lease_id.secret,
             group: subscription.group,
             seq,
+            lane,
             subscription: to,
             serial: subscription.serial,
             is_detached: subscription.is_detached(),
@@ -145,12 +150,16 @@ impl Leases {
         counter: u64,
     ) -> Lease {
         let (lease, link) = self.remove(counter).expect("a group names leases in force");
+        run.lanes.lease_ended(lease.lane);
         let was_alone = run.end_isolation(counter);
         let (key, serial) = (lease.subscription, lease.serial);
         if let Some(subscription) = open.get_mut(&key).filter(|open| open.serial == serial) {
             run.withdraw(key, subscription);
             subscription.reserved &= !was_alone;
             subscription.is_stalled &= !lease.settling;
+            if let Some(window) = &mut subscription.window {
+                window.open(lease.settling.then_some(self.applied_at));
+            }
             subscription.free(lease.bytes);
             self.leave(&mut subscription.leases, link);
             run.offer(key, subscription);
@@ -233,7 +242,7 @@ impl Dispatch {
         }
         let lease = self.free(counter);
         if let Some(run) = self.groups.get_mut(&lease.group) {
-            run.ready.insert(lease.seq);
+            run.bring_back(lease.seq);
             self.sweeps.returned(lease.group, lease.seq);
             self.make_runnable(lease.group);
         }
@@ -241,8 +250,9 @@ impl Dispatch {
 
     /// Ends a lease that is in force.
     pub(super) fn free(&mut self, counter: u64) -> Lease {
-        let group = self.leases.get(counter).expect("the caller has found it").group;
+        let Lease { group, seq, lane, .. } = *self.leases.get(counter).expect("the caller has found it");
         let run = self.groups.get_mut(&group).expect("the leases of a group end with it");
+        run.keep_lane(seq, lane);
         let lease = self.leases.end(run, &mut self.subscriptions, &mut self.closed, counter);
         run.leased.remove(&lease.seq);
         self.retention.lease_ended(group, run);

@@ -113,6 +113,8 @@ struct Running {
 #[derive(Debug)]
 pub(super) struct Leases {
     pub(super) ids: LeaseIds,
+    /// When the last durable change was applied. A lease that is settling ends by such a change.
+    pub(super) applied_at: Millis,
     places: Places,
     count: usize,
     /// The number that was given last. They begin at 1.
@@ -125,7 +127,7 @@ pub(super) struct Leases {
 
 impl Leases {
     pub(super) fn new(ids: LeaseIds) -> Leases {
-        Leases { ids, places: Places::default(), count: 0, newest: 0, running: FxHashMap::default(), looks: BTreeSet::new() }
+        Leases { ids, applied_at: 0, places: Places::default(), count: 0, newest: 0, running: FxHashMap::default(), looks: BTreeSet::new() }
     }
 
     pub(super) fn count(&self) -> usize {
@@ -293,6 +295,7 @@ mod tests {
             secret: 0,
             group: GroupKey { queue: QueueId(0), group: GroupId(0) },
             seq: 0,
+            lane: crate::dispatch::lanes::Slot::UNNAMED,
             subscription: SubscriptionKey { session: SessionId(0), number: 0 },
             serial: 0,
             is_detached: false,

@@ -2,26 +2,38 @@
 //!
 //! It checks a lease, then proposes lease-free changes ([`Proposal`]); the lease is held as *settling* until [`Dispatch::applied`] says
 //! that the change is durable. A restart or failover ends all leases without counting an attempt. It never sees a socket: a delivery
-//! names a subscription, and the shell knows whose it is. Read on in `lease.rs`, `applied.rs`, `group_run.rs` and `isolation.rs`; `pull.rs`
-//! and `reader.rs` are the two other ways to get messages.
+//! names a subscription, and the shell knows whose it is. `eligibility.rs` says which messages can go, `limits.rs` when, and
+//! `choice.rs` which one goes first. Read on there, and in `lease.rs`, `applied.rs` and `isolation.rs`; `pull.rs` and `reader.rs` are the
+//! two other ways to get messages.
 
+mod adaptive;
 mod applied;
 mod attention;
+mod choice;
 mod consumer;
+mod eligibility;
 mod expiry;
 mod explain;
+mod explain_flow;
 mod failure;
+mod figures;
 mod group_run;
 mod isolation;
+mod keys;
+mod lanes;
 mod lease;
 mod leases;
+mod limits;
+mod line;
 mod observed;
 mod offers;
 mod pull;
 mod reader;
 mod recall;
 mod retention;
+mod steps;
 mod subscription;
+mod turns;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -36,20 +48,23 @@ use crate::state::State;
 pub use consumer::Consumer;
 use expiry::Sweeps;
 pub use explain::{Consumers, Head, Obstacle};
+pub use explain_flow::{AHEAD_COUNTED_MAX, Scope};
 use failure::Failure;
 pub use failure::{DeadLetter, Reason};
-use group_run::GroupRun;
+use group_run::{Context, GroupRun};
 pub use lease::LeaseId;
 use lease::{Lease, LeaseIds};
 use leases::Leases;
+use limits::Start;
 use reader::Readers;
 pub use reader::Reading;
 use retention::Retention;
+use steps::Steps;
 use subscription::Subscription;
 pub use subscription::{Bounds, DELIVERY_OVERHEAD_BYTES, Subscribe};
 
-/// Says whether the payload of a message can be read at once. If not, the message gets no lease yet, and its group or reader waits for
-/// [`Dispatch::payloads_ready`]. Others go on meanwhile.
+/// Says whether the payload of a message can be read at once. If not, the message gets no lease yet, and its lane or reader waits for
+/// [`Dispatch::payloads_ready`]. Others go on meanwhile, also the lanes of the same priority, so one pass may ask for many messages.
 pub type IsReady<'a> = &'a mut dyn FnMut(QueueId, Seq) -> bool;
 
 /// A group of a queue.
@@ -148,7 +163,7 @@ pub struct GroupStats {
     pub backing_off: u64,
     /// Open subscriptions and waiting pulls.
     pub consumers: u32,
-    /// Ordering keys whose next message waits for the one before it.
+    /// Ordering keys whose next message waits for one that was delivered.
     pub blocked_keys: u64,
 }
 
@@ -177,15 +192,22 @@ pub struct Dispatch {
     /// Connections that the broker does not read from.
     unheard: BTreeSet<SessionId>,
     ended: Vec<SubscriptionKey>,
+    steps: Steps,
     sweeps: Sweeps,
     retention: Retention,
     readers: Readers,
 }
 
 impl Dispatch {
-    /// A dispatch without leases over what is durable. `secret` makes lease ids unguessable.
+    /// A dispatch that begins at the state's last recorded time.
     #[must_use]
     pub fn new(state: &State, secret: u64) -> Dispatch {
+        Dispatch::beginning_at(state, secret, state.clock())
+    }
+
+    /// A dispatch without leases over what is durable. `secret` makes lease ids unguessable. Each rate waits one interval from `now` on.
+    #[must_use]
+    pub fn beginning_at(state: &State, secret: u64, now: Millis) -> Dispatch {
         let mut dispatch = Dispatch {
             groups: FxHashMap::default(),
             listed: BTreeSet::new(),
@@ -200,6 +222,7 @@ impl Dispatch {
             silent: BTreeSet::new(),
             unheard: BTreeSet::new(),
             ended: Vec::new(),
+            steps: Steps::default(),
             sweeps: Sweeps::default(),
             retention: Retention::default(),
             readers: Readers::default(),
@@ -209,21 +232,23 @@ impl Dispatch {
             if let Some(next) = queue.messages().next_expiry(0) {
                 dispatch.sweeps.schedule(queue.id, next);
             }
-            for group in queue.groups().keys() {
-                dispatch.add_group(state, GroupKey { queue: queue.id, group: *group });
+            for group in queue.groups().values() {
+                dispatch.add_group(Context { queue, group, now }, Start::new(queue, group, now));
             }
         }
         dispatch
     }
 
-    fn add_group(&mut self, state: &State, key: GroupKey) {
-        let queue = state.queue(key.queue).expect("the group's queue exists");
-        let group = &queue.groups()[&key.group];
+    fn add_group(&mut self, context: Context<'_>, start: Start) {
+        let Context { queue, group, .. } = context;
+        let key = GroupKey { queue: queue.id, group: group.id };
         let mut run = GroupRun::new(group.ack_floor());
-        run.skipped = group.skipped();
+        (run.skipped, run.lanes.start, run.is_controlled) = (group.skipped(), start, adaptive::is_controlled(queue, group));
         for (seq, attempt) in group.attempts() {
             if let Some(facts) = queue.messages().get(*seq) {
-                run.lock_key(facts.properties.key, *seq);
+                let lane = run.lanes.find_or_add(facts.properties.lane, context);
+                run.keep_lane(*seq, lane);
+                run.keys.lock(facts.properties.key, *seq);
             }
             run.backing_off.insert(*seq, attempt.not_before);
             self.retries.insert((attempt.not_before, key, *seq));
@@ -235,6 +260,7 @@ impl Dispatch {
 
     /// The next message that goes out now, if there is a message and a consumer with credit for it.
     pub fn next_delivery(&mut self, state: &State, now: Millis, is_ready: IsReady<'_>) -> Option<Delivery> {
+        self.end_waits_for_limits(now);
         while let Some(&key) = self.runnable.front() {
             if let Some(delivery) = self.deliver_from(state, now, key, is_ready) {
                 return Some(delivery);
@@ -250,54 +276,74 @@ impl Dispatch {
     /// Lets the groups and readers of a queue go on whose next payload was not [ready](IsReady).
     pub fn payloads_ready(&mut self, queue: QueueId) {
         for key in self.keys_of(queue) {
+            self.groups.get_mut(&key).expect("just listed").lanes.end_waits_for_disk();
             self.make_runnable(key);
         }
         self.readers.wake(queue);
     }
 
     fn deliver_from(&mut self, state: &State, now: Millis, key: GroupKey, is_ready: IsReady<'_>) -> Option<Delivery> {
+        let context = Context::of(state, key, now)?;
+        let mut run = self.prepare(key, context)?;
         loop {
-            let mut run = self.groups.get(&key)?;
-            if run.may_have_suspects() {
-                if let Some(delivery) = self.deliver_isolated(state, now, key) {
+            if run.may_isolate() {
+                if let Some(delivery) = self.deliver_isolated(context, key) {
                     return Some(delivery);
                 }
                 run = self.groups.get(&key)?;
             }
             let to = run.least_loaded()?;
-            let delivery = self.deliver_to(state, now, key, to, is_ready);
-            // What did not fit a pull, which has left the offers then, goes to somebody else.
-            if delivery.is_some() || self.groups.get(&key)?.least_loaded() == Some(to) {
-                return delivery;
+            if let Some(delivery) = self.deliver_to(context, key, to, is_ready) {
+                return Some(delivery);
             }
+            // What did not fit a pull or a window, whose consumer has left the offers then, goes to somebody else.
+            run = self.groups.get(&key).filter(|run| run.least_loaded() != Some(to))?;
         }
     }
 
-    fn deliver_to(&mut self, state: &State, now: Millis, key: GroupKey, to: SubscriptionKey, is_ready: IsReady<'_>) -> Option<Delivery> {
+    /// A group, if it has a consumer, is sorted, and no limit or pause of the whole group stops it.
+    #[inline]
+    fn prepare(&mut self, key: GroupKey, context: Context<'_>) -> Option<&GroupRun> {
+        let run = self.groups.get_mut(&key).filter(|run| run.consumers > 0)?;
+        if !self.steps.prepare(key, run, context).ok()? {
+            self.unreserve(key);
+            return None;
+        }
+        self.groups.get(&key)
+    }
+
+    fn deliver_to(&mut self, context: Context<'_>, key: GroupKey, to: SubscriptionKey, is_ready: IsReady<'_>) -> Option<Delivery> {
         let run = self.groups.get_mut(&key)?;
-        let queue = state.queue(key.queue)?;
-        let group = queue.groups().get(&key.group)?;
-        let picked = run.pick_if(queue, group, now, is_ready)?;
         let subscription = self.subscriptions.get_mut(&to).expect("offered subscriptions are open");
+        if run.narrow(context, to, subscription) {
+            return None;
+        }
+        let Some(picked) = run.pick(context, is_ready).inspect_err(|_| self.steps.interrupt(key, run, context)).ok()? else {
+            let at = run.lanes.next_timer();
+            self.steps.wake(key, run, at);
+            return None;
+        };
         if !subscription.has_room(picked.bytes) {
-            run.put_back(picked.seq);
             run.withdraw(to, subscription);
             subscription.pull.as_mut().expect("only a pull has no room").full = true;
             return None;
         }
-        Some(self.leases.grant(now, run, to, subscription, picked))
+        Some(self.leases.grant(context, run, to, subscription, &picked))
     }
 
-    /// What the passing of time leads to: leases expire, retries fall due, messages and groups outlive their time.
+    /// What the passing of time leads to: leases expire, retries fall due, messages and groups outlive their time. It also begins
+    /// the [next step](Dispatch::next_step).
     pub fn tick(&mut self, state: &State, now: Millis) -> Vec<Proposal> {
         while let Some(&(at, key, seq)) = self.retries.first().filter(|(at, ..)| *at <= now) {
             self.retries.remove(&(at, key, seq));
             if let Some(run) = self.groups.get_mut(&key) {
                 run.backing_off.remove(&seq);
-                run.ready.insert(seq);
+                run.bring_back(seq);
                 self.make_runnable(key);
             }
         }
+        self.next_step();
+        self.end_waits_for_limits(now);
         self.end_waits_for_idle(now);
         self.end_skips(now);
         let mut proposals = Vec::new();
@@ -330,7 +376,8 @@ impl Dispatch {
         let retry = self.retries.first().map(|(at, ..)| *at);
         let isolation = self.isolations.first().map(|(until, _)| *until);
         let skip = self.skips.first().map(|(until, _)| *until);
-        let others = [lease, retry, isolation, skip, self.sweeps.next_deadline(), self.retention.next_deadline()];
+        let others =
+            [lease, retry, isolation, skip, self.steps.next_deadline(), self.sweeps.next_deadline(), self.retention.next_deadline()];
         others.into_iter().flatten().min()
     }
 
@@ -414,6 +461,10 @@ impl Dispatch {
             assert!(!group.is_settled(lease.seq), "{} is leased and settled", lease.seq);
         }
         self.leases.check_invariants();
+        for key in &self.listed {
+            let run = &self.groups[key];
+            run.check_invariants(run.leased.values().filter_map(|counter| self.leases.get(*counter)).map(|lease| lease.lane));
+        }
         for (key, subscription) in &self.subscriptions {
             assert_eq!(
                 self.leases.of(subscription.leases).count(),

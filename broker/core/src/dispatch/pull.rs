@@ -3,6 +3,7 @@
 //! A pull that has to wait stands among its group's consumers until something comes. How long it waits, and what the answer looks like,
 //! is the shell's.
 
+use crate::dispatch::group_run::Context;
 use crate::dispatch::subscription::Subscription;
 use crate::dispatch::{Delivery, Dispatch, Subscribe};
 use crate::ids::{Millis, SubscriptionKey};
@@ -17,16 +18,19 @@ impl Dispatch {
         self.open(key, Subscription::pull(subscribe, detached));
     }
 
-    /// The next message that a pull can have now, whoever else is waiting. A suspect it gets alone.
+    /// The next message that a pull can have now, whoever else is waiting. A suspect it gets alone. `None` says that there is
+    /// none only if its group [is not sorting](Dispatch::is_sorting).
     pub fn pull(&mut self, state: &State, now: Millis, key: SubscriptionKey) -> Option<Delivery> {
         let subscription = self.subscriptions.get(&key).filter(|subscription| subscription.has_credit())?;
         let (group, is_idle) = (subscription.group, subscription.in_flight == 0);
+        let context = Context::of(state, group, now)?;
+        self.prepare(group, context)?;
         // Its answer says what there is now, so it cannot wait for a payload.
         let is_ready = &mut |_, _| true;
         if !is_idle {
-            return self.deliver_to(state, now, group, key, is_ready);
+            return self.deliver_to(context, group, key, is_ready);
         }
-        self.isolate_to(state, now, group, key).or_else(|| self.deliver_to(state, now, group, key, is_ready))
+        self.isolate_to(context, group, key).or_else(|| self.deliver_to(context, group, key, is_ready))
     }
 
     /// Closes a pull; what it leased runs on. Says whether it was open.

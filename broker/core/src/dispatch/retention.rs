@@ -7,7 +7,8 @@ use std::collections::{BTreeSet, VecDeque};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::group_run::GroupRun;
+use super::group_run::{Context, GroupRun};
+use super::limits::NEVER;
 use super::{Dispatch, Ending, GroupKey, Proposal};
 use crate::entry::MESSAGES_PER_ENTRY_MAX;
 use crate::ids::{Millis, QueueId, Seq};
@@ -85,7 +86,7 @@ impl Retention {
         self.forget_age(queue);
     }
 
-    /// Somebody came to a group, or left it, or its queue's options changed.
+    /// Somebody came to a group, or left it, or its options or its pause changed.
     pub(super) fn use_changed(&mut self, key: GroupKey) {
         self.changed.push(key);
     }
@@ -246,9 +247,11 @@ impl Dispatch {
             self.retention.forget_group(key);
             let Some(run) = self.groups.get_mut(&key) else { continue };
             run.idle_since = (run.consumers == 0).then(|| run.idle_since.unwrap_or(now));
-            let expiry = state.queue(key.queue).map_or(0, |queue| queue.options.group_expiry_ms);
-            if !is_used(run) && expiry != 0 {
-                let at = now.saturating_add(expiry);
+            let Some(context) = Context::of(state, key, now) else { continue };
+            let expiry = context.queue.options.group_expiry_ms;
+            // A paused group does not expire, and its workers get the whole time to come back.
+            let at = now.max(context.rules().pause().0).saturating_add(expiry);
+            if !is_used(run) && expiry != 0 && at != NEVER {
                 self.retention.idle.insert((at, key));
                 self.retention.idle_of.insert(key, at);
             }

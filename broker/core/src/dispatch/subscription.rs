@@ -1,5 +1,6 @@
 //! A subscription: one consumer's bounds and what it holds. How it is opened and closed, and what the end of a connection means.
 
+use super::adaptive::Window;
 use super::failure::Failure;
 use super::leases::List;
 use super::{Dispatch, GroupKey, Proposal};
@@ -64,6 +65,8 @@ pub(crate) struct Subscription {
     pub(crate) is_stalled: bool,
     /// Until then it gets no messages while it is stalled.
     pub(crate) skipped_until: Option<Millis>,
+    /// `None`: its prefetch is not adaptive.
+    pub(super) window: Option<Window>,
 }
 
 impl Subscription {
@@ -82,6 +85,7 @@ impl Subscription {
             reserved: false,
             is_stalled: false,
             skipped_until: None,
+            window: None,
         }
     }
 
@@ -90,7 +94,7 @@ impl Subscription {
     }
 
     pub(crate) fn has_credit(&self) -> bool {
-        !self.reserved && !self.is_skipped() && self.is_able()
+        !self.reserved && !self.is_skipped() && self.is_able() && self.window.as_ref().is_none_or(|window| !window.is_full)
     }
 
     /// Whether it would get something if it had no leases.
@@ -143,6 +147,8 @@ impl Dispatch {
         subscription.serial = self.opened;
         let run = self.groups.get_mut(&group).expect("the shell created the group");
         run.consumers += 1;
+        // The shell does not let a new consumer or a pull wait for the disk.
+        run.lanes.end_waits_for_disk();
         run.offer(key, &subscription);
         self.subscriptions.insert(key, subscription);
         self.retention.use_changed(group);

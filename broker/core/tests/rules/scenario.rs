@@ -1,5 +1,7 @@
 //! A scenario: steps on the core as the shell takes them, each committed before the next, and what is seen of it. `main.rs` has the words.
 
+mod controls;
+
 use std::collections::BTreeMap;
 
 use qwerq_core::dispatch::{Bounds, DeadLetter, GroupKey, Head, Obstacle, Subscribe};
@@ -31,6 +33,8 @@ pub(crate) struct Scenario {
     leases: Vec<Lease>,
     dead_letters: Vec<NamedDeadLetter>,
     seen: Vec<String>,
+    /// The names of the messages whose payloads are not ready.
+    on_disk: Vec<String>,
 }
 
 /// A lease that was granted, whatever became of it.
@@ -68,6 +72,7 @@ impl Scenario {
             leases: Vec::new(),
             dead_letters: Vec::new(),
             seen: Vec::new(),
+            on_disk: Vec::new(),
         };
         scenario.commit(Body::Epoch { epoch: 1 });
         scenario.dispatch = Dispatch::new(&scenario.state, 1);
@@ -183,7 +188,7 @@ impl Scenario {
                 self.seen.push(["groups"].into_iter().chain(names).collect::<Vec<_>>().join(" "));
             }
             [time] if time.starts_with('+') => self.now += millis(&time[1..]),
-            _ => panic!("no step is called {words:?}"),
+            _ => self.control(words),
         }
     }
 
@@ -213,6 +218,7 @@ impl Scenario {
             let (item, delay) = item.split_once('+').unwrap_or((item, ""));
             let (item, idempotency_key) = item.split_once('!').unwrap_or((item, ""));
             let (name, ordering_key) = item.split_once('/').unwrap_or((item, ""));
+            let (name, turn) = controls::turn_of(name);
             let message = NewMessage { size: SIZE.into(), lane: "", idempotency_key };
             let id = id_of(name);
             match self.state.queue(QUEUE).expect("created first").admit(&pending, self.now, &message) {
@@ -221,12 +227,8 @@ impl Scenario {
                     let dedup = (!idempotency_key.is_empty()).then(|| (idempotency_key.to_owned(), id));
                     let due = if delay.is_empty() { 0 } else { self.now + millis(delay) };
                     let expires_at = if ttl.is_empty() { 0 } else { due.max(self.now) + millis(ttl) };
-                    let head = ItemHead {
-                        size: SIZE,
-                        properties: Properties { key: key_hash(ordering_key), expires_at, ..Properties::PLAIN },
-                        due,
-                        dedup,
-                    };
+                    let head =
+                        ItemHead { size: SIZE, properties: Properties { key: key_hash(ordering_key), expires_at, ..turn }, due, dedup };
                     writer.item(&mut payload, head, |out| out.extend_from_slice(name.as_bytes()));
                     names.push((name.to_owned(), due != 0));
                 }
@@ -370,12 +372,14 @@ impl Scenario {
         match obstacle {
             Obstacle::KeyBlocked { by, because } => format!("key-blocked by {}: {}", self.names[&(QUEUE, *by)], because.name()),
             Obstacle::IsolatedSuspect { after: Some(seq), .. } => format!("isolated-suspect after {}", self.names[&(QUEUE, *seq)]),
-            other => other.name().to_owned(),
+            other => format!("{}{}", other.name(), controls::numbers(other)),
         }
     }
 
     fn deliver(&mut self) {
-        while let Some(delivery) = self.dispatch.next_delivery(&self.state, self.now, &mut |_, _| true) {
+        while let Some(delivery) =
+            self.dispatch.next_delivery(&self.state, self.now, &mut |queue, seq| !self.on_disk.contains(&self.names[&(queue, seq)]))
+        {
             self.delivered(&delivery);
         }
         while let Some(reading) = self.dispatch.next_reading(&self.state, &mut |_, _| true) {

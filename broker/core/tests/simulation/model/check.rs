@@ -59,6 +59,7 @@ impl Queue {
             let facts = messages.get(*seq).unwrap();
             let expected = (stored.size, stored.key, stored.at, stored.expires_at);
             assert_eq!((facts.size, facts.properties.key, facts.at, facts.properties.expires_at), expected, "{name} {seq}");
+            assert_eq!((facts.properties.lane, facts.properties.priority), (stored.lane, stored.priority), "{name} {seq}");
             // Looked up by time: the first one of its time.
             if seq % 61 == 0 {
                 let first = self.stored.iter().find(|(_, other)| other.at >= stored.at).map(|(seq, _)| *seq);

@@ -1,12 +1,10 @@
-//! What a group may get, what it must get, and every rule that a delivery keeps.
-
-use std::collections::BTreeSet;
+//! What a group may get, what it must get, and every rule that a delivery keeps. Which message goes first is in `choice.rs`.
 
 use qwerq_core::dispatch::{Dispatch, GroupKey};
-use qwerq_core::{Delivery, Millis, Seq};
+use qwerq_core::{Delivery, Millis, Seq, State};
 
 use super::suspect::is_suspect;
-use super::{Class, Group, Lease, Model, Queue};
+use super::{Class, Lease, Model};
 
 /// What a delivery may take in a pull's answer beside payload and headers.
 const FRAME_BYTES: u64 = 2_048;
@@ -38,44 +36,10 @@ impl Model {
         if stored.key != 0 && earlier.any(|(earlier, other)| other.key == stored.key && blocks(earlier, other.is_expired(now))) {
             return Some("waits for an earlier one of its key");
         }
-        if self.class(queue, group, seq) == Some(Class::Fresh) && queue.pauses(group, seq) {
+        if group.class(seq) == Class::Fresh && queue.pauses(group, seq) {
             return Some("is beyond max_unsettled");
         }
         None
-    }
-
-    /// A message with a key may have waited for an earlier one, so it counts as neither until it was delivered.
-    fn class(&self, queue: &Queue, group: &Group, seq: Seq) -> Option<Class> {
-        if group.delivered.contains(&seq) || group.attempts.contains_key(&seq) {
-            return Some(Class::Again);
-        }
-        (queue.stored[&seq].key == 0).then_some(Class::Fresh)
-    }
-
-    /// What the group must get as soon as a consumer has credit, in order.
-    fn deliverable(&self, key: GroupKey, now: Millis) -> Vec<(Seq, Option<Class>)> {
-        self.heads(key, now).into_iter().filter(|(.., suspect)| !suspect).map(|(seq, class, _)| (seq, class)).collect()
-    }
-
-    /// The same with suspects, which are marked.
-    pub(super) fn heads(&self, key: GroupKey, now: Millis) -> Vec<(Seq, Option<Class>, bool)> {
-        let queue = &self.queues[&key.queue];
-        let group = &queue.groups[&key.group];
-        let leased: BTreeSet<_> = self.leases.iter().filter(|lease| lease.group == key).map(|lease| lease.seq).collect();
-        let paused = queue.is_paused(group);
-        let last_settled = group.settled.last().copied();
-        let (mut keys, mut found) = (BTreeSet::new(), Vec::new());
-        for (seq, stored) in queue.unsettled(group) {
-            // An expired head of a key may hold it until its end is durable.
-            let is_head = stored.key == 0 || keys.insert(stored.key);
-            let is_due = !group.waiting.contains(&seq) && !stored.is_expired(now);
-            let class = self.class(queue, group, seq);
-            let is_paused = paused && class != Some(Class::Again) && last_settled.is_none_or(|last| last < seq);
-            if is_head && is_due && !is_paused && !leased.contains(&seq) {
-                found.push((seq, class, is_suspect(queue, group, seq)));
-            }
-        }
-        found
     }
 
     /// Holds a delivery against every rule, but only if `thorough` against what else could have been delivered; and takes note of it.
@@ -97,15 +61,16 @@ impl Model {
         let ended = group.attempts.get(&seq).map_or(0, |attempt| attempt.ended);
         assert_eq!(attempt, ended + 1, "the attempt of {seq} is one more than have ended");
         assert_eq!(skipped, group.skipped, "{key:?} is told how many messages went before it saw them");
-        let class = self.class(&self.queues[&queue], group, seq);
-        if thorough && !suspect && !group.blurred {
-            self.check_turn(key, seq, class, now);
+        let (class, lane) = (group.class(seq), self.queues[&queue].stored[&seq].lane);
+        if thorough && !suspect {
+            self.check_choice(key, seq, now);
         }
         assert_eq!(lease_ms, subscription.visibility_timeout_ms, "a lease lasts as long as the subscription asked for");
         self.leases.push(Lease {
             id: lease_id,
             group: key,
             seq,
+            lane,
             owner: (!subscription.is_detached()).then_some(to.session),
             serial: subscription.serial,
             visibility_timeout_ms: lease_ms,
@@ -116,10 +81,13 @@ impl Model {
             alone: suspect,
             acked: false,
         });
+        self.count_delivery(key, lane, now);
+        self.next_copy += 1;
         let group = self.queues.get_mut(&queue).unwrap().groups.get_mut(&key.group).unwrap();
         group.delivered.insert(seq);
+        group.served.insert(lane, self.next_copy);
         if !suspect {
-            group.last = class;
+            group.last.insert(lane, class);
         }
         group.skipped = 0;
     }
@@ -135,24 +103,10 @@ impl Model {
         if suspect {
             self.check_isolation(to.group, delivery.seq, to, now);
         } else if !asked {
+            assert!(!self.has_enough(to, now), "{:?} holds {mine}, which is enough for its adaptive prefetch", to.key);
             let kept = usize::from(!thorough || self.may_keep_one(to.group, now));
-            let fewer = self.willing(to.group).filter(|other| self.held(other).0 < mine).count();
+            let fewer = self.willing(to.group, now).filter(|other| self.held(other).0 < mine).count();
             assert!(fewer <= kept, "{:?} holds {mine}, others fewer", to.key);
-        }
-    }
-
-    /// Redeliveries go in order, and alternate with fresh messages.
-    fn check_turn(&self, key: GroupKey, seq: Seq, class: Option<Class>, now: Millis) {
-        let deliverable = self.deliverable(key, now);
-        if class == Some(Class::Again) {
-            let earlier = deliverable.iter().find(|(other, class)| *class == Some(Class::Again) && *other < seq);
-            assert_eq!(earlier, None, "redeliveries go in seq order: {seq} went first");
-        }
-        if let (Some(last), Some(class)) = (self.group(key).unwrap().last, class)
-            && last == class
-        {
-            let other = deliverable.iter().find(|(_, other)| other.is_some_and(|other| other != class));
-            assert_eq!(other, None, "fresh and redelivered messages alternate: {seq} was the second {class:?} one");
         }
     }
 
@@ -171,17 +125,34 @@ impl Model {
         }
     }
 
-    /// Nothing that a willing consumer could have stays behind.
-    pub(crate) fn check_nothing_is_withheld(&self, now: Millis) {
+    /// Since when the oldest message of a group waits that is not leased and waits for no retry.
+    pub(crate) fn check_oldest(&self, dispatch: &Dispatch, state: &State, key: GroupKey, now: Millis) {
+        let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
+        let waiting: Vec<_> =
+            queue.unsettled(group).filter(|(seq, _)| !group.waiting.contains(seq) && !self.is_leased(key, *seq)).collect();
+        let found = state.queue(key.queue).unwrap();
+        let given = dispatch.waiting_since(found, &found.groups()[&key.group]);
+        // Those that have expired may count or not.
+        let alive = waiting.iter().find(|(_, stored)| !stored.is_expired(now)).map(|(_, stored)| stored.at);
+        let is_expired = waiting.iter().any(|(_, stored)| Some(stored.at) == given && alive.is_none_or(|alive| stored.at < alive));
+        assert!(given == alive || is_expired, "the oldest message of {key:?} waits since {alive:?}, not {given:?}");
+    }
+
+    /// Nothing that a willing consumer could have stays behind, and dispatch looks again at `deadline`, before a rate or pause allows more.
+    pub(crate) fn check_nothing_is_withheld(&self, now: Millis, deadline: Option<Millis>) {
         for key in self.group_keys() {
-            let willing: Vec<_> = self.willing(key).map(|subscription| self.held(subscription).0).collect();
+            let willing: Vec<_> = self.willing(key, now).map(|subscription| self.held(subscription).0).collect();
             if willing.is_empty() {
                 continue;
             }
             let suspects = self.waiting_suspects(key, now);
             assert!(suspects == 0 || !willing.contains(&0), "{key:?} has an idle consumer, and a suspect waits");
             if willing.len() > usize::from(self.may_keep_one(key, now)) {
-                assert_eq!(self.deliverable(key, now), [], "{key:?} has a consumer with credit, and these wait");
+                for head in self.heads(key, now).iter().filter(|head| head.is_sure && !head.is_suspect) {
+                    let at = self.opens_at(key, head.stored.lane);
+                    assert!(at > now, "{key:?} has a consumer with credit, and {head:?} waits");
+                    assert!(deadline.unwrap_or(Millis::MAX) <= at, "{head:?} can go at {at}, and dispatch looks at {deadline:?}");
+                }
             }
         }
     }

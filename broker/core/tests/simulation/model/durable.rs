@@ -31,7 +31,7 @@ pub(super) fn earliest(expiries: impl Iterator<Item = Millis>) -> Option<Millis>
 impl Model {
     /// Applies a durable entry, of which dispatch is told at `now`.
     pub(crate) fn apply(&mut self, entry_now: Millis, now: Millis, body: &Body, payload: &[u8]) -> Applied {
-        self.clock = self.clock.max(entry_now);
+        (self.clock, self.now) = (self.clock.max(entry_now), now);
         match body {
             Body::Epoch { epoch } => {
                 self.epoch = *epoch;
@@ -49,6 +49,7 @@ impl Model {
             Body::QueueUpdated { queue: id, options } => {
                 let Some(queue) = self.queues.get_mut(id) else { return Applied::Nothing };
                 queue.options = options.clone();
+                queue.forget_other_rates();
                 queue.look_again();
                 Applied::Queue(*id)
             }
@@ -80,7 +81,7 @@ impl Model {
             }
             // It says nothing of messages.
             Body::ClientSeen { .. } | Body::ClientsWatched | Body::Audited { .. } | Body::Skipped { .. } => Applied::Nothing,
-            Body::Controlled { queue, group, .. } => Applied::Controlled(*queue, *group),
+            Body::Controlled { queue, group, control } => self.control(*queue, *group, control),
             Body::Token { .. } => Applied::Token,
             Body::Schedule { .. } => unreachable!("schedules have a simulation of their own"),
             Body::Cancelled { .. } => unreachable!("`delay_keys.rs` simulates cancels"),
@@ -231,8 +232,9 @@ impl Queue {
     pub(super) fn push(&mut self, at: Millis, item: &Item, message: u64, copy: u64) -> Seq {
         let seq = self.next_seq;
         self.next_seq += 1;
-        let Item { size, properties: Properties { key, expires_at, .. }, .. } = *item;
-        self.stored.insert(seq, Stored { size, key, at, expires_at, message, copy, dead_letter_of: None });
+        let Item { size, properties: Properties { key, expires_at, lane, priority }, .. } = *item;
+        self.has_had_turns |= item.properties.has_lane_or_priority();
+        self.stored.insert(seq, Stored { size, key, lane, priority, at, expires_at, message, copy, dead_letter_of: None });
         seq
     }
 

@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq_core::{Millis, Seq};
 
+use super::controls::Controls;
+use super::limits::Rates;
+
 #[derive(Default)]
 pub(crate) struct Group {
     pub(crate) name: String,
@@ -16,9 +19,12 @@ pub(crate) struct Group {
     pub(crate) delivered: BTreeSet<Seq>,
     /// Those with attempts that dispatch wakes up for, as their time has not come yet.
     pub(crate) waiting: BTreeSet<Seq>,
-    pub(crate) last: Option<Class>,
-    /// A message may have been taken for a pull's answer and put back, as it did not fit: it then counts as redelivered.
-    pub(crate) blurred: bool,
+    /// By lane: the number of its last delivery.
+    pub(crate) served: BTreeMap<u64, u64>,
+    /// By lane: what kind its last delivery was, suspects aside.
+    pub(crate) last: BTreeMap<u64, Class>,
+    pub(crate) controls: Controls,
+    pub(crate) rates: Rates,
     /// Expired messages whose end is proposed.
     pub(crate) leaving: BTreeSet<Seq>,
     /// Messages that a stream let go before the group settled them, since its last delivery.
@@ -59,8 +65,8 @@ impl Group {
     pub(crate) fn crash(&mut self) {
         self.delivered.clear();
         self.waiting = self.attempts.keys().copied().collect();
-        self.last = None;
-        self.blurred = false;
+        self.served.clear();
+        self.last.clear();
         self.leaving.clear();
         self.skipped = u64::try_from(self.missed.len()).unwrap();
         self.idle = Idle::Unknown;
@@ -83,8 +89,9 @@ impl Group {
         self.waiting.retain(|seq| *seq >= to);
     }
 
-    /// Nothing is remembered but the name and what `settled` says.
+    /// Nothing is remembered but the name, the controls, the rates and what `settled` says.
     pub(crate) fn begin_anew(&mut self, settled: BTreeSet<Seq>) {
-        *self = Group { name: std::mem::take(&mut self.name), settled, idle: self.idle, blurred: self.blurred, ..Group::default() };
+        let Group { name, idle, controls, rates, .. } = std::mem::take(self);
+        *self = Group { name, settled, idle, controls, rates, ..Group::default() };
     }
 }

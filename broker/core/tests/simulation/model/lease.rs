@@ -14,6 +14,7 @@ pub(crate) struct Lease {
     pub(crate) id: LeaseId,
     pub(crate) group: GroupKey,
     pub(crate) seq: Seq,
+    pub(super) lane: u64,
     /// Whose it is; nobody's: whoever has the id may settle it.
     pub(crate) owner: Option<SessionId>,
     pub(crate) serial: u64,
@@ -59,9 +60,8 @@ impl Model {
 
     /// The first delay, doubled with each attempt up to the maximum, less at most a quarter.
     fn backoff(&self, now: Millis, lease: &Lease) -> RangeInclusive<Millis> {
-        let options = &self.queues[&lease.group.queue].options;
-        let cap = options.retry_backoff_max_ms.max(options.retry_backoff_first_ms);
-        let full = (1..lease.attempt).fold(options.retry_backoff_first_ms, |delay, _| (delay * 2).min(cap));
+        let (first, max) = self.queues[&lease.group.queue].retry_backoff_ms(self.group(lease.group).unwrap());
+        let full = (1..lease.attempt).fold(first, |delay, _| (delay * 2).min(max.max(first)));
         now + full - full / 4..=now + full
     }
 
@@ -75,7 +75,8 @@ impl Model {
         error: &str,
     ) -> Expected {
         let lease = self.leases.iter_mut().find(|lease| lease.id == id).unwrap();
-        if lease.attempt >= self.queues[&lease.group.queue].options.max_deliveries {
+        let queue = &self.queues[&lease.group.queue];
+        if lease.attempt >= queue.max_deliveries(&queue.groups[&lease.group.group]) {
             return self.fail(id, Reason::MaxDeliveries, cause, now, not_before, error);
         }
         lease.settling = true;

@@ -1,10 +1,13 @@
 //! The rules of the broker, stated naively: plain lists and sets, each rule once, as slow as it likes.
 //!
 //! It knows nothing of floors, cursors, chunks or locks. The durable half changes only in [`Model::apply`]; the volatile half (leases,
-//! subscriptions, timers) is dropped by [`Model::crash`]. Read on in `durable.rs`, `moves.rs`, `timers.rs` and `delivery.rs`.
+//! subscriptions, timers) is dropped by [`Model::crash`]. Read on in `durable.rs`, `moves.rs`, `timers.rs`, `delivery.rs`
+//! and `choice.rs`.
 
 mod admission;
 mod check;
+mod choice;
+mod controls;
 mod delivery;
 mod durable;
 mod expected;
@@ -12,6 +15,7 @@ mod explanation;
 mod group;
 mod lease;
 mod ledger;
+mod limits;
 mod moves;
 mod queue;
 mod reader;
@@ -24,7 +28,7 @@ mod timers;
 use std::collections::BTreeMap;
 
 use qwerq_core::dispatch::GroupKey;
-use qwerq_core::{Millis, QueueId, Space, SubscriptionKey};
+use qwerq_core::{Millis, QueueId, Seq, Space, SubscriptionKey};
 
 pub(crate) use admission::PendingItem;
 pub(crate) use durable::id_of;
@@ -58,6 +62,14 @@ pub(crate) struct Model {
     pub(crate) readers: Vec<Reader>,
     ended_readers: Vec<SubscriptionKey>,
     ledger: Ledger,
+    /// When dispatch was told of the last entry.
+    now: Millis,
+    /// When dispatch began last.
+    started_at: Millis,
+    /// How far starts have set the clock back.
+    set_back: Millis,
+    /// Messages whose payloads are not ready in this pass.
+    pub(crate) is_on_disk: Option<fn(Seq, Millis) -> bool>,
 }
 
 impl Model {

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq_core::options::{OnExpiry, OnFailure};
-use qwerq_core::{DelayedKey, GroupId, MessageId, Millis, QueueOptions, Seq};
+use qwerq_core::{DelayedKey, GroupId, MessageId, Millis, Priority, QueueOptions, Seq};
 
 use super::Group;
+use super::controls::Controls;
 use super::group::Idle;
 
 pub(crate) struct Queue {
@@ -23,17 +24,22 @@ pub(crate) struct Queue {
     pub(crate) leaving: BTreeSet<Seq>,
     /// Messages that retention has proposed to let go.
     pub(crate) going: BTreeSet<Seq>,
+    pub(crate) controls: Controls,
+    /// It has stored a message with a lane or a priority.
+    pub(crate) has_had_turns: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stored {
     pub(crate) size: u32,
     pub(crate) key: u64,
+    pub(crate) lane: u64,
+    pub(crate) priority: Priority,
     pub(crate) at: Millis,
     pub(crate) expires_at: Millis,
     /// What its publisher sent, wherever it has moved since.
     pub(crate) message: u64,
-    /// Tells it from every other time that the message was stored.
+    /// Tells it from every other time that the message was stored. Arrivals and deliveries are numbered in their order.
     pub(crate) copy: u64,
     /// Whose dead letter it is.
     pub(crate) dead_letter_of: Option<GroupId>,
@@ -73,6 +79,8 @@ impl Queue {
             keys: Vec::new(),
             leaving: BTreeSet::new(),
             going: BTreeSet::new(),
+            controls: Controls::default(),
+            has_had_turns: false,
         }
     }
 

@@ -14,7 +14,7 @@ impl Model {
         if !holder.open || holder.pull.is_some() || !may_be_idle {
             return Some(Vec::new());
         }
-        let is_sure = self.willing(holder.group).any(is_idle) && !self.may_keep_one(holder.group, now);
+        let is_sure = self.willing(holder.group, now).any(is_idle) && !self.may_keep_one(holder.group, now);
         is_sure.then(|| waiting[if holder.stalled { 0 } else { waiting.len() / 2 }..].to_vec())
     }
 
@@ -31,7 +31,10 @@ impl Model {
     /// Ends leases by a durable change. Whoever was settling one has made progress.
     pub(super) fn end_leases(&mut self, ends: impl Fn(&Lease) -> bool) {
         for lease in self.leases.extract_if(.., |lease| ends(lease)).filter(|lease| lease.settling) {
-            self.subscriptions.iter_mut().filter(|holder| holder.serial == lease.serial).for_each(|holder| holder.stalled = false);
+            for holder in self.subscriptions.iter_mut().filter(|holder| holder.serial == lease.serial) {
+                holder.stalled = false;
+                holder.settled_at.iter_mut().for_each(|settled_at| settled_at.push(self.now));
+            }
         }
     }
 }

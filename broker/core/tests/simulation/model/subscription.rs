@@ -24,6 +24,8 @@ pub(crate) struct Subscription {
     pub(super) stalled: bool,
     /// Until then it gets nothing while it is stalled.
     pub(super) skipped_until: Option<Millis>,
+    /// When it settled each message; `None`: its prefetch is not adaptive.
+    pub(super) settled_at: Option<Vec<Millis>>,
 }
 
 /// How a subscription differs that takes what is there.
@@ -86,10 +88,13 @@ impl Model {
             silent,
             stalled,
             skipped_until,
+            settled_at: None,
         });
         self.use_changed(group);
-        let may_be_full = self.subscriptions.last().unwrap().may_be_full();
-        self.queues.get_mut(&group.queue).unwrap().groups.get_mut(&group.group).unwrap().blurred |= may_be_full;
+    }
+
+    pub(crate) fn adapt(&mut self, key: SubscriptionKey) {
+        self.open_mut(key).unwrap().settled_at = Some(Vec::new());
     }
 
     pub(crate) fn credit(&mut self, key: SubscriptionKey, bounds: Bounds) -> bool {
@@ -145,8 +150,17 @@ impl Model {
     }
 
     /// Consumers of the group that take a message now, for sure.
-    pub(super) fn willing(&self, key: GroupKey) -> impl Iterator<Item = &Subscription> {
-        self.subscriptions.iter().filter(move |other| other.group == key && self.may_take(other) && !other.may_be_full())
+    pub(super) fn willing(&self, key: GroupKey, now: Millis) -> impl Iterator<Item = &Subscription> {
+        let takes = move |other: &Subscription| self.may_take(other) && !other.may_be_full() && !self.has_enough(other, now);
+        self.subscriptions.iter().filter(move |other| other.group == key && takes(other))
+    }
+
+    /// Where lanes, priorities or limits are in use, an adaptive consumer holds as many as it handles at once, or as it settled in 100 ms.
+    pub(super) fn has_enough(&self, subscription: &Subscription, now: Millis) -> bool {
+        let Some(settled_at) = &subscription.settled_at else { return false };
+        let (queue, group) = (&self.queues[&subscription.group.queue], self.group(subscription.group).unwrap());
+        let settled = u32::try_from(settled_at.iter().filter(|at| now - **at < 100).count()).unwrap();
+        (queue.has_had_turns || queue.has_limits(group)) && self.held(subscription).0 >= subscription.concurrency.max(settled)
     }
 
     /// Whether a subscription takes a message.

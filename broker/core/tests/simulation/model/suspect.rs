@@ -9,7 +9,7 @@ use super::{Group, Model, Queue, Stored, Subscription};
 /// Whether the next delivery is the last one before failure handling, and one before it took its consumer along.
 pub(super) fn is_suspect(queue: &Queue, group: &Group, seq: Seq) -> bool {
     queue.on_failure() != OnFailure::RetryForever
-        && group.attempts.get(&seq).is_some_and(|attempt| attempt.suspect && attempt.ended + 1 >= queue.options.max_deliveries)
+        && group.attempts.get(&seq).is_some_and(|attempt| attempt.suspect && attempt.ended + 1 >= queue.max_deliveries(group))
 }
 
 impl Model {
@@ -23,9 +23,9 @@ impl Model {
         self.leases.iter().any(|lease| lease.group == key && lease.alone)
     }
 
-    /// Suspects that wait to be delivered alone.
+    /// Suspects that can go, and wait to be delivered alone.
     pub(super) fn waiting_suspects(&self, key: GroupKey, now: Millis) -> usize {
-        if self.isolates(key) { 0 } else { self.heads(key, now).iter().filter(|(.., suspect)| *suspect).count() }
+        if self.isolates(key) { 0 } else { self.can_go(key, now).iter().filter(|head| head.is_suspect).count() }
     }
 
     /// Whether a consumer may be kept for a suspect: for one that waits, or one that has expired meanwhile and was not looked at yet.
@@ -39,6 +39,8 @@ impl Model {
     /// A suspect goes to an idle consumer, or after one visibility timeout to one that is not.
     pub(super) fn check_isolation(&self, key: GroupKey, seq: Seq, to: &Subscription, now: Millis) {
         assert!(!self.isolates(key), "{key:?} isolates one suspect at a time, and {seq} is the second");
+        let older = self.can_go(key, now).into_iter().find(|head| head.is_suspect && head.seq < seq);
+        assert!(older.is_none(), "the suspect {seq} went before {older:?}");
         let not_before = self.group(key).unwrap().attempts[&seq].not_before;
         let patience = self.subscriptions.iter().filter(|other| other.open && other.group == key).map(|other| other.visibility_timeout_ms);
         let is_idle = self.held(to).0 == 0;

@@ -90,9 +90,11 @@ impl Model {
             let is_used = self.consumers(key) > 0 || self.leases.iter().any(|lease| lease.group == key);
             let queue = self.queues.get_mut(&key.queue).unwrap();
             let expiry = queue.options.group_expiry_ms;
+            // The time of a pause does not count.
+            let since = now.max(queue.paused_until(&queue.groups[&key.group], None));
             let group = queue.groups.get_mut(&key.group).unwrap();
             match group.idle {
-                Idle::Unknown if !is_used && expiry != 0 => group.idle = Idle::Since(now),
+                Idle::Unknown if !is_used && expiry != 0 && since != Millis::MAX => group.idle = Idle::Since(since),
                 Idle::Since(since) if since + expiry <= now => {
                     group.idle = Idle::Ending;
                     expected.push(Expected::exactly(Proposal::DeleteGroup { group: key }));

@@ -13,7 +13,7 @@ impl World {
         let scale = if self.large { 50 } else { 1 };
         let many = |dice: &mut Random, few: u64| if dice.one_in(2) { 1_000_000 } else { dice.within(1, few) };
         let drops_oldest = mode == Mode::Stream || dice.one_in(4);
-        QueueOptions {
+        let options = QueueOptions {
             mode,
             max_deliveries: dice.within_u32(1, 4),
             on_failure: *dice.pick(&[OnFailure::Dlq, OnFailure::Dlq, OnFailure::Drop, OnFailure::RetryForever]).expect("four"),
@@ -30,7 +30,8 @@ impl World {
             group_expiry_ms: if dice.one_in(4) { dice.within(1_000, 9_000) } else { 0 },
             max_unsettled: if self.large { 1_000_000 } else { many(dice, 6) },
             ..QueueOptions::default()
-        }
+        };
+        self.with_any_limits(options)
     }
 
     /// Few names, so that one batch creates the same twice.

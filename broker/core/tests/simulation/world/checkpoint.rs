@@ -101,7 +101,7 @@ impl World {
         self.model.crash();
         self.sessions.clear();
         let wall = if self.dice.one_in(2) { self.now - self.dice.below(50_000) } else { self.now + self.dice.below(5_000) };
-        self.now = self.state.clock().max(wall);
+        let before = std::mem::replace(&mut self.now, self.state.clock().max(wall));
         self.enter(Body::Epoch { epoch: self.state.epoch() + 1 });
         if self.dice.one_in(4) {
             let ahead_ms = i64::try_from(self.dice.below(9_000_000)).expect("few") - 4_500_000;
@@ -110,6 +110,10 @@ impl World {
         self.dispatch = Dispatch::new(&self.state, self.dice.next());
         self.commit();
         self.dispatch = Dispatch::new(&self.state, self.dice.next());
+        self.model.started(&self.state, before, self.now);
+        if self.dice.one_in(2) {
+            self.dispatch.set_step(self.dice.within(1, 5));
+        }
         if !self.dice.one_in(4) {
             self.tick();
         }

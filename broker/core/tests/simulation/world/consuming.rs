@@ -1,7 +1,7 @@
 //! Consumers: they come, take what they can get, change their bounds, fall silent and go.
 
-use qwerq_core::dispatch::{Bounds, IsReady, Subscribe};
-use qwerq_core::{Delivery, SessionId, SubscriptionKey};
+use qwerq_core::dispatch::{Bounds, IsReady, Obstacle, Subscribe};
+use qwerq_core::{Delivery, Millis, Seq, SessionId, SubscriptionKey};
 
 use super::{World, count};
 use crate::model::Pull;
@@ -37,6 +37,11 @@ impl World {
         let given = self.dispatch.subscribe(key, &subscribe);
         say!(self, "{key:?}: {subscribe:?}: {given:?}");
         assert_eq!(given, self.model.subscribe(key, &subscribe));
+        if given.is_ok() && self.dice.one_in(3) {
+            say!(self, "its prefetch is adaptive");
+            self.dispatch.adapt(key);
+            self.model.adapt(key);
+        }
     }
 
     pub(super) fn unsubscribe(&mut self) {
@@ -75,23 +80,33 @@ impl World {
         self.propose_all(given, &expected);
     }
 
-    /// Some payloads come from the disk first. That changes neither the order nor what is delivered in the end.
+    /// Some payloads come from the disk first. That holds up only their lanes, and the lower priorities.
     pub(super) fn deliver(&mut self) {
         let (now, mut awaited) = (self.now, Vec::new());
+        self.model.is_on_disk = Some(is_on_disk);
         self.deliver_ready(&mut |queue, seq| {
-            let is_ready = !(seq + now).is_multiple_of(7);
+            let is_ready = !is_on_disk(seq, now);
             awaited.extend((!is_ready).then_some(queue));
             is_ready
         });
+        self.model.is_on_disk = None;
         awaited.into_iter().for_each(|queue| self.dispatch.payloads_ready(queue));
         self.deliver_ready(&mut |_, _| true);
-        self.model.check_nothing_is_withheld(self.now);
+        self.model.check_nothing_is_withheld(self.now, self.dispatch.next_deadline());
         self.model.check_nothing_is_unread();
     }
 
     fn deliver_ready(&mut self, is_ready: IsReady<'_>) {
-        while let Some(delivery) = self.dispatch.next_delivery(&self.state, self.now, is_ready) {
-            self.delivered(&delivery, false);
+        loop {
+            while let Some(delivery) = self.dispatch.next_delivery(&self.state, self.now, is_ready) {
+                self.delivered(&delivery, false);
+            }
+            if !self.dispatch.is_interrupted() {
+                break;
+            }
+            assert_eq!(self.dispatch.next_deadline(), Some(0), "the next step follows at once");
+            self.covered.interrupted += 1;
+            self.dispatch.next_step();
         }
         while let Some(reading) = self.dispatch.next_reading(&self.state, is_ready) {
             say!(self, "read {} of {:?} by {:?}, skipped {}", reading.seq, reading.queue, reading.subscription, reading.skipped);
@@ -117,7 +132,15 @@ impl World {
     pub(super) fn explain(&mut self) {
         let Some(key) = self.any_group() else { return };
         let seq = self.dice.within(0, self.model.queues[&key.queue].next_seq);
-        self.model.check_explanation(&self.dispatch, &self.state, self.now, key, seq);
+        match self.model.check_explanation(&self.dispatch, &self.state, self.now, key, seq) {
+            Obstacle::PausedByOperator { .. } => self.covered.paused_by_operator += 1,
+            Obstacle::AtLimit { .. } => self.covered.at_limit += 1,
+            Obstacle::OverRate { .. } => self.covered.over_rate += 1,
+            Obstacle::LowerPriority { .. } => self.covered.lower_priority += 1,
+            Obstacle::OtherLanes { .. } => self.covered.other_lanes += 1,
+            _ => {}
+        }
+        self.model.check_oldest(&self.dispatch, &self.state, key, self.now);
         self.covered.explained += 1;
     }
 
@@ -134,11 +157,17 @@ impl World {
         say!(self, "{key:?} pulls, detached: {detached}: {subscribe:?}");
         self.dispatch.open_pull(key, &subscribe, detached);
         self.model.open_as(key, &subscribe, Some(Pull { detached }));
+        while self.dispatch.is_sorting(&self.state, self.now, key) {
+            self.dispatch.next_step();
+        }
         let mut taken = 0;
         while let Some(delivery) = self.dispatch.pull(&self.state, self.now, key) {
             assert_eq!(delivery.subscription, key, "a pull is answered with its own deliveries");
             self.delivered(&delivery, true);
             taken += 1;
+        }
+        if taken == 0 {
+            self.model.check_nothing_can_go(group, self.now);
         }
         self.covered.pulled += taken;
         if taken > 0 || self.dice.one_in(2) {
@@ -169,4 +198,9 @@ impl World {
         say!(self, "{key:?} reads {queue:?} from {from} with {credit:?}: {given:?}");
         assert_eq!(given, self.model.read(key, queue, from, credit));
     }
+}
+
+/// Whether a payload must come from the disk first.
+fn is_on_disk(seq: Seq, now: Millis) -> bool {
+    (seq + now).is_multiple_of(7)
 }

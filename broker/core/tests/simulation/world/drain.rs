@@ -19,6 +19,7 @@ impl World {
             self.end_session(session, true);
         }
         self.commit();
+        self.lift_limits();
         self.commit();
         for queue in self.model.queues.keys().copied().collect::<Vec<_>>() {
             let body = self.state.create_group(queue, "drain", 0);

@@ -16,6 +16,7 @@ mod checkpoint;
 mod consuming;
 mod covered;
 mod drain;
+mod flow;
 mod foretold;
 mod moving;
 mod publishing;
@@ -42,6 +43,7 @@ pub(crate) struct World {
     dice: Random,
     trace: bool,
     large: bool,
+    flow: flow::Flow,
     now: Millis,
     state: State,
     dispatch: Dispatch,
@@ -81,6 +83,7 @@ impl World {
             dice,
             trace,
             large,
+            flow: flow::Flow::default(),
             now: 1_000_000,
             state,
             dispatch,
@@ -106,11 +109,13 @@ impl World {
     }
 
     pub(crate) fn run(mut self) -> Covered {
+        self.choose_flow();
         self.restart();
         self.create_queue();
         self.commit();
         for _ in 0..if self.large { STEPS_LARGE } else { STEPS } {
             self.step();
+            self.control();
             if !self.dice.one_in(4) {
                 self.deliver();
             }

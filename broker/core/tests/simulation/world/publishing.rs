@@ -43,12 +43,8 @@ impl World {
                     let idempotency_key = idempotency_key.to_owned();
                     self.admitted.push(crate::model::PendingItem { queue, size, idempotency_key: idempotency_key.clone(), id });
                     let dedup = (!idempotency_key.is_empty()).then_some((idempotency_key, id));
-                    let head = ItemHead {
-                        size,
-                        properties: Properties { key: key_hash(ordering_key), expires_at, ..Properties::PLAIN },
-                        due,
-                        dedup,
-                    };
+                    let turn = self.any_turn(queue);
+                    let head = ItemHead { size, properties: Properties { key: key_hash(ordering_key), expires_at, ..turn }, due, dedup };
                     writer.item(&mut payload, head, |out| out.extend_from_slice(&stored));
                     self.covered.published += 1;
                     self.covered.delayed += u64::from(due != 0);

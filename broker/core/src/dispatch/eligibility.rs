@@ -1,0 +1,135 @@
+//! Which messages of a group can go, and how they get into their lanes.
+//!
+//! The cursor passes each message once. It runs to the last message with a lane or a priority, and beyond it only as far as the next
+//! delivery needs. So a plain queue sorts nothing. `choice.rs` chooses among what is found here, and `steps.rs` bounds the work.
+
+use super::group_run::{Context, GroupRun};
+use super::isolation::{Suspect, is_suspect};
+use super::lanes::Slot;
+use super::limits::{self, NEVER};
+use super::line::Place;
+use super::steps::Interrupted;
+use crate::ids::{Millis, Seq};
+use crate::messages::Facts;
+use crate::properties::Priority;
+
+impl GroupRun {
+    /// From when on the limits and the pause of the whole group let a message go, unless a lease ends before.
+    #[inline]
+    pub(super) fn opens_at(&self, context: Context<'_>) -> Millis {
+        let (rules, in_flight) = (context.rules(), self.leased.len() as u64);
+        let limits = rules.limits();
+        if limits::has_room(limits.max_in_flight, in_flight) {
+            self.meter.opens_at(limits, rules.pause(), &self.lanes.start)
+        } else {
+            NEVER
+        }
+    }
+
+    /// Brings the lanes up to date.
+    #[inline]
+    pub(super) fn sort(&mut self, context: Context<'_>) -> Result<(), Interrupted> {
+        let messages = context.queue.messages();
+        self.lanes.follow(horizon(context), messages.count());
+        while self.lanes.need_review(context.now) {
+            self.step.look()?;
+            self.step.looked_at(self.lanes.review_next(context));
+        }
+        while let Some(&seq) = self.returned.last() {
+            self.step.look()?;
+            self.returned.pop();
+            self.sort_returned(context, seq);
+        }
+        while self.cursor < messages.plain_from()
+            && let Some((seq, facts)) = self.next_free(context, messages.plain_from())?
+        {
+            self.step.look()?;
+            self.sort_new(context, seq, facts);
+        }
+        if self.lanes.are_idle() { Ok(()) } else { self.sort_next_plain(context) }
+    }
+
+    /// Puts a message that was delivered before into its lane, or among the suspects.
+    fn sort_returned(&mut self, context: Context<'_>, seq: Seq) {
+        let Some(facts) = context.queue.messages().get(seq).filter(|_| !is_spent(context, seq)) else { return };
+        let (slot, place) = (self.lanes.find_or_add(facts.properties.lane, context), Place::new(facts.properties.priority, seq));
+        if is_suspect(context.queue, context.group, seq) {
+            self.ready.remove(&seq);
+            self.keep_lane(seq, slot);
+            self.suspects.insert(seq, Suspect { lane: slot, reserved_since: None });
+            self.lanes.take(slot, place, true);
+            self.lanes.arrange(slot);
+        } else {
+            self.lanes.add_again(slot, place);
+        }
+    }
+
+    /// Puts the message at the cursor into its lane.
+    fn sort_new(&mut self, context: Context<'_>, seq: Seq, facts: Facts) {
+        self.cursor = seq + 1;
+        self.keys.lock(facts.properties.key, seq);
+        let slot = self.lanes.find_or_add(facts.properties.lane, context);
+        self.lanes.add_new(slot, Place::new(facts.properties.priority, seq));
+    }
+
+    /// Lets the next message beyond the cursor compete, unless its lane has one that goes before it.
+    #[inline]
+    pub(super) fn sort_next_plain(&mut self, context: Context<'_>) -> Result<(), Interrupted> {
+        let first = self.lanes.get(Slot::UNNAMED).new.first_below(self.lanes.horizon());
+        if self.cursor < context.queue.next_seq()
+            && first.is_none_or(|first| first > Place::new(Priority::DEFAULT, self.cursor))
+            && let Some((seq, facts)) = self.next_plain(context)?
+        {
+            self.sort_new(context, seq, facts);
+        }
+        Ok(())
+    }
+
+    /// Moves the cursor of a sorted group to the next message that can go. It is of the unnamed lane, and has the default priority.
+    #[inline]
+    pub(super) fn next_plain(&mut self, context: Context<'_>) -> Result<Option<(Seq, Facts)>, Interrupted> {
+        if !self.lanes.get(Slot::UNNAMED).is_open() {
+            return Ok(None);
+        }
+        self.next_free(context, context.queue.next_seq().min(self.lanes.horizon()))
+    }
+
+    /// Moves the cursor to the next new message below `end` that has not expired and whose ordering key is free.
+    #[inline]
+    fn next_free(&mut self, context: Context<'_>, end: Seq) -> Result<Option<(Seq, Facts)>, Interrupted> {
+        let Context { queue, group, now } = context;
+        loop {
+            let seq = group.next_unsettled(self.cursor);
+            self.cursor = seq;
+            if seq >= end {
+                return Ok(None);
+            }
+            let facts = queue.messages().get(seq).expect("what a group has not settled is stored");
+            // After a rebuild the cursor passes messages that wait for their retry; they come by themselves.
+            let is_new = group.attempts().is_empty() || !group.attempts().contains_key(&seq);
+            let is_wanted = is_new && !facts.is_expired(now);
+            if is_wanted && self.keys.holder(facts.properties.key).is_none() {
+                return Ok(Some((seq, facts)));
+            }
+            self.step.look()?;
+            self.cursor = seq + 1;
+            if is_wanted {
+                let slot = self.lanes.find_or_add(facts.properties.lane, context);
+                self.lanes.keep(slot);
+                self.keys.wait(facts.properties.key, Place::new(facts.properties.priority, seq), slot);
+            }
+        }
+    }
+}
+
+/// From where on `max_unsettled` holds new messages back: beyond the last settled message. What lies before it must go on, or a group
+/// that was rebuilt or created over many gaps would never close them.
+#[inline]
+pub(super) fn horizon(Context { queue, group, .. }: Context<'_>) -> Seq {
+    if group.settled_intervals() as u64 >= queue.options.max_unsettled { group.settled_end() } else { Seq::MAX }
+}
+
+/// Settled, or expired: what has expired is taken away by a sweep, which knows of it.
+pub(super) fn is_spent(Context { queue, group, now }: Context<'_>, seq: Seq) -> bool {
+    group.is_settled(seq) || queue.messages().get(seq).is_some_and(|facts| facts.is_expired(now))
+}

@@ -1,0 +1,72 @@
+//! What operators are told of a group's messages: how many wait for an ordering key, and since when the oldest one waits.
+//!
+//! It moves no message, so its figures must hold whether or not the group is sorted.
+
+use super::group_run::GroupRun;
+use crate::group::Group;
+use crate::ids::{Millis, Seq};
+use crate::queue::Queue;
+
+/// The messages from a position on that a group has not settled, in order.
+fn unsettled<'a>(queue: &Queue, group: &'a Group, from: Seq) -> impl Iterator<Item = Seq> + use<'a> {
+    let end = queue.next_seq();
+    std::iter::successors(Some(group.next_unsettled(from)), |seq| Some(group.next_unsettled(seq + 1))).take_while(move |seq| *seq < end)
+}
+
+impl GroupRun {
+    /// The messages that the cursor has not passed, in order.
+    pub(super) fn fresh<'a>(&self, queue: &Queue, group: &'a Group) -> impl Iterator<Item = Seq> + use<'a> {
+        unsettled(queue, group, self.cursor)
+    }
+
+    /// Whether a message that is not settled was delivered.
+    pub(super) fn was_delivered(&self, seq: Seq) -> bool {
+        self.leased.contains_key(&seq)
+            || self.backing_off.contains_key(&seq)
+            || self.ready.contains(&seq)
+            || self.suspects.contains_key(&seq)
+    }
+
+    /// Whether a message waits for another one of its ordering key.
+    pub(super) fn waits_for_key(&self, queue: &Queue, seq: Seq) -> bool {
+        let key = queue.messages().get(seq).map_or(0, |facts| facts.properties.key);
+        self.keys.holder(key).is_some_and(|holder| holder != seq)
+    }
+
+    /// Messages that wait for another one of their ordering key. Of the fresh ones only the next are looked at, the others are taken to be like
+    /// them, and only while a message waits for its retry: else a consumer comes by soon, and puts them aside.
+    pub(super) fn waiting_for_keys(&self, queue: &Queue, group: &Group) -> u64 {
+        const LOOKED_AT_MAX: usize = 1_000;
+        let aside = self.keys.waiting();
+        if self.keys.is_empty() || self.backing_off.is_empty() {
+            return aside;
+        }
+        let (mut looked_at, mut waiting) = (0, 0);
+        for seq in self.fresh(queue, group).take(LOOKED_AT_MAX) {
+            looked_at += 1;
+            waiting += u64::from(self.waits_for_key(queue, seq));
+        }
+        let passed = self.leased.len() + self.backing_off.len() + self.suspects.len() + self.returned.len() + self.lanes.waiting();
+        let fresh = queue.lag(group).saturating_sub(passed as u64 + aside);
+        aside + if looked_at < LOOKED_AT_MAX as u64 { waiting } else { waiting * fresh / looked_at }
+    }
+
+    /// Ordering keys whose next message waits for one that was delivered. A key that only waits for its turn is not blocked.
+    pub(super) fn blocked_keys(&self) -> u64 {
+        if self.keys.waiting() == 0 {
+            return 0;
+        }
+        let delivered = self.leased.keys().chain(self.backing_off.keys()).chain(&self.ready).chain(self.suspects.keys());
+        delivered.filter(|seq| self.keys.is_awaited(**seq)).count() as u64
+    }
+
+    /// When the oldest message came, or fell due, that no consumer has and that waits for no retry.
+    pub(super) fn waiting_since(&self, queue: &Queue, group: &Group) -> Option<Millis> {
+        let is_any_aside = self.lanes.waiting() > 0 || self.keys.waiting() > 0;
+        let from = self.delivered_below.get().max(if is_any_aside { 0 } else { self.cursor });
+        let new = unsettled(queue, group, from).find(|seq| !self.was_delivered(*seq));
+        self.delivered_below.set(new.unwrap_or(queue.next_seq()));
+        let oldest = new.iter().chain(self.ready.first()).chain(self.suspects.keys().next()).min()?;
+        queue.messages().get(*oldest).map(|facts| facts.at)
+    }
+}

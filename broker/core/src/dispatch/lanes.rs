@@ -1,0 +1,382 @@
+//! The lanes of a group: what waits in each, how much it has in flight, and whether it can go.
+//!
+//! Each change of a lane ends in [`Lanes::arrange`], which gives it its turn or forgets it. The unnamed lane is never forgotten. Messages
+//! that are settled or expire while they wait stay in their lines until somebody looks at them. `choice.rs` says whose turn comes first.
+
+use std::collections::BTreeSet;
+
+use rustc_hash::FxHashMap;
+
+use super::choice::{self, Moment, Next};
+use super::group_run::Context;
+use super::limits::{self, Meter, NEVER, Start};
+use super::line::{Line, Place};
+use super::turns::Turns;
+use crate::ids::{Millis, Seq};
+
+/// Lanes that wait for the disk at once, at most.
+const AWAITED_MAX: usize = 1_024;
+
+/// So many settled messages in the lines, or forgotten lanes, are not worth removing.
+const WASTE_KEPT: usize = 1_024;
+
+/// Where a lane is among those of its group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Slot(u32);
+
+impl Slot {
+    pub(super) const UNNAMED: Slot = Slot(0);
+
+    pub(super) fn at(index: usize) -> Slot {
+        Slot(u32::try_from(index).expect("more lanes do not fit into memory"))
+    }
+
+    pub(super) fn index(self) -> usize {
+        self.0 as usize
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Lane {
+    /// The hash of its name. 0: it is the unnamed lane, or its slot is free.
+    name: u64,
+    /// Messages that were never delivered, and hold their ordering key.
+    pub(super) new: Line,
+    /// Messages that were delivered before.
+    pub(super) again: BTreeSet<Place>,
+    pub(super) in_flight: u32,
+    /// Its other messages: they wait for their key, their retry or their isolation.
+    away: u32,
+    max_in_flight: u64,
+    pub(super) meter: Meter,
+    pub(super) last_delivery: Moment,
+    /// When it is reviewed next.
+    timer: Option<Millis>,
+    pub(super) redelivered_last: bool,
+    has_rate: bool,
+    /// A pause or its rate stops it.
+    is_stopped: bool,
+    /// It is in the list of those that wait for the disk.
+    is_awaited: bool,
+}
+
+impl Lane {
+    /// Whether no pause and no limit of its own stops it.
+    #[inline]
+    pub(super) fn is_open(&self) -> bool {
+        !self.is_stopped && limits::has_room(self.max_in_flight, self.in_flight.into())
+    }
+
+    fn waiting(&self) -> usize {
+        self.new.len() + self.again.len()
+    }
+
+    fn is_needed(&self) -> bool {
+        self.in_flight > 0 || self.away > 0 || !self.new.is_empty() || !self.again.is_empty() || self.timer.is_some() || self.is_awaited
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Lanes {
+    all: Vec<Lane>,
+    slots: FxHashMap<u64, Slot>,
+    free: Vec<Slot>,
+    /// A rank in it may be too good, because the message that it is based on cannot go any more. It is never too bad.
+    pub(super) turns: Turns,
+    timers: BTreeSet<(Millis, Slot)>,
+    pub(super) start: Start,
+    /// New messages from here on are held back by `max_unsettled`.
+    horizon: Seq,
+    /// The last delivery of any lane.
+    last_delivery: Moment,
+    /// Places in all lines.
+    waiting: usize,
+    /// Whether some of those may be settled.
+    pub(super) may_hold_settled: bool,
+    /// The lanes before this one are to be reviewed.
+    unreviewed: usize,
+    /// That review also removes settled messages.
+    is_tidying: bool,
+    /// Lanes that left their turn to wait for the disk.
+    awaited: Vec<Slot>,
+    /// The most urgent message that one of them waits for.
+    pub(super) first_awaited: Option<Place>,
+}
+
+impl Default for Lanes {
+    fn default() -> Lanes {
+        Lanes {
+            all: vec![Lane::default()],
+            slots: FxHashMap::default(),
+            free: Vec::new(),
+            turns: Turns::default(),
+            timers: BTreeSet::new(),
+            start: Start::default(),
+            horizon: Seq::MAX,
+            last_delivery: Moment::default(),
+            waiting: 0,
+            may_hold_settled: false,
+            unreviewed: 1,
+            is_tidying: false,
+            awaited: Vec::new(),
+            first_awaited: None,
+        }
+    }
+}
+
+impl Lanes {
+    #[inline]
+    pub(super) fn get(&self, slot: Slot) -> &Lane {
+        &self.all[slot.index()]
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Lane> {
+        self.all.iter()
+    }
+
+    /// A lane by the hash of its name, if it is known.
+    pub(super) fn find(&self, name: u64) -> Option<Slot> {
+        if name == 0 { Some(Slot::UNNAMED) } else { self.slots.get(&name).copied() }
+    }
+
+    /// Messages in the lines of all lanes. Some may be settled.
+    pub(super) fn waiting(&self) -> usize {
+        self.waiting
+    }
+
+    pub(super) fn horizon(&self) -> Seq {
+        self.horizon
+    }
+
+    /// Whether no lane has a message in its lines that can go, now or when the disk has answered.
+    #[inline]
+    pub(super) fn are_idle(&self) -> bool {
+        self.turns.is_empty() && self.first_awaited.is_none()
+    }
+
+    /// When a lane may open by itself.
+    pub(super) fn next_timer(&self) -> Millis {
+        self.timers.first().map_or(NEVER, |(at, _)| *at)
+    }
+
+    /// A lane by the hash of its name. The caller gives a new one a message at once.
+    pub(super) fn find_or_add(&mut self, name: u64, context: Context<'_>) -> Slot {
+        self.find(name).unwrap_or_else(|| {
+            let slot = self.free.pop().unwrap_or_else(|| {
+                self.all.push(Lane::default());
+                Slot::at(self.all.len() - 1)
+            });
+            self.all[slot.index()].name = name;
+            self.slots.insert(name, slot);
+            self.read_rules(slot, context);
+            slot
+        })
+    }
+
+    /// Adds a message to the end of its lane, or to its place by age.
+    pub(super) fn add_new(&mut self, slot: Slot, place: Place) {
+        let line = &mut self.all[slot.index()].new;
+        let changes_turn = line.first_below(self.horizon).is_none_or(|first| place < first);
+        line.push(place);
+        self.waiting += 1;
+        if changes_turn {
+            self.arrange(slot);
+        }
+    }
+
+    /// Adds a message that was delivered before, unless its lane has it.
+    pub(super) fn add_again(&mut self, slot: Slot, place: Place) {
+        self.waiting += usize::from(self.all[slot.index()].again.insert(place));
+        self.arrange(slot);
+    }
+
+    /// Takes a message out of its lane's lines. [`Lanes::arrange`] or [`Lanes::delivered`] follows.
+    pub(super) fn take(&mut self, slot: Slot, place: Place, is_again: bool) {
+        let lane = &mut self.all[slot.index()];
+        if !is_again {
+            lane.new.remove(place);
+        } else if !lane.again.remove(&place) {
+            return;
+        }
+        self.waiting -= 1;
+        self.may_hold_settled &= self.waiting > 0;
+    }
+
+    /// Keeps a lane for a message that is in none of its lines.
+    pub(super) fn keep(&mut self, slot: Slot) {
+        self.all[slot.index()].away += 1;
+    }
+
+    /// Ends what [`Lanes::keep`] began.
+    pub(super) fn let_go(&mut self, slot: Slot) {
+        let lane = &mut self.all[slot.index()];
+        lane.away -= 1;
+        if !lane.is_needed() {
+            self.arrange(slot);
+        }
+    }
+
+    /// Counts a delivery. `is_again`: `None` for one outside the lane's order.
+    #[inline]
+    pub(super) fn delivered(&mut self, slot: Slot, is_again: Option<bool>, context: Context<'_>) {
+        self.last_delivery = self.last_delivery.next(context.queue.next_seq());
+        let lane = &mut self.all[slot.index()];
+        lane.last_delivery = self.last_delivery;
+        lane.in_flight += 1;
+        lane.redelivered_last = is_again.unwrap_or(lane.redelivered_last);
+        if lane.has_rate
+            && let Some(rate) = context.rules().lane_limits(lane.name).rate
+        {
+            lane.meter.count(rate, &self.start, context.now);
+            self.read_rules(slot, context);
+        }
+        self.arrange(slot);
+    }
+
+    #[inline]
+    pub(super) fn lease_ended(&mut self, slot: Slot) {
+        self.all[slot.index()].in_flight -= 1;
+        self.arrange(slot);
+    }
+
+    /// The next message of a lane, whether or not the lane is open.
+    #[inline]
+    pub(super) fn next_of(&self, slot: Slot) -> Option<Next> {
+        choice::next_of(self.get(slot), self.horizon)
+    }
+
+    /// Gives a lane the turn that it has now, or none. A lane that nothing needs is forgotten.
+    #[inline]
+    pub(super) fn arrange(&mut self, slot: Slot) {
+        // A plain queue ends here.
+        if slot != Slot::UNNAMED || self.waiting > 0 || !self.turns.is_empty() {
+            self.arrange_among_others(slot);
+        }
+    }
+
+    fn arrange_among_others(&mut self, slot: Slot) {
+        match self.get(slot).is_open().then(|| self.next_of(slot)).flatten() {
+            Some(next) => self.turns.set(slot, next.rank),
+            None => self.turns.remove(slot),
+        }
+        let lane = &mut self.all[slot.index()];
+        if lane.name != 0 && !lane.is_needed() {
+            self.slots.remove(&std::mem::take(lane).name);
+            self.free.push(slot);
+        }
+    }
+
+    /// A lane leaves its turn until [`Lanes::end_waits_for_disk`], or until it changes. Says whether one more may do so.
+    pub(super) fn wait_for_disk(&mut self, slot: Slot, place: Place) -> bool {
+        if self.awaited.len() >= AWAITED_MAX {
+            return false;
+        }
+        if !std::mem::replace(&mut self.all[slot.index()].is_awaited, true) {
+            self.awaited.push(slot);
+        }
+        self.first_awaited = Some(self.first_awaited.map_or(place, |first| first.min(place)));
+        self.turns.remove(slot);
+        true
+    }
+
+    pub(super) fn end_waits_for_disk(&mut self) {
+        self.first_awaited = None;
+        while let Some(slot) = self.awaited.pop() {
+            self.all[slot.index()].is_awaited = false;
+            self.arrange(slot);
+        }
+    }
+
+    /// The limits or pauses may be others.
+    pub(super) fn review_all(&mut self) {
+        self.unreviewed = self.all.len();
+    }
+
+    /// Takes note of how far new messages may go, and of how many messages the queue stores.
+    #[inline]
+    pub(super) fn follow(&mut self, horizon: Seq, stored: u64) {
+        if horizon > std::mem::replace(&mut self.horizon, horizon) {
+            self.review_all();
+        }
+        // Nobody may ever look at what expires in a paused lane, or under a higher priority.
+        if self.may_hold_settled && self.waiting as u64 > 2 * stored + WASTE_KEPT as u64 {
+            (self.is_tidying, self.may_hold_settled) = (true, false);
+            self.review_all();
+        }
+        if self.free.len() > WASTE_KEPT && self.slots.is_empty() {
+            self.all.truncate(1);
+            self.all.shrink_to_fit();
+            (self.slots, self.free, self.turns) = Default::default();
+            self.review_all();
+        }
+    }
+
+    /// Whether [`Lanes::review_next`] has something to do. Until it has not, turns may be wrong.
+    #[inline]
+    pub(super) fn need_review(&self, now: Millis) -> bool {
+        self.unreviewed > 0 || (!self.timers.is_empty() && self.next_timer() <= now)
+    }
+
+    /// Reviews one lane. Says at how many messages it has looked.
+    pub(super) fn review_next(&mut self, context: Context<'_>) -> usize {
+        let mut looked_at = 0;
+        let slot = if self.unreviewed == 0 {
+            let (_, slot) = self.timers.pop_first().expect("the caller has seen it");
+            self.all[slot.index()].timer = None;
+            slot
+        } else {
+            self.unreviewed -= 1;
+            let lane = &mut self.all[self.unreviewed];
+            if self.is_tidying {
+                looked_at = lane.waiting();
+                lane.new.retain(|place| !context.group.is_settled(place.seq()));
+                lane.again.retain(|place| !context.group.is_settled(place.seq()));
+                self.waiting -= looked_at - lane.waiting();
+                self.is_tidying = self.unreviewed > 0;
+            }
+            Slot::at(self.unreviewed)
+        };
+        if slot == Slot::UNNAMED || self.get(slot).name != 0 {
+            self.read_rules(slot, context);
+            self.arrange(slot);
+        }
+        looked_at
+    }
+
+    /// Gives a lane its limits, and a timer for when it opens or its rate has recovered.
+    fn read_rules(&mut self, slot: Slot, context: Context<'_>) {
+        let (lane, rules) = (&mut self.all[slot.index()], context.rules());
+        let limits = rules.lane_limits(lane.name);
+        let opens_at = lane.meter.opens_at(limits, rules.lane_pause(lane.name), &self.start);
+        (lane.max_in_flight, lane.has_rate, lane.is_stopped) = (limits.max_in_flight, limits.rate.is_some(), opens_at > context.now);
+        let timer = if lane.is_stopped && opens_at != NEVER { opens_at } else { lane.meter.recovers_at() };
+        if timer > context.now && lane.timer.is_none_or(|set| timer < set) {
+            if let Some(set) = lane.timer.replace(timer) {
+                self.timers.remove(&(set, slot));
+            }
+            self.timers.insert((timer, slot));
+        }
+    }
+
+    /// Forgets all messages and turns. What the rates have counted stays.
+    pub(super) fn restart(&mut self) {
+        self.end_waits_for_disk();
+        for lane in &mut self.all {
+            *lane = Lane { name: lane.name, meter: std::mem::take(&mut lane.meter), timer: lane.timer, ..Lane::default() };
+        }
+        (self.turns, self.waiting) = (Turns::default(), 0);
+        self.review_all();
+    }
+
+    /// `leases` has the lane of each lease, and `away` says how many other messages keep lanes.
+    pub(super) fn check_invariants(&self, leases: impl Iterator<Item = Slot>, away: u64) {
+        let mut in_flight = vec![0; self.all.len()];
+        leases.for_each(|slot| in_flight[slot.index()] += 1);
+        assert!(self.iter().map(|lane| lane.in_flight).eq(in_flight), "each lane counts its leases");
+        assert_eq!(self.iter().map(Lane::waiting).sum::<usize>(), self.waiting, "the messages in lines are counted");
+        assert_eq!(self.iter().map(|lane| u64::from(lane.away)).sum::<u64>(), away, "the messages outside lines are counted");
+        assert_eq!(1 + self.slots.len() + self.free.len(), self.all.len(), "a slot has a lane or is free");
+        let is_idle = |lane: &Lane| lane.name != 0 && !lane.is_needed();
+        assert!(!self.all[self.unreviewed..].iter().any(is_idle), "a lane that nothing needs is forgotten");
+    }
+}

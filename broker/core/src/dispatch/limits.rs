@@ -1,0 +1,117 @@
+//! When the limits and the pause of a group or lane let its next message go.
+//!
+//! Leases are counted by whoever holds them, and the settings are in [`controls`](crate::controls). Here is the arithmetic of rates: the
+//! generic cell rate algorithm, with the interval 1.01 T/N and the tolerance T/100 for N deliveries in the time T.
+
+use std::collections::BTreeSet;
+
+use crate::controls::{Limits, Pause};
+use crate::group::Group;
+use crate::ids::Millis;
+use crate::queue::Queue;
+use crate::rate::Rate;
+
+/// A time that never comes.
+pub(super) const NEVER: Millis = Millis::MAX;
+
+/// How far the deliveries under a rate are ahead of the clock.
+#[derive(Debug, Clone, Copy)]
+struct Pace {
+    rate: Rate,
+    /// The theoretical time of the next delivery. It counts in 1/(100 N) ms, in which interval and tolerance are whole numbers.
+    due: u128,
+}
+
+impl Pace {
+    /// The pace of a rate that nobody has used.
+    fn rested(rate: Rate) -> Pace {
+        Pace { rate, due: 0 }
+    }
+
+    /// The pace of a rate that may have been used to the full just before `at`.
+    fn exhausted(rate: Rate, at: Millis) -> Pace {
+        let pace = Pace::rested(rate);
+        Pace { rate, due: u128::from(at) * pace.per_ms() + pace.interval() + pace.tolerance() }
+    }
+
+    fn per_ms(self) -> u128 {
+        100 * u128::from(self.rate.count)
+    }
+
+    fn interval(self) -> u128 {
+        101 * u128::from(self.rate.span_ms)
+    }
+
+    fn tolerance(self) -> u128 {
+        u128::from(self.rate.span_ms) * u128::from(self.rate.count)
+    }
+
+    /// The first millisecond after a time. Two readings of the clock that differ by T may be less than T apart, so "at" is too early.
+    fn after(self, time: u128) -> Millis {
+        Millis::try_from(time / self.per_ms() + 1).unwrap_or(NEVER)
+    }
+}
+
+/// The rates that were in force when this dispatch began. Each waits one interval, since nobody knows what an earlier one delivered.
+#[derive(Debug, Default)]
+pub(super) struct Start {
+    at: Millis,
+    rates: BTreeSet<(u32, u64)>,
+}
+
+impl Start {
+    pub(super) fn new(queue: &Queue, group: &Group, at: Millis) -> Start {
+        Start { at, rates: all_limits(queue, group).filter_map(|limits| limits.rate).map(|rate| (rate.count, rate.span_ms)).collect() }
+    }
+}
+
+/// The limits of a group, those of its lanes, and those of each lane that has an exception.
+pub(super) fn all_limits<'a>(queue: &'a Queue, group: &'a Group) -> impl Iterator<Item = Limits> + 'a {
+    let rules = queue.rules(group);
+    let exceptions = queue.controls.lanes.keys().chain(group.controls.lanes.keys()).map(move |lane| rules.lane_limits(*lane));
+    [rules.limits(), rules.usual_lane_limits()].into_iter().chain(exceptions)
+}
+
+/// Whether so many leases leave room for one more.
+#[inline]
+pub(super) fn has_room(max_in_flight: u64, in_flight: u64) -> bool {
+    max_in_flight == 0 || in_flight < max_in_flight
+}
+
+/// Counts the deliveries of a group or lane against its rate. Another rate begins anew.
+#[derive(Debug, Default)]
+pub(super) struct Meter(Option<Box<Pace>>);
+
+impl Meter {
+    fn pace(&self, rate: Rate, start: &Start) -> Pace {
+        match self.0.as_deref() {
+            Some(pace) if pace.rate == rate => *pace,
+            _ if start.rates.contains(&(rate.count, rate.span_ms)) => Pace::exhausted(rate, start.at),
+            _ => Pace::rested(rate),
+        }
+    }
+
+    /// From when on a rate allows the next delivery.
+    pub(super) fn allows_at(&self, rate: Rate, start: &Start) -> Millis {
+        let pace = self.pace(rate, start);
+        pace.due.checked_sub(pace.tolerance()).map_or(0, |earliest| pace.after(earliest))
+    }
+
+    /// From when on neither a rate nor a pause stops the next delivery.
+    #[inline]
+    pub(super) fn opens_at(&self, limits: Limits, pause: Pause, start: &Start) -> Millis {
+        limits.rate.map_or(0, |rate| self.allows_at(rate, start)).max(pause.0)
+    }
+
+    /// Counts a delivery.
+    pub(super) fn count(&mut self, rate: Rate, start: &Start, now: Millis) {
+        let mut pace = self.pace(rate, start);
+        pace.due = pace.due.max(u128::from(now) * pace.per_ms()) + pace.interval();
+        **self.0.get_or_insert_with(|| Box::new(pace)) = pace;
+    }
+
+    /// From when on the deliveries that it has counted make no difference.
+    pub(super) fn recovers_at(&self) -> Millis {
+        self.0.as_deref().map_or(0, |pace| pace.after(pace.due))
+    }
+}

@@ -1,0 +1,121 @@
+//! [`Turns`]: the lanes that can go, with the next one on top.
+//!
+//! It is a heap that knows where each lane is in it, because each delivery and each end of a lease moves a lane. What a rank means is in
+//! `choice.rs`.
+
+use super::choice::Rank;
+use super::lanes::Slot;
+
+/// Children of a node. Four ranks are as long as a line of the processor's cache.
+const CHILDREN: usize = 4;
+
+/// The index of a lane that is not in the heap.
+const ABSENT: usize = usize::MAX;
+
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    ranks: Vec<Rank>,
+    /// Whose each rank is.
+    slots: Vec<Slot>,
+    /// By slot: where its rank is.
+    indexes: Vec<usize>,
+}
+
+impl Turns {
+    pub(super) fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    /// The lane with the lowest rank.
+    pub(super) fn first(&self) -> Option<(Slot, Rank)> {
+        Some((*self.slots.first()?, self.ranks[0]))
+    }
+
+    /// All lanes, in no order.
+    pub(super) fn slots(&self) -> &[Slot] {
+        &self.slots
+    }
+
+    /// Gives a lane a rank, whether or not it has one.
+    pub(super) fn set(&mut self, slot: Slot, rank: Rank) {
+        if self.indexes.len() <= slot.index() {
+            self.indexes.resize(slot.index() + 1, ABSENT);
+        }
+        match self.indexes[slot.index()] {
+            ABSENT => {
+                self.ranks.push(rank);
+                self.slots.push(slot);
+                self.rise(self.slots.len() - 1, slot, rank);
+            }
+            at => self.replace(at, slot, rank),
+        }
+    }
+
+    #[inline]
+    pub(super) fn remove(&mut self, slot: Slot) {
+        let Some(at) = self.indexes.get(slot.index()).copied().filter(|at| *at != ABSENT) else { return };
+        self.indexes[slot.index()] = ABSENT;
+        let (last, rank) = self.slots.pop().zip(self.ranks.pop()).expect("the lane is in the heap");
+        if last != slot {
+            self.replace(at, last, rank);
+        }
+    }
+
+    fn replace(&mut self, at: usize, slot: Slot, rank: Rank) {
+        if rank <= self.ranks[at] { self.rise(at, slot, rank) } else { self.sink(at, slot, rank) }
+    }
+
+    fn rise(&mut self, mut at: usize, slot: Slot, rank: Rank) {
+        while at > 0 {
+            let parent = (at - 1) / CHILDREN;
+            if self.ranks[parent] <= rank {
+                break;
+            }
+            self.put(at, self.slots[parent], self.ranks[parent]);
+            at = parent;
+        }
+        self.put(at, slot, rank);
+    }
+
+    fn sink(&mut self, mut at: usize, slot: Slot, rank: Rank) {
+        loop {
+            let first = at * CHILDREN + 1;
+            let children = self.ranks.iter().copied().enumerate().skip(first).take(CHILDREN);
+            let Some((child, lowest)) = children.min_by_key(|(_, rank)| *rank).filter(|(_, lowest)| *lowest < rank) else { break };
+            self.put(at, self.slots[child], lowest);
+            at = child;
+        }
+        self.put(at, slot, rank);
+    }
+
+    fn put(&mut self, at: usize, slot: Slot, rank: Rank) {
+        (self.slots[at], self.ranks[at]) = (slot, rank);
+        self.indexes[slot.index()] = at;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn the_lowest_rank_is_on_top(steps in proptest::collection::vec((0_usize..60, 0_u128..90, 0_u8..5), 0..400)) {
+            let (mut turns, mut plain) = (Turns::default(), BTreeMap::new());
+            for (index, rank, step) in steps {
+                let slot = if step == 0 { turns.first().map_or(Slot::at(index), |(slot, _)| slot) } else { Slot::at(index) };
+                if step < 2 {
+                    turns.remove(slot);
+                    plain.remove(&slot);
+                } else {
+                    turns.set(slot, rank);
+                    plain.insert(slot, rank);
+                }
+                assert_eq!(turns.slots().len(), plain.len());
+                assert_eq!(turns.first().map(|(slot, rank)| (plain[&slot], rank)), plain.values().min().map(|rank| (*rank, *rank)));
+            }
+        }
+    }
+}
