@@ -13,6 +13,8 @@ mod delay;
 mod explain;
 // Pulling: what a fetch gets, how long it waits, whose its leases are.
 mod fetch;
+// Lanes, priorities, limits and pauses: which message comes when, and what `explain` says.
+mod flow;
 // Frames that break the protocol: what the answer is, and that nobody else notices.
 mod frames;
 // How a message gets its lane and priority, and when a lane is full.

@@ -3,9 +3,11 @@
 //!
 //! The sentences are in `explanation.rs`.
 
+use std::collections::BTreeMap;
+
 use prost::Message;
-use qwerq_core::dispatch::{GroupKey, Obstacle};
-use qwerq_core::stored::key_hash;
+use qwerq_core::dispatch::{GroupKey, Head, Obstacle};
+use qwerq_core::stored::{Fields, key_hash};
 use qwerq_core::{DelayedKey, Queue, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
 
@@ -116,7 +118,9 @@ impl Admin<'_> {
                 Place::Live(seq) => self.look_at_message(id, seq, &mut search)?,
                 Place::DeadLetters(seq) => self.look_at_dead_letter(id, seq, &mut search)?,
                 Place::Done => {
-                    let explained = wire::Explained { explanations: self.explanations(id, &search) };
+                    let heads = self.heads(id, &search);
+                    let lanes = self.lanes_of(id, &heads)?;
+                    let explained = wire::Explained { explanations: self.explanations(id, &search, &heads, &lanes) };
                     self.reply(reply::frame(search.asker, Opcode::Explained, &explained));
                     return Ok(());
                 }
@@ -177,36 +181,66 @@ impl Admin<'_> {
         Ok(Place::DeadLetters(seq + 1))
     }
 
-    fn explanations(&self, id: QueueId, search: &Explaining) -> Vec<wire::Explanation> {
+    /// What is in the way in each group that is asked about, by the group's name.
+    fn heads(&self, id: QueueId, search: &Explaining) -> BTreeMap<String, Head> {
+        let (now, state, dispatch, request) = (self.clock().now(), self.state(), self.dispatch(), &search.request);
+        let head = |key| match search.seq {
+            Some(seq) => Head { seq: Some(seq), obstacle: dispatch.explain_message(state, now, key, seq) },
+            None if request.ordering_key.is_empty() => dispatch.explain_group(state, now, key),
+            None => dispatch.explain_key(state, now, key, key_hash(&request.ordering_key)),
+        };
+        let groups = state.queue(id).expect("just looked up").groups().values();
+        let asked = groups.filter(|group| request.group.is_empty() || request.group == group.name);
+        asked.map(|group| (group.name.clone(), head(GroupKey { queue: id, group: group.id }))).collect()
+    }
+
+    /// The names of the lanes of the messages that the explanations speak of. Only their stored forms have them.
+    fn lanes_of(&mut self, id: QueueId, heads: &BTreeMap<String, Head>) -> Result<BTreeMap<Seq, String>, Fault> {
+        let mut lanes = BTreeMap::new();
+        for head in heads.values() {
+            let Some(seq) = (if let Obstacle::KeyBlocked { by, .. } = head.obstacle { Some(by) } else { head.seq }) else { continue };
+            let facts = self.state().queue(id).and_then(|queue| queue.messages().get(seq));
+            if facts.is_some_and(|facts| facts.properties.lane != 0) && !lanes.contains_key(&seq) {
+                let name = self.read_message((id, Space::Live), seq, |stored| Fields::of(stored).lane().to_owned())?;
+                lanes.extend(name.map(|name| (seq, name)));
+            }
+        }
+        Ok(lanes)
+    }
+
+    fn explanations(
+        &self,
+        id: QueueId,
+        search: &Explaining,
+        heads: &BTreeMap<String, Head>,
+        lanes: &BTreeMap<Seq, String>,
+    ) -> Vec<wire::Explanation> {
         let queue = self.state().queue(id).expect("just looked up");
         let request = &search.request;
         let client = |session| self.sessions().get(session).map_or("", |session| &*session.client);
-        let teller = Teller { queue, now: self.clock().now(), clock: self.clock(), client: &client };
+        let teller = Teller { queue, now: self.clock().now(), clock: self.clock(), client: &client, lanes };
         if let Some(key) = search.delayed {
             return vec![teller.delayed(key)];
         }
         let is_asked = |group: &str| request.group.is_empty() || request.group == group;
-        let mut groups: Vec<_> = queue.groups().values().filter(|group| is_asked(&group.name)).collect();
-        groups.sort_by(|a, b| a.name.cmp(&b.name));
         if search.seq.is_none() && !request.id.is_empty() {
             let dead_letters = search.dead_letters.iter().filter(|dead_letter| dead_letter.group.as_deref().is_none_or(is_asked));
             let told: Vec<_> = dead_letters.map(|dead_letter| teller.dead_lettered(dead_letter)).collect();
             return if told.is_empty() { vec![teller.unknown(&request.group, "with that id")] } else { told };
         }
-        if groups.is_empty() {
+        if heads.is_empty() {
             return vec![self.explain_without_group(&teller, queue, search)];
         }
-        let (now, state, dispatch) = (teller.now, self.state(), self.dispatch());
-        let explain = |group: &qwerq_core::Group| {
-            let key = GroupKey { queue: id, group: group.id };
+        let explain = |(name, head): (&String, &Head)| {
+            let group = queue.group(name).expect("just listed");
             let Some(seq) = search.seq else {
                 return if request.ordering_key.is_empty() {
-                    teller.group(&group.name, &dispatch.explain_group(state, now, key), dispatch.group_stats(key), queue.lag(group))
+                    teller.group(name, head, self.dispatch().group_stats(GroupKey { queue: id, group: group.id }), queue.lag(group))
                 } else {
-                    teller.key(&group.name, &request.ordering_key, &dispatch.explain_key(state, now, key, key_hash(&request.ordering_key)))
+                    teller.key(name, &request.ordering_key, head)
                 };
             };
-            match dispatch.explain_message(state, now, key, seq) {
+            match &head.obstacle {
                 Obstacle::Settled => {
                     match search.dead_letters.iter().find(|dead_letter| dead_letter.group.as_deref().is_none_or(|name| name == group.name))
                     {
@@ -214,10 +248,10 @@ impl Admin<'_> {
                         None => teller.message(&group.name, seq, &Obstacle::Settled),
                     }
                 }
-                obstacle => teller.message(&group.name, seq, &obstacle),
+                obstacle => teller.message(name, seq, obstacle),
             }
         };
-        groups.into_iter().map(explain).collect()
+        heads.iter().map(explain).collect()
     }
 
     fn explain_without_group(&self, teller: &Teller<'_>, queue: &Queue, search: &Explaining) -> wire::Explanation {

@@ -1,6 +1,8 @@
 //! What EXPLAIN says: a stable cause, one sentence for people, and details for programs. It decides nothing.
+//!
+//! The sentences about pauses, limits and turns are in `explanation_flow.rs`.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use qwerq_core::dispatch::{Consumers, GroupStats, Head, Obstacle};
 use qwerq_core::options::OnFailure;
@@ -31,15 +33,18 @@ pub(super) struct Teller<'a> {
     pub(super) clock: &'a Clock,
     /// What the client of a connection calls itself.
     pub(super) client: &'a dyn Fn(SessionId) -> &'a str,
+    /// The lanes of the messages that it tells of, where they have one.
+    pub(super) lanes: &'a BTreeMap<Seq, String>,
 }
 
 /// Details for programs.
-type Details = Vec<(&'static str, String)>;
+pub(super) type Details = Vec<(&'static str, String)>;
 
 impl<'a> Teller<'a> {
     pub(super) fn message(&self, group: &str, seq: Seq, obstacle: &Obstacle) -> wire::Explanation {
         let mut details = vec![("seq", seq.to_string())];
-        self.add_details(obstacle, &mut details);
+        self.add_details(group, obstacle, &mut details);
+        details.extend(self.flow(group, seq, obstacle).into_iter().flat_map(|(_, details)| details));
         if self.has_one_attempt_left(group, seq, obstacle) {
             details.push(("last_attempt", true.to_string()));
         }
@@ -126,16 +131,20 @@ impl<'a> Teller<'a> {
         explanation(group, Obstacle::NotFound.name(), text, Vec::new())
     }
 
+    fn max_deliveries(&self, group: &str) -> u32 {
+        self.queue.group(group).map_or(self.queue.options.max_deliveries, |group| self.queue.rules(group).max_deliveries())
+    }
+
     /// Whether a message waits for its last attempt, or is in it, because `max_deliveries` was lowered to its attempts or below.
     fn has_one_attempt_left(&self, group: &str, seq: Seq, obstacle: &Obstacle) -> bool {
         let attempts = self.queue.group(group).and_then(|group| group.attempts().get(&seq));
-        attempts.is_some_and(|attempts| attempts.ended >= self.queue.options.max_deliveries)
+        attempts.is_some_and(|attempts| attempts.ended >= self.max_deliveries(group))
             && self.queue.on_failure() != OnFailure::RetryForever
             && !matches!(obstacle, Obstacle::Expired | Obstacle::Settling { .. })
     }
 
     fn message_text(&self, group: &str, seq: Seq, obstacle: &Obstacle) -> String {
-        let (text, most) = (self.obstacle_text(group, seq, obstacle), self.queue.options.max_deliveries);
+        let (text, most) = (self.obstacle_text(group, seq, obstacle), self.max_deliveries(group));
         match (self.has_one_attempt_left(group, seq, obstacle), obstacle) {
             (false, _) => text,
             (true, Obstacle::Leased { .. }) => format!("{text}; max_deliveries is now {most}, so this is its last attempt"),
@@ -144,12 +153,15 @@ impl<'a> Teller<'a> {
     }
 
     /// Names an attempt. It names the limit too, unless the `open` attempt, which runs or comes next, is beyond it.
-    fn attempt(&self, attempt: u32, open: u32) -> String {
-        let most = self.queue.options.max_deliveries;
+    fn attempt(&self, group: &str, attempt: u32, open: u32) -> String {
+        let most = self.max_deliveries(group);
         if open <= most { format!("attempt {attempt} of {most}") } else { format!("attempt {attempt}") }
     }
 
     fn obstacle_text(&self, group: &str, seq: Seq, obstacle: &Obstacle) -> String {
+        if let Some((text, _)) = self.flow(group, seq, obstacle) {
+            return text;
+        }
         match obstacle {
             Obstacle::NotFound => format!("queue `{}` has no message {seq}", self.queue.name),
             Obstacle::Settled => format!("message {seq} is settled for group `{group}`: acknowledged, dropped, expired or purged"),
@@ -158,13 +170,16 @@ impl<'a> Teller<'a> {
                 let how = if *is_detached { "detached by" } else { "by" };
                 let alone = if *is_alone { ", alone since it is a suspect" } else { "" };
                 let (who, remaining) = (self.who(*session), duration(*remaining_ms));
-                format!("message {seq} is leased {how} {who} with {remaining} remaining, {}{alone}", self.attempt(*attempt, *attempt))
+                format!(
+                    "message {seq} is leased {how} {who} with {remaining} remaining, {}{alone}",
+                    self.attempt(group, *attempt, *attempt)
+                )
             }
             Obstacle::Settling { attempt } => {
                 format!("message {seq} is being settled: the end of attempt {attempt} is on its way to the disk")
             }
             Obstacle::BackingOff { attempts, remaining_ms } => {
-                let attempt = self.attempt(*attempts, attempts.saturating_add(1));
+                let attempt = self.attempt(group, *attempts, attempts.saturating_add(1));
                 format!("message {seq} is in backoff for another {} after {attempt}", duration(*remaining_ms))
             }
             Obstacle::KeyBlocked { by, because } => {
@@ -199,9 +214,9 @@ impl<'a> Teller<'a> {
         }
     }
 
-    fn add_details(&self, obstacle: &Obstacle, details: &mut Details) {
+    fn add_details(&self, group: &str, obstacle: &Obstacle, details: &mut Details) {
         let mut add = |name, value: &dyn ToString| details.push((name, value.to_string()));
-        let most = self.queue.options.max_deliveries;
+        let most = self.max_deliveries(group);
         match obstacle {
             Obstacle::Leased { session, is_detached, attempt, remaining_ms, is_alone } => {
                 add("connection", &session.0);
@@ -267,7 +282,7 @@ fn consumers_text(consumers: &Consumers) -> String {
 }
 
 /// `450 ms`, `12.3 s`, `5 min`, `2 h 30 min`.
-fn duration(ms: u64) -> String {
+pub(super) fn duration(ms: u64) -> String {
     let minutes = ms / 60_000;
     match ms {
         0..1_000 => format!("{ms} ms"),

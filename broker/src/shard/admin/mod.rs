@@ -12,6 +12,7 @@ mod control;
 mod controls_view;
 mod explain;
 mod explanation;
+mod explanation_flow;
 mod groups;
 mod known_clients;
 mod lane_by;

@@ -33,7 +33,12 @@ impl Shard {
         match self.open_subscription(asker, consume)? {
             Ok(ack) => {
                 self.frames.subscribed.extend(self.state.queue_named(&consume.queue).map(|queue| queue.id));
-                self.agree(asker, consume, ack);
+                let key = SubscriptionKey { session: asker.session, number: consume.subscription.into() };
+                if asker.request_id.is_some() && self.dispatch.is_sorting(&self.state, self.clock.now(), key) {
+                    self.frames.unanswered.insert(key, (asker, self.completed(consume, ack)));
+                } else {
+                    self.agree(asker, consume, ack);
+                }
             }
             Err(error) => {
                 let error = wire::Error { subscription: Some(consume.subscription), ..error };
@@ -45,8 +50,19 @@ impl Shard {
 
     /// Answers a CONSUME of any role.
     pub(super) fn agree(&mut self, asker: Asker, consume: &wire::Consume, ack: wire::ConsumeAck) {
+        self.replies.push(reply::frame(asker, Opcode::ConsumeAck, &self.completed(consume, ack)));
+    }
+
+    fn completed(&self, consume: &wire::Consume, ack: wire::ConsumeAck) -> wire::ConsumeAck {
         let contract_unknown = self.parts.registry.get(&consume.queue).is_some_and(|contract| contract.is_unknown(&consume.contract));
-        self.replies.push(reply::frame(asker, Opcode::ConsumeAck, &wire::ConsumeAck { contract_unknown, ..ack }));
+        wire::ConsumeAck { contract_unknown, ..ack }
+    }
+
+    /// Sends the CONSUME_ACK of a subscription that has waited for its group to sort. No other frame of it may leave before.
+    pub(super) fn agree_late(&mut self, key: SubscriptionKey) {
+        if let Some((asker, ack)) = self.frames.unanswered.remove(&key) {
+            self.send(key.session, |out| encode_frame(out, Opcode::ConsumeAck, asker.request_id, &ack));
+        }
     }
 
     fn open_subscription(&mut self, asker: Asker, consume: &wire::Consume) -> Result<Result<wire::ConsumeAck, wire::Error>, Fault> {
@@ -72,7 +88,8 @@ impl Shard {
             Err(error) => return Ok(Err(error)),
         };
         let queue = self.state.queue(group.queue).expect("just found or created");
-        let visibility_timeout_ms = or_default(consume.visibility_timeout_ms, queue.options.visibility_timeout_ms);
+        let visibility_timeout_ms =
+            or_default(consume.visibility_timeout_ms, queue.rules(&queue.groups()[&group.group]).visibility_timeout_ms());
         let subscribe =
             Subscribe { group, bounds: bounds(consume), concurrency: or_default(consume.concurrency, 1), visibility_timeout_ms };
         let group = queue.groups()[&group.group].name.clone();
@@ -81,7 +98,11 @@ impl Shard {
         let group_existed = !self.new_queues.has_made_group;
         let ack =
             wire::ConsumeAck { subscription: consume.subscription, group, group_existed, visibility_timeout_ms, contract_unknown: false };
-        Ok(self.dispatch.subscribe(key, &subscribe).map(|()| ack).map_err(|rejection| reply::refusal(&rejection)))
+        let opened = self.dispatch.subscribe(key, &subscribe);
+        if opened.is_ok() && consume.adaptive {
+            self.dispatch.adapt(key);
+        }
+        Ok(opened.map(|()| ack).map_err(|rejection| reply::refusal(&rejection)))
     }
 
     /// The queue that somebody consumes. If it is new, the request has waited for it (`publish/new_queues.rs`).
@@ -122,6 +143,7 @@ impl Shard {
     pub(in crate::shard) fn unsubscribe(&mut self, asker: Asker, unsubscribe: &wire::Unsubscribe) {
         let key = SubscriptionKey { session: asker.session, number: unsubscribe.subscription.into() };
         let keep = unsubscribe.keep_leases;
+        self.agree_late(key);
         self.replies.push(if self.dispatch.unsubscribe(key, keep) || self.parts.calls.unsubscribe(key, keep) {
             let ended = wire::SubscriptionEnded { subscription: unsubscribe.subscription, reason: None };
             reply::frame(asker, Opcode::SubscriptionEnded, &ended)
@@ -204,6 +226,7 @@ impl Shard {
     }
 
     fn end_subscription(&mut self, key: SubscriptionKey, reason: wire::Error) {
+        self.agree_late(key);
         let ended = wire::SubscriptionEnded { subscription: wire_number(key), reason: Some(reason) };
         self.send(key.session, |out| encode_frame(out, Opcode::SubscriptionEnded, None, &ended));
     }

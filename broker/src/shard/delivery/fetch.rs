@@ -66,7 +66,7 @@ pub(in crate::shard) struct Fetches {
     deadlines: BTreeSet<(Millis, SubscriptionKey)>,
     /// Those that have got something this turn.
     filled: Vec<SubscriptionKey>,
-    /// For the next turn, since this one has answered much.
+    /// For the next turn, since this one has answered much, or their group is sorting.
     postponed: Vec<Fetch>,
 }
 
@@ -142,9 +142,9 @@ impl Shard {
         let found = self.state.queue(queue).expect("just found or created");
         let made_for = MadeFor { contract: &fetch.contract, reads: fetch.reads.as_ref() };
         self.admin.clients.consumed(asker.session, queue, &found.groups()[&group.group].name, made_for, self.clock.now());
-        let options = &found.options;
+        let rules = found.rules(&found.groups()[&group.group]);
         let bounds = Bounds { messages: fetch.max.max(1), bytes: u64::from(MAX_FRAME_BYTES) };
-        let visibility_timeout_ms = or_default(fetch.visibility_timeout_ms, options.visibility_timeout_ms);
+        let visibility_timeout_ms = or_default(fetch.visibility_timeout_ms, rules.visibility_timeout_ms());
         let subscribe = Subscribe { group, bounds, concurrency: 1, visibility_timeout_ms };
         let until = (fetch.wait_ms > 0).then(|| self.clock.now().saturating_add(fetch.wait_ms));
         Ok(Fetch { asker, subscribe, detached: fetch.detached, until })
@@ -194,6 +194,15 @@ impl Shard {
             self.fetches.wait(key, *asker, until.unwrap_or(now + BEHIND_WAIT_MS));
             return Ok(());
         }
+        while self.dispatch.is_sorting(&self.state, now, key) {
+            if can_wait {
+                self.dispatch.close_pull(key);
+                self.fetches.postponed.push(fetch);
+                return Ok(());
+            }
+            // Without a request id the answer must keep its place among the replies.
+            self.dispatch.next_step();
+        }
         let mut fetched = Deliveries::default();
         let mut messages = 0;
         while let Some(delivery) = self.dispatch.pull(&self.state, now, key) {
@@ -228,7 +237,12 @@ impl Shard {
     pub(in crate::shard) fn expire_fetches(&mut self, now: Millis) {
         while let Some(&(_, key)) = self.fetches.deadlines.first().filter(|(until, _)| *until <= now) {
             let waiting = self.fetches.take(key).expect("a deadline is a waiting fetch's");
-            self.end_fetch(now, key, waiting.asker, &Deliveries::default());
+            if self.dispatch.is_sorting(&self.state, now, key) {
+                // Nobody knows yet whether there is a message.
+                self.fetches.wait(key, waiting.asker, now + 1);
+            } else {
+                self.end_fetch(now, key, waiting.asker, &Deliveries::default());
+            }
         }
     }
 

@@ -11,6 +11,8 @@ mod read;
 mod serve;
 pub(super) mod transit;
 
+use std::collections::BTreeMap;
+
 use qwerq_core::dispatch::Reading;
 use qwerq_core::stored::{field_bytes, field_varint, varint, varint_len};
 use qwerq_core::{Delivery, Millis, QueueId, Seq, SubscriptionKey};
@@ -54,6 +56,8 @@ pub(super) struct DeliverFrames {
     spare: Vec<Deliveries>,
     /// Queues with a new subscription. They wait for no prefetch: a client that does not wait expects its first messages with CONSUME_ACK.
     pub(super) subscribed: FxHashSet<QueueId>,
+    /// For the same reason CONSUME_ACK waits while the group sorts its backlog into lanes.
+    unanswered: BTreeMap<SubscriptionKey, (Asker, wire::ConsumeAck)>,
     /// The last turn stopped at a limit, or found a damaged message. The next one follows at once.
     pub(super) has_more: bool,
 }
@@ -62,6 +66,12 @@ impl Shard {
     /// Delivers what can go, as much as one turn takes.
     pub(super) fn deliver(&mut self) -> Result<(), Fault> {
         let now = self.clock.now();
+        for key in self.frames.unanswered.keys().copied().collect::<Vec<_>>() {
+            if !self.dispatch.is_sorting(&self.state, now, key) {
+                self.agree_late(key);
+                self.frames.subscribed.extend(self.dispatch.queue_of_subscription(key));
+            }
+        }
         let subscribed = std::mem::take(&mut self.frames.subscribed);
         let (mut delivered, mut delivered_bytes) = (0, 0);
         while delivered < DELIVERIES_PER_TURN && delivered_bytes < BYTES_PER_TURN {
@@ -151,6 +161,7 @@ impl Shard {
     fn send_frame(&mut self, now: Millis, key: SubscriptionKey, mut frame: Deliveries) {
         // A frame that was just begun names the subscription only.
         if frame.bytes.len() > 1 + varint_len(key.number) {
+            self.agree_late(key);
             let unread = self.send(key.session, |out| encode_payload_frame(out, Opcode::Message, None, &frame.bytes));
             self.track(now, key.session, &frame);
             if unread > ALLOWANCE_BYTES {

@@ -257,8 +257,8 @@ impl Shard {
         self.parts.registry.clear();
         self.parts.policies.clear();
         self.admin().restore_contracts()?;
-        self.dispatch = Dispatch::new(&self.state, runtime::random());
         self.agenda = Agenda::new(&self.state);
+        self.dispatch = Dispatch::beginning_at(&self.state, runtime::random(), self.clock.now());
         self.pending = Pending::default();
         self.admin.clients = Clients::known(&self.state);
         let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
