@@ -20,6 +20,8 @@ mod forms;
 mod lanes;
 // The options of `publish` and `consume`.
 mod messages;
+// Dumps and loads, and what an operator does to delayed messages.
+mod moving;
 // What an operator does to queues, groups and dead letters.
 mod operator;
 // Commands that go on for long, when their broker goes away.

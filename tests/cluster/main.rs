@@ -11,6 +11,8 @@ mod clients;
 mod compaction;
 // Nodes that lose files, and nodes that are far behind.
 mod damage;
+// Delay keys and cancels under a new leader.
+mod delay_keys;
 // Nodes whose disks are low.
 mod disks;
 // What happens when the leader goes.

@@ -9,6 +9,8 @@ mod crowds;
 mod dead_letters;
 // Messages that come later or expire: delay, deliver_at, ttl.
 mod delay;
+// Delayed messages that are replaced, cancelled, listed and dumped.
+mod delay_keys;
 // `qwer-q explain`: why a message does not move.
 mod explain;
 // Pulling: what a fetch gets, how long it waits, whose its leases are.

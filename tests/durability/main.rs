@@ -12,6 +12,8 @@ mod checkpoints;
 mod compaction;
 // Damaged files, and what the doctor makes of them.
 mod damage;
+// Delay keys and cancels through kills, checkpoints, backups and repairs.
+mod delay_keys;
 // kill -9 at random moments under load.
 mod kill;
 // Large messages, which stay in the journal.

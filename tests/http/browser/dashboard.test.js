@@ -115,6 +115,7 @@ before(async () => {
   await api("POST", "/queues/tenants/lanes/pause", { lane: IMAGE });
   await api("PUT", "/queues/bytes", {});
   await publish("bytes", [{ payload_base64: "AP8QoLDA" }, { payload_text: IMAGE }]);
+  await publish("bytes", { payload_text: SCRIPT, delay_key: IMAGE, delay_ms: 86_400_000 });
 });
 
 const PAGES = {
@@ -131,6 +132,7 @@ const PAGES = {
   messages: "/queues/orders/messages?from=12",
   hostile: "/queues/orders/messages?from=58",
   bytes: "/queues/bytes/messages",
+  delayed: "/queues/bytes/delayed",
   publish: "/queues/orders/publish",
   "publish-bytes": "/queues/bytes/publish",
   "dead-letters": "/queues/orders/dead-letters",
@@ -504,6 +506,23 @@ test("a payload that breaks its contract is shown with the field", async (t) => 
   await page.getByRole("button", { name: "Redrive as edited" }).click();
   await notice(page, "Redriven: 1.");
   assert.equal((await api("GET", "/queues/broken/messages")).messages[0].body.id, "repaired");
+});
+
+test("a delayed message is cancelled, and the page says if it was gone already", async (t) => {
+  await publish("reminders", ["a", "b"].map((key) => ({ payload_text: key, delay_key: key, delay_ms: 86_400_000 })));
+  const { page } = await visit(t, "/queues/reminders/delayed");
+  const cancelFirst = async () => {
+    await page.locator(".entry summary").first().click();
+    await page.getByRole("button", { name: /^Cancel message/ }).first().click();
+    await page.locator("#confirm input").fill("reminders");
+    await page.locator("#confirm [data-go]").click();
+  };
+  await cancelFirst();
+  await notice(page, "The message is cancelled. Nobody gets it.");
+  assert.deepEqual(await api("POST", "/queues/reminders/delayed/cancel", { delay_key: "b" }), { removed: true });
+  await cancelFirst();
+  await notice(page, "The message was not cancelled: it is due already, or it is gone.");
+  assert.equal(await page.locator(".entry").count(), 0);
 });
 
 test("dead letters are redriven edited, one, some and all, and purged by name", async (t) => {

@@ -5,6 +5,7 @@ mod calls;
 mod clients;
 mod controls;
 mod dead_letters;
+mod delayed;
 mod documents;
 mod generated;
 mod groups;
