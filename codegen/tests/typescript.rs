@@ -52,8 +52,10 @@ fn golden_trees_are_current() {
 fn the_runtimes_wire_messages_are_current() {
     // Pages load wire_pb.ts, so what no client says or reads stays out.
     const READ_BY_HAND: [&str; 4] = ["SchemaChanged", "PublishAck", "PublishResult", "Deliver"];
+    const OPERATORS_PREFIXES: [&str; 6] = ["Audit", "Cluster", "Lane", "Schedule", "Stored", "Token"];
+    const OPERATORS: [&str; 6] = ["Control", "Controlled", "Dump", "OptionChanges", "PauseFor", "PeekDelayed"];
     compare_wire("wire_pb.ts", |name| {
-        !name.starts_with("Cluster") && !name.starts_with("Token") && !name.starts_with("Audit") && !READ_BY_HAND.contains(&name)
+        !OPERATORS_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && !OPERATORS.contains(&name) && !READ_BY_HAND.contains(&name)
     });
     // The broker of `testing` writes the messages that clients read by hand.
     compare_wire("wire_broker_pb.ts", |name| ["PublishAck", "PublishResult", "Error", "Deliver", "Delivered", "Header"].contains(&name));

@@ -53,6 +53,10 @@ const (
 	ErrTokenNotFound Code = 1023
 	// ErrTokenExists: There is a token of that name already.
 	ErrTokenExists Code = 1024
+	// ErrScheduleNotFound: The queue has no schedule of that name.
+	ErrScheduleNotFound Code = 1031
+	// ErrScheduleExists: The schedule exists with other times or another message.
+	ErrScheduleExists Code = 1032
 	// ErrSchemaViolation: The payload breaks the queue's contract.
 	ErrSchemaViolation Code = 1101
 	// ErrContractRequired: Strict mode: the queue has no contract.
@@ -136,6 +140,8 @@ var codeNames = map[Code]string{
 	ErrForbidden:           "forbidden",
 	ErrTokenNotFound:       "token-not-found",
 	ErrTokenExists:         "token-exists",
+	ErrScheduleNotFound:    "schedule-not-found",
+	ErrScheduleExists:      "schedule-exists",
 	ErrSchemaViolation:     "schema-violation",
 	ErrContractRequired:    "contract-required",
 	ErrSchemaNotFound:      "schema-not-found",

@@ -76,6 +76,27 @@ const (
 	opTokenListResponse     opcode = 0x84
 	opBackup                opcode = 0x88
 	opBackupPart            opcode = 0x89
+	opControl               opcode = 0x90
+	opControlled            opcode = 0x91
+	opControlsGet           opcode = 0x92
+	opControls              opcode = 0x93
+	opLaneList              opcode = 0x94
+	opLanes                 opcode = 0x95
+	opCancelDelayed         opcode = 0xa0
+	opDelayedCancelled      opcode = 0xa1
+	opPeekDelayed           opcode = 0xa2
+	opStoredPage            opcode = 0xa3
+	opDump                  opcode = 0xa4
+	opScheduleCreate        opcode = 0xa8
+	opScheduleUpdate        opcode = 0xa9
+	opSchedulePause         opcode = 0xaa
+	opScheduleResume        opcode = 0xab
+	opScheduleRun           opcode = 0xac
+	opScheduleDelete        opcode = 0xad
+	opScheduleInfo          opcode = 0xae
+	opScheduleList          opcode = 0xaf
+	opScheduleInfoResponse  opcode = 0xb0
+	opScheduleListResponse  opcode = 0xb1
 )
 
 var opcodeNames = map[opcode]string{
@@ -150,4 +171,25 @@ var opcodeNames = map[opcode]string{
 	opTokenListResponse:     "TOKEN_LIST_RESPONSE",
 	opBackup:                "BACKUP",
 	opBackupPart:            "BACKUP_PART",
+	opControl:               "CONTROL",
+	opControlled:            "CONTROLLED",
+	opControlsGet:           "CONTROLS_GET",
+	opControls:              "CONTROLS",
+	opLaneList:              "LANE_LIST",
+	opLanes:                 "LANES",
+	opCancelDelayed:         "CANCEL_DELAYED",
+	opDelayedCancelled:      "DELAYED_CANCELLED",
+	opPeekDelayed:           "PEEK_DELAYED",
+	opStoredPage:            "STORED_PAGE",
+	opDump:                  "DUMP",
+	opScheduleCreate:        "SCHEDULE_CREATE",
+	opScheduleUpdate:        "SCHEDULE_UPDATE",
+	opSchedulePause:         "SCHEDULE_PAUSE",
+	opScheduleResume:        "SCHEDULE_RESUME",
+	opScheduleRun:           "SCHEDULE_RUN",
+	opScheduleDelete:        "SCHEDULE_DELETE",
+	opScheduleInfo:          "SCHEDULE_INFO",
+	opScheduleList:          "SCHEDULE_LIST",
+	opScheduleInfoResponse:  "SCHEDULE_INFO_RESPONSE",
+	opScheduleListResponse:  "SCHEDULE_LIST_RESPONSE",
 }

@@ -49,6 +49,9 @@ type wirePublishItem struct {
 	DeliverAtMS    *uint64       `wire:"6,deliver_at_ms"`
 	TtlMS          *uint64       `wire:"7,ttl_ms"`
 	ID             []byte        `wire:"8,id"`
+	Lane           string        `wire:"9,lane"`
+	Priority       *uint32       `wire:"10,priority"`
+	DelayKey       string        `wire:"11,delay_key"`
 }
 
 type wirePublishAck struct {
@@ -64,6 +67,7 @@ type wirePublishResult struct {
 	Duplicate     bool       `wire:"4,duplicate"`
 	Error         *wireError `wire:"5,error"`
 	DeadLettered  bool       `wire:"6,dead_lettered"`
+	Replaced      bool       `wire:"7,replaced"`
 }
 
 type wireError struct {
@@ -94,6 +98,7 @@ type wireConsume struct {
 	Role                int32        `wire:"9,role"`
 	Contract            []byte       `wire:"10,contract"`
 	Reads               *wireReads   `wire:"11,reads"`
+	Adaptive            bool         `wire:"12,adaptive"`
 }
 
 type wireReads struct {
@@ -124,6 +129,9 @@ type wireDelivered struct {
 	SchemaVersion uint32        `wire:"8,schema_version"`
 	Headers       []*wireHeader `wire:"9,headers"`
 	OrderingKey   string        `wire:"10,ordering_key"`
+	Lane          string        `wire:"11,lane"`
+	Priority      *uint32       `wire:"12,priority"`
+	DelayKey      string        `wire:"13,delay_key"`
 	Payload       []byte        `wire:"15,payload"`
 }
 
@@ -352,6 +360,12 @@ type wireQueueOptions struct {
 	MaxMessageBytes     *uint64 `wire:"19,max_message_bytes"`
 	GroupExpiryMS       *uint64 `wire:"20,group_expiry_ms"`
 	MaxUnsettled        *uint64 `wire:"21,max_unsettled"`
+	LaneBy              *string `wire:"22,lane_by"`
+	LaneMaxMessages     *uint64 `wire:"23,lane_max_messages"`
+	MaxInFlight         *uint64 `wire:"24,max_in_flight"`
+	Rate                *string `wire:"25,rate"`
+	LaneMaxInFlight     *uint64 `wire:"26,lane_max_in_flight"`
+	LaneRate            *string `wire:"27,lane_rate"`
 }
 
 type wireQueueCreate struct {
@@ -376,8 +390,9 @@ type wireQueueList struct {
 }
 
 type wireQueueListResponse struct {
-	Queues []*wireQueueInfo `wire:"1,queues"`
-	Next   string           `wire:"2,next"`
+	Queues   []*wireQueueInfo `wire:"1,queues"`
+	Next     string           `wire:"2,next"`
+	Controls []*wireControls  `wire:"3,controls"`
 }
 
 type wireQueueInfo struct {
@@ -417,6 +432,70 @@ type wireGroupRequest struct {
 	StartAt *wireStartAt `wire:"3,start_at"`
 }
 
+type wireControl struct {
+	Queue    string             `wire:"1,queue"`
+	Group    string             `wire:"2,group"`
+	Lane     *string            `wire:"3,lane"`
+	Pause    *wirePauseFor      `wire:"4,pause"`
+	Resume   *bool              `wire:"5,resume"`
+	Update   *wireOptionChanges `wire:"6,update"`
+	CreateAt *wireStartAt       `wire:"7,create_at"`
+}
+
+type wirePauseFor struct {
+	ForMS *uint64 `wire:"1,for_ms"`
+}
+
+type wireOptionChanges struct {
+	Set     *wireQueueOptions `wire:"1,set"`
+	Inherit []string          `wire:"2,inherit"`
+}
+
+type wireControlled struct {
+	Pause *wirePause `wire:"1,pause"`
+	Notes []string   `wire:"2,notes"`
+}
+
+type wirePause struct {
+	Group   string  `wire:"1,group"`
+	UntilMS *uint64 `wire:"2,until_ms"`
+}
+
+type wireControls struct {
+	Queue  string               `wire:"1,queue"`
+	Pause  *wirePause           `wire:"2,pause"`
+	Groups []*wireGroupControls `wire:"3,groups"`
+}
+
+type wireGroupControls struct {
+	Name    string            `wire:"1,name"`
+	Pause   *wirePause        `wire:"2,pause"`
+	Options *wireQueueOptions `wire:"3,options"`
+}
+
+type wireLaneList struct {
+	Queue string `wire:"1,queue"`
+	Group string `wire:"2,group"`
+	Limit uint32 `wire:"3,limit"`
+}
+
+type wireLanes struct {
+	Lanes []*wireLane `wire:"1,lanes"`
+	Total uint64      `wire:"2,total"`
+	Group string      `wire:"3,group"`
+	Notes []string    `wire:"4,notes"`
+}
+
+type wireLane struct {
+	Name        string            `wire:"1,name"`
+	Waiting     uint64            `wire:"2,waiting"`
+	InFlight    uint64            `wire:"3,in_flight"`
+	OldestAgeMS *uint64           `wire:"4,oldest_age_ms"`
+	Options     *wireQueueOptions `wire:"5,options"`
+	OwnOptions  []string          `wire:"6,own_options"`
+	Pauses      []*wirePause      `wire:"7,pauses"`
+}
+
 type wireCommitOffset struct {
 	Queue  string `wire:"1,queue"`
 	Group  string `wire:"2,group"`
@@ -428,6 +507,41 @@ type wirePeek struct {
 	FromSeq uint64       `wire:"2,from_seq"`
 	Max     uint32       `wire:"3,max"`
 	StartAt *wireStartAt `wire:"4,start_at"`
+}
+
+type wirePeekDelayed struct {
+	Queue    string `wire:"1,queue"`
+	After    string `wire:"2,after"`
+	Max      uint32 `wire:"3,max"`
+	DelayKey string `wire:"4,delay_key"`
+}
+
+type wireDump struct {
+	Queue string `wire:"1,queue"`
+	After string `wire:"2,after"`
+	Group string `wire:"3,group"`
+}
+
+type wireStoredPage struct {
+	Messages []*wireStoredMessage `wire:"1,messages"`
+	Next     string               `wire:"2,next"`
+	Later    uint64               `wire:"3,later"`
+}
+
+type wireStoredMessage struct {
+	Message     *wireDelivered `wire:"1,message"`
+	DueAtMS     *uint64        `wire:"2,due_at_ms"`
+	ExpiresAtMS *uint64        `wire:"3,expires_at_ms"`
+}
+
+type wireCancelDelayed struct {
+	Queue    string `wire:"1,queue"`
+	DelayKey string `wire:"2,delay_key"`
+	ID       []byte `wire:"3,id"`
+}
+
+type wireDelayedCancelled struct {
+	Removed bool `wire:"1,removed"`
 }
 
 type wireDeadLetters struct {
@@ -453,6 +567,69 @@ type wireRedriven struct {
 	Refused  uint64     `wire:"2,refused"`
 	Refusal  *wireError `wire:"3,refusal"`
 	NextSeq  *uint64    `wire:"4,next_seq"`
+}
+
+type wireScheduleSet struct {
+	Queue           string        `wire:"1,queue"`
+	Name            string        `wire:"2,name"`
+	Cron            *string       `wire:"3,cron"`
+	EveryMS         *uint64       `wire:"4,every_ms"`
+	Tz              *string       `wire:"5,tz"`
+	Missed          *string       `wire:"6,missed"`
+	Payload         *[]byte       `wire:"7,payload"`
+	Headers         []*wireHeader `wire:"8,headers"`
+	ReplacesHeaders bool          `wire:"9,replaces_headers"`
+	OrderingKey     *string       `wire:"10,ordering_key"`
+	Lane            *string       `wire:"11,lane"`
+	Priority        *uint32       `wire:"12,priority"`
+	TtlMS           *uint64       `wire:"13,ttl_ms"`
+}
+
+type wireScheduleName struct {
+	Queue string `wire:"1,queue"`
+	Name  string `wire:"2,name"`
+}
+
+type wireScheduleList struct {
+	Queue string `wire:"1,queue"`
+	After string `wire:"2,after"`
+}
+
+type wireScheduleListResponse struct {
+	Schedules []*wireScheduleInfo `wire:"1,schedules"`
+	Next      string              `wire:"2,next"`
+}
+
+type wireScheduleInfo struct {
+	Queue           string              `wire:"1,queue"`
+	Name            string              `wire:"2,name"`
+	Cron            string              `wire:"3,cron"`
+	EveryMS         uint64              `wire:"4,every_ms"`
+	Tz              string              `wire:"5,tz"`
+	Missed          string              `wire:"6,missed"`
+	Message         *wirePublishItem    `wire:"7,message"`
+	Paused          bool                `wire:"8,paused"`
+	Next            []*wireScheduleTime `wire:"9,next"`
+	LastRun         *wireScheduleRun    `wire:"10,last_run"`
+	Runs            uint64              `wire:"11,runs"`
+	MissedDown      uint64              `wire:"12,missed_down"`
+	MissedRefused   uint64              `wire:"13,missed_refused"`
+	MissedUnsettled uint64              `wire:"14,missed_unsettled"`
+	Dropped         uint64              `wire:"15,dropped"`
+	Waiting         uint64              `wire:"16,waiting"`
+	Cause           string              `wire:"17,cause"`
+	CauseText       string              `wire:"18,cause_text"`
+}
+
+type wireScheduleTime struct {
+	AtMS  uint64 `wire:"1,at_ms"`
+	Local string `wire:"2,local"`
+}
+
+type wireScheduleRun struct {
+	ScheduledFor *wireScheduleTime `wire:"1,scheduled_for"`
+	PublishedAt  *wireScheduleTime `wire:"2,published_at"`
+	Seq          uint64            `wire:"3,seq"`
 }
 
 type wireExplain struct {

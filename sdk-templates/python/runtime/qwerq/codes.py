@@ -30,6 +30,8 @@ NUMBERS = {
     "forbidden": 1022,
     "token-not-found": 1023,
     "token-exists": 1024,
+    "schedule-not-found": 1031,
+    "schedule-exists": 1032,
     "schema-violation": 1101,
     "contract-required": 1102,
     "schema-not-found": 1103,

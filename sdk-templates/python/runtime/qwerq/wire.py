@@ -13,6 +13,7 @@ __all__ = [
     "Call",
     "CallResponse",
     "Cancel",
+    "CancelDelayed",
     "ClusterMember",
     "ClusterStatusResponse",
     "CommitOffset",
@@ -20,6 +21,7 @@ __all__ = [
     "ConsumeAck",
     "Credit",
     "DeadLetters",
+    "DelayedCancelled",
     "Done",
     "Error",
     "Fetch",
@@ -105,6 +107,9 @@ class PublishItem:
     deliver_at_ms: int | None = None
     ttl_ms: int | None = None
     id: bytes = b""
+    lane: str = ""
+    priority: int | None = None
+    delay_key: str = ""
 
 
 @dataclass
@@ -123,6 +128,7 @@ class PublishResult:
     duplicate: bool = False
     error: Error | None = None
     dead_lettered: bool = False
+    replaced: bool = False
 
 
 @dataclass
@@ -158,6 +164,7 @@ class Consume:
     role: int = ROLE_CONSUME
     contract: bytes = b""
     reads: Reads | None = None
+    adaptive: bool = False
 
 
 @dataclass
@@ -291,6 +298,12 @@ class QueueOptions:
     max_message_bytes: int | None = None
     group_expiry_ms: int | None = None
     max_unsettled: int | None = None
+    lane_by: str | None = None
+    lane_max_messages: int | None = None
+    max_in_flight: int | None = None
+    rate: str | None = None
+    lane_max_in_flight: int | None = None
+    lane_rate: str | None = None
 
 
 @dataclass
@@ -344,6 +357,18 @@ class Peek:
     from_seq: int = 0
     max: int = 0
     start_at: StartAt | None = None
+
+
+@dataclass
+class CancelDelayed:
+    queue: str = ""
+    delay_key: str = ""
+    id: bytes = b""
+
+
+@dataclass
+class DelayedCancelled:
+    removed: bool = False
 
 
 @dataclass

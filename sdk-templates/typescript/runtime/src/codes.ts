@@ -26,6 +26,8 @@ export type BrokerErrorCode =
   | "forbidden"
   | "token-not-found"
   | "token-exists"
+  | "schedule-not-found"
+  | "schedule-exists"
   | "schema-violation"
   | "contract-required"
   | "schema-not-found"

@@ -14,10 +14,10 @@ import { wireFile } from "./wire_file.js";
 export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
   wireFile(`Header nameI valueI
 PublishAck resultsK*PublishResult durabilityM contract_unknownH
-PublishResult idL seqD? schema_versionM duplicateH errorKError dead_letteredH
+PublishResult idL seqD? schema_versionM duplicateH errorKError dead_letteredH replacedH
 Error codeM nameI messageI detailsK% retry_after_msD subscriptionM?
 Deliver subscriptionM messagesK*Delivered
-Delivered lease_idL seqD attemptM skippedD lease_msD idL published_at_msD schema_versionM headersK*Header ordering_keyI payloadL15`);
+Delivered lease_idL seqD attemptM skippedD lease_msD idL published_at_msD schema_versionM headersK*Header ordering_keyI laneI priorityM? delay_keyI payloadL15`);
 
 /**
  * @generated from message qwerq.v1.Header
@@ -101,6 +101,11 @@ export type PublishResult = Message<"qwerq.v1.PublishResult"> & {
    * @generated from field: bool dead_lettered = 6;
    */
   deadLettered: boolean;
+
+  /**
+   * @generated from field: bool replaced = 7;
+   */
+  replaced: boolean;
 };
 
 /**
@@ -227,6 +232,21 @@ export type Delivered = Message<"qwerq.v1.Delivered"> & {
    * @generated from field: string ordering_key = 10;
    */
   orderingKey: string;
+
+  /**
+   * @generated from field: string lane = 11;
+   */
+  lane: string;
+
+  /**
+   * @generated from field: optional uint32 priority = 12;
+   */
+  priority?: number | undefined;
+
+  /**
+   * @generated from field: string delay_key = 13;
+   */
+  delayKey: string;
 
   /**
    * @generated from field: bytes payload = 15;
