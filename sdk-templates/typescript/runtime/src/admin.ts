@@ -6,6 +6,7 @@ import type { Arrival } from "./delivery_decoder.js";
 import { DeadLetter } from "./dead_letters.js";
 import { StoredMessage, raw } from "./delivery.js";
 import type { Fields } from "./encode.js";
+import { neededBy } from "./flow_control.js";
 import * as Opcode from "./opcode.js";
 import { type StartAt, wireStartAt } from "./subscription.js";
 import {
@@ -58,6 +59,7 @@ type Ask = <I extends DescMessage, O extends DescMessage>(
   expect: number,
   reply: O,
   safe: boolean,
+  flowControl?: string,
 ) => Promise<MessageShape<O>>;
 
 /** Requests about queues as a whole. Each throws RefusedError when the broker says no. */
@@ -71,12 +73,12 @@ export class Admin {
 
   /** Creates a queue. One that exists with the same options is not an error. */
   createQueue(name: string, options: QueueOptionsInit = {}): Promise<QueueInfo> {
-    return this.#ask(Opcode.QueueCreate, QueueCreateSchema, { name, options }, Opcode.QueueInfoResponse, QueueInfoSchema, true);
+    return this.#ask(Opcode.QueueCreate, QueueCreateSchema, { name, options }, Opcode.QueueInfoResponse, QueueInfoSchema, true, neededBy(options));
   }
 
   /** Changes options. */
   updateQueue(name: string, options: QueueOptionsInit): Promise<QueueInfo> {
-    return this.#ask(Opcode.QueueUpdate, QueueUpdateSchema, { name, options }, Opcode.QueueInfoResponse, QueueInfoSchema, true);
+    return this.#ask(Opcode.QueueUpdate, QueueUpdateSchema, { name, options }, Opcode.QueueInfoResponse, QueueInfoSchema, true, neededBy(options));
   }
 
   /** Deletes a queue with everything in it. */

@@ -12,8 +12,10 @@ import { type Decode, Delivery, headerMap, nack, raw, reject } from "./delivery.
 import { type ConnectionState, Connection } from "./connection.js";
 import { type Fields, encode, millis } from "./encode.js";
 import { type QwerqError, UnavailableError, fromWire } from "./errors.js";
+import { checkKeyToCancel } from "./flow_control.js";
 import type { Say } from "./lease.js";
 import type { Warner } from "./log.js";
+import { parseId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import { type Identity, programIdentity } from "./identity.js";
 import { type HeadersInit, type Published, type PublishOptions, wireHeaders } from "./publish.js";
@@ -28,7 +30,7 @@ import { closeOnSignals } from "./signals.js";
 import { type ConsumeOptions, type StartAt, Subscription, wireStartAt } from "./subscription.js";
 import { type Dial, dial } from "./transport.js";
 import { Window } from "./publish_window.js";
-import { CallResponseSchema, CallSchema, FetchSchema, SettleSchema, type Settled, SettledSchema } from "./wire_pb.js";
+import { CallResponseSchema, CallSchema, CancelDelayedSchema, DelayedCancelledSchema, FetchSchema, SettleSchema, type Settled, SettledSchema } from "./wire_pb.js";
 
 /** The version of this runtime, which the broker shows. */
 export const VERSION: string = "0.1.0";
@@ -183,7 +185,7 @@ export class Client implements AsyncDisposable {
     this.#isWorker = options.worker === true;
     this.hooks = options.hooks ?? [];
     this.#publisher = this.hooks.reduceRight((publisher, hook) => hook.wrap(publisher), new Publisher(this.#connection, window));
-    this.admin = new Admin((opcode, schema, message, expect, reply, safe) => this.request(opcode, schema, message, expect, reply, safe));
+    this.admin = new Admin(this.request.bind(this));
   }
 
   /** @internal */
@@ -239,6 +241,31 @@ export class Client implements AsyncDisposable {
   /** Publishes all or none, in one frame. Throws the refusal of the first bad message. */
   publishAtomic(queue: string, messages: Iterable<OutMessage | QwerqError>, contract: Uint8Array = NO_CONTRACT): Promise<Published[]> {
     return this.#publisher.publishAtomic(queue, messages, contract);
+  }
+
+  /**
+   * Removes the delayed message with that delay key. `true`: it is removed, and nobody gets it. `false`: the queue has no such message, or the
+   * message is due already. It first waits for the results of this client's earlier publishes to the queue. Await it before you use the key again.
+   *
+   * After a DisconnectedError the message may be removed or not. Cancel it again to make sure; `false` can then mean that the first request has
+   * removed it.
+   */
+  async cancel(queue: string, delayKey: string): Promise<boolean> {
+    checkKeyToCancel(delayKey);
+    return this.#cancel({ queue, delayKey });
+  }
+
+  /** As `cancel`, for the delayed message with that id. The broker searches for it, so a delay key is faster. */
+  async cancelById(queue: string, id: string): Promise<boolean> {
+    return this.#cancel({ queue, id: parseId(id) });
+  }
+
+  async #cancel(cancel: { queue: string; delayKey?: string; id?: Uint8Array }): Promise<boolean> {
+    await this.#publisher.unanswered.answered(cancel.queue);
+    // It is not safe to repeat: a second request would answer `false` for a message that the first one has removed.
+    const options = { flowControl: "cancelling a delayed message" };
+    const { payload } = await this.#ask(Opcode.CancelDelayed, encode(CancelDelayedSchema, cancel), Opcode.DelayedCancelled, options);
+    return fromBinary(DelayedCancelledSchema, payload).removed;
   }
 
   /** The dead letters of a queue, oldest first: `for await (const letter of client.deadLetters("orders"))`. */
@@ -353,8 +380,9 @@ export class Client implements AsyncDisposable {
     expect: number,
     reply: O,
     safe: boolean,
+    flowControl?: string,
   ): Promise<MessageShape<O>> {
-    const { payload } = await this.#ask(opcode, encode(schema, message), expect, { safe });
+    const { payload } = await this.#ask(opcode, encode(schema, message), expect, { safe, flowControl });
     return fromBinary(reply, payload);
   }
 
@@ -392,6 +420,7 @@ export class Client implements AsyncDisposable {
         expect,
         safe: options.safe,
         mayWait: options.mayWait,
+        flowControl: options.flowControl,
         refused: 0,
         resolve(reply) {
           over();
@@ -428,6 +457,7 @@ export type Handler<T> = (request: T, context: CallContext) => Uint8Array | Prom
 interface AskOptions {
   safe?: boolean;
   mayWait?: boolean;
+  flowControl?: string | undefined;
   signal?: AbortSignal | undefined;
   timeout?: { ms: number; error: () => QwerqError };
 }

@@ -4,6 +4,7 @@ import { fromBinary } from "@bufbuild/protobuf";
 
 import { encode } from "./encode.js";
 import { ConnectError, FaultError, ProtocolError, QwerqError, UnavailableError, fromWire } from "./errors.js";
+import { FLOW_CONTROL } from "./flow_control.js";
 import { FRAME_BYTES_BEFORE_HELLO, type Frame, FrameDecoder, encodeFrame } from "./frame.js";
 import * as Opcode from "./opcode.js";
 import { onAbort } from "./abort.js";
@@ -170,7 +171,7 @@ async function sayHello(address: string, options: HelloOptions, signal: AbortSig
       clientName: options.clientName,
       clientVersion: options.clientVersion,
       token: options.token,
-      features: [CLUSTER],
+      features: [CLUSTER, FLOW_CONTROL],
       clientLanguage: "typescript",
     });
     transport.write(encodeFrame(Opcode.Hello, undefined, hello));
@@ -216,6 +217,7 @@ function agree(frame: Frame, wantedHeartbeatMs: number | undefined): Agreed {
     session: ack.session,
     brokerVersion: ack.brokerVersion,
     cluster: ack.features.includes(CLUSTER),
+    flowControl: ack.features.includes(FLOW_CONTROL),
   };
 }
 

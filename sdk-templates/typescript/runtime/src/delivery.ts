@@ -3,6 +3,7 @@
 import type { Arrival } from "./delivery_decoder.js";
 import { delay } from "./encode.js";
 import { reasonOf } from "./failure.js";
+import { PRIORITY_DEFAULT } from "./flow_control.js";
 import type { Handlers, Run } from "./handlers.js";
 import type { Lease, Say } from "./lease.js";
 import { formatId } from "./message_id.js";
@@ -72,6 +73,21 @@ export class StoredMessage<T> {
   /** Its ordering key. */
   get orderingKey(): string | undefined {
     return this.#arrival.orderingKey === "" ? undefined : this.#arrival.orderingKey;
+  }
+
+  /** Its lane; `undefined`: the unnamed lane. */
+  get lane(): string | undefined {
+    return this.#arrival.lane || undefined;
+  }
+
+  /** Its priority, from 0 to 9; 4 if the publisher gave none. */
+  get priority(): number {
+    return this.#arrival.priority ?? PRIORITY_DEFAULT;
+  }
+
+  /** The delay key that it was published with. */
+  get delayKey(): string | undefined {
+    return this.#arrival.delayKey || undefined;
   }
 
   /** Streams: so many messages before this one were removed by retention before the group saw them. */

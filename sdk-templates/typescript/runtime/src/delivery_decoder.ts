@@ -14,6 +14,9 @@ export interface Arrival {
   schemaVersion: number;
   headers: { name: string; value: string }[];
   orderingKey: string;
+  lane?: string;
+  priority?: number | undefined;
+  delayKey?: string;
   payload: Uint8Array;
 }
 
@@ -68,6 +71,9 @@ function readArrival(reader: Reader): Arrival {
     schemaVersion: 0,
     headers: NO_HEADERS,
     orderingKey: "",
+    lane: "",
+    priority: undefined,
+    delayKey: "",
     payload: NOTHING,
   };
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
@@ -104,6 +110,15 @@ function readArrival(reader: Reader): Arrival {
         break;
       case 0x52:
         arrival.orderingKey = reader.text();
+        break;
+      case 0x5a:
+        arrival.lane = reader.text();
+        break;
+      case 0x60:
+        arrival.priority = reader.number();
+        break;
+      case 0x6a:
+        arrival.delayKey = reader.text();
         break;
       case 0x7a:
         arrival.payload = reader.bytes();

@@ -1,9 +1,21 @@
 // A queue in memory: its messages, its groups, and what became of each message in each of them. For `testing`; knows no connection.
 
+import { PRIORITY_DEFAULT } from "./flow_control.js";
 import type { Delivered } from "./wire_pb.js";
 
 /** A message, without what belongs to one delivery of it. */
-export type Stored = Pick<Delivered, "id" | "seq" | "publishedAtMs" | "headers" | "orderingKey" | "payload">;
+export type Stored = Pick<Delivered, "id" | "seq" | "publishedAtMs" | "headers" | "orderingKey" | "lane" | "priority" | "delayKey" | "payload">;
+
+/** A message that has no position yet. */
+export type Content = Omit<Stored, "seq">;
+
+/** What a publisher is told. */
+export interface Added {
+  readonly id: Uint8Array;
+  readonly seq?: bigint;
+  readonly duplicate?: boolean;
+  readonly replaced?: boolean;
+}
 
 /** An attempt that did not end well. */
 export interface FailedAttempt {
@@ -39,7 +51,13 @@ export class MemoryQueue {
   readonly #maxDeliveries: number;
   readonly #messages: Stored[] = [];
   /** By idempotency key: the first message that had it. */
-  readonly #keys = new Map<string, Stored>();
+  readonly #keys = new Map<string, Added>();
+  /** By delay key, in the order in which they came. */
+  readonly #delayed = new Map<string, Content>();
+  /** By group and lane: the number of its last delivery. */
+  readonly #turns = new Map<string, number>();
+  #deliveries = 0;
+  #hasLanesOrPriorities = false;
   readonly #ready = new Map<string, Job[]>();
   readonly #ended: { readonly id: string; readonly group: string; readonly handled: Handled }[] = [];
   #waiting: Waiting[] = [];
@@ -48,24 +66,62 @@ export class MemoryQueue {
     this.#maxDeliveries = maxDeliveries;
   }
 
-  /** Stores a message behind the others, unless its key was seen before; gives the one that is stored. */
-  add(content: Omit<Stored, "seq">, key: string): Stored {
+  /** Stores a message behind the others, unless its idempotency key was seen before. A delayed one with a delay key waits for `makeDue`. */
+  add(content: Content, key: string, isDelayed: boolean): Added {
     const known = this.#keys.get(key);
     if (known !== undefined) {
-      return known;
+      return { ...known, duplicate: true };
     }
-    const message = { ...content, seq: BigInt(this.#messages.length) };
-    this.#messages.push(message);
+    const { id, delayKey } = content;
+    const replaced = this.#delayed.delete(delayKey);
+    const waits = isDelayed && delayKey !== "";
+    const added = waits ? { id } : { id, seq: this.#append(content) };
+    if (waits) {
+      this.#delayed.set(delayKey, content);
+    }
     if (key !== "") {
-      this.#keys.set(key, message);
+      this.#keys.set(key, added);
     }
-    this.#ready.forEach((jobs, group) => jobs.push({ message, group, failures: [] }));
-    return message;
+    return { ...added, replaced };
   }
 
-  /** The next message for a group, if there is one. */
+  /** Removes the delayed message with that delay key or that id, and says whether there was one. */
+  cancel(delayKey: string, id: Uint8Array): boolean {
+    const byId = [...this.#delayed.values()].find((content) => content.id.join() === id.join());
+    return this.#delayed.delete(byId?.delayKey ?? delayKey);
+  }
+
+  /** All delayed messages fall due. Says how many. */
+  makeDue(): number {
+    const { size } = this.#delayed;
+    this.#delayed.forEach((content) => this.#append(content));
+    this.#delayed.clear();
+    return size;
+  }
+
+  #append(content: Content): bigint {
+    const message = { ...content, seq: BigInt(this.#messages.length) };
+    this.#messages.push(message);
+    this.#hasLanesOrPriorities ||= message.lane !== "" || message.priority !== undefined;
+    this.#ready.forEach((jobs, group) => jobs.push({ message, group, failures: [] }));
+    return message.seq;
+  }
+
+  /** The next message for a group, if there is one: of the highest priority, then of the lane that has waited longest, then the first one. */
   take(group: string): Job | undefined {
-    return this.#of(group).shift();
+    const jobs = this.#of(group);
+    if (!this.#hasLanesOrPriorities || jobs.length === 0) {
+      return jobs.shift();
+    }
+    // A group's name has no blank.
+    const laneOf = ({ message }: Job): string => `${group} ${message.lane}`;
+    const turnOf = (job: Job): number => this.#turns.get(laneOf(job)) ?? 0;
+    const priorityOf = ({ message }: Job): number => message.priority ?? PRIORITY_DEFAULT;
+    const next = jobs.reduce((best, job) => ((priorityOf(job) - priorityOf(best) || turnOf(best) - turnOf(job)) > 0 ? job : best));
+    jobs.splice(jobs.indexOf(next), 1);
+    this.#deliveries += 1;
+    this.#turns.set(laneOf(next), this.#deliveries);
+    return next;
   }
 
   /** It was not begun: the next one gets it, as if nothing had been. */

@@ -5,6 +5,7 @@ import { fromBinary } from "@bufbuild/protobuf";
 
 import { encode, millis } from "./encode.js";
 import { type QwerqError, fromWire } from "./errors.js";
+import { needsFlowControl } from "./flow_control.js";
 import { formatId, parseId } from "./message_id.js";
 import { Reader } from "./reader.js";
 import type { RetryKey } from "./retry_key.js";
@@ -19,6 +20,10 @@ export interface PublishOptions {
   headers?: HeadersInit;
   /** Messages of one key are delivered one at a time and in order, per group. */
   orderingKey?: string;
+  /** The lane, such as a tenant: lanes take turns. At most 128 bytes. A queue with `lane_by` takes the lane from the payload instead. */
+  lane?: string;
+  /** A whole number from 0 to 9; a higher one goes first. Default: 4. */
+  priority?: number;
   /**
    * A second publish with the same key inside the queue's dedup window stores nothing. Also makes the publish safe to repeat, so that the
    * client does so by itself after a lost connection.
@@ -28,6 +33,8 @@ export interface PublishOptions {
   delayMs?: number;
   /** Deliver not before that time. */
   deliverAt?: Date;
+  /** Names a delayed message. It replaces the delayed message with the same key, and `cancel` removes it. At most 256 bytes. */
+  delayKey?: string;
   /** Drop, or dead-letter, when undelivered so long after falling due. */
   ttlMs?: number;
   /** The publisher's own id, as a ULID's text; without one the broker makes one. */
@@ -46,6 +53,8 @@ export interface Published {
   readonly schemaVersion: number;
   /** The idempotency key was seen before inside the dedup window; nothing was stored. */
   readonly duplicate: boolean;
+  /** The message has replaced a delayed one with the same delay key. The client always sets it; a receipt that a test makes need not. */
+  readonly replaced?: boolean;
   /** The broker does not know the contract that this publisher was generated from; the active version judged instead. */
   readonly contractUnknown: boolean;
   /** What the acknowledgement promises. */
@@ -61,6 +70,8 @@ export interface Item {
   readonly keyed: boolean;
   /** The number of the key, if it is one of the client's own; see `retry_key`. */
   readonly retry: number | undefined;
+  /** Only a broker with the feature `flow-control` may get it. */
+  readonly flowControl: boolean;
 }
 
 // Field numbers times eight, plus 2: what has a length.
@@ -96,7 +107,7 @@ export function encodeItem(payload: Uint8Array, options: PublishOptions, key?: R
     bytes.set(payload, writeVarint(bytes, 1, payload.length));
   }
   bytes.set(rest, head + payload.length);
-  return { bytes, keyed: key !== undefined || hasKey(options), retry: key?.number };
+  return { bytes, keyed: key !== undefined || hasKey(options), retry: key?.number, flowControl: needsFlowControl(options) };
 }
 
 /** All of an item but its payload. */
@@ -104,7 +115,7 @@ function encodeOptions(options: PublishOptions): Uint8Array {
   if (Object.keys(options).length === 0) {
     return NOTHING;
   }
-  const { headers, orderingKey, idempotencyKey, delayMs, deliverAt, ttlMs, id } = options;
+  const { headers, orderingKey, idempotencyKey, delayMs, deliverAt, ttlMs, id, lane, priority, delayKey } = options;
   return encode(PublishItemSchema, {
     headers: wireHeaders(headers),
     orderingKey,
@@ -113,6 +124,9 @@ function encodeOptions(options: PublishOptions): Uint8Array {
     delayMs: millis(delayMs && Math.max(delayMs, 0)),
     deliverAtMs: millis(deliverAt?.getTime()),
     ttlMs: millis(ttlMs),
+    lane,
+    priority,
+    delayKey,
   });
 }
 
@@ -155,10 +169,10 @@ export function decodePublishAck(payload: Uint8Array): (Published | QwerqError)[
     }
   }
   const name = DURABILITIES[durability] ?? "unknown";
-  return results.map(({ id, seq, schemaVersion, duplicate, error, deadLettered }) =>
+  return results.map(({ id, seq, schemaVersion, duplicate, replaced, error, deadLettered }) =>
     error !== undefined && !deadLettered
       ? error
-      : { id: formatId(id), seq, schemaVersion, duplicate, contractUnknown, durability: name, deadLettered: error },
+      : { id: formatId(id), seq, schemaVersion, duplicate, replaced, contractUnknown, durability: name, deadLettered: error },
   );
 }
 
@@ -167,12 +181,13 @@ interface Result {
   seq: bigint | undefined;
   schemaVersion: number;
   duplicate: boolean;
+  replaced: boolean;
   error: QwerqError | undefined;
   deadLettered: boolean;
 }
 
 function readResult(reader: Reader): Result {
-  const result: Result = { id: NOTHING, seq: undefined, schemaVersion: 0, duplicate: false, error: undefined, deadLettered: false };
+  const result: Result = { id: NOTHING, seq: undefined, schemaVersion: 0, duplicate: false, replaced: false, error: undefined, deadLettered: false };
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     switch (tag) {
       case 0x0a:
@@ -192,6 +207,9 @@ function readResult(reader: Reader): Result {
         break;
       case 0x30:
         result.deadLettered = reader.number() !== 0;
+        break;
+      case 0x38:
+        result.replaced = reader.number() !== 0;
         break;
       default:
         reader.skip(tag);

@@ -1,8 +1,10 @@
 // Publishes of one queue on their way out: they collect in the order in which they were made, and leave in batches, one PUBLISH each.
 // Nothing waits for a timer; `session` takes batches whenever the connection can carry them.
 
-import { type QwerqError } from "./errors.js";
+import { DisconnectedError, type QwerqError } from "./errors.js";
+import { unsupported } from "./flow_control.js";
 import { type Item, type Published, itemSize } from "./publish.js";
+import { RETRY_BUDGET_MS } from "./retry_key.js";
 
 /** Messages of one PUBLISH at most. */
 const BATCH_MESSAGES_MAX = 256;
@@ -14,7 +16,7 @@ export const BATCH_BYTES_MAX: number = 256 * 1024;
 const CANCELLED_MIN = 64;
 
 /** What a cancelled entry keeps of its message. */
-const NO_ITEM: Item = { bytes: new Uint8Array(0), keyed: false, retry: undefined };
+const NO_ITEM: Item = { bytes: new Uint8Array(0), keyed: false, retry: undefined, flowControl: false };
 
 /** One message on its way. */
 export interface Entry {
@@ -148,4 +150,44 @@ function isWaiting({ state }: Entry): boolean {
 /** A batch of those entries. */
 export function batchOf(entries: readonly Entry[], atomic: boolean, refused: number, lostAt?: number): Batch {
   return { entries, bytes: entries.reduce((sum, entry) => sum + itemSize(entry.item), 0), atomic, refused, lostAt };
+}
+
+/** A batch of which the broker has taken nothing yet: it waits to go out again, and its publishers may still give up. */
+export function refusedOnce({ entries, atomic, refused, lostAt }: Batch): Batch {
+  for (const entry of entries) {
+    entry.state = "waiting";
+  }
+  return batchOf(entries, atomic, refused + 1, lostAt);
+}
+
+/** What of a batch that is about to go out again the broker will still know; the rest is told. */
+export function inTime(batch: Batch): Batch | undefined {
+  const late = batch.lostAt !== undefined && performance.now() - batch.lostAt > RETRY_BUDGET_MS;
+  return late ? keep(batch, (item) => item.retry === undefined, new DisconnectedError(true)) : batch;
+}
+
+/** What of a batch a broker without the feature `flow-control` understands; the rest is told. */
+export function withoutFlowControl(batch: Batch): Batch | undefined {
+  if (!batch.entries.some(({ item }) => item.flowControl)) {
+    return batch;
+  }
+  return keep(batch, (item) => !item.flowControl, unsupported("lanes, priorities and delay keys", batch.lostAt !== undefined));
+}
+
+/** Those that `may` go out; the rest gets the error. A part of an atomic batch would break it, so it is kept as a whole or not at all. */
+export function keep(batch: Batch, may: (item: Item) => boolean, error: QwerqError): Batch | undefined {
+  if (batch.entries.every((entry) => may(entry.item))) {
+    return batch;
+  }
+  const keeps = ({ item }: Entry): boolean => !batch.atomic && may(item);
+  const entries = batch.entries.filter(keeps);
+  batch.entries.filter((entry) => !keeps(entry)).forEach((entry) => entry.done(error));
+  return entries.length === 0 ? undefined : batchOf(entries, batch.atomic, batch.refused, batch.lostAt);
+}
+
+/** Tells all of them the same. */
+export function resolveAll(batch: Batch, error: QwerqError): void {
+  for (const entry of batch.entries) {
+    entry.done(error);
+  }
 }

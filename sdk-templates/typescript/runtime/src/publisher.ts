@@ -5,10 +5,12 @@ import { onAbort } from "./abort.js";
 import type { Connection } from "./connection.js";
 import { AbortedError, BatchError, ClosedError, QwerqError, RefusedError } from "./errors.js";
 import { reasonOf } from "./failure.js";
+import { checkFlowOptions } from "./flow_control.js";
 import { type Entry, Batcher } from "./publish_batch.js";
 import { type Item, type Published, type PublishOptions, encodeItem, hasKey, itemSize } from "./publish.js";
 import { Window } from "./publish_window.js";
 import { background } from "./shutdown.js";
+import { type Generation, Unanswered } from "./unanswered.js";
 
 /** The longest idempotency key, in bytes. */
 const KEY_BYTES_MAX = 1024;
@@ -33,6 +35,8 @@ export interface OutMessage {
 
 /** Publishes for one client. */
 export class Publisher {
+  /** What a cancel waits for. */
+  readonly unanswered: Unanswered = new Unanswered();
   readonly #connection: Connection;
   readonly #window: Window;
   /** By queue, then by contract: those of generated code are one object each. */
@@ -52,8 +56,10 @@ export class Publisher {
     if (signal?.aborted === true) {
       throw new AbortedError(false, signal.reason);
     }
+    checkFlowOptions(options);
     const item = this.#encode(payload, options);
     const cost = this.#window.cost(itemSize(item));
+    const generation = this.unanswered.begin(queue);
     try {
       if (!this.#window.tryTake(1, cost)) {
         await this.#window.take(1, cost, signal);
@@ -61,9 +67,10 @@ export class Publisher {
       this.#checkWanted(1, cost, signal);
     } catch (error) {
       this.#settle(item.retry);
+      generation.end();
       throw error;
     }
-    const result = this.#enter(this.#batcher(queue, contract), item, cost, signal);
+    const result = this.#enter(this.#batcher(queue, contract), item, cost, signal, generation);
     // A receipt may be dropped.
     result.catch(() => {});
     return { result };
@@ -71,6 +78,16 @@ export class Publisher {
 
   /** Publishes many; one result each, in their order. An error among the messages is its own result. */
   async publishBatch(queue: string, messages: Iterable<OutMessage | QwerqError>, contract: Uint8Array): Promise<(Published | QwerqError)[]> {
+    // Its later messages are handed in later, but the program has published them now.
+    const generation = this.unanswered.begin(queue);
+    try {
+      return await this.#publishEach(queue, messages, contract);
+    } finally {
+      generation.end();
+    }
+  }
+
+  async #publishEach(queue: string, messages: Iterable<OutMessage | QwerqError>, contract: Uint8Array): Promise<(Published | QwerqError)[]> {
     const results: (QwerqError | Promise<Published | QwerqError>)[] = [];
     for (const message of messages) {
       if (message instanceof QwerqError) {
@@ -107,6 +124,7 @@ export class Publisher {
       if (message instanceof QwerqError) {
         throw message;
       }
+      checkFlowOptions(message.options ?? {});
       return message;
     });
     const signal = all.find(({ options }) => options?.signal !== undefined)?.options?.signal;
@@ -116,11 +134,13 @@ export class Publisher {
     }
     const places = Math.min(items.length, this.#window.messagesMax);
     const cost = this.#window.cost(items.reduce((sum, item) => sum + itemSize(item), 0));
+    const generation = this.unanswered.begin(queue);
     try {
       await this.#window.take(places, cost, signal);
       this.#checkWanted(places, cost, signal);
     } catch (error) {
       items.forEach((item) => this.#settle(item.retry));
+      generation.end();
       throw error;
     }
     const results = await new Promise<(Published | QwerqError)[]>((resolve, reject) => {
@@ -134,6 +154,7 @@ export class Publisher {
           if (missing === 0) {
             forget();
             this.#window.give(places, cost);
+            generation.end();
             resolve(done);
           }
         }),
@@ -207,12 +228,13 @@ export class Publisher {
     return retry === undefined || result instanceof Error || !result.duplicate ? result : { ...result, duplicate: false };
   }
 
-  #enter(batcher: Batcher, item: Item, cost: number, signal: AbortSignal | undefined): Promise<Published> {
+  #enter(batcher: Batcher, item: Item, cost: number, signal: AbortSignal | undefined, generation: Generation): Promise<Published> {
     return new Promise((resolve, reject) => {
       const { retry } = item;
       const entry = entryOf(item, (given) => {
         forget?.();
         this.#window.give(1, cost);
+        generation.end();
         const result = this.#asAsked(retry, given);
         if (result instanceof Error) {
           reject(result);

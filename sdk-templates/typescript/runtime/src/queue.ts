@@ -8,6 +8,7 @@ import type { DeadLetter, DeadLetterFilter } from "./dead_letters.js";
 import type { Decode, Delivery } from "./delivery.js";
 import { encode } from "./encode.js";
 import { DecodeError, QwerqError } from "./errors.js";
+import { needsFlowControl } from "./flow_control.js";
 import type { Published, PublishOptions } from "./publish.js";
 import { type OutMessage, type Receipt, refusalOf, withPlaces } from "./publisher.js";
 import { cut, partsOf } from "./reads.js";
@@ -46,12 +47,12 @@ export class Queue<D extends DescMessage> {
 
   /** Publishes one message and resolves when it is durable. Waits for room in the client's window. */
   async publish(message: MessageInitShape<D>, options?: PublishOptions): Promise<Published> {
-    return this.#client.publish(this.contract.queue, encode(this.#schema, message), options, this.#fingerprint);
+    return this.#client.publish(this.contract.queue, encode(this.#schema, message), this.#known(options), this.#fingerprint);
   }
 
   /** Hands one message in and resolves as soon as the window has room; the receipt's result may be awaited later. */
   async submit(message: MessageInitShape<D>, options?: PublishOptions): Promise<Receipt> {
-    return this.#client.submit(this.contract.queue, encode(this.#schema, message), options, this.#fingerprint);
+    return this.#client.submit(this.contract.queue, encode(this.#schema, message), this.#known(options), this.#fingerprint);
   }
 
   /**
@@ -72,6 +73,16 @@ export class Queue<D extends DescMessage> {
     return this.#client.publishAtomic(this.contract.queue, this.#encoded(messages, options), this.#fingerprint);
   }
 
+  /** Removes the delayed message with that delay key, and says whether there was one. See `Client.cancel`. */
+  async cancel(delayKey: string): Promise<boolean> {
+    return this.#newClient().cancel(this.contract.queue, delayKey);
+  }
+
+  /** Removes the delayed message with that id, and says whether there was one. See `Client.cancel`. */
+  async cancelById(id: string): Promise<boolean> {
+    return this.#newClient().cancelById(this.contract.queue, id);
+  }
+
   /** Opens a subscription: `for await (const message of queue.consume({ group: "billing" }))`. */
   consume(options: ConsumeOptions = {}): Subscription<MessageShape<D>> {
     const all = { ...this.#reads(), ...options };
@@ -89,6 +100,21 @@ export class Queue<D extends DescMessage> {
     return this.#client.deadLettersAs(this.contract.queue, filter, decoder(this.#schema));
   }
 
+  /** The client of an older output would ignore a lane, a priority or a delay key. */
+  #known(options: PublishOptions | undefined): PublishOptions | undefined {
+    if (options !== undefined && needsFlowControl(options)) {
+      this.#newClient();
+    }
+    return options;
+  }
+
+  #newClient(): Client {
+    if (typeof this.#client.cancel !== "function") {
+      throw new TypeError("the client is of an older output than this queue; generate both with the same version of qwer-q");
+    }
+    return this.#client;
+  }
+
   #reads(): { reads?: readonly string[] } {
     return this.contract.reads === undefined ? {} : { reads: this.contract.reads };
   }
@@ -104,7 +130,7 @@ export class Queue<D extends DescMessage> {
       const [init, own] = (Array.isArray(message) ? message : [message, {}]) as readonly [MessageInitShape<D>, PublishOptions];
       let encoded: OutMessage | QwerqError;
       try {
-        encoded = { payload: encode(this.#schema, init), options: { ...options, ...own } };
+        encoded = { payload: encode(this.#schema, init), options: this.#known({ ...options, ...own }) };
       } catch (error) {
         encoded = refusalOf(error);
       }

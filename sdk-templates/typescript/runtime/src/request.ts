@@ -20,6 +20,8 @@ export interface Request {
   readonly safe: boolean | undefined;
   /** It may wait for somebody other than the broker. */
   readonly mayWait: boolean | undefined;
+  /** What of it needs a broker with the feature `flow-control`. */
+  readonly flowControl: string | undefined;
   /** How often the broker has answered `overloaded`. */
   refused: number;
   /** Nobody waits for it any more. */

@@ -9,15 +9,15 @@ import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { decodeDeliver, decodeFetched } from "./delivery_decoder.js";
 import { encode } from "./encode.js";
 import { ClosedError, DisconnectedError, ProtocolError, type QwerqError, RefusedError, callLost, fromWire, staleLease } from "./errors.js";
+import { unsupported } from "./flow_control.js";
 import { type Frame, FrameDecoder, encodeFrame } from "./frame.js";
-import { BATCH_BYTES_MAX, type Batch, type Entry, type Batcher, batchOf } from "./publish_batch.js";
+import { BATCH_BYTES_MAX, type Batch, type Batcher, batchOf, inTime, keep, refusedOnce, resolveAll, withoutFlowControl } from "./publish_batch.js";
 import { Leases, type Note, encodeNote, failNote } from "./lease.js";
 import { seconds } from "./log.js";
 import * as Opcode from "./opcode.js";
 import { type Item, decodePublishAck, encodePublish } from "./publish.js";
 import type { Answer, Receiver, Request, Work } from "./request.js";
 import { NOT_STARTED, wireError } from "./responder.js";
-import { RETRY_BUDGET_MS } from "./retry_key.js";
 import { type Successor, decodeSuccessors } from "./successors.js";
 import type { Transport } from "./transport.js";
 import { defer } from "./turns.js";
@@ -75,6 +75,8 @@ export interface Agreed {
   readonly brokerVersion: string;
   /** The broker is a node of a cluster, so that another one may take over. */
   readonly cluster: boolean;
+  /** The broker knows lanes, priorities, limits and delay keys. */
+  readonly flowControl: boolean;
 }
 
 /** How a session ended: closed by this side, sent away by the broker (perhaps to a leader, as the details say), or lost. */
@@ -107,6 +109,8 @@ export class Session {
   readonly #sent = new Map<number, Sent>();
   /** Subscriptions that the broker has been told to end: what it sent before it heard that still comes. */
   readonly #ending = new Map<number, Receiver>();
+  /** Subscriptions whose CONSUME waits for the next write, so that it can say whether handlers take their messages. */
+  readonly #opening: Receiver[] = [];
   #onEnded: (() => void) | undefined;
   #later: { readonly at: number; act(): void }[] = [];
   #out: Uint8Array[] = [];
@@ -238,13 +242,20 @@ export class Session {
 
   /** Opens a subscription. */
   open(receiver: Receiver): void {
-    this.#sendConsume(receiver);
+    this.#opening.push(receiver);
     this.wake();
+  }
+
+  #sendOpening(): void {
+    if (this.#opening.length > 0) {
+      this.#opening.splice(0).forEach((receiver) => this.#sendConsume(receiver));
+    }
   }
 
   /** Ends a subscription, whose leases run on until they are settled; resolves when the broker has agreed. */
   unsubscribe(receiver: Receiver): Promise<void> {
     return new Promise((resolve, reject) => {
+      this.#sendOpening();
       this.#ending.set(receiver.number, receiver);
       const message = encode(UnsubscribeSchema, { subscription: receiver.number, keepLeases: true });
       const done = (error?: QwerqError): void => (error === undefined ? resolve() : reject(error));
@@ -275,6 +286,7 @@ export class Session {
 
   /** Grants a subscription credit. */
   credit(subscription: number, prefetch: number, prefetchBytes: number): void {
+    this.#sendOpening();
     const message = encode(CreditSchema, { subscription, prefetch, prefetchBytes: BigInt(prefetchBytes) });
     this.#put(encodeFrame(Opcode.Credit, undefined, message));
     this.wake();
@@ -305,6 +317,7 @@ export class Session {
     if (this.#over) {
       return;
     }
+    this.#sendOpening();
     if (this.leases.takeWithdrawn()) {
       this.#work.receivers.forEach((receiver) => receiver.prune?.());
     }
@@ -349,6 +362,10 @@ export class Session {
     if (request.cancelled) {
       return;
     }
+    if (request.flowControl !== undefined && !this.agreed.flowControl) {
+      request.reject(unsupported(request.flowControl, false));
+      return;
+    }
     if (request.payload.length + 4 > this.agreed.maxFrameBytes) {
       request.reject(tooLarge(request.payload.length));
       return;
@@ -368,7 +385,8 @@ export class Session {
         return;
       }
       const taken = batcher.take();
-      const batch = taken === undefined ? undefined : inTime(taken);
+      const timely = taken && inTime(taken);
+      const batch = this.agreed.flowControl ? timely : timely && withoutFlowControl(timely);
       batcher.listed = !batcher.empty;
       if (batcher.listed) {
         this.#work.batchers.push(batcher);
@@ -912,40 +930,6 @@ export class Session {
     const { retryKeys } = this.#work;
     const kept = ({ keyed, retry }: Item): boolean => keyed && (retry === undefined || retryKeys.isKept(retry));
     return keep({ ...batch, lostAt: batch.lostAt ?? performance.now() }, kept, error);
-  }
-}
-
-/** A batch of which the broker has taken nothing yet: it waits to go out again, and its publishers may still give up. */
-function refusedOnce({ entries, atomic, refused, lostAt }: Batch): Batch {
-  for (const entry of entries) {
-    entry.state = "waiting";
-  }
-  return batchOf(entries, atomic, refused + 1, lostAt);
-}
-
-/** What of a batch that is about to go out again the broker will still know; the rest is told. */
-function inTime(batch: Batch): Batch | undefined {
-  const late = batch.lostAt !== undefined && performance.now() - batch.lostAt > RETRY_BUDGET_MS;
-  return late ? keep(batch, (item) => item.retry === undefined, new DisconnectedError(true)) : batch;
-}
-
-/**
- * Those that may be sent twice; the rest may have been stored. A part of an atomic batch would break it, so it is kept as a whole or not at
- * all.
- */
-function keep(batch: Batch, may: (item: Item) => boolean, error: QwerqError): Batch | undefined {
-  if (batch.entries.every((entry) => may(entry.item))) {
-    return batch;
-  }
-  const keeps = ({ item }: Entry): boolean => !batch.atomic && may(item);
-  const entries = batch.entries.filter(keeps);
-  batch.entries.filter((entry) => !keeps(entry)).forEach((entry) => entry.done(error));
-  return entries.length === 0 ? undefined : batchOf(entries, batch.atomic, batch.refused, batch.lostAt);
-}
-
-function resolveAll(batch: Batch, error: QwerqError): void {
-  for (const entry of batch.entries) {
-    entry.done(error);
   }
 }
 

@@ -96,6 +96,8 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   #next = 0;
   #suspects = SUSPECTS;
   #waitsForTurn = false;
+  /** Handlers take its messages, and nobody has chosen a prefetch. */
+  #isAdaptive = false;
   #takers: Taker<T>[] = [];
   #over = false;
   #error: QwerqError | undefined;
@@ -207,7 +209,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   /**
    * Works on `concurrency` messages at once, until the subscription ends. A message is acknowledged when the handler has returned and
    * nacked when it has thrown or reached `timeoutMs`; one that is no message of the contract is rejected. A handler that settles by itself is left
-   * alone.
+   * alone. Call it right after `consume`: then the prefetch adapts to lanes, priorities and limits, as that of a worker does.
    */
   forEach(handler: (message: Delivery<T>, cancellation: Cancellation) => void | Promise<void>): Promise<void> {
     const handlers = this.handlers();
@@ -217,6 +219,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
 
   /** @internal What calls a handler of this subscription, so many times at once. */
   handlers(concurrency: number = this.#concurrency || 1): Handlers {
+    this.#isAdaptive = this.#options.prefetch === undefined;
     return new Handlers(this.#connection, this.queue, concurrency, this.#options.timeoutMs);
   }
 
@@ -374,6 +377,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       prefetch: Math.max(1, this.#prefetch),
       prefetchBytes: BigInt(this.#prefetchBytes),
       concurrency: this.#concurrency,
+      adaptive: this.#isAdaptive,
       visibilityTimeoutMs: millis(visibilityTimeoutMs),
       role: tail === true ? TAIL : undefined,
       contract: this.#contract,

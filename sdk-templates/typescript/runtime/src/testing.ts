@@ -3,13 +3,14 @@
 //   const broker = new TestBroker();
 //   await using queues = await connect("test", { dial: broker.dial });
 //
-// It has queues, groups, attempts and calls. It has no contracts and no disk, and no time passes: a delay is told, not waited for. Queues come into
-// being when they are used.
+// It has queues, groups, attempts, priorities, lanes and calls. It has no contracts, no limits and no disk, and no time passes: a delay is told, not
+// waited for. Only a delayed message with a delay key waits, for `makeDue`. Queues come into being when they are used.
 
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { fromBinary } from "@bufbuild/protobuf";
 
 import { type Fields, encode } from "./encode.js";
+import { FLOW_CONTROL } from "./flow_control.js";
 import { type Frame, FrameDecoder, encodeFrame } from "./frame.js";
 import { type Handled, type Job, MemoryQueue } from "./memory_queue.js";
 import { parseId } from "./message_id.js";
@@ -21,11 +22,13 @@ import {
   type Call,
   CallResponseSchema,
   CallSchema,
+  CancelDelayedSchema,
   CancelSchema,
   type Consume,
   ConsumeAckSchema,
   ConsumeSchema,
   CreditSchema,
+  DelayedCancelledSchema,
   type Delivered,
   ErrorSchema,
   type Fetch,
@@ -81,6 +84,13 @@ export class TestBroker {
    */
   handled(queue: string, message: { readonly id: string }, group?: string): Promise<Handled> {
     return this.queue(queue).handled(parseId(message.id).join(), group);
+  }
+
+  /** Lets the delayed messages of a queue that have a delay key fall due, and says how many they are. Until then they can be replaced and cancelled. */
+  makeDue(queue: string): number {
+    const count = this.queue(queue).makeDue();
+    this.deliver();
+    return count;
   }
 
   /** @internal */
@@ -245,12 +255,18 @@ class Line implements Transport {
 
   #receive({ opcode, requestId = 0, payload }: Frame): void {
     switch (opcode) {
-      case Opcode.Hello:
-        return this.send(Opcode.HelloAck, HelloAckSchema, { protocol: 1, session: "test", brokerVersion: "test", heartbeatMs: FOREVER_MS });
+      case Opcode.Hello: {
+        const ack = { protocol: 1, features: [FLOW_CONTROL], session: "test", brokerVersion: "test", heartbeatMs: FOREVER_MS };
+        return this.send(Opcode.HelloAck, HelloAckSchema, ack);
+      }
       case Opcode.Heartbeat:
         return;
       case Opcode.Publish:
         return this.#publish(requestId, payload);
+      case Opcode.CancelDelayed: {
+        const { queue, delayKey, id } = fromBinary(CancelDelayedSchema, payload);
+        return this.send(Opcode.DelayedCancelled, DelayedCancelledSchema, { removed: this.#broker.queue(queue).cancel(delayKey, id) }, requestId);
+      }
       case Opcode.Consume:
         return this.#consume(requestId, fromBinary(ConsumeSchema, payload));
       case Opcode.Credit: {
@@ -293,10 +309,10 @@ class Line implements Transport {
   #publish(requestId: number, payload: Uint8Array): void {
     const { queue: name, items } = fromBinary(PublishSchema, payload);
     const queue = this.#broker.queue(name);
-    const results = items.map(({ id: given, headers, orderingKey, idempotencyKey, payload }) => {
-      const id = given.length > 0 ? given : this.#broker.newId(16);
-      const stored = queue.add({ id, publishedAtMs: BigInt(Date.now()), headers, orderingKey, payload }, idempotencyKey);
-      return { id: stored.id, seq: stored.seq, duplicate: stored.id !== id };
+    const results = items.map(({ id: given, idempotencyKey, delayMs = 0n, deliverAtMs = 0n, headers, orderingKey, lane, priority, delayKey, payload }) => {
+      const [id, now] = [given.length > 0 ? given : this.#broker.newId(16), BigInt(Date.now())];
+      const content = { id, publishedAtMs: now, headers, orderingKey, lane, priority, delayKey, payload };
+      return queue.add(content, idempotencyKey, delayMs > 0n || deliverAtMs > now);
     });
     this.send(Opcode.PublishAck, PublishAckSchema, { results }, requestId);
   }

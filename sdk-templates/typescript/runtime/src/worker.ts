@@ -225,15 +225,15 @@ export class Worker {
     checkLimit(options);
     this.#parts.push(() => {
       const subscription: Subscription<unknown> = typeof queue === "string" ? this.#client.consume(queue, options) : queue.consume(options);
+      if (typeof subscription.handlers !== "function") {
+        throw new TypeError("the client is of an older output than this worker; generate both with the same version of qwer-q");
+      }
+      const handlers = subscription.handlers(batches);
+      this.#handlers.push(handlers);
       return {
         ready: subscription.ready,
         work: async () => {
           const { group } = await subscription.ready;
-          if (typeof subscription.handlers !== "function") {
-            throw new TypeError("the client is of an older output than this worker; generate both with the same version of qwer-q");
-          }
-          const handlers = subscription.handlers(batches);
-          this.#handlers.push(handlers);
           const attempt: Attempting = (messages, handler, done) =>
             void handlers.run(messages, (held, run) => this.#call(subscription.queue, group, held, run, handler), done);
           await subscription.feed(handlers, handling(attempt));

@@ -32,15 +32,18 @@ const arrivals = [
     schemaVersion: 300,
     headers: [{ name: "a", value: "é" }, { name: "", value: "" }],
     orderingKey: "O-1",
+    lane: "é",
+    priority: 0,
+    delayKey: "k",
     payload: new Uint8Array(300).fill(1),
   },
 ];
 
 function plain(delivered: Delivered): object {
-  const { leaseId, seq, attempt, skipped, id, schemaVersion, orderingKey, payload } = delivered;
+  const { leaseId, seq, attempt, skipped, id, schemaVersion, orderingKey, lane, priority, delayKey, payload } = delivered;
   const headers = delivered.headers.map(({ name, value }) => ({ name, value }));
   const [leaseMs, publishedAtMs] = [Number(delivered.leaseMs), Number(delivered.publishedAtMs)];
-  return { leaseId, seq, attempt, skipped, leaseMs, id, publishedAtMs, schemaVersion, headers, orderingKey, payload };
+  return { leaseId, seq, attempt, skipped, leaseMs, id, publishedAtMs, schemaVersion, headers, orderingKey, lane, priority, delayKey, payload };
 }
 
 test("deliveries_are_read_as_their_descriptors_say", () => {
@@ -73,13 +76,14 @@ test("unknown_fields_are_passed_over_and_broken_bytes_are_a_protocol_error", () 
 
 test("publish_results_are_read_as_their_descriptors_say", () => {
   const error = { code: 2001, name: "overloaded", message: "full", details: { limit: "requests" }, retryAfterMs: 50n };
-  const results = [{ id, seq: 2n ** 63n, schemaVersion: 2, duplicate: true }, { error }, { id, error, deadLettered: true }];
+  const results = [{ id, seq: 2n ** 63n, schemaVersion: 2, duplicate: true, replaced: true }, { error }, { id, error, deadLettered: true }];
   const decoded = decodePublishAck(toBinary(PublishAckSchema, create(PublishAckSchema, { results, durability: 4, contractUnknown: true })));
   assert.deepEqual(decoded[0], {
     id: "7ZZZZZZZZZZZZZZZZZZZZZZZZZ",
     seq: 2n ** 63n,
     schemaVersion: 2,
     duplicate: true,
+    replaced: true,
     contractUnknown: true,
     durability: "quorum",
     deadLettered: undefined,

@@ -35,6 +35,7 @@ test("a_publish_says_all_that_the_protocol_has", async (t) => {
     seq: 9n,
     schemaVersion: 2,
     duplicate: false,
+    replaced: false,
     contractUnknown: false,
     durability: "fsync",
     deadLettered: undefined,

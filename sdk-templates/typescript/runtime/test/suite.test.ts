@@ -16,11 +16,13 @@ import {
   type Client,
   type ConsumeOptions,
   type Delivery,
+  type PublishOptions,
   QwerqError,
   type Subscription,
   connectClient,
   makeQueue,
 } from "../src/index.js";
+import { formatId } from "../src/message_id.js";
 import { block } from "./support/block.js";
 import { Mailbox } from "./support/broker.js";
 import { patiently } from "./support/patience.js";
@@ -33,10 +35,16 @@ interface Options {
   queue?: string;
   payload?: string;
   key?: string;
+  lane?: string;
+  priority?: number;
+  delay_key?: string;
+  delay_ms?: number;
+  id?: string;
+  rate?: string;
   name?: string;
   concurrency?: number;
   prefetch?: number;
-  messages?: { payload: string; key?: string }[];
+  messages?: (Options & { payload: string })[];
   timeout_ms?: number;
   wait_ms?: number;
   grace_ms?: number;
@@ -120,6 +128,9 @@ function nameOf(error: unknown): string {
     if ("maybeStored" in error) {
       return error.maybeStored === true ? "maybe-stored" : "not-sent";
     }
+    if (error.code === "unsupported" && error.details["sent"] === "maybe") {
+      return "unsupported, maybe-stored";
+    }
     return error.code === "connect-failed" ? "unreachable" : error.code;
   }
   return String(error);
@@ -183,12 +194,22 @@ class Player {
     switch (verb) {
       case "connect":
         return this.#connect(options);
-      case "publish":
-        await this.#ready.publish(options.queue ?? "", bytes(options.payload ?? ""), {
-          ...keyed(options.key),
+      case "publish": {
+        const { replaced } = await this.#ready.publish(options.queue ?? "", bytes(options.payload ?? ""), {
+          ...publishing(options),
           ...(options.timeout_ms === undefined ? {} : { signal: AbortSignal.timeout(options.timeout_ms) }),
         });
-        return undefined;
+        return replaced === true ? "replaced" : "published";
+      }
+      case "cancel": {
+        const typed = makeQueue(this.#ready, StringValueSchema, { queue: options.queue ?? "", version: 0, fingerprint: "" });
+        const removed = options.id === undefined ? typed.cancel(options.delay_key ?? "") : typed.cancelById(formatId(bytes(options.id)));
+        return (await removed) ? "removed" : "absent";
+      }
+      case "create_queue":
+        return void (await this.#ready.admin.createQueue(options.queue ?? "", options.rate === undefined ? {} : { rate: options.rate }));
+      case "look":
+        return `lane=${message().lane ?? ""} priority=${message().priority} delay_key=${message().delayKey ?? ""}`;
       case "publish_batch":
       case "publish_all":
         return this.#publishMany(verb, options);
@@ -267,14 +288,14 @@ class Player {
     });
   }
 
-  async #publishMany(verb: "publish_batch" | "publish_all", { queue = "", key, messages = [] }: Options): Promise<unknown> {
+  async #publishMany(verb: "publish_batch" | "publish_all", { queue = "", messages = [], ...common }: Options): Promise<unknown> {
     const typed = makeQueue(this.#ready, StringValueSchema, { queue, version: 0, fingerprint: "" });
-    const items = messages.map(({ payload, key }) => [{ value: payload }, keyed(key)] as const);
+    const items = messages.map((own) => [{ value: own.payload }, publishing(own)] as const);
     if (verb === "publish_all") {
-      await typed.publishAll(items, keyed(key));
+      await typed.publishAll(items, publishing(common));
       return undefined;
     }
-    const results = await typed.publishBatch(items, keyed(key));
+    const results = await typed.publishBatch(items, publishing(common));
     return results.map((result) => (result instanceof QwerqError ? nameOf(result) : "published"));
   }
 
@@ -349,8 +370,8 @@ function have<T>(value: T | undefined): T {
   return value;
 }
 
-function keyed(key: string | undefined): { idempotencyKey?: string } {
-  return key === undefined ? {} : { idempotencyKey: key };
+function publishing({ key: idempotencyKey, lane, priority, delay_key: delayKey, delay_ms: delayMs }: Options): PublishOptions {
+  return Object.fromEntries(Object.entries({ idempotencyKey, lane, priority, delayKey, delayMs }).filter(([, value]) => value !== undefined));
 }
 
 function reading({ concurrency, prefetch, timeout_ms: timeoutMs }: Options): ConsumeOptions {

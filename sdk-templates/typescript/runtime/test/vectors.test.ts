@@ -29,7 +29,7 @@ const values: ReadonlyMap<string, string> = new Map(
 );
 
 /** What this client has no descriptors of. */
-const FOREIGN = /^(Audit\w*|Cluster\w+|SchemaChanged|Token\w+)$/;
+const FOREIGN = /^((Audit|Cluster|Lane|Schedule|Stored|Token)\w*|Control|Controlled|Dump|PeekDelayed|SchemaChanged)$/;
 
 function schemaOf(opcode: string): DescMessage {
   const schema = ({ ...wire, ...ofBrokers } as unknown as Record<string, DescMessage>)[`${carried.get(opcode)}Schema`];
