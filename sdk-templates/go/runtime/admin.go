@@ -51,9 +51,7 @@ func (i *wireQueueInfo) info() QueueInfo {
 
 // CreateQueue creates a queue; one that exists with the same options is no error.
 func (c *Client) CreateQueue(ctx context.Context, name string, options QueueOptions) (QueueInfo, error) {
-	var info wireQueueInfo
-	err := c.request(ctx, opQueueCreate, &wireQueueCreate{Name: name, Options: options.toWire()}, opQueueInfoResponse, &info, true)
-	return info.info(), err
+	return c.CreateQueueWithFlow(ctx, name, options, FlowOptions{})
 }
 
 // DeleteQueue deletes a queue with all that it holds.

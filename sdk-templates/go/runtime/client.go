@@ -233,6 +233,11 @@ func (c *Client) fail(err error) {
 
 // ask sends a request and waits for its reply. What repeats may be sent again after a lost connection, because twice is like once.
 func (c *Client) ask(ctx context.Context, op opcode, message any, repeats bool) (answer, error) {
+	return c.await(ctx, &request{op: op, repeats: repeats}, message)
+}
+
+// await sends r with that message, and waits for its reply.
+func (c *Client) await(ctx context.Context, r *request, message any) (answer, error) {
 	if err := ctx.Err(); err != nil {
 		return answer{}, err
 	}
@@ -241,9 +246,9 @@ func (c *Client) ask(ctx context.Context, op opcode, message any, repeats bool) 
 		return answer{}, err
 	}
 	answered := make(chan answer, 1)
-	r := &request{op: op, kind: kindRequest, payload: payload, repeats: repeats, done: func(a answer) { answered <- a }}
+	r.kind, r.payload, r.done = kindRequest, payload, func(a answer) { answered <- a }
 	c.mu.Lock()
-	if c.closing || op == opFetch && c.work.stopping.Load() {
+	if c.closing || r.op == opFetch && c.work.stopping.Load() {
 		c.mu.Unlock()
 		return answer{}, ErrClosed
 	}
@@ -267,7 +272,12 @@ func (c *Client) ask(ctx context.Context, op opcode, message any, repeats bool) 
 
 // request asks and decodes the reply into `into`.
 func (c *Client) request(ctx context.Context, op opcode, message any, expected opcode, into any, repeats bool) error {
-	a, err := c.ask(ctx, op, message, repeats)
+	return c.exchange(ctx, &request{op: op, repeats: repeats}, message, expected, into)
+}
+
+// exchange is request for an r that the caller has made.
+func (c *Client) exchange(ctx context.Context, r *request, message any, expected opcode, into any) error {
+	a, err := c.await(ctx, r, message)
 	if err != nil {
 		return err
 	}

@@ -45,6 +45,7 @@ type agreed struct {
 	silence        time.Duration // after so long without a word from the broker it counts as dead
 	version        string        // the broker's
 	cluster        bool          // the broker is a node of a cluster, so that another one may take over
+	flowControl    bool          // the broker knows lanes, priorities, limits and delay keys
 }
 
 // refusedHello is the broker's answer no, which another attempt would not change.
@@ -189,7 +190,7 @@ func (c *Client) connectTo(ctx context.Context, limit time.Duration, address str
 func (c *Client) hello(address string, conn net.Conn) (*link, error) {
 	hello := wireHello{
 		MinProtocol: protocolVersion, MaxProtocol: protocolVersion, Token: *c.settings.token,
-		ClientName: c.settings.name, ClientVersion: c.settings.version, ClientLanguage: "go", Features: []string{featureCluster},
+		ClientName: c.settings.name, ClientVersion: c.settings.version, ClientLanguage: "go", Features: []string{featureCluster, featureFlowControl},
 	}
 	if _, err := conn.Write(appendFrame(nil, opHello, 0, marshal(&hello))); err != nil {
 		return nil, err
@@ -250,7 +251,8 @@ func agree(ack *wireHelloAck, wanted time.Duration) agreed {
 	a := agreed{
 		maxFrameBytes: ack.MaxFrameBytes, windowRequests: orMax(ack.PublishWindowRequests), windowBytes: orMax(ack.PublishWindowBytes),
 		heartbeat: heartbeat, silence: 2 * heartbeat, cluster: slices.Contains(ack.Features, featureCluster),
-		version: ack.BrokerVersion,
+		flowControl: slices.Contains(ack.Features, featureFlowControl),
+		version:     ack.BrokerVersion,
 	}
 	if a.maxFrameBytes == 0 {
 		a.maxFrameBytes = maxFrameBytesDefault

@@ -11,17 +11,19 @@ import (
 type ConsumeOption func(*consumeOptions)
 
 type consumeOptions struct {
-	group       string
-	prefetch    uint32
-	bytes       uint64
-	concurrency uint32
-	visibility  time.Duration
-	start       *StartAt
-	tail        bool
-	contract    []byte
-	reads       *wireReads
+	group          string
+	prefetch       uint32
+	prefetchChosen bool
+	bytes          uint64
+	concurrency    uint32
+	visibility     time.Duration
+	start          *StartAt
+	tail           bool
+	contract       []byte
+	reads          *wireReads
 	// Of a handler only.
-	timeout time.Duration
+	timeout  time.Duration
+	adaptive bool
 	// Of a handler of batches only.
 	inBatches bool
 	batchSize int
@@ -29,6 +31,14 @@ type consumeOptions struct {
 	// Of a fetch only.
 	wait     time.Duration
 	detached bool
+}
+
+// newHandlerOptions are those of a handler. Its prefetch adapts to lanes, priorities and limits, unless the user has chosen one, or batches.
+func newHandlerOptions(options []ConsumeOption) *consumeOptions {
+	o := newConsumeOptions(options)
+	o.concurrency = max(o.concurrency, 1)
+	o.adaptive = !o.prefetchChosen && !o.inBatches
+	return o
 }
 
 func newConsumeOptions(options []ConsumeOption) *consumeOptions {
@@ -39,6 +49,7 @@ func newConsumeOptions(options []ConsumeOption) *consumeOptions {
 	o.concurrency = min(o.concurrency, prefetchMax)
 	switch {
 	case o.prefetch != 0:
+		o.prefetchChosen = true
 	case o.inBatches:
 		o.prefetch = o.prefetchForBatches()
 	case o.concurrency > prefetchDefault:

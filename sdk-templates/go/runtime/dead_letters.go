@@ -34,6 +34,12 @@ type DeadLetter struct {
 	Payload []byte
 	// SchemaVersion is the contract version that it was accepted under; 0: none.
 	SchemaVersion uint32
+	// Lane is its lane; empty: the unnamed lane.
+	Lane string
+	// Priority is from 0 to 9; 4 if the publisher gave none.
+	Priority int
+	// DelayKey is as published.
+	DelayKey string
 }
 
 // DeadLetterFilter chooses dead letters. What is zero does not narrow the choice.
@@ -127,6 +133,7 @@ func newDeadLetter(d *wireDelivered) *DeadLetter {
 	letter := &DeadLetter{
 		Position: d.Seq, Reason: told("qwerq-reason"), Error: told("qwerq-error"), Group: told("qwerq-group"), Attempts: uint32(attempts),
 		FailedAt: failedAt, Headers: headers, Payload: d.Payload, SchemaVersion: d.SchemaVersion,
+		Lane: d.Lane, Priority: d.priority(), DelayKey: d.DelayKey,
 	}
 	copy(letter.ID[:], d.ID)
 	return letter

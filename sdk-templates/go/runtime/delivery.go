@@ -32,6 +32,12 @@ type Delivery struct {
 	SchemaVersion uint32
 	// OrderingKey is as published.
 	OrderingKey string
+	// Lane is its lane; empty: the unnamed lane.
+	Lane string
+	// Priority is from 0 to 9; 4 if the publisher gave none.
+	Priority int
+	// DelayKey is as published.
+	DelayKey string
 	// Skipped (streams): so many messages before this one were removed by retention before the group saw them.
 	Skipped uint64
 
@@ -44,6 +50,7 @@ func (c *Client) newDelivery(queue string, d *wireDelivered, l *lease) *Delivery
 	delivery := &Delivery{
 		Queue: queue, Seq: d.Seq, Attempt: d.Attempt, PublishedAt: time.UnixMilli(int64(d.PublishedAtMS)), Headers: fromWireHeaders(d.Headers),
 		Payload: d.Payload, SchemaVersion: d.SchemaVersion, OrderingKey: d.OrderingKey, Skipped: d.Skipped, client: c, lease: l,
+		Lane: d.Lane, Priority: d.priority(), DelayKey: d.DelayKey,
 	}
 	copy(delivery.ID[:], d.ID)
 	if l != nil {

@@ -15,9 +15,7 @@ import (
 // the function that was not cancelled (Timeout) has. The function's own context goes on for 25 s after that (WithGrace). A Worker runs several functions, and outlives their panics.
 func (c *Client) Handle(ctx context.Context, queue string, handler func(context.Context, *Delivery) error, options ...ConsumeOption) error {
 	h := eachMessage(handler)
-	o := newConsumeOptions(options)
-	o.concurrency = max(o.concurrency, 1)
-	s, err := c.subscribe(ctx, queue, o, false)
+	s, err := c.subscribe(ctx, queue, newHandlerOptions(options), false)
 	if err != nil {
 		return err
 	}

@@ -74,8 +74,11 @@ func (c *Client) submit(ctx context.Context, to destination, message Outgoing) (
 }
 
 func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, end func(Result)) (*Receipt, error) {
-	item, keyed := message.encode()
-	if err := c.checkFrame(len(item)); err != nil {
+	encoded, err := message.encode()
+	if err != nil {
+		return nil, err
+	}
+	if err := c.checkFrame(len(encoded.item)); err != nil {
 		return nil, err
 	}
 	cost := c.window.cost(len(message.Payload))
@@ -89,9 +92,10 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, e
 		return nil, ErrClosed
 	}
 	l := c.publishQueueOf(to)
-	item, keyed, retry := c.withKey(item, keyed)
+	item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
 	receipt := l.push(item, keyed, retry, cost, c.frameRoom)
-	receipt.end = end
+	receipt.end, receipt.needsFlowControl = end, encoded.needsFlowControl
+	l.track(receipt)
 	c.list(l)
 	c.watchPublishes()
 	c.ring()
@@ -156,11 +160,19 @@ func (c *Client) publishAtomic(ctx context.Context, to destination, messages []O
 }
 
 func (c *Client) handInTogether(ctx context.Context, to destination, messages []Outgoing, ends []func(Result)) ([]*Receipt, error) {
+	all := make([]encoded, len(messages))
+	for i := range messages {
+		var err error
+		if all[i], err = messages[i].encode(); err != nil {
+			return nil, err
+		}
+	}
 	b := &batch{atomic: true}
 	c.mu.Lock()
-	for i, message := range messages {
-		item, keyed, retry := c.withKey(message.encode())
-		b.append(item, keyed, retry, 0, 0).end = ends[i]
+	for i, encoded := range all {
+		item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
+		receipt := b.append(item, keyed, retry, 0, 0)
+		receipt.end, receipt.needsFlowControl = ends[i], encoded.needsFlowControl
 	}
 	c.mu.Unlock()
 	if err := c.checkFrame(len(b.items)); err != nil {
@@ -182,10 +194,11 @@ func (c *Client) handInTogether(ctx context.Context, to destination, messages []
 		return nil, ErrClosed
 	}
 	receipts := make([]*Receipt, len(messages))
+	l := c.publishQueueOf(to)
 	for i, e := range b.entries {
 		receipts[i] = e.receipt
+		l.track(e.receipt)
 	}
-	l := c.publishQueueOf(to)
 	l.batches = append(l.batches, b)
 	c.list(l)
 	c.watchPublishes()
@@ -222,11 +235,21 @@ func (c *Client) waitForAll(ctx context.Context, receipts []*Receipt) ([]Publish
 	return published, nil
 }
 
-func (m *Outgoing) encode() (item []byte, keyed bool) {
+// encoded is a PublishItem, and what the client must know of it later.
+type encoded struct {
+	item             []byte
+	keyed            bool
+	needsFlowControl bool
+}
+
+func (m *Outgoing) encode() (encoded, error) {
 	var o publishOptions
 	for _, option := range m.Options {
 		option(&o)
 	}
-	item = make([]byte, 0, len(m.Payload)+64)
-	return appendItem(item, m.Payload, &o), o.idempotencyKey != ""
+	if err := o.check(); err != nil {
+		return encoded{}, err
+	}
+	item := make([]byte, 0, len(m.Payload)+64)
+	return encoded{appendItem(item, m.Payload, &o), o.idempotencyKey != "", o.needFlowControl()}, nil
 }

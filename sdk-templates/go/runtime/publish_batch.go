@@ -27,6 +27,9 @@ type publishQueue struct {
 	destination
 	batches []*batch
 	listed  bool
+	// What a cancel waits for: the generation that new messages join, and those before it.
+	generation *generation
+	earlier    []*generation
 }
 
 type batch struct {
@@ -57,9 +60,11 @@ type Receipt struct {
 	err       error
 
 	// Guarded by the client's lock.
-	batch  *batch
-	unread bool         // nobody waits for the result any more
-	end    func(Result) // what the hooks want to know the result by; nil: nothing
+	batch            *batch
+	unread           bool         // nobody waits for the result any more
+	end              func(Result) // what the hooks want to know the result by; nil: nothing
+	generation       *generation
+	needsFlowControl bool
 }
 
 // Wait waits for the result. When ctx ends first, the message goes out all the same.
@@ -182,6 +187,9 @@ func (c *Client) resolve(b *batch, result func(position int) (Published, error))
 // tell: the result is there. Hooks are called without the client's lock, and before whoever waits goes on. Under the lock.
 func (c *Client) tell(r *Receipt) {
 	r.batch = nil
+	if r.generation != nil {
+		r.generation.end()
+	}
 	if r.end == nil {
 		close(r.done)
 		return
@@ -215,7 +223,7 @@ func (c *Client) survivors(b *batch, maybeStored bool) *batch {
 	if b.lostAt.IsZero() {
 		b.lostAt = time.Now()
 	}
-	return c.keep(b, func(e *entry) bool { return e.keyed && (e.retry == 0 || c.retryKeys.isKept(e.retry)) })
+	return c.keep(b, func(e *entry) bool { return e.keyed && (e.retry == 0 || c.retryKeys.isKept(e.retry)) }, lostInFlight)
 }
 
 // inTime is what of a batch that is about to go out again the broker will still know; the others are told.
@@ -223,12 +231,13 @@ func (c *Client) inTime(b *batch) *batch {
 	if b.lostAt.IsZero() || time.Since(b.lostAt) <= retryBudget {
 		return b
 	}
-	return c.keep(b, func(e *entry) bool { return e.retry == 0 })
+	return c.keep(b, func(e *entry) bool { return e.retry == 0 }, lostInFlight)
 }
 
-// keep is those that may be sent twice; the others may have been stored. A part of an atomic batch would break it, so it is kept as a
-// whole or not at all.
-func (c *Client) keep(b *batch, may func(*entry) bool) *batch {
+func lostInFlight() error { return &DisconnectedError{MaybeStored: true} }
+
+// keep is those that may go out; the others are told why not. A part of an atomic batch would break it, so it is kept as a whole or not at all.
+func (c *Client) keep(b *batch, may func(*entry) bool, why func() error) *batch {
 	all := true
 	for i := range b.entries {
 		all = all && may(&b.entries[i])
@@ -238,7 +247,7 @@ func (c *Client) keep(b *batch, may func(*entry) bool) *batch {
 	}
 	keeps := func(_ int, e *entry) bool { return !b.atomic && may(e) }
 	if dead := b.part(func(at int, e *entry) bool { return !keeps(at, e) }); dead != nil {
-		c.resolveAll(dead, &DisconnectedError{MaybeStored: true})
+		c.resolveAll(dead, why())
 	}
 	return b.part(keeps)
 }

@@ -25,6 +25,9 @@ type publishOptions struct {
 	deliverAt      time.Time
 	ttl            *time.Duration
 	id             *MessageID
+	lane           string
+	priority       *int
+	delayKey       string
 	each           func(place int) []PublishOption
 }
 
@@ -174,6 +177,8 @@ type Published struct {
 	Durability Durability
 	// DeadLettered is set when the message breaks the contract and the queue sends such ones to its dead letter queue: the violation.
 	DeadLettered error
+	// Replaced: the message has replaced a delayed one with the same DelayKey.
+	Replaced bool
 }
 
 // Fields of PublishItem.
@@ -186,6 +191,9 @@ const (
 	itemDeliverAt
 	itemTTL
 	itemID
+	itemLane
+	itemPriority
+	itemDelayKey
 )
 
 // appendItem appends a PublishItem. Publishing is the hot path, so it does not go through codec.go.
@@ -211,7 +219,11 @@ func appendItem(buf, payload []byte, o *publishOptions) []byte {
 	if o.id != nil {
 		buf = appendBytes(buf, itemID, o.id[:])
 	}
-	return buf
+	buf = appendString(buf, itemLane, o.lane)
+	if o.priority != nil {
+		buf = appendVarint(buf, itemPriority, uint64(*o.priority))
+	}
+	return appendString(buf, itemDelayKey, o.delayKey)
 }
 
 // keyText is a key as text. A key of other bytes, such as a hash, is written in hexadecimal digits: different keys stay different.
@@ -252,7 +264,7 @@ func (r *wirePublishResult) published(ack *wirePublishAck) (Published, error) {
 		return Published{}, r.Error.fromWire()
 	}
 	p := Published{
-		Delayed: r.Seq == nil, SchemaVersion: r.SchemaVersion, Duplicate: r.Duplicate,
+		Delayed: r.Seq == nil, SchemaVersion: r.SchemaVersion, Duplicate: r.Duplicate, Replaced: r.Replaced,
 		ContractUnknown: ack.ContractUnknown, Durability: Durability(ack.Durability), DeadLettered: r.Error.fromWire(),
 	}
 	copy(p.ID[:], r.ID)

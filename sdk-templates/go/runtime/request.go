@@ -23,7 +23,9 @@ type request struct {
 	kind    requestKind
 	payload []byte
 	repeats bool
-	refused int // how often the broker has answered `overloaded`
+	// What of it needs a broker with the feature `flow-control`; empty: nothing.
+	flowControl string
+	refused     int // how often the broker has answered `overloaded`
 	// Called once, under the client's lock; nil: nobody waits.
 	done func(answer)
 	// Where it ends in the stream of bytes: unless that much has been written, the broker cannot have acted on it.

@@ -327,6 +327,10 @@ func (s *session) send(r *request) {
 	if r.kind == kindRequest && r.done == nil {
 		return
 	}
+	if r.flowControl != "" && !s.agreed.flowControl {
+		r.answer(answer{err: unsupported(r.flowControl, false)})
+		return
+	}
 	if len(r.payload)+4 > int(s.agreed.maxFrameBytes) {
 		r.answer(answer{err: tooLarge(len(r.payload), int(s.agreed.maxFrameBytes)-4)})
 		if r.batch != nil {
@@ -369,7 +373,10 @@ func (s *session) sendPublishes() {
 		if b.sweep(); len(b.entries) == 0 {
 			continue
 		}
-		if b = c.inTime(b); b == nil {
+		if b = c.inTime(b); b != nil && !s.agreed.flowControl {
+			b = c.withoutFlowControl(b)
+		}
+		if b == nil {
 			continue
 		}
 		b.sent = true

@@ -296,7 +296,7 @@ func (s *Subscription) toWire() *wireConsume {
 	o := s.options
 	consume := &wireConsume{
 		Subscription: s.number, Queue: s.queue, Group: o.group, Prefetch: o.prefetch, PrefetchBytes: o.bytes, Concurrency: o.concurrency,
-		VisibilityTimeoutMS: milliseconds(o.visibility), StartAt: o.start.toWire(), Contract: o.contract, Reads: o.reads,
+		VisibilityTimeoutMS: milliseconds(o.visibility), StartAt: o.start.toWire(), Contract: o.contract, Reads: o.reads, Adaptive: o.adaptive,
 	}
 	switch {
 	case s.serve:

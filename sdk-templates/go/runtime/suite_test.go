@@ -103,17 +103,21 @@ func (s *step) UnmarshalJSON(text []byte) error {
 
 // options are what stands behind a verb that takes an object.
 type options struct {
-	Queue       string
-	Payload     string
-	Key         string
-	Name        string
-	Concurrency uint32
-	Prefetch    uint32
-	Messages    []struct{ Payload, Key string }
-	TimeoutMs   int `json:"timeout_ms"`
-	WaitMs      int `json:"wait_ms"`
-	GraceMs     int `json:"grace_ms"`
-	MaxLeaseMs  int `json:"max_lease_ms"`
+	Queue          string
+	Payload        string
+	Key            string
+	Name           string
+	Concurrency    uint32
+	Prefetch       uint32
+	Lane, ID, Rate string
+	Priority       *int
+	Messages       []options
+	DelayKey       string `json:"delay_key"`
+	DelayMs        int    `json:"delay_ms"`
+	TimeoutMs      int    `json:"timeout_ms"`
+	WaitMs         int    `json:"wait_ms"`
+	GraceMs        int    `json:"grace_ms"`
+	MaxLeaseMs     int    `json:"max_lease_ms"`
 }
 
 // player is the client's side of one case.
@@ -237,6 +241,8 @@ func nameOf(err error) string {
 		return "maybe-stored"
 	case lost != nil, unconfirmed != nil:
 		return "not-sent"
+	case errors.As(err, &said) && said.Details["sent"] == "maybe":
+		return said.Name + ", maybe-stored"
 	case errors.As(err, &said):
 		return said.Name
 	case errors.Is(err, qwerq.ErrConnect):
@@ -265,8 +271,17 @@ func (p *player) run(s *step) (any, error) {
 	case "connect":
 		return nil, p.connect(ctx, &o)
 	case "publish":
-		_, err := p.client.Publish(ctx, o.Queue, []byte(o.Payload), keyed(o.Key)...)
+		published, err := p.client.Publish(ctx, o.Queue, []byte(o.Payload), publishing(&o)...)
+		return map[bool]string{false: "published", true: "replaced"}[published.Replaced], err
+	case "cancel":
+		removed, err := p.cancel(ctx, &o)
+		return map[bool]string{false: "absent", true: "removed"}[removed], err
+	case "create_queue":
+		_, err := p.client.CreateQueueWithFlow(ctx, o.Queue, qwerq.QueueOptions{}, qwerq.FlowOptions{Rate: o.Rate})
 		return nil, err
+	case "look":
+		m := p.messages[word]
+		return fmt.Sprintf("lane=%s priority=%d delay_key=%s", m.Lane, m.Priority, m.DelayKey), nil
 	case "publish_batch", "publish_all":
 		return p.publishMany(ctx, s.verb, &o)
 	case "consume":
@@ -325,11 +340,31 @@ func (p *player) run(s *step) (any, error) {
 
 func milliseconds(ms int) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-func keyed(key string) []qwerq.PublishOption {
-	if key == "" {
-		return nil
+func publishing(o *options) (all []qwerq.PublishOption) {
+	if o.Key != "" {
+		all = append(all, qwerq.IdempotencyKey(o.Key))
 	}
-	return []qwerq.PublishOption{qwerq.IdempotencyKey(key)}
+	if o.Lane != "" {
+		all = append(all, qwerq.Lane(o.Lane))
+	}
+	if o.Priority != nil {
+		all = append(all, qwerq.Priority(*o.Priority))
+	}
+	if o.DelayKey != "" {
+		all = append(all, qwerq.DelayKey(o.DelayKey))
+	}
+	if o.DelayMs != 0 {
+		all = append(all, qwerq.Delay(milliseconds(o.DelayMs)))
+	}
+	return all
+}
+
+func (p *player) cancel(ctx context.Context, o *options) (bool, error) {
+	queue := qwerq.NewQueue[*wrapperspb.StringValue](p.client, &qwerq.Contract{Queue: o.Queue})
+	if o.ID != "" {
+		return queue.CancelByID(ctx, qwerq.MessageID([]byte(o.ID)))
+	}
+	return queue.Cancel(ctx, o.DelayKey)
 }
 
 func reading(o *options) []qwerq.ConsumeOption {
@@ -366,7 +401,7 @@ func (p *player) publishMany(ctx context.Context, verb string, o *options) (any,
 	for i, message := range o.Messages {
 		messages[i] = wrapperspb.String(message.Payload)
 	}
-	options := append(keyed(o.Key), qwerq.Each(func(i int) []qwerq.PublishOption { return keyed(o.Messages[i].Key) }))
+	options := append(publishing(o), qwerq.Each(func(i int) []qwerq.PublishOption { return publishing(&o.Messages[i]) }))
 	if verb == "publish_all" {
 		_, err := queue.PublishAll(ctx, messages, options...)
 		return nil, err

@@ -110,19 +110,18 @@ func (w *Worker) ended(ctx context.Context, errs []error) error {
 
 // Handler makes a handler for a Worker: see Handle for what its result means.
 func (c *Client) Handler(queue string, handler func(context.Context, *Delivery) error, options ...ConsumeOption) Handler {
-	return c.handler(queue, eachMessage(handler), newConsumeOptions(options))
+	return c.handler(queue, eachMessage(handler), newHandlerOptions(options))
 }
 
 // BatchHandler makes a handler for a Worker that gets up to 100 messages at once, or what came within 1 s after the first one (Batch). Its result
 // is for all messages that it has not settled itself.
 func (c *Client) BatchHandler(queue string, handler func(context.Context, []*Delivery) error, options ...ConsumeOption) Handler {
 	options = append(options[:len(options):len(options)], inBatches())
-	return c.handler(queue, eachBatch(handler), newConsumeOptions(options))
+	return c.handler(queue, eachBatch(handler), newHandlerOptions(options))
 }
 
 func (c *Client) handler(queue string, h *handling, o *consumeOptions) Handler {
 	h.recovers = true
-	o.concurrency = max(o.concurrency, 1)
 	return Handler{queue, func(ctx context.Context) (*Subscription, func(context.Context) error, error) {
 		s, err := c.subscribe(ctx, queue, o, false)
 		return s, func(ctx context.Context) error { return h.run(ctx, s) }, err

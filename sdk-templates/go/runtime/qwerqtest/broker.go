@@ -1,7 +1,7 @@
 // Package qwerqtest tests handlers without a broker. Its Broker takes a broker's place on this machine: a client connects to it, a Worker runs on
 // it, and the test gives the handlers messages, sees what became of each, and sees what they publish.
 //
-// It keeps nothing: no retries, no dead letter queue, no contracts. Calls go to whoever serves their queue on the same Broker.
+// It keeps nothing: no retries, no dead letter queue, no contracts, no limits. Calls go to whoever serves their queue on the same Broker.
 package qwerqtest
 
 import (
@@ -28,6 +28,7 @@ type Broker struct {
 	connections map[*connection]struct{}
 	consumers   []*consumer
 	published   []Published
+	delayed     []delayed // neither replaced nor cancelled
 	seqs        map[string]uint64
 	given       map[uint64]*given // by lease
 	lastLease   uint64
@@ -41,6 +42,12 @@ type consumer struct {
 	subscription uint64
 	queue, group string
 	serves       bool
+}
+
+// delayed is a delayed message with its id.
+type delayed struct {
+	Published
+	id string
 }
 
 // given is a message that a handler has.
@@ -71,6 +78,12 @@ type Message struct {
 	Attempt uint32
 	// PublishedAt is when it was published. Default: now.
 	PublishedAt time.Time
+	// Lane is the message's lane.
+	Lane string
+	// Priority is the message's priority; nil: 4.
+	Priority *int
+	// DelayKey is the message's delay key.
+	DelayKey string
 }
 
 // Settlement is what a consumer says about a message in the end.
@@ -113,6 +126,12 @@ type Published struct {
 	IdempotencyKey string
 	// Delay is how much later it is to be delivered.
 	Delay time.Duration
+	// Lane is its lane.
+	Lane string
+	// Priority is its priority; nil: the publisher gave none.
+	Priority *int
+	// DelayKey is its delay key.
+	DelayKey string
 }
 
 // Decode reads the message into body.
@@ -191,6 +210,30 @@ func (b *Broker) Published(queue string) []Published {
 	return published
 }
 
+// Delayed is the delayed messages of the queue that were neither replaced nor cancelled, in order. None of them falls due.
+func (b *Broker) Delayed(queue string) []Published {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	var left []Published
+	for _, d := range b.delayed {
+		if d.Queue == queue {
+			left = append(left, d.Published)
+		}
+	}
+	return left
+}
+
+// remove takes out the delayed message of the queue that has this delay key or this id, and reports whether there was one. Under the lock.
+func (b *Broker) remove(queue, delayKey, id string) bool {
+	at := slices.IndexFunc(b.delayed, func(d delayed) bool {
+		return d.Queue == queue && (delayKey != "" && d.DelayKey == delayKey || d.id == id)
+	})
+	if at >= 0 {
+		b.delayed = slices.Delete(b.delayed, at, at+1)
+	}
+	return at >= 0
+}
+
 // consumerOf waits for a consumer of the queue; nil: there is none.
 func (b *Broker) consumerOf(queue, group string) *consumer {
 	over := time.NewTimer(handlerTimeout)
@@ -259,6 +302,11 @@ func (m *Message) encode(lease, seq uint64, payload []byte) []byte {
 		encoded = bytes(encoded, 9, bytes(bytes(nil, 1, []byte(name)), 2, []byte(value)))
 	}
 	encoded = bytes(encoded, 10, []byte(m.OrderingKey))
+	encoded = bytes(encoded, 11, []byte(m.Lane))
+	if m.Priority != nil {
+		encoded = present(encoded, 12, uint64(*m.Priority))
+	}
+	encoded = bytes(encoded, 13, []byte(m.DelayKey))
 	return bytes(encoded, 15, payload)
 }
 

@@ -151,3 +151,52 @@ func TestAHandlerOfBatchesGetsWhatIsDeliveredTogether(t *testing.T) {
 		t.Errorf("%+v", handled)
 	}
 }
+
+func TestDelayedMessagesAreReplacedAndCancelled(t *testing.T) {
+	broker := qwerqtest.NewBroker(t)
+	queue := qwerq.NewQueue[*text](dial(t, broker), &orders)
+	var last qwerq.Published
+	for i, key := range []string{"a", "a", "\xff", "c"} {
+		var err error
+		options := []qwerq.PublishOption{qwerq.Delay(time.Hour), qwerq.DelayKey(key), qwerq.Lane("acme"), qwerq.Priority(i - i%2)}
+		if last, err = queue.Publish(t.Context(), wrapperspb.String(fmt.Sprint(i)), options...); err != nil || last.Replaced != (i == 1) {
+			t.Fatalf("message %d: %+v, %v", i, last, err)
+		}
+	}
+	for _, want := range []bool{true, false} {
+		if removed, err := queue.Cancel(t.Context(), "\xff"); removed != want || err != nil {
+			t.Errorf("by key: %v, %v", removed, err)
+		}
+		if removed, err := queue.CancelByID(t.Context(), last.ID); removed != want || err != nil {
+			t.Errorf("by id: %v, %v", removed, err)
+		}
+	}
+	var body text
+	left := broker.Delayed("orders")
+	if len(left) != 1 || left[0].Decode(&body) != nil || body.Value != "1" || left[0].Lane != "acme" || *left[0].Priority != 0 {
+		t.Errorf("left: %+v", left)
+	}
+}
+
+func TestAPriorityDoesNotWrapAround(t *testing.T) {
+	broker := qwerqtest.NewBroker(t)
+	c := dial(t, broker)
+	for _, priority := range []int{-1, 256, 1 << 30} {
+		_, err := c.PublishAtomic(t.Context(), "orders", []qwerq.Outgoing{{}, {Options: []qwerq.PublishOption{qwerq.Priority(priority)}}})
+		if !errors.Is(err, qwerq.ErrInvalidArgument) || len(broker.Published("orders")) != 0 {
+			t.Errorf("priority %d: %v", priority, err)
+		}
+	}
+}
+
+func TestAHandlerSeesLaneAndPriority(t *testing.T) {
+	broker := qwerqtest.NewBroker(t)
+	c := dial(t, broker)
+	go c.Handle(t.Context(), "orders", func(_ context.Context, d *qwerq.Delivery) error {
+		return d.Reject(fmt.Sprintf("%s %d %s", d.Lane, d.Priority, d.DelayKey))
+	})
+	handled := broker.DeliverAll("orders", qwerqtest.Message{}, qwerqtest.Message{Lane: "acme", Priority: new(int), DelayKey: "k"})
+	if handled[0].Reason != " 4 " || handled[1].Reason != "acme 0 k" {
+		t.Errorf("%+v", handled)
+	}
+}

@@ -36,6 +36,8 @@ const (
 	opRelease             = 0x59
 	opReject              = 0x5a
 	opCancel              = 0x5d
+	opCancelDelayed       = 0xa0
+	opDelayedCancelled    = 0xa1
 )
 
 // What is said about a request that cannot be carried out.
@@ -158,13 +160,15 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 	defer b.mu.Unlock()
 	switch op {
 	case opHello:
-		ack := number(nil, 1, 1)
+		ack := bytes(number(nil, 1, 1), 2, []byte("flow-control"))
 		for field, value := range []uint64{3: 16 << 20, 4: 1 << 20, 5: 64, 6: 16 << 20, 7: 60_000} {
 			ack = number(ack, protowire.Number(field), value)
 		}
 		c.send(opHelloAck, 0, ack)
 	case opPublish:
 		c.onPublish(request, m)
+	case opCancelDelayed:
+		c.send(opDelayedCancelled, request, flag(nil, 1, b.remove(m.text(1), m.text(2), m.text(3))))
 	case opConsume:
 		group := cmp.Or(m.text(3), "default")
 		b.consumers = append(b.consumers, &consumer{c, m.number(1), m.text(2), group, m.number(9) == 1})
@@ -202,7 +206,11 @@ func (c *connection) onPublish(request uint32, m fields) {
 		item := parse(item)
 		published := Published{
 			Queue: queue, Payload: item.bytes(1), Headers: map[string]string{}, OrderingKey: item.text(3), IdempotencyKey: item.text(4),
-			Delay: time.Duration(item.number(5)) * time.Millisecond,
+			Delay: time.Duration(item.number(5)) * time.Millisecond, Lane: item.text(9), DelayKey: item.text(11),
+		}
+		if _, ok := item[10]; ok {
+			priority := int(item.number(10))
+			published.Priority = &priority
 		}
 		for _, header := range item.all(2) {
 			header := parse(header)
@@ -213,9 +221,11 @@ func (c *connection) onPublish(request uint32, m fields) {
 		if len(id) == 0 {
 			id = messageID(uint64(len(b.published)))
 		}
-		// A position is said also when it is 0.
-		result := protowire.AppendVarint(protowire.AppendTag(bytes(nil, 1, id), 2, protowire.VarintType), uint64(len(b.published)-1))
-		ack = bytes(ack, 1, result)
+		replaced := b.remove(queue, published.DelayKey, "")
+		if published.Delay > 0 || item.number(6) > uint64(time.Now().UnixMilli()) {
+			b.delayed = append(b.delayed, delayed{published, string(id)})
+		}
+		ack = bytes(ack, 1, flag(present(bytes(nil, 1, id), 2, uint64(len(b.published)-1)), 7, replaced))
 	}
 	c.send(opPublishAck, request, number(ack, 2, durable))
 }

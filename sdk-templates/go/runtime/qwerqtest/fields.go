@@ -64,7 +64,17 @@ func number(message []byte, field protowire.Number, n uint64) []byte {
 	if n == 0 {
 		return message
 	}
+	return present(message, field, n)
+}
+
+// present appends a field that is a number, also when it is 0.
+func present(message []byte, field protowire.Number, n uint64) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(message, field, protowire.VarintType), n)
+}
+
+// flag appends a field that is true or false.
+func flag(message []byte, field protowire.Number, is bool) []byte {
+	return number(message, field, protowire.EncodeBool(is))
 }
 
 // bytes appends a field that is text, bytes or a message.
