@@ -50,9 +50,9 @@ class Admin:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    async def ask(self, code: int, message: Any, expect: int, reply: type[T], *, repeats: bool = False) -> T:
+    async def ask(self, code: int, message: Any, expect: int, reply: type[T], *, repeats: bool = False, flow_control: str = "") -> T:
         """One request and its decoded reply. What repeats may be sent again after a lost connection."""
-        return decode(reply, await self.send(Request(code, encode(message), expect, repeats=repeats)))
+        return decode(reply, await self.send(Request(code, encode(message), expect, repeats=repeats, flow_control=flow_control)))
 
     async def send(self, request: Request) -> bytes:
         """One request and the payload that answers it."""
@@ -70,6 +70,12 @@ class Admin:
         retry_backoff: Duration | None = None,
         schema_mode: str | None = None,
         max_messages: int | None = None,
+        lane_by: str | None = None,
+        lane_max_messages: int | None = None,
+        max_in_flight: int | None = None,
+        rate: str | None = None,
+        lane_max_in_flight: int | None = None,
+        lane_rate: str | None = None,
     ) -> QueueInfo:
         """Creates a queue; one that exists with the same options is no error. What is None is the broker's default."""
         options = QueueOptions(
@@ -80,9 +86,17 @@ class Admin:
             retry_backoff_first_ms=None if retry_backoff is None else milliseconds(retry_backoff),
             schema_mode=schema_mode,
             max_messages=max_messages,
+            lane_by=lane_by,
+            lane_max_messages=lane_max_messages,
+            max_in_flight=max_in_flight,
+            rate=rate,
+            lane_max_in_flight=lane_max_in_flight,
+            lane_rate=lane_rate,
         )
+        has_flow = any(value is not None for value in (lane_by, lane_max_messages, max_in_flight, rate, lane_max_in_flight, lane_rate))
+        needs = "lanes and limits of deliveries" if has_flow else ""
         message = QueueCreate(name, options)
-        return _info(await self.ask(opcode.QUEUE_CREATE, message, opcode.QUEUE_INFO_RESPONSE, WireQueueInfo, repeats=True))
+        return _info(await self.ask(opcode.QUEUE_CREATE, message, opcode.QUEUE_INFO_RESPONSE, WireQueueInfo, repeats=True, flow_control=needs))
 
     async def delete_queue(self, name: str) -> None:
         """Deletes a queue with all that it holds."""

@@ -12,6 +12,7 @@ from . import opcode
 from .addresses import Route, host_and_port
 from .codec import decode, encode
 from .errors import ConnectError, FaultError, ProtocolError, QwerqError, UnavailableError, from_wire
+from .flow_control import FLOW_CONTROL
 from .frame import FRAME_BYTES_BEFORE_HELLO, FRAME_BYTES_DEFAULT, Frame, FrameDecoder, encode_frame
 from .session import Agreed, Session
 from .tls import Tls, context_of, explained
@@ -163,7 +164,7 @@ def _hello(greeting: Greeting) -> Hello:
         client_name=greeting.name,
         client_version=greeting.version,
         token=greeting.token,
-        features=[CLUSTER],
+        features=[CLUSTER, FLOW_CONTROL],
         client_language="python",
     )
 
@@ -189,6 +190,7 @@ def _agree(frame: Frame, wanted: float | None) -> Agreed:
         session=ack.session,
         broker_version=ack.broker_version,
         is_cluster=CLUSTER in ack.features,
+        has_flow_control=FLOW_CONTROL in ack.features,
     )
 
 

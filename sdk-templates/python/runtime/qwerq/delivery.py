@@ -13,6 +13,7 @@ from .durations import Duration, date, delay_milliseconds, seconds
 from .errors import DecodeError
 from .event_loop import DONE, call_soon, confirmed
 from .failure import limited
+from .flow_control import PRIORITY_DEFAULT
 from .lease import ACK, HELD, LOST, RELEASE, Lease, Say
 from .message_id import MessageId
 from .report import warn
@@ -53,6 +54,12 @@ class StoredMessage(Generic[T]):
     schema_version: int = 0
     """The version of the contract that it was accepted under; 0 on a queue without one."""
     ordering_key: str = ""
+    """As published; empty: none."""
+    lane: str = ""
+    """Its lane; empty: the unnamed lane."""
+    priority: int = PRIORITY_DEFAULT
+    """From 0 to 9; 4 if the publisher gave none."""
+    delay_key: str = ""
     """As published; empty: none."""
     payload: bytes = b""
     """As published, byte for byte."""

@@ -123,6 +123,16 @@ def read_message(message: StoredMessage[Any], data: bytes, at: int, end: int) ->
             size, at = varint.read(data, at)
             message.ordering_key = data[at : at + size].decode()
             at += size
+        elif tag == 0x5A:
+            size, at = varint.read(data, at)
+            message.lane = data[at : at + size].decode()
+            at += size
+        elif tag == 0x60:
+            message.priority, at = varint.read(data, at)
+        elif tag == 0x6A:
+            size, at = varint.read(data, at)
+            message.delay_key = data[at : at + size].decode()
+            at += size
         elif tag == 0x20:
             message.skipped, at = varint.read(data, at)
         else:

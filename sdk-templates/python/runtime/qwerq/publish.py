@@ -15,6 +15,7 @@ from . import varint
 from .codec import decode, skip, utf8
 from .durations import Duration, epoch_milliseconds, milliseconds
 from .errors import QwerqError, from_wire
+from .flow_control import DELAY_KEY_BYTES_MAX, FLOW_OPTIONS, LANE_BYTES_MAX, checked_priority, checked_text
 from .message_id import MessageId
 from .wire import Error
 
@@ -28,6 +29,10 @@ class PublishOptions(TypedDict, total=False):
     """Names that start with `qwerq-` are the broker's; at most 64 headers and 32 KiB."""
     ordering_key: str | None
     """Messages of one key are delivered one at a time and in order, within a group."""
+    lane: str | None
+    """The lane, such as a tenant: lanes take turns. At most 128 bytes. A queue with `lane_by` takes the lane from the payload instead."""
+    priority: int | None
+    """From 0 to 9; a higher one goes first. Default: 4."""
     idempotency_key: str | None
     """A second publish with the same key within the queue's dedup window stores nothing.
 
@@ -38,6 +43,8 @@ class PublishOptions(TypedDict, total=False):
     """Deliver no sooner than so long from now."""
     deliver_at: datetime | None
     """Deliver no sooner than then."""
+    delay_key: str | None
+    """Names a delayed message. It replaces the delayed message with the same key, and `cancel` removes it. At most 256 bytes."""
     ttl: Duration | None
     """Expire so long after falling due."""
     id: MessageId | UUID | str | None
@@ -70,6 +77,8 @@ class Published:
     """The version of the contract that it was accepted under; 0 on a queue without one."""
     duplicate: bool = False
     """The idempotency key was known, and nothing was stored."""
+    replaced: bool = False
+    """The message has replaced a delayed one with the same delay key."""
     dead_lettered: QwerqError | None = None
     """Set when the message breaks the contract and the queue sends such ones to its dead letter queue: the violation."""
 
@@ -143,6 +152,13 @@ def _encode_options(options: PublishOptions, retry_key: str | None) -> bytes:
         out.append(b"\x38" + varint.write(milliseconds(ttl)))
     if (own_id := options.get("id")) is not None:
         out.append(_bytes_field(0x42, MessageId.of(own_id)))
+    if not FLOW_OPTIONS.isdisjoint(options):
+        if (lane := options.get("lane")) is not None:
+            out.append(_bytes_field(0x4A, checked_text(lane, "the lane", LANE_BYTES_MAX)))
+        if (priority := options.get("priority")) is not None:
+            out.append(b"\x50" + varint.write(checked_priority(priority)))
+        if (delay_key := options.get("delay_key")) is not None:
+            out.append(_bytes_field(0x5A, checked_text(delay_key, "the delay key", DELAY_KEY_BYTES_MAX)))
     return b"".join(out)
 
 
@@ -200,6 +216,9 @@ def _read_result(data: bytes, at: int, end: int, ack: _Ack) -> Published | Qwerq
             at += size
         elif tag == 0x30:
             dead_lettered, at = varint.read(data, at)
+        elif tag == 0x38:
+            replaced, at = varint.read(data, at)
+            published.replaced = replaced != 0
         else:
             tag, at = varint.read(data, at - 1)
             at = skip(data, at, tag)

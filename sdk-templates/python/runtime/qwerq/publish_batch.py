@@ -5,7 +5,7 @@ Nothing waits for a timer; `session` takes batches whenever the connection can c
 
 from __future__ import annotations
 
-from asyncio import Future, get_running_loop
+from asyncio import Event, Future, get_running_loop
 from collections import deque
 from collections.abc import Callable, Generator, Sequence
 from typing import Any
@@ -32,6 +32,17 @@ SENT = 1
 GONE = 2
 
 
+class Generation:
+    """Counts the publishes to a queue between two cancels that have no result yet."""
+
+    __slots__ = ("count", "done")
+
+    def __init__(self) -> None:
+        self.count = 0
+        # Set when all have their results; None while more may join.
+        self.done: Event | None = None
+
+
 class Receipt:
     """A message that was handed in: `await receipt` gives what was published, or raises what went wrong.
 
@@ -39,6 +50,7 @@ class Receipt:
     """
 
     __slots__ = (
+        "_generation",
         "_result",
         "_waiter",
         "_when_resolved",
@@ -49,6 +61,7 @@ class Receipt:
         "keyed",
         "maybe_stored",
         "messages",
+        "needs_flow_control",
         "queue",
         "retry",
         "state",
@@ -70,6 +83,9 @@ class Receipt:
         self.is_unwanted = False
         # An atomic batch, which goes as a whole.
         self.group: Sequence[Receipt] | None = None
+        self.needs_flow_control = False
+        self._generation = generation = queue.generation
+        generation.count += 1
         self._result: Published | QwerqError | None = None
         self._waiter: Future[None] | None = None
         self._when_resolved: Callable[[Published | QwerqError], None] | None = None
@@ -83,6 +99,10 @@ class Receipt:
         """Tells whoever waits. The first word counts."""
         if self._result is None:
             self._result = result
+            generation = self._generation
+            generation.count -= 1
+            if generation.done is not None and not generation.count:
+                generation.done.set()
             waiter = self._waiter
             if waiter is not None and not waiter.done():
                 waiter.set_result(None)
@@ -154,6 +174,9 @@ class PublishQueue:
         self.is_listed = False
         # The log has said that the broker does not know the contract.
         self.is_warned = False
+        # What a cancel waits for: the generation that new messages join, and the ends of those before it.
+        self.generation = Generation()
+        self._earlier: list[Event] = []
         self._entries: list[Receipt] = []
         self._taken = 0
         # What goes out as it is, before the entries: atomic batches, and those that come back.
@@ -181,6 +204,15 @@ class PublishQueue:
             if batch is not None:
                 return batch
         return self._cut(min(limit, BATCH_BYTES_MAX))
+
+    def unanswered(self) -> list[Event]:
+        """Events that are set when all that was handed in so far has its results."""
+        self._earlier = [done for done in self._earlier if not done.is_set()]
+        if self.generation.count:
+            self.generation.done = Event()
+            self._earlier.append(self.generation.done)
+            self.generation = Generation()
+        return list(self._earlier)
 
     def has_work(self) -> bool:
         """Something waits that somebody wants."""

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from . import opcode
 from .errors import DisconnectedError, ProtocolError, QwerqError, UnavailableError
+from .flow_control import unsupported
 from .frame import Frame
 from .publish import Published, decode_publish_ack
 from .publish_batch import GONE, SENT, WAITING, Batch, PublishQueue, Receipt
@@ -18,7 +19,7 @@ from .retry_key import RETRY_BUDGET
 if TYPE_CHECKING:
     from .session import Session
 
-__all__ = ["SentPublish", "in_time", "put_back", "resolve", "resolve_all"]
+__all__ = ["SentPublish", "in_time", "put_back", "resolve", "resolve_all", "without_flow_control"]
 
 
 class SentPublish:
@@ -121,8 +122,16 @@ def in_time(work: Work, batch: Batch) -> Batch | None:
     return _keep(work, batch, lambda entry: not entry.retry)
 
 
-def _keep(work: Work, batch: Batch, may: Callable[[Receipt], bool]) -> Batch | None:
-    """Those that may be sent twice; the others may have been stored.
+def without_flow_control(work: Work, batch: Batch) -> Batch | None:
+    """What of a batch a broker without the feature `flow-control` understands; the others are told."""
+    if not any([entry.needs_flow_control for entry in batch.entries]):
+        return batch
+    error = unsupported("lanes, priorities and delay keys", batch.lost_at is not None)
+    return _keep(work, batch, lambda entry: not entry.needs_flow_control, error)
+
+
+def _keep(work: Work, batch: Batch, may: Callable[[Receipt], bool], error: QwerqError | None = None) -> Batch | None:
+    """Those that may go out; the others get the error, or are told that they may have been stored.
 
     A part of an atomic batch would break it, so it is kept as a whole or not at all.
     """
@@ -131,7 +140,7 @@ def _keep(work: Work, batch: Batch, may: Callable[[Receipt], bool]) -> Batch | N
         return batch
     if batch.atomic:
         kept = []
-    resolve_all(work, [entry for entry in batch.entries if entry not in kept], DisconnectedError(True))
+    resolve_all(work, [entry for entry in batch.entries if entry not in kept], error or DisconnectedError(True))
     return Batch(kept, refusals=batch.refusals, lost_at=batch.lost_at) if kept else None
 
 

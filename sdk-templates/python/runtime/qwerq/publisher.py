@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from .codec import utf8
 from .durations import Duration, seconds
 from .errors import BatchError, ClosedError, QwerqError, UnconfirmedError, invalid, too_large
+from .flow_control import FLOW_OPTIONS, needs_flow_control
 from .hooks import Done, Hooks, Publishing
 from .publish import Published, PublishOptions, encode_item
 from .publish_batch import SENT, WAITING, PublishQueue, Receipt
@@ -61,6 +62,14 @@ class Publisher:
     async def submit(self, queue: str, contract: bytes, payload: bytes, options: PublishOptions) -> Receipt:
         """Hands one message in and returns as soon as the window has room for it."""
         return await self._submit(self._queue(queue, contract), payload, options)
+
+    async def answered(self, queue: str) -> None:
+        """Returns when all that was published to the queue so far has its results, under any contract."""
+        self._connection.check_loop()
+        # Tasks that were made to publish, and have not run yet, begin.
+        await asyncio.sleep(0)
+        for done in [done for line in self._queues.values() if line.name == queue for done in line.unanswered()]:
+            await done.wait()
 
     def _queue(self, queue: str, contract: bytes) -> PublishQueue:
         self._connection.check_loop()
@@ -196,7 +205,10 @@ class Publisher:
             if number:
                 self._work.retry_keys.settle(number)
             raise
-        return Receipt(queue, item, is_keyed or number > 0, number, self._window.cost(len(payload)))
+        receipt = Receipt(queue, item, is_keyed or number > 0, number, self._window.cost(len(payload)))
+        if options and not FLOW_OPTIONS.isdisjoint(options):
+            receipt.needs_flow_control = needs_flow_control(options)
+        return receipt
 
     def _forgo(self, receipt: Receipt, error: BaseException) -> None:
         """It never leaves."""

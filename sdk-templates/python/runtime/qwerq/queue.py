@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar, cast
+from uuid import UUID
 
 from . import opcode
 from .attempt import checked_handler
@@ -14,13 +15,15 @@ from .delivery import Message, Source, raw
 from .delivery_decoder import decode_fetched, read_message
 from .durations import Duration, milliseconds, seconds
 from .errors import QwerqError, invalid
+from .flow_control import DELAY_KEY_BYTES_MAX, checked_text
 from .handling import Batching, Handling
+from .message_id import MessageId
 from .publish import NO_OPTIONS, Published, PublishOptions
 from .publish_batch import Receipt
 from .publisher import Outgoing, all_of, with_places
 from .request import Request
 from .subscription import ConsumeOptions, StartAt, Subscription, wire_start_at
-from .wire import Fetch, Reads
+from .wire import CancelDelayed, DelayedCancelled, Fetch, Reads
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -109,13 +112,39 @@ class Queue(Generic[T]):
                 outgoing = error if isinstance(error, QwerqError) else invalid(str(error))
             yield outgoing
 
+    async def cancel(self, delay_key: str) -> bool:
+        """Removes the delayed message with that delay key. True: it is removed, and nobody gets it. False: there is none, or it is due already.
+
+        It first waits for the results of this client's earlier publishes to the queue. After DisconnectedError the message may be removed or not.
+        Cancel it again to make sure; False can then mean that the first request has removed it.
+        """
+        if not checked_text(delay_key, "the delay key", DELAY_KEY_BYTES_MAX):
+            raise invalid("the delay key is empty; give the key that the message was published with")
+        return await self._cancel(CancelDelayed(self.name, delay_key=delay_key))
+
+    async def cancel_by_id(self, id: MessageId | UUID | str) -> bool:
+        """As `cancel`, for the delayed message with that id. The broker searches for it, so a delay key is faster."""
+        return await self._cancel(CancelDelayed(self.name, id=MessageId.of(id)))
+
+    async def _cancel(self, cancel: CancelDelayed) -> bool:
+        # The order of the frames is not enough: a publish is sent again after `overloaded` and after a lost connection.
+        await self._client._publisher.answered(self.name)
+        # It does not repeat: a second request would answer False for a message that the first one has removed.
+        what = "cancelling a delayed message"
+        cancelled = await self._client.admin.ask(opcode.CANCEL_DELAYED, cancel, opcode.DELAYED_CANCELLED, DelayedCancelled, flow_control=what)
+        return cancelled.removed
+
     def consume(self, **options: Unpack[ConsumeOptions]) -> Subscription[T]:
         """Opens a subscription: `async for message in queue.consume(group="billing")`. What is wrong with it is raised where it is iterated.
 
         Settle each message. Leaving the loop ends the subscription; what was handed out may still be settled, the rest goes back uncounted.
         """
+        return self._subscribe(options, adaptive=False)
+
+    def _subscribe(self, options: ConsumeOptions, *, adaptive: bool) -> Subscription[T]:
         options = self._with_reads(options)
-        return Subscription(self._client._connection, self._client._next_number(), self._source(options.get("reads")), self._fingerprint, options)
+        source = self._source(options.get("reads"))
+        return Subscription(self._client._connection, self._client._next_number(), source, self._fingerprint, options, adaptive=adaptive)
 
     def handle(self, handler: Callable[[Message[T]], Any], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]) -> Handling:
         """Gives each message to a function, `concurrency` at once, and settles it by how that ends; see `Worker.handler`."""
@@ -142,7 +171,7 @@ class Queue(Generic[T]):
         if limit == 0:
             raise invalid("the timeout of a handler cannot be 0; None sets no limit")
         concurrency = options.get("concurrency") or 1
-        subscription = self.consume(**options)
+        subscription = self._subscribe(options, adaptive=batching is None and options.get("prefetch") is None)
         return Handling(self._client._connection, subscription, handler, self._client._hooks, concurrency, batching, limit)
 
     async def fetch(

@@ -110,9 +110,9 @@ class Work:
 class Request:
     """A request and who waits for its reply."""
 
-    __slots__ = ("expect", "id", "is_cancelled", "may_wait", "opcode", "payload", "refusals", "repeats", "reply")
+    __slots__ = ("expect", "flow_control", "id", "is_cancelled", "may_wait", "opcode", "payload", "refusals", "repeats", "reply")
 
-    def __init__(self, opcode: int, payload: bytes, expect: int, *, repeats: bool = False, may_wait: bool = False) -> None:
+    def __init__(self, opcode: int, payload: bytes, expect: int, *, repeats: bool = False, may_wait: bool = False, flow_control: str = "") -> None:
         self.opcode = opcode
         self.payload = payload
         self.expect = expect
@@ -120,6 +120,8 @@ class Request:
         self.repeats = repeats
         # It may wait for somebody other than the broker.
         self.may_wait = may_wait
+        # What of it needs a broker with the feature `flow-control`; empty: nothing.
+        self.flow_control = flow_control
         # How often the broker has answered `overloaded`.
         self.refusals = 0
         self.is_cancelled = False

@@ -17,10 +17,11 @@ from . import opcode
 from .codec import decode, encode
 from .delivery_decoder import decode_deliver, decode_fetched, lease_ids
 from .errors import DisconnectedError, ProtocolError, QwerqError, from_wire, stale_lease, too_large
+from .flow_control import unsupported
 from .frame import Frame, encode_frame
 from .lease import ACK, Leases, Note
 from .publish_batch import BATCH_BYTES_MAX, Batch, PublishQueue
-from .publish_sent import SentPublish, in_time, put_back, resolve_all
+from .publish_sent import SentPublish, in_time, put_back, resolve_all, without_flow_control
 from .report import warn, warn_of_contract
 from .request import Receiver, Request, Sent, Work, expect
 from .responder import give_back
@@ -77,6 +78,8 @@ class Agreed:
     broker_version: str
     is_cluster: bool
     """The broker is a node of a cluster, so that another one may take over."""
+    has_flow_control: bool
+    """The broker knows lanes, priorities, limits and delay keys."""
 
 
 @dataclass(frozen=True)
@@ -319,7 +322,9 @@ class Session(asyncio.Protocol):
             if not self._may_send():
                 return
             del self.work.requests[request]
-            if len(request.payload) + 4 > self.agreed.max_frame_bytes:
+            if request.flow_control and not self.agreed.has_flow_control:
+                request.fail(unsupported(request.flow_control))
+            elif len(request.payload) + 4 > self.agreed.max_frame_bytes:
                 request.fail(too_large(len(request.payload), self.agreed.max_frame_bytes - 4))
             else:
                 request.id = self._send(request.opcode, request.payload, request)
@@ -338,6 +343,8 @@ class Session(asyncio.Protocol):
                 continue
             queues.append(queue)
             batch = in_time(self.work, batch)
+            if batch is not None and not agreed.has_flow_control:
+                batch = without_flow_control(self.work, batch)
             if batch is None:
                 continue
             payload = queue.payload(batch)

@@ -20,6 +20,7 @@ from .codes import NUMBERS
 from .connect import Link
 from .contract import MessageType, decoder
 from .failure import wire_error
+from .flow_control import PRIORITY_DEFAULT
 from .frame import FRAME_BYTES_DEFAULT, Frame, FrameDecoder, encode_frame
 from .hooks import Hooks
 from .session import Agreed
@@ -42,6 +43,9 @@ class Sent:
     idempotency_key: str
     delay: float | None
     """In seconds."""
+    lane: str = ""
+    priority: int = PRIORITY_DEFAULT
+    delay_key: str = ""
 
     def body(self, kind: type[M]) -> M:
         """The message that the payload is."""
@@ -58,6 +62,8 @@ class StandIn:
         self._hooks = hooks
         self.published: list[Sent] = []
         """What was published, in order."""
+        # With their ids.
+        self._delayed: list[tuple[bytes, Sent]] = []
         self._services = dict(services or {})
         self._subscriptions: dict[str, int] = {}
         self._lent: dict[bytes, Future[Outcome]] = {}
@@ -71,12 +77,17 @@ class StandIn:
         link = Link()
         link.transport = self._transport
         link.address = "stand-in"
-        link.agreed = Agreed(FRAME_BYTES_DEFAULT, float("inf"), float("inf"), 3600.0, 7200.0, "stand-in", "", False)
+        link.agreed = Agreed(FRAME_BYTES_DEFAULT, float("inf"), float("inf"), 3600.0, 7200.0, "stand-in", "", False, True)
         self.client._connection.take_over(link)
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         await self.client.close()
+
+    @property
+    def delayed(self) -> list[Sent]:
+        """The delayed messages that were neither replaced nor cancelled, in order. No time passes, so none of them falls due."""
+        return [sent for _, sent in self._delayed]
 
     def refuse(self, queue: str, code: str, message: str) -> None:
         """Answers whoever publishes to the queue, or consumes it, with that error."""
@@ -86,7 +97,17 @@ class StandIn:
         """Takes a `refuse` back."""
         self._refused.pop(queue, None)
 
-    async def deliver(self, queue: str, message: Any, *, attempt: int = 1, headers: Mapping[str, str] | None = None) -> Outcome:
+    async def deliver(
+        self,
+        queue: str,
+        message: Any,
+        *,
+        attempt: int = 1,
+        headers: Mapping[str, str] | None = None,
+        lane: str = "",
+        priority: int = PRIORITY_DEFAULT,
+        delay_key: str = "",
+    ) -> Outcome:
         """Gives a message, or a payload, to whoever consumes the queue, and tells what becomes of it."""
         payload = message if isinstance(message, bytes) else message.SerializeToString()
         lease = os.urandom(24)
@@ -95,6 +116,7 @@ class StandIn:
                 _field(1, lease) + b"\x10" + write(len(self._lent)) + b"\x18" + write(attempt) + b"\x28" + write(3_600_000),
                 _field(6, os.urandom(16)) + b"\x38" + write(int(time() * 1000)),
                 *(_field(9, encode(wire.Header(name, value))) for name, value in (headers or {}).items()),
+                _field(11, lane.encode()) + b"\x60" + write(priority) + _field(13, delay_key.encode()),
                 _field(15, payload),
             )
         )
@@ -114,6 +136,9 @@ class StandIn:
         id = frame.request_id
         if frame.opcode == opcode.PUBLISH:
             self._transport.say(opcode.PUBLISH_ACK, id, encode(self._publish(decode(wire.Publish, frame.payload))))
+        elif frame.opcode == opcode.CANCEL_DELAYED:
+            cancel = decode(wire.CancelDelayed, frame.payload)
+            self._transport.say(opcode.DELAYED_CANCELLED, id, encode(wire.DelayedCancelled(self._remove(cancel.queue, cancel.delay_key, cancel.id))))
         elif frame.opcode == opcode.CONSUME:
             consume = decode(wire.Consume, frame.payload)
             if consume.queue in self._refused:
@@ -143,11 +168,24 @@ class StandIn:
             if publish.queue in self._refused:
                 ack.results.append(wire.PublishResult(error=self._refused[publish.queue]))
                 continue
-            ack.results.append(wire.PublishResult(item.id or os.urandom(16), len(self.published)))
+            id = item.id or os.urandom(16)
+            ack.results.append(wire.PublishResult(id, len(self.published), replaced=self._remove(publish.queue, item.delay_key, b"")))
             headers = {header.name: header.value for header in item.headers}
             delay = None if item.delay_ms is None else item.delay_ms / 1000
-            self.published.append(Sent(publish.queue, item.payload, headers, item.ordering_key, item.idempotency_key, delay))
+            priority = PRIORITY_DEFAULT if item.priority is None else item.priority
+            sent = Sent(publish.queue, item.payload, headers, item.ordering_key, item.idempotency_key, delay, item.lane, priority, item.delay_key)
+            self.published.append(sent)
+            if delay or (item.deliver_at_ms or 0) > time() * 1000:
+                self._delayed.append((id, sent))
         return ack
+
+    def _remove(self, queue: str, delay_key: str, id: bytes) -> bool:
+        """Takes out the delayed message of the queue that has this delay key or this id, and says whether there was one."""
+        for place, (own, sent) in enumerate(self._delayed):
+            if sent.queue == queue and (sent.delay_key == delay_key != "" or own == id):
+                del self._delayed[place]
+                return True
+        return False
 
     def _settle(self, frame: Frame) -> None:
         settle = decode(wire.Settle, frame.payload)

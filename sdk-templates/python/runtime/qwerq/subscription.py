@@ -128,8 +128,10 @@ class Subscription(Generic[T]):
     ended. Leaving the loop ends it as `drain` does.
     """
 
-    def __init__(self, connection: Connection, number: int, source: Source, contract: bytes, options: ConsumeOptions) -> None:
-        """For `Client.consume`."""
+    def __init__(
+        self, connection: Connection, number: int, source: Source, contract: bytes, options: ConsumeOptions, *, adaptive: bool = False
+    ) -> None:
+        """For `Client.consume`. With `adaptive` the broker may hold back messages that no handler is ready for."""
         self.number = number
         self.was_open = False
         self.group = options.get("group") or ""
@@ -137,6 +139,7 @@ class Subscription(Generic[T]):
         self._connection = connection
         self._source = source
         self._contract = contract
+        self._is_adaptive = adaptive
         self._options = checked(options)
         self._concurrency = min(options.get("concurrency") or 0, PREFETCH_MAX)
         prefetch, size = options.get("prefetch"), options.get("prefetch_bytes")
@@ -343,6 +346,7 @@ class Subscription(Generic[T]):
             prefetch=max(1, self._prefetch),
             prefetch_bytes=self._prefetch_bytes,
             concurrency=self._concurrency,
+            adaptive=self._is_adaptive,
             visibility_timeout_ms=milliseconds(options.get("visibility_timeout") or 0),
             start_at=start_at,
             role=ROLE_TAIL if options.get("tail") else ROLE_CONSUME,

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Itera
 from functools import wraps
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+from uuid import UUID
 
 from .admin import Admin
 from .background import Background
@@ -21,6 +22,7 @@ from .delivery import Message
 from .durations import Duration
 from .errors import ClosedError, QwerqError
 from .event_loop import call_soon
+from .message_id import MessageId
 from .publish import Published, PublishOptions
 from .queue import BatchItem, Queue
 from .service import CALL_TIMEOUT, Service
@@ -200,6 +202,14 @@ class SyncQueue(Generic[T]):
         """Publishes all or none."""
         messages = list(messages)
         return self._client.run(lambda client: self._on(client).publish_atomic(messages, **options))
+
+    def cancel(self, delay_key: str) -> bool:
+        """Removes the delayed message with that delay key, and says whether there was one."""
+        return self._client.run(lambda client: self._on(client).cancel(delay_key))
+
+    def cancel_by_id(self, id: MessageId | UUID | str) -> bool:
+        """Removes the delayed message with that id, and says whether there was one."""
+        return self._client.run(lambda client: self._on(client).cancel_by_id(id))
 
     def consume(self, **options: Unpack[ConsumeOptions]) -> Iterator[Message[T]]:
         """Yields messages until the client is closed. Settle each: `ack()`, `nack()`, `reject()` or `release()`.

@@ -21,6 +21,7 @@ from .attempt import attempt_batch, awaited
 from .codec import utf8
 from .contract import decoder, type_name
 from .delivery import Message, Source, raw
+from .flow_control import PRIORITY_DEFAULT
 from .hooks import Hooks
 from .lease import Leases, Say
 from .responder import Request
@@ -40,6 +41,9 @@ def message(
     attempt: int = 1,
     headers: Mapping[str, str] | None = None,
     ordering_key: str = "",
+    lane: str = "",
+    priority: int = PRIORITY_DEFAULT,
+    delay_key: str = "",
     seq: int = 0,
     kind: type[Any] | None = None,
 ) -> Message[T]:
@@ -52,6 +56,7 @@ def message(
     made: Message[T] = Message(Source(queue, decode, "message" if kind is None else type_name(kind)))
     made.payload = payload
     made.seq, made.attempt, made.ordering_key = seq, attempt, ordering_key
+    made.lane, made.priority, made.delay_key = lane, priority, delay_key
     made._id = os.urandom(16)
     made._published_at = varint.write(int(time() * 1000))
     for name, value in (headers or {}).items():

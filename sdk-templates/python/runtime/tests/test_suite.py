@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
 from tempfile import gettempdir
 from time import monotonic, sleep
-from typing import Any
+from typing import Any, cast
 
 import pytest
 from support import REPOSITORY, WAIT_TIMEOUT, program, until
@@ -82,7 +82,18 @@ def name_of(error: BaseException) -> str:
         return "maybe-stored" if error.maybe_stored else "not-sent"
     if isinstance(error, qwerq.ConnectError):
         return "unreachable"
+    if isinstance(error, qwerq.RefusedError) and error.details.get("sent") == "maybe":
+        return f"{error.code}, maybe-stored"
     return error.code if isinstance(error, qwerq.QwerqError) else repr(error)
+
+
+def publishing(o: dict[str, Any]) -> qwerq.PublishOptions:
+    options = {name: o[name] for name in ("lane", "priority", "delay_key") if name in o}
+    if "key" in o:
+        options["idempotency_key"] = o["key"]
+    if "delay_ms" in o:
+        options["delay"] = o["delay_ms"] / 1000
+    return cast(qwerq.PublishOptions, options)
 
 
 class Panic(BaseException):
@@ -100,7 +111,7 @@ class Player:
         self.address = address
         self.loops: dict[str, Subscription[bytes]] = {}
         self.messages: dict[str, qwerq.Message[bytes]] = {}
-        self.started: dict[str, tuple[dict[str, Any], asyncio.Task[Any]]] = {}
+        self.started: dict[str, asyncio.Task[Any]] = {}
         self.stops: dict[str, Callable[[], Awaitable[None]]] = {}
         self.begun: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
         self.finish: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
@@ -111,7 +122,7 @@ class Player:
         if "start" in step:
             task = asyncio.ensure_future(running)
             task.add_done_callback(forget)
-            self.started[step["start"]] = step, task
+            self.started[step["start"]] = task
             await asyncio.sleep(0)
         else:
             await self.judge(step, running)
@@ -139,18 +150,31 @@ class Player:
             max_lease=o.get("max_lease_ms", 3_600_000) / 1000,
         )
 
-    async def do_publish(self, o: dict[str, Any], _: dict[str, Any]) -> None:
+    async def do_publish(self, o: dict[str, Any], _: dict[str, Any]) -> str:
         timeout = o["timeout_ms"] / 1000 if "timeout_ms" in o else None
-        await self.connected().queue(o["queue"]).publish(o["payload"].encode(), timeout=timeout, idempotency_key=o.get("key"))
+        published = await self.connected().queue(o["queue"]).publish(o["payload"].encode(), timeout=timeout, **publishing(o))
+        return "replaced" if published.replaced else "published"
+
+    async def do_cancel(self, o: dict[str, Any], _: dict[str, Any]) -> str:
+        queue = self.connected().queue(o["queue"])
+        removed = await (queue.cancel_by_id(qwerq.MessageId(o["id"].encode())) if "id" in o else queue.cancel(o["delay_key"]))
+        return "removed" if removed else "absent"
+
+    async def do_create_queue(self, o: dict[str, Any], _: dict[str, Any]) -> None:
+        await self.connected().admin.create_queue(o["queue"], rate=o.get("rate"))
+
+    async def do_look(self, name: str, _: dict[str, Any]) -> str:
+        message = self.messages[name]
+        return f"lane={message.lane} priority={message.priority} delay_key={message.delay_key}"
 
     def batch(self, o: dict[str, Any]) -> list[tuple[bytes, qwerq.PublishOptions]]:
-        return [(one["payload"].encode(), {"idempotency_key": one["key"]} if "key" in one else {}) for one in o["messages"]]
+        return [(one["payload"].encode(), publishing(one)) for one in o["messages"]]
 
     async def do_publish_all(self, o: dict[str, Any], _: dict[str, Any]) -> None:
-        await self.connected().queue(o["queue"]).publish_all(self.batch(o), idempotency_key=o.get("key"))
+        await self.connected().queue(o["queue"]).publish_all(self.batch(o), **publishing(o))
 
     async def do_publish_batch(self, o: dict[str, Any], _: dict[str, Any]) -> list[str]:
-        results = await self.connected().queue(o["queue"]).publish_batch(self.batch(o), idempotency_key=o.get("key"))
+        results = await self.connected().queue(o["queue"]).publish_batch(self.batch(o), **publishing(o))
         return [name_of(result) if isinstance(result, qwerq.QwerqError) else "published" for result in results]
 
     async def do_consume(self, o: dict[str, Any], step: dict[str, Any]) -> None:
@@ -190,7 +214,7 @@ class Player:
             await self.handle(message.payload.decode())
 
         timeout = o["timeout_ms"] / 1000 if "timeout_ms" in o else None
-        handling = self.connected().queue(o["queue"]).handle(handler, concurrency=o.get("concurrency"), timeout=timeout)
+        handling = self.connected().queue(o["queue"]).handle(handler, concurrency=o.get("concurrency"), prefetch=o.get("prefetch"), timeout=timeout)
         self.stops[step["as"]] = handling.stop
 
     async def do_serve(self, o: dict[str, Any], step: dict[str, Any]) -> None:
@@ -253,5 +277,5 @@ class Player:
         said = (await self.broker.stdout.readline()).decode().strip()
         assert said == word, f"the broker's side told {said!r}"
 
-    async def do_await(self, name: str, _: dict[str, Any]) -> None:
-        await self.judge(*self.started[name])
+    async def do_await(self, name: str, _: dict[str, Any]) -> Any:
+        return await self.started[name]
