@@ -66,6 +66,11 @@ fn a_pause_and_a_limit_show_in_the_metrics_and_blame_no_consumer() {
     assert_eq!([of("at_limit"), of("in_flight")], [1.0, 1.0]);
     send(&broker, "PATCH", &format!("{QUEUE}/groups/crm"), &json!({"rate": "30/m", "max_in_flight": 0})).ok();
     assert_eq!(of("max_rate"), 0.5);
+    send(&broker, "PATCH", &format!("{QUEUE}/groups/crm"), &json!({"rate": "none"})).ok();
+    for (lane, at_limit) in [("other", 0.0), ("", 1.0)] {
+        post(&broker, &format!("{QUEUE}/lanes/pause"), &json!({"lane": lane})).ok();
+        assert_eq!(of("at_limit"), at_limit, "with the lane {lane:?} paused");
+    }
     assert!(get(&broker, "/").text().contains("no consumer"));
     post(&broker, &format!("{QUEUE}/groups/crm/pause"), &json!({})).ok();
     let page = get(&broker, "/");

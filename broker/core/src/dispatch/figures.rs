@@ -4,7 +4,8 @@
 
 use super::group_run::GroupRun;
 use crate::group::Group;
-use crate::ids::{Millis, Seq};
+use crate::ids::Seq;
+use crate::messages::Facts;
 use crate::queue::Queue;
 
 /// The messages from a position on that a group has not settled, in order.
@@ -60,13 +61,13 @@ impl GroupRun {
         delivered.filter(|seq| self.keys.is_awaited(**seq)).count() as u64
     }
 
-    /// When the oldest message came, or fell due, that no consumer has and that waits for no retry.
-    pub(super) fn waiting_since(&self, queue: &Queue, group: &Group) -> Option<Millis> {
+    /// The oldest message that no consumer has and that waits for no retry.
+    pub(super) fn oldest_waiting(&self, queue: &Queue, group: &Group) -> Option<Facts> {
         let is_any_aside = self.lanes.waiting() > 0 || self.keys.waiting() > 0;
         let from = self.delivered_below.get().max(if is_any_aside { 0 } else { self.cursor });
         let new = unsettled(queue, group, from).find(|seq| !self.was_delivered(*seq));
         self.delivered_below.set(new.unwrap_or(queue.next_seq()));
         let oldest = new.iter().chain(self.ready.first()).chain(self.suspects.keys().next()).min()?;
-        queue.messages().get(*oldest).map(|facts| facts.at)
+        queue.messages().get(*oldest)
     }
 }

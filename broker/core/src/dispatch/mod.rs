@@ -439,7 +439,7 @@ impl Dispatch {
     /// Since when the oldest message of a group waits for a consumer; `None`: nothing waits.
     #[must_use]
     pub fn waiting_since(&self, queue: &Queue, group: &Group) -> Option<Millis> {
-        self.groups.get(&GroupKey { queue: queue.id, group: group.id })?.waiting_since(queue, group)
+        self.groups.get(&GroupKey { queue: queue.id, group: group.id })?.oldest_waiting(queue, group).map(|facts| facts.at)
     }
 
     /// Whether a subscription is open, a reader's included.

@@ -2,6 +2,7 @@
 //!
 //! It only reads. `lane_census.rs` of this crate and the broker's figures use it.
 
+use super::group_run::Context;
 use super::{Dispatch, GroupKey};
 use crate::group::Group;
 use crate::ids::{Millis, Seq};
@@ -13,13 +14,15 @@ impl Dispatch {
         self.groups.get(&key).is_some_and(|run| run.leased.contains_key(&seq))
     }
 
-    /// Whether a limit or the pause of a lane keeps waiting messages from a group. More consumers would not help then.
+    /// Whether a limit or the pause of a lane keeps waiting messages from a group. Their age is then not the fault of its consumers.
     #[must_use]
     pub fn is_at_limit(&self, queue: &Queue, group: &Group, now: Millis) -> bool {
         let (key, rules) = (GroupKey { queue: queue.id, group: group.id }, queue.rules(group));
         let Some(run) = self.groups.get(&key).filter(|_| rules.limits_anything(now)) else { return false };
-        let (in_flight, max) = (run.leased.len() as u64, rules.limits().max_in_flight);
-        let is_held = run.least_loaded().is_some() || (max != 0 && in_flight >= max);
-        is_held && queue.lag(group) > in_flight + run.backing_off.len() as u64 + self.waiting_for_keys(queue, group)
+        let Some(oldest) = run.oldest_waiting(queue, group) else { return false };
+        // A fast rate often allows a delivery at this very moment. A consumer that has room while messages wait shows it all the same.
+        let busy = || (run.leased.len() + run.backing_off.len()) as u64 + run.waiting_for_keys(queue, group);
+        run.explain_limits(Context { queue, group, now }, oldest.properties.lane).is_some()
+            || (run.least_loaded().is_some() && queue.lag(group) > busy())
     }
 }
