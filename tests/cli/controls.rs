@@ -1,10 +1,12 @@
 //! An operator pauses queues and groups, and gives groups their own options.
 
+use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, done, fails, json_lines};
 use crate::support::patience::until;
+use crate::support::raw::Raw;
 
 /// The arguments of a command line without quotes.
 pub(crate) fn words(line: &str) -> Vec<&str> {
@@ -26,6 +28,12 @@ fn group(broker: &Broker, name: &str) -> Value {
 
 fn recorded(broker: &Broker, action: &str) -> Vec<Value> {
     json_lines(broker, &["audit", "--json"]).into_iter().filter(|record| record["action"] == action).collect()
+}
+
+fn fetch(raw: &mut Raw, group: &str, max: u32, wait_ms: u64) -> Vec<wire::Delivered> {
+    let fetch = wire::Fetch { queue: "orders".to_owned(), group: group.to_owned(), max, wait_ms, ..wire::Fetch::default() };
+    raw.send(Opcode::Fetch, Some(1), &fetch);
+    raw.expect::<wire::Fetched>(Opcode::Fetched).messages
 }
 
 #[test]
@@ -114,4 +122,40 @@ fn a_pause_ends_by_itself_and_goes_with_its_group() {
         done(&broker, &words(line));
     }
     assert_eq!(group(&broker, "crm")["paused"], false);
+}
+
+#[test]
+fn a_pause_outlives_a_kill_stops_only_its_group_and_a_resume_wakes_its_consumer() {
+    let mut broker = with_groups();
+    done(&broker, &words("group pause crm -q orders"));
+    broker.kill();
+    broker.restart();
+    let (mut raw, mut worker) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    raw.publish_payloads("orders", &[b"a", b"b"]);
+    worker.consume("orders", "crm", 10);
+    assert_eq!((fetch(&mut raw, "crm", 10, 0).len(), fetch(&mut raw, "mail", 10, 0).len()), (0, 2));
+    assert_eq!(group(&broker, "crm")["in_flight"], 0);
+    done(&broker, &words("group resume crm -q orders"));
+    assert_eq!(worker.take(2).len(), 2);
+}
+
+#[test]
+fn the_limits_and_retry_rules_of_a_group_outlive_a_kill_and_reach_no_other_group() {
+    let mut broker = with_groups();
+    done(&broker, &words("queue update orders --retry-backoff none --visibility-timeout 1h"));
+    done(&broker, &words("group update crm -q orders --rate 10/s --max-deliveries 1 --visibility-timeout 2h"));
+    Raw::hello(broker.address).publish_payloads("orders", &[&b"x"[..]; 4]);
+    broker.kill();
+    broker.restart();
+    let (mut raw, began) = (Raw::hello(broker.address), std::time::Instant::now());
+    let crm: Vec<_> = (0..4).map(|_| fetch(&mut raw, "crm", 1, 50_000).remove(0)).collect();
+    assert!(began.elapsed().as_millis() >= 250, "four deliveries at 10/s take three intervals");
+    let mail = fetch(&mut raw, "mail", 4, 0);
+    assert_eq!((mail.len(), crm[0].lease_ms, mail[0].lease_ms), (4, 7_200_000, 3_600_000));
+    for delivered in [&crm[0], &mail[0]] {
+        raw.settle(Opcode::Nack, delivered, wire::Settle::default());
+    }
+    assert_eq!(fetch(&mut raw, "mail", 1, 50_000)[0].attempt, 2);
+    let letters = json_lines(&broker, &words("dlq list orders --json"));
+    assert_eq!(letters.iter().map(|letter| letter.to_string().contains("\"crm\"")).collect::<Vec<_>>(), [true]);
 }

@@ -76,6 +76,21 @@ fn an_exception_of_a_group_wins_over_one_for_all_groups() {
 }
 
 #[test]
+fn a_paused_lane_holds_up_no_other_and_its_name_may_be_any_text() {
+    let broker = Broker::start(&[]);
+    let (mut raw, odd) = (Raw::hello(broker.address), "a\u{1b}[2J\nforged");
+    publish(&mut raw, [odd, "", "b"]);
+    assert_eq!(done(&broker, &["lane", "pause", "", "-q", "mails"]), "lane '' of mails is paused until resumed\n");
+    let said = [&["lane", "pause", odd, "-q", "mails"][..], &["lane", "list", "mails"], &["audit"]].map(|args| done(&broker, args));
+    for said in said {
+        assert!(said.contains(r#""a\u001b[2J\nforged""#) && !said.contains('\u{1b}'), "{said}");
+    }
+    assert_eq!(fetch(&mut raw, "sender", 3).iter().map(|message| &message.lane).collect::<Vec<_>>(), ["b"]);
+    done(&broker, &["lane", "resume", odd, "-q", "mails"]);
+    assert_eq!(fetch(&mut raw, "sender", 3).iter().map(|message| &message.lane).collect::<Vec<_>>(), [odd]);
+}
+
+#[test]
 fn streams_dead_letters_long_names_and_too_many_exceptions_are_refused() {
     let broker = Broker::start(&["--durability", "none"]);
     let mut raw = Raw::hello(broker.address);
