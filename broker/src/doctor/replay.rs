@@ -243,9 +243,14 @@ fn what_it_adds(body: Body, state: &State) -> Option<Body> {
     match body {
         Body::Moved(Moved { origin, items }) => Some(match origin {
             Origin::Due { queue, .. } | Origin::Redriven { to: queue, .. } => Body::Publish(Publish { queue, items }),
-            // The message stays even if the rows of its schedule are lost.
-            Origin::Scheduled(run) if !state.accepts_run(&run) => Body::Publish(Publish { queue: run.key.0, items }),
-            origin @ Origin::Scheduled(_) => Body::Moved(Moved { origin, items }),
+            Origin::Scheduled(mut run) => {
+                // The schedule goes on after this run even if earlier runs are lost. The message stays even if the schedule is lost.
+                run.after = run.after.map(|after| state.schedules().get(&run.key).map_or(after, |schedule| schedule.progress.through));
+                match state.accepts_run(&run) {
+                    true => Body::Moved(Moved { origin: Origin::Scheduled(run), items }),
+                    false => Body::Publish(Publish { queue: run.key.0, items }),
+                }
+            }
             Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } => {
                 Body::Moved(Moved { origin: Origin::Invalid { queue, count: items.len() }, items })
             }

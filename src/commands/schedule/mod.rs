@@ -23,8 +23,8 @@ Examples:
 
 const CREATE_EXAMPLES: &str = "\
 Examples:
-  qwer-q schedule create nightly -q reports --cron '0 3 * * *' \\
-    --tz Europe/Berlin --body '{\"kind\": \"DAILY\"}'
+  qwer-q schedule create night -q jobs --cron '0 3 * * *' --body '{\"all\": true}'
+  qwer-q schedule create day -q jobs --cron @daily --tz Asia/Tokyo --body '{}'
   qwer-q schedule create poll -q feeds --every 30s --body '{}'
   qwer-q schedule create bill -q jobs --cron @monthly --missed all --body '{}'";
 

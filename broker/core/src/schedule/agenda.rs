@@ -110,13 +110,18 @@ impl Agenda {
         of_queue(&self.slots, queue, "").fold((0, 0), |(all, waiting), (_, slot)| (all + 1, waiting + u64::from(slot.waiting.is_some())))
     }
 
-    /// Takes a schedule that is due at the logical time `now`, at which the wall clock shows `wall`. It rests until it is
-    /// [planned](Agenda::plan).
-    pub fn take_due(&mut self, now: Millis, wall: Millis) -> Option<Key> {
-        if self.next_retry().is_some_and(|at| at <= now) {
-            self.retry_at = now + RETRY_MS;
-            self.retry(RETRIES_AT_ONCE);
+    /// The refused schedules whose turn it is at the logical time `now`. For each, call [`Agenda::look_at`] if its queue has room, and
+    /// [`Agenda::refuse`] otherwise.
+    pub fn retries(&mut self, now: Millis) -> Vec<Key> {
+        if self.next_retry().is_none_or(|at| at > now) {
+            return Vec::new();
         }
+        self.retry_at = now + RETRY_MS;
+        self.first_refused(RETRIES_AT_ONCE)
+    }
+
+    /// Takes a schedule that is due when the wall clock shows `wall`. It rests until it is [planned](Agenda::plan).
+    pub fn take_due(&mut self, wall: Millis) -> Option<Key> {
         let key = self.times.first().filter(|(time, _)| *time <= wall)?.1.clone();
         self.put(&key, Place::Nowhere);
         Some(key)
@@ -187,6 +192,8 @@ impl Agenda {
             Applied::Removed { queue, seqs, .. } => self.wake_among(state, *queue, seqs),
             Applied::Moved { origin, .. } => match origin {
                 Origin::Scheduled(run) if run.after.is_some() => self.ran(&run.key),
+                // An operator's run is the previous message now.
+                Origin::Scheduled(run) => self.look_at(&run.key),
                 Origin::Failed { queue, seqs, .. } => self.wake_among(state, *queue, seqs),
                 _ => {}
             },
@@ -210,13 +217,12 @@ impl Agenda {
         let Some(slot) = self.slots.get_mut(key).filter(|slot| !matches!(slot.place, Place::Refused(_))) else { return };
         if let Some(Waiting::Refused(_)) = slot.waiting.take() {
             // A queue has room again, so the others need not wait for their turns.
-            self.retry(2);
+            self.first_refused(2).iter().for_each(|key| self.look_at(key));
         }
     }
 
-    fn retry(&mut self, count: usize) {
-        let keys: Vec<_> = self.refused.values().take(count).cloned().collect();
-        keys.iter().for_each(|key| self.look_at(key));
+    fn first_refused(&self, count: usize) -> Vec<Key> {
+        self.refused.values().take(count).cloned().collect()
     }
 
     fn wake_among(&mut self, state: &State, queue: QueueId, seqs: &[Seq]) {

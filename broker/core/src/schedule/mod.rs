@@ -144,6 +144,14 @@ pub struct Run {
     pub reason: Reason,
 }
 
+impl Run {
+    /// The run that an operator asks for at the time `wall`.
+    #[must_use]
+    pub fn by_hand(key: Key, wall: Millis) -> Run {
+        Run { key, after: None, time: wall, at: wall, missed: 0, reason: Reason::Down }
+    }
+}
+
 /// The newest message of a schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LastRun {

@@ -26,7 +26,7 @@ impl State {
     /// the schedule has advanced since the run was planned, because the run would count times again.
     #[must_use]
     pub fn accepts_run(&self, run: &Run) -> bool {
-        let is_next = |schedule: &Schedule, after| !schedule.is_paused && schedule.progress.through <= after && after < run.time;
+        let is_next = |schedule: &Schedule, after| !schedule.is_paused && schedule.progress.through == after && after < run.time;
         self.schedules.get(&run.key).is_some_and(|schedule| run.after.is_none_or(|after| is_next(schedule, after)))
     }
 

@@ -73,7 +73,8 @@ impl Admin<'_> {
         let times = calendar.as_ref().ok().filter(|_| !schedule.is_paused);
         let next = |after: &Millis| times?.next(*after, 0);
         let update = || format!("`qwer-q schedule update {} -q {queue}`", key.1);
-        let (cause, cause_text) = match (&calendar, self.agenda().waiting(key)) {
+        let waiting = times.map_or(0, |times| times.count(progress.through, wall));
+        let (cause, cause_text) = match (&calendar, self.agenda().waiting(key).filter(|_| waiting > 0)) {
             (Err(why), _) => ("unknown-times", format!("{why}; give the schedule other times with {}", update())),
             _ if schedule.is_clock_set_back(wall) => {
                 let last = time(progress.through).local;
@@ -113,7 +114,7 @@ impl Admin<'_> {
             missed_refused,
             missed_unsettled,
             dropped: progress.dropped,
-            waiting: times.map_or(0, |times| times.count(progress.through, wall)),
+            waiting,
             cause: cause.to_owned(),
             cause_text,
         }

@@ -3,7 +3,7 @@
 //! It does not know when a schedule is due. `schedule_definition.rs` reads what a request sets, and `schedule_info.rs` makes the replies.
 
 use qwerq_core::Body;
-use qwerq_core::schedule::{Change, Definition, Key, Reason, Run, Schedule};
+use qwerq_core::schedule::{Change, Definition, Key, Run, Schedule};
 use qwerq_proto::{ErrorCode, Opcode, excerpt, size, wire};
 
 use crate::limits::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
@@ -140,9 +140,8 @@ impl Admin<'_> {
     pub(in crate::shard) fn schedule_run(&mut self, asker: Asker, request: &wire::ScheduleName) -> Result<(), Fault> {
         self.commit()?;
         let wall = self.clock().wall();
-        let run = |key: &Key| Run { key: key.clone(), after: None, time: wall, at: wall, missed: 0, reason: Reason::Down };
         let found = self.schedule_of(&request.queue, &request.name).map(|(key, _)| key);
-        let published = found.and_then(|key| self.push_run(run(&key)).map(|()| key));
+        let published = found.and_then(|key| self.push_run(Run::by_hand(key.clone(), wall)).map(|()| key));
         if let Ok(key) = &published {
             let position = self.state().queue(key.0).expect("a schedule has its queue").next_seq();
             self.commit_with_record(Action::ScheduleRun, key, vec![value("position", "", position)])?;

@@ -100,8 +100,8 @@ fn accepted(parts: &Parts, state: &State, queue: &Queue, message: &Template) -> 
 }
 
 impl Shard {
-    /// Puts the run of a schedule that exists into the batch, which has room for it, unless the queue refuses the message.
-    pub(in crate::shard) fn publish_run(&mut self, run: Run) -> Result<(), wire::Error> {
+    /// The message of a run and its contract version, unless the queue refuses it now. The schedule must exist. It changes nothing.
+    pub(in crate::shard) fn admit_run(&self, run: &Run) -> Result<(PublishItem, u32), wire::Error> {
         self.check_space()?;
         let queue = self.state.queue(run.key.0).expect("a schedule has its queue");
         let schedule = self.state.schedules().get(&run.key).expect("the caller has just found it");
@@ -109,11 +109,18 @@ impl Shard {
         let header = |name: &str, value| wire::Header { name: name.to_owned(), value };
         item.headers.push(header(SCHEDULED_FOR, rfc3339(run.time)));
         item.headers.extend((run.missed > 0).then(|| header(MISSED, run.missed.to_string())));
-        let (now, size) = (self.clock.now(), message_size(&item));
-        let message = new_message(&item, size);
+        let (now, message) = (self.clock.now(), new_message(&item, message_size(&item)));
         queue.admit(&self.pending, now, &message).map_err(|rejection| self.refused(queue, now, &rejection))?;
+        Ok((item, version))
+    }
+
+    /// Puts a run into the batch, which has room for it, if it is [admitted](Shard::admit_run).
+    pub(in crate::shard) fn publish_run(&mut self, run: Run) -> Result<(), wire::Error> {
+        let (item, version) = self.admit_run(&run)?;
+        let queue = self.state.queue(run.key.0).expect("a schedule has its queue");
+        let (now, size) = (self.clock.now(), message_size(&item));
         let id = self.ids.next(now, queue.id);
-        self.pending.add(queue, &message, id);
+        self.pending.add(queue, &new_message(&item, size), id);
         let expires_at = match item.ttl_ms.unwrap_or(queue.options.message_ttl_ms) {
             0 => 0,
             ttl => self.clock.when(run.time).saturating_add(ttl),

@@ -16,7 +16,7 @@ const NICKNAMES: [&str; 7] = ["@hourly", "@daily", "@midnight", "@weekly", "@mon
 const NAMES: &str = "SUNDAY MONDAY TUESDAY WEDNESDAY THURSDAY FRIDAY SATURDAY \
                      JANUARY FEBRUARY MARCH APRIL JUNE JULY AUGUST SEPTEMBER OCTOBER NOVEMBER DECEMBER";
 
-const FIELDS: &str = "minute, hour, day of the month, month and day of the week, such as `0 3 * * MON-FRI`";
+const FIELDS: &str = "minute (0-59), hour (0-23), day (1-31), month (1-12) and day of the week (0-7), such as `0 3 * * MON-FRI`";
 
 /// A cron expression.
 #[derive(Debug)]
@@ -38,6 +38,11 @@ impl Expression {
         // As in Vixie cron, `30 2,14 * * *` has fixed times. `0/10` is how Quartz and Kubernetes write `*/10`.
         let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).sloppy_ranges(true).build();
         let cron = parser.parse(&short).map_err(|error| wrong(&format!("{}; write {FIELDS}", cause(&error.to_string()))))?;
+        if cron.pattern.minutes.step > 60 || cron.pattern.hours.step > 24 {
+            return Err(wrong(
+                "a step begins anew each hour or day, so it cannot be longer; give an interval instead, such as --every 90m",
+            ));
+        }
         let of_hour: Vec<u32> = (0..60).filter(|minute| cron.pattern.minute_match(*minute).unwrap_or(false)).collect();
         let hours = (0..24).filter(|hour| cron.pattern.hour_match(*hour).unwrap_or(false));
         let minutes = hours.flat_map(|hour| of_hour.iter().map(move |minute| i64::from(hour * 60 + minute))).collect();

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use qwerq_core::Millis;
 use qwerq_core::schedule::{Key, Run};
-use qwerq_proto::Excerpt;
+use qwerq_proto::{Excerpt, wire};
 
 use crate::cluster::runtime;
 use crate::limits::{MOVED_BYTES, SCHEDULED_BYTES_MAX};
@@ -42,9 +42,16 @@ impl Shard {
         self.follow_wall_clock();
         let now = self.clock.now();
         let (wall, began, bytes_max) = (self.clock.wall_at(now), runtime::now(), self.log.bytes() + MOVED_BYTES);
+        // Only a schedule whose queue has room again needs its calendar.
+        for key in self.agenda.retries(now) {
+            match self.admit_run(&Run::by_hand(key.clone(), wall)) {
+                Ok(_) => self.agenda.look_at(&key),
+                Err(error) => self.refuse_run(&key, error),
+            }
+        }
         let mut left = RUNS_PER_TURN;
         while left > 0
-            && let Some(key) = self.agenda.take_due(now, wall)
+            && let Some(key) = self.agenda.take_due(wall)
         {
             let runs = self.plan_runs(&key, wall, left);
             left -= runs.len().max(1);
@@ -53,7 +60,7 @@ impl Shard {
                     return self.agenda.look_at(&key);
                 }
                 if let Err(error) = self.publish_run(run) {
-                    self.refuse_run(&key, &Excerpt::<512>::from(error.message));
+                    self.refuse_run(&key, error);
                     break;
                 }
             }
@@ -74,7 +81,8 @@ impl Shard {
         }
     }
 
-    fn refuse_run(&mut self, key: &Key, why: &str) {
+    fn refuse_run(&mut self, key: &Key, error: wire::Error) {
+        let why = &*Excerpt::<512>::from(error.message);
         if self.agenda.waiting(key).is_none() {
             self.warn_of_schedule(key, why);
         }
