@@ -49,6 +49,13 @@ fn the_recipes_of_flow_control_do_what_their_page_shows() {
 }
 
 #[test]
+fn every_recipe_does_what_the_page_on_schedules_shows() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let compared = Page::read("docs/schedules.md").run(&Broker::start(&[]), folder.path(), |_| {});
+    assert!(compared >= 5, "the page shows what its commands print, not only {compared} times");
+}
+
+#[test]
 fn the_readme_s_rust_program_is_that_of_the_example() {
     let source = fs::read_to_string(root().join("examples/orders/src/bin/first.rs")).expect("the example is there");
     // The example has its generated code elsewhere.

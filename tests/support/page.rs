@@ -191,12 +191,14 @@ pub(crate) fn without_ids_and_times(text: &str) -> String {
     let mut rest = text;
     while !rest.is_empty() {
         let length = rest.find(|c| !is_word(c)).unwrap_or(rest.len());
-        let (word, behind) = rest.split_at(length);
+        // A local time ends with its offset, which changes with the season.
+        let is_local = length == 19 && rest.as_bytes()[10] == b'T' && rest[length..].starts_with('+');
+        let (word, behind) = rest.split_at(if is_local { length + "+01:00".len() } else { length });
         let is_ulid = word.len() == 26 && word.starts_with('0') && word.chars().all(|c| c.is_ascii_digit() || c.is_ascii_uppercase());
         let is_time = word.len() == 24 && word.ends_with('Z') && word.as_bytes()[10] == b'T';
         out.push_str(match () {
             () if is_ulid => "ID",
-            () if is_time => "TIME",
+            () if is_time || is_local => "TIME",
             () => word,
         });
         let one = behind.chars().next().map_or(0, char::len_utf8);
