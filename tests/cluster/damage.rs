@@ -37,7 +37,13 @@ fn a_node_that_is_far_behind_gets_a_snapshot() {
     let mut nodes = Nodes::formed(3);
     let leader = nodes.leader();
     let behind = nodes.followers(leader)[0];
+    let create = ["schedule", "create", "tick", "-q", "ticks", "--every", "7d", "--body", "{}"];
+    // The first use of a new format needs a word from every node.
+    nodes.until("the leader takes a schedule", |nodes| nodes.run(leader, &create).status.success());
     nodes.kill(behind);
+    nodes.succeed(leader, &["schedule", "run", "tick", "-q", "ticks"]);
+    let info = ["schedule", "info", "tick", "-q", "ticks", "--json"];
+    let schedule = nodes.succeed(leader, &info);
     let count = publish_much(&nodes, leader);
     nodes.until("the log is purged", |nodes| nodes.status(leader).is_some_and(|status| status.purged_index > 100));
     nodes.start(behind);
@@ -55,6 +61,7 @@ fn a_node_that_is_far_behind_gets_a_snapshot() {
     if next != behind {
         nodes.succeed(next, &["cluster", "transfer", &behind.to_string()]);
     }
+    assert_eq!(nodes.succeed(behind, &info), schedule, "the snapshot has the schedule and its last run");
     let mut session = Session::open(nodes.client(behind), &[]).expect("it leads");
     let info: wire::QueueInfo =
         session.ask(Opcode::QueueInfo, &wire::QueueName { name: "bulk".to_owned() }, Opcode::QueueInfoResponse).expect("it leads");

@@ -23,6 +23,8 @@ mod members;
 mod partitions;
 // A majority that is lost for good.
 mod recovery;
+// Schedules when the leader changes.
+mod schedules;
 // All of it in random order, under load.
 mod soak;
 // A leader whose machine sleeps.

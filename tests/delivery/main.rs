@@ -27,6 +27,8 @@ mod new_queues;
 mod readers;
 // Messages that wait in a busy consumer while another is idle.
 mod recalls;
+// Schedules: their times, their messages, and what they wait for.
+mod schedules;
 // Leases of messages that take long to arrive.
 mod slow_links;
 // Streams: what they keep, and groups that seek.

@@ -22,6 +22,8 @@ mod large;
 mod power;
 // What a repair keeps: sound messages, and the need for a token.
 mod repair;
+// Schedules after kills, in a backup, and after a repair.
+mod schedules;
 // SIGTERM while the broker recovers, has a full disk, or has clients that stay.
 mod stops;
 // What released versions have stored, and what they can read of today's.

@@ -58,8 +58,8 @@ pub(crate) fn answer(raw: &mut Raw, id: u32) -> Result<(), wire::Error> {
     }
 }
 
-/// What is known to be tried: tokens with one right for `orders`, one with two, and one for another queue.
-const TOKENS: [(&str, &[(&str, &str)]); 10] = [
+/// What is known to be tried: tokens with one right for `orders`, two with two, and one for another queue.
+const TOKENS: [(&str, &[(&str, &str)]); 11] = [
     ("publish", &[("publish", "orders*")]),
     ("consume", &[("consume", "orders*")]),
     ("call", &[("call", "orders*")]),
@@ -69,19 +69,22 @@ const TOKENS: [(&str, &[(&str, &str)]); 10] = [
     ("manage", &[("manage", "orders*")]),
     ("admin.s", &[("admin", "")]),
     ("both", &[("consume", "orders*"), ("look", "orders*")]),
+    ("owner", &[("manage", "orders*"), ("publish", "orders*")]),
     ("other", &[("publish", "others")]),
 ];
 
 /// What is needed, when these tokens may.
 fn needed(allowed: &[&str]) -> String {
     let has = |name| allowed.contains(&name);
-    let single: Vec<&str> = allowed.iter().copied().filter(|name| !["manage", "admin.s", "both", "other"].contains(name)).collect();
+    let single: Vec<&str> =
+        allowed.iter().copied().filter(|name| !["manage", "admin.s", "both", "owner", "other"].contains(name)).collect();
     match single[..] {
         _ if allowed.len() == TOKENS.len() => "any token".to_owned(),
         _ if allowed.len() == TOKENS.len() - 1 && !has("other") => "any right".to_owned(),
         [one] => format!("`{one}`"),
         [] if has("manage") => "`manage`".to_owned(),
         [] if has("both") => "`consume` and `look`".to_owned(),
+        [] if has("owner") => "`manage` and `publish`".to_owned(),
         [] if allowed == ["admin.s"] => "`admin`".to_owned(),
         _ => panic!("the page has no words for {allowed:?}"),
     }
@@ -121,6 +124,13 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         Opcode::Explain => raw.send(opcode, id, &wire::Explain { queue, ..wire::Explain::default() }),
         Opcode::DeadLetters | Opcode::DeadLettersPurge => raw.send(opcode, id, &letters),
         Opcode::Redrive => raw.send(opcode, id, &wire::Redrive { letters: Some(letters), ..wire::Redrive::default() }),
+        Opcode::ScheduleCreate | Opcode::ScheduleUpdate => {
+            raw.send(opcode, id, &wire::ScheduleSet { queue, ..wire::ScheduleSet::default() })
+        }
+        Opcode::ScheduleInfo | Opcode::SchedulePause | Opcode::ScheduleResume | Opcode::ScheduleRun | Opcode::ScheduleDelete => {
+            raw.send(opcode, id, &wire::ScheduleName { queue, name: "nightly".to_owned() });
+        }
+        Opcode::ScheduleList => raw.send(opcode, id, &wire::ScheduleList::default()),
         Opcode::SchemaRegister => raw.send(opcode, id, &wire::SchemaRegister { queue, ..wire::SchemaRegister::default() }),
         Opcode::SchemaGet => raw.send(opcode, id, &wire::SchemaGet { queue, ..wire::SchemaGet::default() }),
         Opcode::SchemaActivate | Opcode::SchemaRetire => raw.send(opcode, id, &select),
@@ -205,7 +215,7 @@ fn routes(broker: &Broker, secrets: &[(&'static str, String)]) -> Vec<(String, V
     for (path, item) in document["paths"].as_object().expect("paths") {
         let Some(short) = path.strip_prefix("/api/v1").filter(|path| !["/login", "/logout"].contains(path)) else { continue };
         let filled = path.replace("{queue}", "orders").replace("{group}", "billing").replace("{version}", "1").replace("{id}", "2");
-        let filled = filled.replace("{token}", "nobody");
+        let filled = filled.replace("{token}", "nobody").replace("{schedule}", "nightly");
         let filled = if path.ends_with("/diff") { format!("{filled}?from=1") } else { filled };
         for method in item.as_object().expect("operations").keys().map(|method| method.to_uppercase()) {
             let mut allowed = Vec::new();
@@ -235,6 +245,7 @@ fn table(requests: &[(String, Vec<&'static str>)], routes: &[(String, Vec<&'stat
         "`look`",
         "`contract`",
         "`manage`",
+        "`manage` and `publish`",
         "`admin`",
     ];
     let mut rows: BTreeMap<usize, [Vec<String>; 2]> = BTreeMap::new();
@@ -275,6 +286,8 @@ fn a_queue_that_a_token_may_not_see_is_nowhere() {
     for queue in ["orders", "secret.plans"] {
         request(&broker, ADMIN, "PUT", &format!("/api/v1/queues/{queue}"), &json!({})).ok();
         request(&broker, ADMIN, "POST", &format!("/api/v1/schemas/{queue}"), &json!({"files": {"order.proto": CONTRACT}})).ok();
+        let schedule = json!({"every_ms": 86_400_000, "body": {}});
+        request(&broker, ADMIN, "PUT", &format!("/api/v1/queues/{queue}/schedules/daily"), &schedule).ok();
         // It breaks the contract, which is counted by queue.
         let broken = request(&broker, ADMIN, "POST", &format!("/api/v1/queues/{queue}/messages"), &json!({"payload_text": "no protobuf"}));
         assert_eq!(broken.status, 422, "{}", broken.text());
@@ -288,6 +301,7 @@ fn a_queue_that_a_token_may_not_see_is_nowhere() {
         "/api/v1/queues",
         "/api/v1/queues?search=secret",
         "/api/v1/schemas",
+        "/api/v1/schedules",
         "/api/v1/stats",
         "/api/v1/consumers",
         "/api/v1/asyncapi.json",
@@ -397,6 +411,7 @@ fn a_page_offers_what_its_visitor_may_do() {
         ("/queues/orders", "href=\"/queues/orders/options\""),
         ("/queues/orders", "/api/v1/queues/orders/pause"),
         ("/queues/orders/contract", "id=\"candidate\""),
+        ("/queues/orders/schedules", "Create schedule"),
     ] {
         assert!(!offers(&reader, path, what), "{path} offers {what} to a reader");
         assert!(offers(&owner, path, what), "{path} offers {what} to its owner");

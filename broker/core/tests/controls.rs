@@ -40,6 +40,7 @@ impl Stored {
             match change {
                 RowChange::Put { key, value } => drop(self.rows.insert(key, value)),
                 RowChange::Delete { key } => drop(self.rows.remove(&key)),
+                RowChange::DeleteRange { keys } => self.rows.retain(|key, _| !keys.contains(key)),
                 RowChange::DeletePrefix { prefix } => self.rows.retain(|key, _| !key.starts_with(&prefix)),
             }
         }

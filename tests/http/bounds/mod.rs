@@ -79,6 +79,10 @@ fn leave_marks(broker: &Broker, text: &str) -> Raw {
     let _: wire::HelloAck = raw.ask(Opcode::Hello, &hello, Opcode::HelloAck);
     let _: wire::SchemaResponse = raw.ask(Opcode::SchemaRegister, &protocol::contract("marked"), Opcode::SchemaResponse);
     let headers = vec![wire::Header { name: text.to_owned(), value: text.to_owned() }];
+    let (queue, name, ordering_key) = ("marked".to_owned(), "marked".to_owned(), Some(text.to_owned()));
+    let schedule =
+        wire::ScheduleSet { queue, name, ordering_key, headers: headers.clone(), every_ms: Some(86_400_000), ..Default::default() };
+    let _: wire::ScheduleInfo = raw.ask(Opcode::ScheduleCreate, &schedule, Opcode::ScheduleInfoResponse);
     let item = wire::PublishItem { headers, ordering_key: text.to_owned(), lane: text.to_owned(), ..wire::PublishItem::default() };
     raw.publish(&wire::Publish { queue: "marked".to_owned(), items: vec![item; 3], ..wire::Publish::default() });
     let reads = Some(wire::Reads { fields: vec![text.to_owned()] });
@@ -131,6 +135,8 @@ fn every_field_is_bounded(huge_bytes: usize, step: usize) {
         "group list -q marked",
         "lane list marked",
         "schema list",
+        "schedule list",
+        "schedule info marked -q marked",
         "schema history marked",
         "schema clients marked",
         "schema clients orders",

@@ -93,6 +93,7 @@ fn encode(message: &MessageDescriptor, path: &[FieldDescriptor], odd: Odd<'_>, s
             (.., "secret_hash") => put(&mut out, &field, &[7; 32]),
             (.., "descriptor_set") => put(&mut out, &field, &contract("").descriptor_set),
             (.., "message_type") => put(&mut out, &field, b"Order"),
+            (.., "cron") => put(&mut out, &field, b"@yearly"),
             (.., "confirm" | "min_protocol" | "max_protocol") => prost::encoding::uint32::encode(field.number(), &1, &mut out),
             _ => {}
         }

@@ -40,6 +40,7 @@ fn usual(document: &Value, schema: &Value, name: &str) -> Value {
         "queue" | "name" | "queues" => json!("orders"),
         "group" => json!("billing"),
         "right" => json!("look"),
+        "cron" => json!("@yearly"),
         "version" => json!(1),
         "payload_text" => json!(""),
         "files" => json!({"order.proto": CONTRACT}),
@@ -47,7 +48,8 @@ fn usual(document: &Value, schema: &Value, name: &str) -> Value {
         _ if is(schema, "object") => {
             let is_required = |name: &str| schema["required"].as_array().is_some_and(|required| required.contains(&json!(name)));
             let properties = schema["properties"].as_object().into_iter().flatten();
-            let given = properties.filter(|(name, _)| is_required(name) || ["payload_text", "files", "queues"].contains(&name.as_str()));
+            let given =
+                properties.filter(|(name, _)| is_required(name) || ["payload_text", "files", "queues", "cron"].contains(&name.as_str()));
             given.map(|(name, schema)| (name.clone(), usual(document, schema, name))).collect()
         }
         _ if is(schema, "array") => json!([usual(document, &schema["items"], "")]),

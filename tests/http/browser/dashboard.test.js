@@ -105,6 +105,7 @@ before(async () => {
   await api("PUT", "/queues/orders/groups/billing", {});
   await api("PUT", "/queues/orders/groups/shipping", {});
   await reject("orders", "billing", 5, `no such customer ${SCRIPT}${IMAGE}`);
+  await api("PUT", "/queues/orders/schedules/leap-day-report", { cron: "0 3 29 2 *", tz: "America/Argentina/Buenos_Aires", body: {} });
   await api("PUT", "/queues/events", { mode: "stream" });
   await publish("events", Array.from({ length: 120 }, (_, number) => ({ payload_text: `event ${number} ${SCRIPT}` })));
   await api("PUT", "/queues/events/groups/indexer", {});
@@ -137,6 +138,7 @@ const PAGES = {
   "publish-bytes": "/queues/bytes/publish",
   "dead-letters": "/queues/orders/dead-letters",
   "no-dead-letters": "/queues/bytes/dead-letters",
+  schedules: "/queues/orders/schedules",
   contract: "/queues/orders/contract",
   "no-contract": "/queues/bytes/contract",
   diff: "/queues/orders/contract/diff?from=1&to=1",
@@ -648,6 +650,31 @@ test("a queue is made, changed, emptied and deleted", async (t) => {
   await page.waitForURL(`${broker.origin}/`);
   const gone = await page.goto("/queues/made.here");
   assert.equal(gone.status(), 404);
+});
+
+test("a schedule is created, paused, resumed, run and deleted", async (t) => {
+  await typed("reports");
+  const { page } = await visit(t, "/queues/reports/schedules", { refusals: [400] });
+  await page.getByLabel("Name", { exact: true }).fill("leap");
+  await page.getByLabel(/^Cron expression/).fill("0 3 29 2 *");
+  await page.getByLabel(/^Time zone/).fill("Europe/Berln");
+  await page.getByLabel(/^Message/).fill('{"totalCents": 9007199254740993}');
+  await page.getByRole("button", { name: "Create schedule" }).click();
+  await page.getByText("did you mean Europe/Berlin?").waitFor();
+  await page.getByLabel(/^Time zone/).fill("Europe/Berlin");
+  await page.getByRole("button", { name: "Create schedule" }).click();
+  await notice(page, "The schedule leap is ready.");
+  await page.getByText("-02-29 03:00:00+01:00").waitFor();
+  for (const [button, said] of [["Pause", "leap is paused."], ["Resume", "leap goes on."], ["Run now", "leap has published its message."]]) {
+    await page.getByRole("button", { name: button }).click();
+    await notice(page, said);
+  }
+  const { messages } = await api("GET", "/queues/reports/messages");
+  assert.deepEqual(messages.map((message) => message.body), [{ totalCents: "9007199254740993" }]);
+  await page.getByRole("button", { name: "Delete" }).click();
+  await confirm(page, "leap");
+  await notice(page, "leap is deleted.");
+  await page.getByText("has no schedule").waitFor();
 });
 
 test("a group of a stream is moved and removed", async (t) => {

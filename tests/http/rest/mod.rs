@@ -13,6 +13,7 @@ mod leases;
 mod message_options;
 mod messages;
 mod queues;
+mod schedules;
 mod schemas;
 
 use crate::support::broker::Broker;

@@ -1,0 +1,174 @@
+//! Schedules while days pass. A small library sets the wall clock of the broker's process, always to a time far from the next run.
+
+use std::fs;
+use std::process::Command;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use qwerq_broker::timestamp::parse_ms;
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::{info, stored, tick};
+use crate::support::broker::Broker;
+use crate::support::child::Finish;
+use crate::support::cli::{contains_all, done};
+use crate::support::patience::until;
+use crate::support::raw::{Raw, header};
+
+/// The wall clock of one broker.
+struct Clock(TempDir);
+
+impl Clock {
+    /// Sets it to noon of a day, in UTC.
+    fn set(&self, day: &str) {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time").as_secs().cast_signed();
+        let noon = (parse_ms(&format!("{day}T12:00:00Z")).expect("a day") / 1_000).cast_signed();
+        let (next, ahead) = (self.0.path().join("next"), self.0.path().join("ahead"));
+        fs::write(&next, (noon - now).to_string()).and_then(|()| fs::rename(&next, ahead)).expect("writable");
+    }
+}
+
+/// A broker at noon of a day, with a queue that has these options, and its schedule for 02:30 in Berlin.
+fn nightly(day: &str, options: &[&str], flags: &[&str]) -> (Broker, Clock) {
+    let clock = Clock(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory"));
+    let [library, ahead] = ["clock.so", "ahead"].map(|name| clock.0.path().join(name).display().to_string());
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/wall_clock.c");
+    let compiled = Command::new("cc").args(["-shared", "-fPIC", source, "-o", &library]).finish();
+    assert!(compiled.status.success(), "{compiled:?}");
+    clock.set(day);
+    let broker = Broker::start_with(&[], &[("LD_PRELOAD", &library), ("WALL_CLOCK_AHEAD", &ahead)]);
+    done(&broker, &[&["queue", "create", "jobs"], options].concat());
+    done(&broker, &tick("create", &[&["--cron", "30 2 * * *", "--tz", "Europe/Berlin", "--body", "{}"], flags].concat()));
+    (broker, clock)
+}
+
+/// Waits until the schedule has published so many messages. Gives the time of each stored one, and how many it has missed.
+fn runs(broker: &Broker, count: u64) -> Vec<String> {
+    until("the schedule has run", || info(broker)["runs"].as_u64() >= Some(count));
+    let told = |message| {
+        format!("{} {}", &header(message, "qwerq-scheduled-for").expect("a time")[..16], header(message, "qwerq-missed").unwrap_or("-"))
+    };
+    stored(broker).iter().map(told).collect()
+}
+
+fn until_cause(broker: &Broker, cause: &str) {
+    until("the schedule says why it waits", || info(broker)["cause"] == cause);
+}
+
+#[test]
+fn a_fixed_time_runs_once_on_both_nights_of_daylight_saving() {
+    let (broker, clock) = nightly("2027-03-27", &[], &["--missed", "all"]);
+    let next = ["2027-03-28T03:00:00+02:00", "2027-03-29T02:30:00+02:00"];
+    assert_eq!(info(&broker)["next"].as_array().expect("times")[..2], next);
+    clock.set("2027-11-01");
+    let times = runs(&broker, 219);
+    assert_eq!((times.len(), &*times[0]), (219, "2027-03-28T01:00 -"));
+    assert_eq!(times[216..], ["2027-10-30T00:30 -", "2027-10-31T00:30 -", "2027-11-01T01:30 -"]);
+}
+
+#[test]
+fn an_idle_broker_follows_the_wall_clock_without_any_client() {
+    let (broker, clock) = nightly("2027-01-01", &[], &[]);
+    // Without heartbeats a consumer says nothing more.
+    let mut worker = Raw::hello(broker.address);
+    worker.consume("jobs", "", 1);
+    clock.set("2027-01-02");
+    assert_eq!(header(&worker.take_one(), "qwerq-scheduled-for"), Some("2027-01-02T01:30:00.000Z"));
+}
+
+#[test]
+fn after_an_outage_the_newest_time_runs_and_counts_the_others() {
+    let (mut broker, clock) = nightly("2027-01-01", &[], &[]);
+    broker.kill();
+    clock.set("2028-01-01");
+    broker.restart();
+    assert_eq!(runs(&broker, 1), ["2028-01-01T01:30 364"]);
+    assert_eq!(broker.metric("qwerq_schedule_missed_total{queue=\"jobs\"}").to_string(), "364");
+    broker.kill();
+    broker.restart();
+    assert_eq!(info(&broker)["missed_times"], json!({"total": 364, "down": 364, "refused": 0, "unsettled": 0}));
+    contains_all(&done(&broker, &tick("info", &[])), &["364 because the broker was down", "2028-01-01T02:30:00+01:00, published at"]);
+    assert_eq!(runs(&broker, 1).len(), 1);
+}
+
+#[test]
+fn missed_all_publishes_the_newest_thousand() {
+    let (broker, clock) = nightly("2027-01-01", &[], &["--missed", "all"]);
+    clock.set("2030-01-01");
+    assert_eq!(runs(&broker, 1_000)[..2], ["2027-04-08T00:30 96", "2027-04-09T00:30 -"]);
+    let info = info(&broker);
+    assert_eq!(json!([info["runs"], info["waiting"], info["last_run"]["scheduled_for"]]), json!([1_000, 0, "2030-01-01T02:30:00+01:00"]));
+}
+
+#[test]
+fn times_wait_until_one_group_has_settled_the_previous_message_but_not_in_a_stream() {
+    let (broker, clock) = nightly("2027-01-01", &[], &[]);
+    done(&broker, &["group", "create", "asleep", "-q", "jobs"]);
+    clock.set("2027-01-02");
+    runs(&broker, 1);
+    clock.set("2027-01-05");
+    until_cause(&broker, "unsettled");
+    assert_eq!((info(&broker)["waiting"].as_u64(), runs(&broker, 1).len()), (Some(3), 1));
+    assert_eq!(broker.metric("qwerq_schedules_waiting{queue=\"jobs\"}").to_string(), "1");
+    assert!(broker.run(&["consume", "jobs", "-g", "awake", "-n", "1"]).status.success());
+    assert_eq!(runs(&broker, 2), ["2027-01-02T01:30 -", "2027-01-05T01:30 2"]);
+    assert_eq!(json!([info(&broker)["missed_times"]["unsettled"], info(&broker)["cause"]]), json!([2, null]));
+
+    let (broker, clock) = nightly("2027-01-01", &["--mode", "stream"], &[]);
+    for (count, day) in [(1, "2027-01-02"), (2, "2027-01-03")] {
+        clock.set(day);
+        assert_eq!(runs(&broker, count).pop(), Some(format!("{day}T01:30 -")));
+    }
+}
+
+#[test]
+fn times_wait_while_the_queue_refuses() {
+    let (broker, clock) = nightly("2027-01-01", &["--max-messages", "1"], &[]);
+    Raw::hello(broker.address).publish_payloads("jobs", &[b"in the way"]);
+    clock.set("2027-01-04");
+    until_cause(&broker, "refused");
+    contains_all(&done(&broker, &tick("info", &[])), &["is full", "3 due"]);
+    assert_eq!(broker.run(&tick("run", &[])).status.code(), Some(1));
+    done(&broker, &["queue", "purge", "jobs", "--yes"]);
+    assert_eq!(runs(&broker, 1), ["2027-01-04T01:30 2"]);
+    assert_eq!(info(&broker)["missed_times"]["refused"], 2);
+}
+
+#[test]
+fn the_times_of_a_pause_are_dropped() {
+    let (mut broker, clock) = nightly("2027-01-01", &[], &["--missed", "all"]);
+    done(&broker, &tick("pause", &[]));
+    broker.kill();
+    clock.set("2027-01-04");
+    broker.restart();
+    contains_all(&done(&broker, &tick("resume", &[])), &["2027-01-05T02:30:00+01:00"]);
+    clock.set("2027-01-05");
+    assert_eq!(runs(&broker, 1), ["2027-01-05T01:30 -"]);
+    assert_eq!(json!([info(&broker)["dropped"], info(&broker)["missed_times"]["total"]]), json!([3, 0]));
+}
+
+#[test]
+fn a_schedule_waits_for_a_clock_that_was_set_back_until_an_update() {
+    let (broker, clock) = nightly("2027-01-01", &["--mode", "stream"], &[]);
+    clock.set("2027-01-09");
+    runs(&broker, 1);
+    for day in ["2027-01-02", "2027-01-03"] {
+        clock.set(day);
+        until_cause(&broker, "clock-set-back");
+    }
+    contains_all(
+        &done(&broker, &tick("info", &[])),
+        &["the clock was set back", "qwer-q schedule update tick -q jobs", "2027-01-10T02:30"],
+    );
+    contains_all(&done(&broker, &tick("update", &[])), &["2027-01-04T02:30"]);
+    clock.set("2027-01-04");
+    assert_eq!(runs(&broker, 2), ["2027-01-09T01:30 7", "2027-01-04T01:30 -"]);
+}
+
+#[test]
+fn a_time_to_live_counts_from_the_scheduled_time() {
+    let (broker, clock) = nightly("2027-01-01", &[], &["--missed", "all", "--ttl", "2d"]);
+    clock.set("2027-01-05");
+    until("the two oldest have expired", || runs(&broker, 4).len() == 2);
+    assert_eq!(runs(&broker, 4), ["2027-01-04T01:30 -", "2027-01-05T01:30 -"]);
+}
