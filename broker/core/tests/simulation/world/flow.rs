@@ -60,7 +60,9 @@ impl World {
             return options;
         }
         let (max_in_flight, lane_max_in_flight) = (2 * self.any_max_in_flight(), self.any_max_in_flight());
-        QueueOptions { max_in_flight, rate: self.any_rate(), lane_max_in_flight, lane_rate: self.any_rate(), ..options }
+        // No lane reaches this limit. It makes the queue count its lanes, and an invariant compares the counts with the messages.
+        let lane_max_messages = lane_max_in_flight * 1_000_000;
+        QueueOptions { max_in_flight, rate: self.any_rate(), lane_max_in_flight, lane_rate: self.any_rate(), lane_max_messages, ..options }
     }
 
     fn any_own_limits(&mut self) -> OwnLimits {
