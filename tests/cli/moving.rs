@@ -73,6 +73,19 @@ fn a_load_keeps_all_of_a_message_whatever_the_defaults_of_its_queue_and_the_form
 }
 
 #[test]
+fn a_message_that_was_due_replaces_no_message_that_waits_under_its_key() {
+    let broker = Broker::start(&[]);
+    run(&broker, "publish old due --delay-key k");
+    run(&broker, "publish busy waiting --delay-key k --delay 1d");
+    let dump = run(&broker, "queue dump old");
+    for (queue, delay_keys) in [("busy", json!([null, "k"])), ("empty", json!(["k"]))] {
+        assert_eq!(said(&load(&broker, queue, &dump), 0), format!("loaded 1 message into queue {queue}\n"));
+        let loaded = messages(&run(&broker, &format!("queue dump {queue}")));
+        assert_eq!(Value::from_iter(loaded.iter().map(|message| message["delay_key"].clone())), delay_keys);
+    }
+}
+
+#[test]
 fn a_refused_load_stops_at_its_message_and_goes_on_without_duplicates() {
     let (broker, dump) = numbered(2_100);
     for (queue, go_on, outcome) in [("skipped", " --skip 1234", "loaded 866 messages"), ("again", "", "1234 stored by an earlier load")] {
@@ -104,6 +117,7 @@ fn a_file_that_is_no_whole_dump_loads_nothing_and_the_error_names_the_cause() {
         ([&lines[..2], &lines[3..]].concat().join("\n"), "counts 3 messages, but the dump has 2"),
         (dump.replace("Mg==", "!"), "line 4 of the dump cannot be read: payload_base64"),
         (dump.replace("\"qwerq_dump\":1", "\"qwerq_dump\":2"), "format 2"),
+        (dump.replace('\n', "\r"), "its lines end in CR alone"),
         (peeked.clone(), "line 1 is not the head of a dump"),
     ] {
         contains_all(&said(&load(&broker, "new", file), 1), &[cause, "nothing was loaded"]);

@@ -156,7 +156,10 @@ impl Reader {
             Failure::failed(format!("line {number} of the dump cannot be read: {}", excerpt(why)))
                 .next_step("correct the line, or make the dump again")
         };
-        let text = text.map_err(|error| wrong(&error.to_string()))?;
+        let text = text.map_err(|error| match number {
+            1 => wrong(&error.to_string()).next_step("if the file is compressed, unpack it: `gzip -dc FILE | qwer-q queue load QUEUE`"),
+            _ => wrong(&error.to_string()),
+        })?;
         let Some(count) = &mut self.open else { return self.begin(&text) };
         let error = match serde_json::from_str::<Entry>(&text) {
             Ok(entry) => {
@@ -181,22 +184,24 @@ impl Reader {
     }
 
     fn begin(&mut self, text: &str) -> Result<Read, Failure> {
-        let object: Map<String, Value> = serde_json::from_str(text).unwrap_or_default();
-        match serde_json::from_value::<Head>(Value::Object(object)).unwrap_or_default() {
-            head @ Head { qwerq_dump: VERSION, .. } => {
+        // A list must not pass for a head.
+        match serde_json::from_str(text).and_then(|object: Map<String, Value>| serde_json::from_value::<Head>(object.into())) {
+            Ok(head @ Head { qwerq_dump: VERSION, .. }) => {
                 self.open = Some(0);
                 Ok(Read::Head(head))
             }
-            Head { qwerq_dump: 0, .. } => {
+            found @ (Ok(Head { qwerq_dump: 0, .. }) | Err(_)) => {
+                let why = found.err().map(|error| excerpt(&error.to_string()).to_string()).unwrap_or_default();
                 let next = match text.trim_start().as_bytes() {
+                    bytes if bytes.contains(&b'\r') => "its lines end in CR alone; save it with LF or CRLF",
                     [b'{'] => "each line is one object; `jq -c .` writes the file so",
                     [b'[', ..] => "each line is one object; `jq -c '.[]'` writes the file so",
                     [b'{', ..] => "make the file with `qwer-q queue dump QUEUE`; `qwer-q publish` takes lines that are payloads",
                     _ => "give the file as `qwer-q queue dump QUEUE` wrote it: not compressed, and without lines from stderr",
                 };
-                Err(Failure::failed(format!("line {} is not the head of a dump", self.line)).next_step(next))
+                Err(Failure::failed(format!("line {} is not the head of a dump", self.line)).context(why).next_step(next))
             }
-            Head { qwerq_dump, .. } => {
+            Ok(Head { qwerq_dump, .. }) => {
                 Err(Failure::failed(format!("the dump has format {qwerq_dump}, and this version reads format {VERSION}"))
                     .next_step("load it with the version of qwer-q that wrote it"))
             }

@@ -74,13 +74,16 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
     check_file().map_err(|failure| failure.context("nothing was loaded"))?;
     let client = args.broker.builder().reconnect(args.reconnect.policy()).connect().await?;
     // The queue may be new, and the token may only be allowed to publish.
-    let keys_max = client.queue_info(queue).await.ok().and_then(|info| info.options?.dedup_max_keys).unwrap_or(DEDUP_MAX_KEYS);
+    let info = client.queue_info(queue).await;
+    let may_have_delayed = info.as_ref().map_or_else(|error| error.code() != Some(ErrorCode::QueueNotFound), |info| info.delayed > 0);
+    let keys_max = info.ok().and_then(|info| info.options?.dedup_max_keys).unwrap_or(DEDUP_MAX_KEYS);
     let mut load = Load {
         publisher: client.publisher(queue),
         batch: Vec::new(),
         done: args.skip,
         // Other publishers need the rest of the queue's keys.
         keyed_through: args.skip.saturating_add(keys_max / 2),
+        may_have_delayed,
         counts: Counts::default(),
         broker_headers: BTreeSet::new(),
         progress: progress::counter("{spinner} {human_pos} messages, {per_sec}", true),
@@ -161,6 +164,8 @@ struct Load {
     done: u64,
     /// Messages up to this one get an idempotency key.
     keyed_through: u64,
+    /// Whether the queue had delayed messages before the load, as far as the token can tell.
+    may_have_delayed: bool,
     counts: Counts,
     /// The `qwerq-` headers that were left out.
     broker_headers: BTreeSet<String>,
@@ -199,7 +204,12 @@ impl Load {
                         output::note(format!("warning: the dump is from an older broker, and lacks {}", head.missing.join(" and ")));
                     }
                 }
-                Read::Message(dumped) => {
+                Read::Message(mut dumped) => {
+                    // The key of a message that was due is free, so it must not replace one that waits.
+                    let options = &mut dumped.message.options;
+                    if self.may_have_delayed && options.deliver_at.is_none() && options.get_delay_key().is_some() {
+                        *options = std::mem::take(options).delay_key("");
+                    }
                     number += 1;
                     if number > skip {
                         bytes += length;
