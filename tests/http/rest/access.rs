@@ -20,6 +20,7 @@ fn routes(broker: &Broker, headers: &[(&str, &str)]) -> Vec<(String, String)> {
         let filled = path
             .replace("{queue}", "orders")
             .replace("{group}", "billing")
+            .replace("{schedule}", "nightly")
             .replace("{version}", "1")
             .replace("{file}", "api.js")
             .replace("{token}", "nobody")
