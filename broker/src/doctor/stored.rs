@@ -97,7 +97,10 @@ impl Examination {
         let lacks_rows =
             stored.lost().any(|about| matches!(about, About::Rows) || matches!(about, About::Row(key) if gives_positions(key)));
         let lacks_rows = !self.load(data_dir)? || lacks_rows;
-        self.state.mend();
+        // Mending settles what no row names, so the messages of lost rows must be taken in before it.
+        if !lacks_rows {
+            self.state.mend();
+        }
         let has_adopted = self.adopt(&stored, lacks_rows).map_err(on(&store_dir))?;
         self.progress.only_adds = lacks_rows || has_adopted;
         self.is_ruin = lacks_rows && stored.lost().any(|about| *about == About::Messages);
