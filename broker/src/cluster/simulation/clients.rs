@@ -10,6 +10,7 @@ use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{Opcode, wire};
 
 use super::connection::Connection;
+use super::limits::{LEASE_MS, lane_and_priority};
 use super::network::Net;
 use super::runtime::{WORLD, dice, instant, sleep, up_to};
 use super::shard::number_of;
@@ -70,7 +71,10 @@ impl Clients {
 
     /// Publishes a message, and says whether that was acknowledged.
     async fn is_stored(&self, connection: &mut Connection, number: u64, key: u64) -> bool {
+        let (lane, priority) = if self.net.ledger.has_limits() { lane_and_priority(number) } else { ("", None) };
         let item = wire::PublishItem {
+            lane: lane.to_owned(),
+            priority,
             payload: number.to_be_bytes().to_vec().into(),
             ordering_key: key.to_string(),
             idempotency_key: number.to_string(),
@@ -130,7 +134,7 @@ impl Clients {
                 group: GROUP.to_owned(),
                 prefetch: 4,
                 concurrency: 4,
-                visibility_timeout_ms: 1_500,
+                visibility_timeout_ms: LEASE_MS,
                 start_at: Some(wire::StartAt { at: Some(At::Beginning(true)) }),
                 ..wire::Consume::default()
             };
@@ -151,6 +155,7 @@ impl Clients {
                 // It forgets the message; the lease runs out.
                 continue;
             }
+            self.net.ledger.limits(|limits| limits.lets_go(number));
             let settle = |confirm| wire::Settle { lease_ids: vec![message.lease_id.clone()], confirm, ..wire::Settle::default() };
             if self.goes_wrong(4) {
                 connection.tell(|asker| Command::Settle(asker, Opcode::Nack, settle(false)));

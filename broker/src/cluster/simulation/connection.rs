@@ -162,6 +162,7 @@ async fn carry_commands(net: Net, node: u64, session: SessionId, mut sent: Unbou
     }
     // At once, or when the node has heard nothing for a while.
     sleep(up_to(0, 1_500)).await;
+    net.ledger.limits(|limits| limits.closes(session));
     door.put(Command::Closed { session, graceful: false });
 }
 

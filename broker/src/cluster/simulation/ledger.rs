@@ -9,6 +9,7 @@ use qwerq_core::{Body, Entry};
 use super::super::leadership::Leadership;
 use super::super::raft::LogId;
 use super::super::turn::Turn;
+use super::limits::Limits;
 use super::runtime::stamp;
 use super::shard::number_of;
 
@@ -132,6 +133,8 @@ struct Inner {
     /// Consumers have asked to settle these.
     asked_to_settle: BTreeSet<Number>,
     settled: BTreeSet<Number>,
+    /// `None`: the run has no lanes, priorities or limits.
+    limits: Option<Limits>,
 }
 
 impl Inner {
@@ -155,8 +158,20 @@ impl Inner {
 }
 
 impl Ledger {
-    pub(super) fn new(prints: bool) -> Ledger {
-        Ledger { inner: Arc::default(), prints }
+    pub(super) fn new(prints: bool, has_limits: bool) -> Ledger {
+        Ledger { inner: Arc::new(Mutex::new(Inner { limits: has_limits.then(Limits::default), ..Inner::default() })), prints }
+    }
+
+    /// Whether the run has lanes, priorities and limits.
+    pub(super) fn has_limits(&self) -> bool {
+        self.lock().limits.is_some()
+    }
+
+    /// Tells the rules of the limits what happens, if the run has any.
+    pub(super) fn limits(&self, tell: impl FnOnce(&mut Limits)) {
+        if let Some(limits) = &mut self.lock().limits {
+            tell(limits);
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -216,6 +231,7 @@ impl Ledger {
         self.note(node, format!("begins its leadership of term {term}"));
         let mut inner = self.lock();
         inner.covered.leaderships += 1;
+        inner.limits.iter_mut().for_each(Limits::changes_leader);
         let other = *inner.leaderships.entry(term).or_insert(node);
         assert_eq!(other, node, "two nodes serve in term {term}");
     }

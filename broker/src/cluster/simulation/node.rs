@@ -193,7 +193,7 @@ impl Node {
         store.simulate_room(room(self.is_low));
         let machine = Machine::new(log.clone(), Arc::clone(&queue), Arc::clone(&store));
         let machine = Witness { node: self.id, ledger: self.net.ledger.clone(), machine };
-        let parts = parts(self.id, &self.dir, back);
+        let parts = parts(self.id, &self.dir, back, self.net.ledger.has_limits());
         let dialler = Dialler { node: self.id, net: self.net.clone(), log: log.clone(), lease: Arc::clone(&lease) };
         self.net.ledger.note(self.id, format!("starts with its log through {last:?}{}", if healing { ", healing" } else { "" }));
         let up = Up {

@@ -21,6 +21,8 @@ use super::super::status::{Cluster, ClusterStatus, Role};
 use super::super::{mark, snapshot};
 use super::connection::{Door, delivered};
 use super::ledger::{Ledger, Number};
+use super::limits::limited;
+use super::runtime::now as world_time;
 use super::thread::Thread;
 use crate::calls::Calls;
 use crate::config::Config;
@@ -51,7 +53,7 @@ pub(super) struct Watched {
 }
 
 /// What the shard of a node is started with.
-pub(super) fn parts(node: u64, dir: &Path, back: Sender<Command>) -> Parts {
+pub(super) fn parts(node: u64, dir: &Path, back: Sender<Command>, has_limits: bool) -> Parts {
     let (metrics, registry) = (Arc::new(Metrics::new()), Arc::new(Registry::new()));
     let policies = Arc::new(Policies::new(SchemaMode::Permissive));
     let queue_defaults = QueueOptions {
@@ -61,6 +63,7 @@ pub(super) fn parts(node: u64, dir: &Path, back: Sender<Command>) -> Parts {
         dedup_window_ms: 3_600_000,
         ..QueueOptions::default()
     };
+    let queue_defaults = if has_limits { limited(queue_defaults) } else { queue_defaults };
     let (changes, _) = tokio::sync::mpsc::unbounded_channel();
     Parts {
         config: Arc::new(Config { queue_defaults, ..Config::in_tests(dir) }),
@@ -102,6 +105,7 @@ impl Watched {
     /// Runs a shard until its node ends. Whenever it waits, its connections' writers send what it has let out by then.
     pub(super) async fn run(self, member: Member, parts: Parts, commands: Receiver<Command>) {
         let (standing, shown) = (Arc::clone(&self.standing), Arc::clone(&self.shown));
+        let metrics = Arc::clone(&parts.metrics);
         let ended: Arc<Mutex<Option<Fault>>> = Arc::default();
         let mut thread = {
             let ended = Arc::clone(&ended);
@@ -115,10 +119,14 @@ impl Watched {
                 *ended.lock().unwrap() = member.run(parts, commands, watch).err();
             })
         };
-        let mut serving = None;
+        // A shard may wait between the start of a lease and its frame.
+        let (mut serving, mut leased, mut unsent_since) = (None, 0, None);
         poll_fn(|context| {
             let polled = Pin::new(&mut thread).poll(context);
-            self.look(&mut serving);
+            if std::mem::replace(&mut leased, metrics.consumed.get()) < leased {
+                unsent_since.get_or_insert_with(world_time);
+            }
+            self.look(&mut serving, &mut unsent_since);
             polled
         })
         .await;
@@ -129,8 +137,8 @@ impl Watched {
         }
     }
 
-    /// Holds what has changed, and what leaves, against the rules.
-    fn look(&self, serving: &mut Option<u64>) {
+    /// Holds what has changed, and what leaves, against the rules. No lease whose frame has not left began before `unsent_since`.
+    fn look(&self, serving: &mut Option<u64>, unsent_since: &mut Option<Duration>) {
         if let Some(term) = self.standing.leads() {
             self.ledger.leads(self.node, term);
         }
@@ -146,6 +154,7 @@ impl Watched {
             *serving = now;
             self.shown.lock().unwrap().serving = now;
         }
+        let since = unsent_since.unwrap_or_default();
         self.door.write(|session, frame| {
             if is_from_the_state(frame) {
                 self.ledger.serves(self.node);
@@ -155,6 +164,8 @@ impl Watched {
                     let number = number_of(&message.payload);
                     self.ledger.note(self.node, format!("delivers message {number} to session {}", session.0));
                     self.ledger.delivers(self.node, number);
+                    self.ledger.limits(|limits| limits.delivers(number, &message, session, since, world_time()));
+                    *unsent_since = None;
                 }
             }
         });

@@ -28,7 +28,7 @@ impl World {
 fn while_the_lease_holds(happens: impl Fn(&mut World, usize)) {
     for seed in 0..3 {
         let _ending = runtime::begin(seed);
-        let mut world = World::new(false, false);
+        let mut world = World::new(false, false, false);
         world.recover();
         let leader = world.settle_down();
         let followers: Vec<usize> = (0..world.nodes.len()).filter(|at| world.nodes[*at].id != leader).collect();
@@ -82,7 +82,7 @@ fn a_follower_keeps_its_promise_when_it_is_told_so_after_a_restart() {
 fn a_leader_that_wakes_behind_a_cut_answers_nothing() {
     for seed in 0..3 {
         let _ending = runtime::begin(seed);
-        let mut world = World::new(false, false);
+        let mut world = World::new(false, false, false);
         world.recover();
         let leader = world.settle_down();
         // Without other clients the leader has nothing to commit, so only its lease can stop it.

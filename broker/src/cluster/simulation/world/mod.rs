@@ -74,7 +74,7 @@ fn home() -> TempDir {
 /// A run of a seed: what it covered, and its trace.
 pub(super) fn run(seed: u64, prints: bool, fails: bool) -> (Covered, Vec<String>) {
     let _ending = runtime::begin(seed);
-    let mut world = World::new(prints, fails);
+    let mut world = World::new(prints, fails, seed % 4 == 3);
     world.storm();
     if fails {
         world.siege();
@@ -92,13 +92,13 @@ pub(super) fn run(seed: u64, prints: bool, fails: bool) -> (Covered, Vec<String>
 }
 
 impl World {
-    fn new(prints: bool, fails: bool) -> World {
-        World::of(dice(|rng| rng.pick(&[3, 3, 3, 4, 5])), prints, fails)
+    fn new(prints: bool, fails: bool, has_limits: bool) -> World {
+        World::of(dice(|rng| rng.pick(&[3, 3, 3, 4, 5])), prints, fails, has_limits)
     }
 
     /// A cluster of `size` nodes.
-    fn of(size: u64, prints: bool, fails: bool) -> World {
-        let ledger = Ledger::new(prints);
+    fn of(size: u64, prints: bool, fails: bool, has_limits: bool) -> World {
+        let ledger = Ledger::new(prints, has_limits);
         let net = Net::new(ledger.clone());
         let clients = Clients {
             net: net.clone(),

@@ -40,7 +40,7 @@ impl World {
 fn after_an_interrupted_removal(choose: impl Fn(u64, u64) -> (u64, u64)) {
     for seed in 0..3 {
         let _ending = runtime::begin(seed);
-        let mut world = World::of(5, false, false);
+        let mut world = World::of(5, false, false, false);
         world.recover();
         let leader = world.settle_down();
         let followers: Vec<u64> = (1..=5).filter(|id| *id != leader).collect();
