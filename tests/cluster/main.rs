@@ -17,6 +17,8 @@ mod delay_keys;
 mod disks;
 // What happens when the leader goes.
 mod failover;
+// Format 4 needs nodes that read it.
+mod formats;
 // Nodes come and go.
 mod members;
 // Nodes that do not reach each other.

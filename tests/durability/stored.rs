@@ -192,7 +192,7 @@ const OPTIONAL_ROWS: [&[u8]; 2] = [b"Q\0\0\0\0\x80", b"history"];
 const LATER: &[u8] = b"of a later format";
 
 /// The payloads of a checkpoint without messages.
-struct NoPayloads;
+pub(crate) struct NoPayloads;
 
 impl Payloads for NoPayloads {
     fn read(&self, _: Location, _: &mut Vec<u8>) -> std::io::Result<()> {

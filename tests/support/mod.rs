@@ -17,6 +17,7 @@ pub(crate) mod disk;
 pub(crate) mod examples;
 pub(crate) mod go;
 pub(crate) mod http;
+pub(crate) mod lanes;
 pub(crate) mod link;
 pub(crate) mod memory;
 pub(crate) mod node;

@@ -1,0 +1,77 @@
+//! Format 4 in a cluster: its first use needs all members, and afterwards only nodes that read it are added.
+
+use std::io::{Read, Write};
+use std::net::TcpListener;
+
+use crate::nodes::Nodes;
+use crate::session::{Ended, Session};
+use crate::support::broker::Broker;
+use crate::support::cli::{contains_all, stderr};
+use crate::support::lanes::{self, item};
+use crate::support::patience::until;
+
+/// What a leader answers to a publish with a lane: nothing, or why it is not supported.
+fn refusal_of_a_lane(nodes: &Nodes) -> Option<String> {
+    let mut refusal = None;
+    until("a leader answers", || {
+        match Session::open(nodes.client(nodes.leader()), &[]).and_then(|mut session| session.publish("q", item("acme", 9))) {
+            Err(Ended::Error(error)) if error.name == "unsupported" => refusal = Some(error.message),
+            answer => return answer.is_ok(),
+        }
+        true
+    });
+    refusal
+}
+
+/// Restarts two of three nodes. They have then heard nothing of the third.
+fn restart_without_the_third(nodes: &mut Nodes) {
+    (1..=3).for_each(|id| nodes.kill(id));
+    (1..=2).for_each(|id| nodes.start(id));
+}
+
+#[test]
+fn only_the_first_use_needs_to_hear_from_every_member() {
+    let mut nodes = Nodes::formed(3);
+    restart_without_the_third(&mut nodes);
+    contains_all(&refusal_of_a_lane(&nodes).expect("it is refused"), &["node 3 has not said yet", "start that node"]);
+    nodes.start(3);
+    until("the leader has heard from node 3", || refusal_of_a_lane(&nodes).is_none());
+    restart_without_the_third(&mut nodes);
+    assert_eq!(refusal_of_a_lane(&nodes), None);
+}
+
+#[test]
+fn an_older_node_is_not_added_after_the_first_use() {
+    let mut nodes = Nodes::new(1, 1);
+    nodes.start_with(1, &["--cluster-bootstrap"]);
+    assert_eq!(refusal_of_a_lane(&nodes), None);
+    // It answers HELLO as commit ab5d279 does.
+    let older = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = older.local_addr().expect("it is bound");
+    std::thread::spawn(move || {
+        let welcome = br#"{"node_id":2,"cluster":null,"address":{"raft":"a","client":"b","http":"c"},"format":2}"#;
+        let frame = [&u32::try_from(welcome.len()).expect("it is short").to_le_bytes()[..], &[2], welcome].concat();
+        for mut leader in older.incoming().flatten() {
+            // The leader closes the connection when it has read the answer, or has lost its patience.
+            let _ = leader.write_all(&frame).and_then(|()| leader.read_to_end(&mut Vec::new()));
+        }
+    });
+    until("the node is refused for its version", || {
+        let said = stderr(&nodes.run(1, &["cluster", "add", &format!("2={address}")]));
+        said.contains("node 2 runs an older version") && said.contains("(format 4); update that node")
+    });
+    assert_eq!(nodes.status(1).expect("it runs").members.len(), 1);
+}
+
+#[test]
+fn lanes_and_priorities_survive_a_snapshot() {
+    let mut nodes = Nodes::new(2, 2);
+    // The log of a cluster begins after the data of its first node, so the second one needs a snapshot.
+    let mut alone = Broker::start_by(Vec::new(), nodes.data(1));
+    lanes::furnish(alone.address);
+    alone.kill();
+    nodes.form();
+    nodes.until("the snapshot is in its place", |nodes| nodes.log(2).contains("has replaced this node's files"));
+    nodes.until("node 2 leads", |nodes| nodes.run(nodes.leader(), &["cluster", "transfer", "2"]).status.success() && nodes.leader() == 2);
+    lanes::check(nodes.client(2));
+}
