@@ -18,6 +18,8 @@ pub(super) struct Keys {
     held: FxHashMap<Seq, u64>,
     /// Messages that wait, of all keys.
     waiting: u64,
+    /// No message below holds a key.
+    floor: Seq,
 }
 
 /// One ordering key: who holds it, and who comes after, in order.
@@ -47,8 +49,14 @@ impl Keys {
         self.held.get(&seq).is_some_and(|key| !self.runs[key].waiting.is_empty())
     }
 
-    /// The messages below `end` that hold a key, in order.
-    pub(super) fn holders_below(&self, end: Seq) -> Vec<Seq> {
+    /// The messages below `end` that hold a key, in order. The caller passes their keys on.
+    pub(super) fn holders_below(&mut self, end: Seq) -> Vec<Seq> {
+        // A full queue drops a few messages with each publish, while all its sorted messages may hold keys.
+        let gone = self.floor..end;
+        self.floor = self.floor.max(end);
+        if end.saturating_sub(gone.start) <= self.held.len() as u64 {
+            return gone.filter(|seq| self.held.contains_key(seq)).collect();
+        }
         let mut holders: Vec<_> = self.held.keys().filter(|seq| **seq < end).copied().collect();
         holders.sort_unstable();
         holders
