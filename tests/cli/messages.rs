@@ -49,6 +49,20 @@ fn lane_and_priority_are_printed_by_peek_consume_and_dlq() {
 }
 
 #[test]
+fn publish_says_when_it_has_replaced_a_delayed_message() {
+    let broker = Broker::start(&[]);
+    let args = ["publish", "q", "--delay", "1h", "--delay-key", "k"];
+    let receipt = || json_lines(&broker, &[&args[..], &["--body", "x", "--json"]].concat()).remove(0);
+    assert_eq!([&receipt()["replaced"], &receipt()["replaced"]], [&json!(false), &json!(true)]);
+    assert_eq!(stdout(&with_stdin(&broker, &args, "a\nb\n")), "published 2 messages, 2 of them in place of a delayed message\n");
+    contains_all(
+        &done(&broker, &["publish", "q", "now", "--delay-key", "k"]),
+        &["seq 0", "it replaced the message with the same delay key"],
+    );
+    assert_eq!(json_lines(&broker, &["peek", "q"])[0]["delay_key"], "k");
+}
+
+#[test]
 fn a_wrong_lane_priority_or_delay_key_is_a_usage_error() {
     let broker = Broker::start(&[]);
     let (lane, key) = ("ä".repeat(65), "k".repeat(257));

@@ -1,7 +1,8 @@
 //! Every language talks to every language: programs in Rust, TypeScript, Go and Python, each on code that `gen` made, hold one conversation through
 //! one broker.
 //!
-//! Each publishes all cases, each reads what each has published and publishes it again, each answers and each calls. The programs compare
+//! Each publishes all cases, each reads what each has published and publishes it again, each answers and each calls. Each uses lanes,
+//! priorities and delay keys. The programs compare
 //! what they decode with what they build by hand; this file compares every payload, with a decoder that is none of theirs, with
 //! `conversation/cases.json`. Rust runs in this process, on committed code (`gen/committed.rs` holds it to the contracts); the others are built here.
 
@@ -60,6 +61,11 @@ fn every_language_understands_every_language() {
         consumed += lines.len();
         let again = runtime.block_on(awaited("its messages come", payloads(&programs.broker, &format!("again.{language}"))));
         table.check(&again, LANGUAGES.len(), &format!("published again by {language}"));
+    }
+
+    for (language, lines) in programs.each(&runtime, "flow") {
+        let delayed = ["replaced false", "replaced true", "removed true", "removed false", "removed true"];
+        assert_eq!(lines, [delayed, ["first b 9", "a1 a 4", "b1 b 4", "a2 a 4", "last a 0"]].concat(), "{language}");
     }
 
     let mut answered = 0;
@@ -160,6 +166,7 @@ impl Programs {
             let lines = match role {
                 "publish" => rust::publish(&queues, LIMIT).await,
                 "consume" => rust::consume(&queues, LIMIT).await,
+                "flow" => rust::flow(&queues).await,
                 "call" => rust::call(&queues, LIMIT).await,
                 other => panic!("{other} is no role"),
             };

@@ -59,6 +59,11 @@ async fn publish(order: Order, new_orders: Vec<Order>) -> Result<(), Box<dyn Err
     // Many messages: each has an ordering key of its own, and all share an idempotency key.
     let items = new_orders.iter().map(|order| (order, PublishOptions::new().ordering_key(&order.customer_id)));
     orders.publish_all_with(items, PublishOptions::new().idempotency_key("import-42")).await?;
+
+    // An urgent message of one tenant, and a reminder that is cancelled.
+    orders.publish_with(&order, PublishOptions::new().lane("acme").priority(9)).await?;
+    orders.publish_with(&order, PublishOptions::new().delay(Duration::from_secs(3600)).delay_key("o-1")).await?;
+    println!("removed: {}", orders.cancel("o-1").await?);
     Ok(())
 }
 

@@ -12,6 +12,7 @@ import (
 	"math"
 	"os"
 	"strconv"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -340,6 +341,42 @@ func (c *conversation) callAll(ctx context.Context, to string, service *qwerq.Se
 	fmt.Printf("refused %s: %s\n", to, code(err))
 }
 
+// flow replaces and cancels delayed messages, and fetches others that it has published in lanes and with priorities.
+func (c *conversation) flow(ctx context.Context) {
+	queue, later := c.queues.AgainGo, qwerq.Delay(time.Hour)
+	publish := func(name string, options ...qwerq.PublishOption) qwerq.Published {
+		published, err := queue.Publish(ctx, &everything{Name: name}, options...)
+		check(err)
+		return published
+	}
+	tell := func(removed bool, err error) {
+		check(err)
+		fmt.Println("removed", removed)
+	}
+	for range 2 {
+		fmt.Println("replaced", publish("", later, qwerq.DelayKey("k")).Replaced)
+	}
+	for range 2 {
+		tell(queue.Cancel(ctx, "k"))
+	}
+	tell(queue.CancelByID(ctx, publish("", later).ID))
+	publish("last", qwerq.Lane("a"), qwerq.Priority(0))
+	publish("a1", qwerq.Lane("a"))
+	publish("a2", qwerq.Lane("a"))
+	publish("b1", qwerq.Lane("b"))
+	publish("first", qwerq.Lane("b"), qwerq.Priority(9))
+	var messages []*qwerq.Message[*everything]
+	for len(messages) < 5 {
+		more, err := queue.Fetch(ctx, 5, qwerq.Group("test"), qwerq.Wait(time.Second))
+		check(err)
+		messages = append(messages, more...)
+	}
+	for _, message := range messages {
+		fmt.Println(message.Body.Name, message.Lane, message.Priority)
+		check(message.Ack())
+	}
+}
+
 func check(err error) {
 	if err != nil {
 		panic(err)
@@ -362,6 +399,8 @@ func main() {
 		c.publish(ctx)
 	case "consume":
 		c.consume(ctx)
+	case "flow":
+		c.flow(ctx)
 	case "serve":
 		c.serve(ctx)
 	case "call":

@@ -264,6 +264,25 @@ async def consume(q: queues.Queues) -> None:
                 break
 
 
+async def flow(q: queues.Queues) -> None:
+    """Replaces and cancels delayed messages, and fetches others that it has published in lanes and with priorities."""
+    queue = q.again_python
+    for _ in range(2):
+        print(f"replaced {(await queue.publish(Everything(), delay=3600, delay_key='k')).replaced}".lower())
+    for _ in range(2):
+        print(f"removed {await queue.cancel('k')}".lower())
+    published = await queue.publish(Everything(), delay=3600)
+    print(f"removed {await queue.cancel_by_id(published.id)}".lower())
+    for name, lane, priority in [("last", "a", 0), ("a1", "a", 4), ("a2", "a", 4), ("b1", "b", 4), ("first", "b", 9)]:
+        await queue.publish(Everything(name=name), lane=lane, priority=priority)
+    messages: list[queues.qwerq.Message[Everything]] = []
+    while len(messages) < 5:
+        messages += await queue.fetch(5, group="test", wait=1)
+    for message in messages:
+        print(message.body.name, message.lane, message.priority)
+        message.ack()
+
+
 async def serve(q: queues.Queues) -> None:
     """Answers every call with its request until stdin ends."""
 
@@ -288,7 +307,7 @@ async def call(q: queues.Queues) -> None:
 
 
 async def main() -> None:
-    role = {"publish": publish, "consume": consume, "serve": serve, "call": call}[sys.argv[1]]
+    role = {"publish": publish, "consume": consume, "flow": flow, "serve": serve, "call": call}[sys.argv[1]]
     async with queues.connect(os.environ["QWERQ_BROKER"]) as q:
         await role(q)
 

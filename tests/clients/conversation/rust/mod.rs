@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 
 use qwerq::prost::Message as _;
 use qwerq::prost_types::{Duration, Timestamp};
-use qwerq::{ConsumeOptions, Error, Message, Queue, ServeOptions, Service};
+use qwerq::{ConsumeOptions, Error, FetchOptions, Message, PublishOptions, Queue, ServeOptions, Service};
 
 use queues::Queues;
 use queues::conversation::v1::{Color, Everything, Lists, Maps, Nothing, Optionals, Scalars, WellKnown, everything::Choice};
@@ -265,6 +265,36 @@ async fn consume_all(
         message.ack_confirmed().await.expect("the lease holds");
     }
     messages.close().await.expect("connected");
+}
+
+/// Replaces and cancels delayed messages, and fetches others that it has published in lanes and with priorities.
+pub(crate) async fn flow(queues: &Queues) -> Vec<String> {
+    let (queue, mut lines) = (queues.again_rust(), Vec::new());
+    let later = PublishOptions::new().delay(std::time::Duration::from_secs(3600));
+    for _ in 0..2 {
+        let published = queue.publish_with(&Everything::default(), later.clone().delay_key("k")).await.expect("it is stored");
+        lines.push(format!("replaced {}", published.replaced));
+    }
+    for _ in 0..2 {
+        lines.push(format!("removed {}", queue.cancel("k").await.expect("an answer")));
+    }
+    let id = queue.publish_with(&Everything::default(), later).await.expect("it is stored").id;
+    lines.push(format!("removed {}", queue.cancel_by_id(id).await.expect("an answer")));
+    for (name, lane, priority) in [("last", "a", 0), ("a1", "a", 4), ("a2", "a", 4), ("b1", "b", 4), ("first", "b", 9)] {
+        let message = Everything { name: name.to_owned(), ..Everything::default() };
+        queue.publish_with(&message, PublishOptions::new().lane(lane).priority(priority)).await.expect("it is stored");
+    }
+    let mut messages = Vec::new();
+    while messages.len() < 5 {
+        let options = FetchOptions { group: "test".to_owned(), max: 5, wait: std::time::Duration::from_secs(1), ..FetchOptions::default() };
+        messages.extend(queue.fetch(options).await.expect("an answer"));
+    }
+    for message in messages {
+        let (body, delivery) = message.expect("it decodes").into_parts();
+        lines.push(format!("{} {} {}", body.name, delivery.lane.as_deref().unwrap_or_default(), delivery.priority));
+        delivery.ack().expect("it never fails");
+    }
+    lines
 }
 
 /// Answers every call with its request until `stop`.

@@ -258,6 +258,29 @@ async function consume(): Promise<void> {
   }
 }
 
+/** Replaces and cancels delayed messages, and fetches others that it has published in lanes and with priorities. */
+async function flow(): Promise<void> {
+  const [queue, delayMs] = [q.againTypescript, 3_600_000];
+  for (const delayKey of ["k", "k"]) {
+    console.log(`replaced ${(await queue.publish({}, { delayMs, delayKey })).replaced}`);
+  }
+  for (const delayKey of ["k", "k"]) {
+    console.log(`removed ${await queue.cancel(delayKey)}`);
+  }
+  console.log(`removed ${await queue.cancelById((await queue.publish({}, { delayMs })).id)}`);
+  for (const [name, lane, priority] of [["last", "a", 0], ["a1", "a", 4], ["a2", "a", 4], ["b1", "b", 4], ["first", "b", 9]] as const) {
+    await queue.publish({ name }, { lane, priority });
+  }
+  const messages = [];
+  while (messages.length < 5) {
+    messages.push(...(await queue.fetch({ group: "test", max: 5, waitMs: 1_000 })));
+  }
+  for (const message of messages) {
+    console.log(`${message.body.name} ${message.lane} ${message.priority}`);
+    message.ack();
+  }
+}
+
 /** Answers every call with its request until stdin ends. */
 async function serve(): Promise<void> {
   const responder = q.askTypescript.serve(async (request) => request);
@@ -280,6 +303,6 @@ async function call(): Promise<void> {
   }
 }
 
-const roles: Record<string, () => Promise<void>> = { publish, consume, serve, call };
+const roles: Record<string, () => Promise<void>> = { publish, consume, flow, serve, call };
 await roles[role ?? ""]?.();
 await q.close();
