@@ -26,8 +26,13 @@ pub(super) struct Keys {
 #[derive(Debug)]
 struct KeyRun {
     holder: Seq,
-    waiting: VecDeque<(Place, Slot)>,
+    waiting: VecDeque<Waiting>,
 }
+
+/// A message that waits for its key, and its lane, in 12 bytes.
+#[derive(Debug, Clone, Copy)]
+#[repr(C, packed(4))]
+struct Waiting(Place, Slot);
 
 impl Keys {
     pub(super) fn is_empty(&self) -> bool {
@@ -73,7 +78,7 @@ impl Keys {
 
     /// Lets a message wait for a key that is held.
     pub(super) fn wait(&mut self, key: u64, place: Place, lane: Slot) {
-        self.runs.get_mut(&key).expect("the caller has found its holder").waiting.push_back((place, lane));
+        self.runs.get_mut(&key).expect("the caller has found its holder").waiting.push_back(Waiting(place, lane));
         self.waiting += 1;
     }
 
@@ -81,7 +86,7 @@ impl Keys {
     pub(super) fn pass_on(&mut self, seq: Seq) -> Option<(Place, Slot)> {
         let key = self.held.remove(&seq)?;
         let run = self.runs.get_mut(&key).expect("a held key has a run");
-        let Some((next, lane)) = run.waiting.pop_front() else {
+        let Some(Waiting(next, lane)) = run.waiting.pop_front() else {
             self.runs.remove(&key);
             return None;
         };

@@ -176,10 +176,9 @@ impl Lanes {
     /// Adds a message to the end of its lane, or to its place by age.
     pub(super) fn add_new(&mut self, slot: Slot, place: Place) {
         let line = &mut self.all[slot.index()].new;
-        let changes_turn = line.first_below(self.horizon).is_none_or(|first| place < first);
-        line.push(place);
+        let is_behind = line.push(place) && self.horizon == Seq::MAX;
         self.waiting += 1;
-        if changes_turn {
+        if !is_behind && line.first_below(self.horizon) == Some(place) {
             self.arrange(slot);
         }
     }

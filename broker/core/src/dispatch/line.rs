@@ -14,7 +14,7 @@ const SEQ_BITS: u32 = 60;
 const ROOM_KEPT: usize = 64;
 
 /// The priority and the position of a message. The lower place goes first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, PartialOrd, Ord)]
 pub(super) struct Place(u64);
 
 impl Place {
@@ -42,6 +42,8 @@ impl Place {
 #[derive(Debug, Default)]
 pub(super) struct Line {
     rising: VecDeque<Place>,
+    /// None of them is above this one. With many lanes, reading their last one would wait for the memory.
+    last: Place,
     /// Those that came behind a higher place.
     others: BTreeSet<Place>,
 }
@@ -55,13 +57,16 @@ impl Line {
         self.rising.is_empty() && self.others.is_empty()
     }
 
-    /// Adds a place that it does not have.
-    pub(super) fn push(&mut self, place: Place) {
-        if self.rising.back().is_none_or(|last| *last < place) {
-            self.rising.push_back(place);
-        } else {
+    /// Adds a place that it does not have. Says whether that surely stands behind another one.
+    pub(super) fn push(&mut self, place: Place) -> bool {
+        let is_empty = self.rising.is_empty();
+        if !is_empty && place < self.last {
             self.others.insert(place);
+            return false;
         }
+        self.rising.push_back(place);
+        self.last = place;
+        !is_empty
     }
 
     /// The first place whose position is below `end`.
