@@ -13,10 +13,9 @@ pub(super) fn is_suspect(queue: &Queue, group: &Group, seq: Seq) -> bool {
 }
 
 impl Model {
-    /// Whether the last delivery was a suspect's, and the only one to its consumer.
-    pub(crate) fn last_is_isolated(&self) -> (bool, bool) {
-        let last = self.leases.last().expect("a delivery has just been noted");
-        (last.alone, self.leases.iter().filter(|lease| lease.serial == last.serial).count() == 1)
+    /// Whether the last delivery was a suspect's.
+    pub(crate) fn last_is_isolated(&self) -> bool {
+        self.leases.last().expect("a delivery has just been noted").alone
     }
 
     fn isolates(&self, key: GroupKey) -> bool {

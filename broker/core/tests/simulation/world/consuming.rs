@@ -123,9 +123,7 @@ impl World {
         self.covered.delivered += 1;
         self.covered.redelivered += u64::from(delivery.attempt > 1);
         self.covered.skipped += delivery.skipped;
-        let (is_alone, is_idle) = self.model.last_is_isolated();
-        self.covered.isolated += u64::from(is_alone && is_idle);
-        self.covered.isolated_late += u64::from(is_alone && !is_idle);
+        self.covered.isolated += u64::from(self.model.last_is_isolated());
     }
 
     /// Somebody asks why a message does not move.
