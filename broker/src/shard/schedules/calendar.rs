@@ -123,11 +123,13 @@ impl LocalTimes {
     }
 
     /// The matching minutes from the local second `from` on, before `to` and within its day. Also gives that day's start, and where it
-    /// has stopped.
+    /// has stopped. It passes a month that does not match at once, because the next time may be years away.
     fn rest_of_day(&self, from: i64, to: i64) -> (i64, &[i64], i64) {
         let midnight = from - from.rem_euclid(DAY_S);
-        let end = to.min(midnight + DAY_S);
-        let minutes = day_of(from).map_or(&[][..], |day| self.expression.minutes_of(day));
+        let day = day_of(from);
+        let days = day.filter(|day| !self.expression.has_month_of(*day)).map_or(1, |day| day.days_in_month() - day.day() + 1);
+        let end = to.min(midnight + i64::from(days) * DAY_S);
+        let minutes = day.map_or(&[][..], |day| self.expression.minutes_of(day));
         let before = |second: i64| minutes.partition_point(|minute| midnight + minute * 60 < second);
         (midnight, &minutes[before(from)..before(end)], end)
     }

@@ -12,9 +12,12 @@ const EXPRESSION_BYTES_MAX: usize = 256;
 
 const NICKNAMES: [&str; 7] = ["@hourly", "@daily", "@midnight", "@weekly", "@monthly", "@yearly", "@annually"];
 
-/// `croner` knows only their first three letters.
-const NAMES: &str = "SUNDAY MONDAY TUESDAY WEDNESDAY THURSDAY FRIDAY SATURDAY \
-                     JANUARY FEBRUARY MARCH APRIL JUNE JULY AUGUST SEPTEMBER OCTOBER NOVEMBER DECEMBER";
+/// `croner` knows only their first three letters. A short form comes after the longer ones.
+const NAMES: &str = "SUNDAY MONDAY TUESDAY TUES WEDNESDAY THURSDAY THURS THUR FRIDAY SATURDAY \
+                     JANUARY FEBRUARY MARCH APRIL JUNE JULY AUGUST SEPTEMBER SEPT OCTOBER NOVEMBER DECEMBER";
+
+/// The longest step of each field.
+const STEPS_MAX: [u64; 5] = [60, 24, 31, 12, 7];
 
 const FIELDS: &str = "minute (0-59), hour (0-23), day (1-31), month (1-12) and day of the week (0-7), such as `0 3 * * MON-FRI`";
 
@@ -33,16 +36,15 @@ impl Expression {
         if text.len() > EXPRESSION_BYTES_MAX {
             return Err(wrong(&format!("it has {} bytes; use at most {EXPRESSION_BYTES_MAX}", text.len())));
         }
-        check_fields(&text.split_whitespace().collect::<Vec<_>>()).map_err(|why| wrong(&why))?;
-        let short = NAMES.split(' ').fold(text.to_ascii_uppercase(), |text, name| text.replace(name, &name[..3]));
+        let mut fields: Vec<_> = text.split_whitespace().collect();
+        check_fields(&fields).and_then(|()| check_steps(&fields)).map_err(|why| wrong(&why))?;
+        let weekdays = fields.get(4).map(|field| field.split(',').map(with_rising_sunday).collect::<Vec<_>>().join(","));
+        fields.truncate(4);
+        fields.extend(weekdays.as_deref());
+        let short = NAMES.split(' ').fold(fields.join(" ").to_ascii_uppercase(), |text, name| text.replace(name, &name[..3]));
         // As in Vixie cron, `30 2,14 * * *` has fixed times. `0/10` is how Quartz and Kubernetes write `*/10`.
         let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).sloppy_ranges(true).build();
         let cron = parser.parse(&short).map_err(|error| wrong(&format!("{}; write {FIELDS}", cause(&error.to_string()))))?;
-        if cron.pattern.minutes.step > 60 || cron.pattern.hours.step > 24 {
-            return Err(wrong(
-                "a step begins anew each hour or day, so it cannot be longer; give an interval instead, such as --every 90m",
-            ));
-        }
         let of_hour: Vec<u32> = (0..60).filter(|minute| cron.pattern.minute_match(*minute).unwrap_or(false)).collect();
         let hours = (0..24).filter(|hour| cron.pattern.hour_match(*hour).unwrap_or(false));
         let minutes = hours.flat_map(|hour| of_hour.iter().map(move |minute| i64::from(hour * 60 + minute))).collect();
@@ -54,13 +56,17 @@ impl Expression {
         self.cron.determine_job_type() == JobType::FixedTime
     }
 
+    /// Whether the month of a day matches.
+    pub(super) fn has_month_of(&self, day: Date) -> bool {
+        self.cron.pattern.month_match(day.month().unsigned_abs().into()).unwrap_or(false)
+    }
+
     /// The minutes of a day that match, counted from midnight, in order.
     pub(super) fn minutes_of(&self, day: Date) -> &[i64] {
         let number = |value: i8| u32::from(value.unsigned_abs());
         let (month, weekday) = (number(day.month()), Weekday::from_days_from_sunday(number(day.weekday().to_sunday_zero_offset())));
-        let pattern = &self.cron.pattern;
-        let matches = pattern.month_match(month).unwrap_or(false)
-            && pattern.day_match(day.year().into(), month, number(day.day()), weekday).unwrap_or(false);
+        let matches =
+            self.has_month_of(day) && self.cron.pattern.day_match(day.year().into(), month, number(day.day()), weekday).unwrap_or(false);
         if matches { &self.minutes } else { &[] }
     }
 }
@@ -80,8 +86,32 @@ fn check_fields(fields: &[&str]) -> Result<(), String> {
     })
 }
 
+/// Refuses a step that is longer than its field. `croner` would take it, and the schedule would run more often than it says.
+fn check_steps(fields: &[&str]) -> Result<(), String> {
+    let step_of = |part: &str| part.split_once('/')?.1.parse::<u64>().ok();
+    match fields.iter().zip(STEPS_MAX).any(|(field, max)| field.split(',').filter_map(step_of).any(|step| step > max)) {
+        true => Err("a step begins anew each hour, day, week, month or year, so it cannot be longer; \
+                     give an interval instead, such as --every 90m or --every 14d"
+            .to_owned()),
+        false => Ok(()),
+    }
+}
+
+/// Sunday is 0 or 7 at both ends of a range of weekdays. `croner` needs 0 at the start, and 7 at the end.
+fn with_rising_sunday(part: &str) -> String {
+    let (range, rest) = part.split_at(part.find(['/', '#']).unwrap_or(part.len()));
+    match range.split_once('-') {
+        Some(("7", last @ ("0" | "1" | "2" | "3" | "4" | "5" | "6"))) => format!("0-{last}{rest}"),
+        Some((first @ ("1" | "2" | "3" | "4" | "5" | "6"), "0")) => format!("{first}-7{rest}"),
+        _ => part.to_owned(),
+    }
+}
+
 /// An error of `croner` without the names of its types.
 fn cause(error: &str) -> String {
     let cause = error.split_once(": ").map_or(error, |(_, cause)| cause);
-    cause.trim_end_matches('.').replace("CronPattern", "it").replace("Position", "the value")
+    match cause.trim_end_matches('.') {
+        "Range out of bounds" => "a range must rise and stay within its field, so 22-2 is written as 22-23,0-2".to_owned(),
+        cause => cause.replace("CronPattern", "it").replace("Position", "the value"),
+    }
 }

@@ -83,9 +83,16 @@ fn the_times_are_those_that_croner_finds_one_by_one() {
     let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).build();
     for name in ["Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "America/Santiago", "Asia/Kolkata"] {
         let (zone, from) = (zone::find(name).unwrap(), parse_ms("2026-01-01T00:00:00Z").unwrap());
-        for expression in
-            ["30 2 * * *", "0,45 1-3 * * SUN", "*/30 0-3 * * 0", "0 0 13 * FRI", "0 */6 L * *", "0 9 15W * *", "0 2 * * SUN#2"]
-        {
+        for expression in [
+            "30 2 * * *",
+            "0,45 1-3 * * SUN",
+            "*/30 0-3 * * 0",
+            "0 0 13 * FRI",
+            "0 */6 L * *",
+            "0 9 15W * *",
+            "0 2 * * SUN#2",
+            "30 2 1,L 3,5,10 SUN",
+        ] {
             let start = Timestamp::from_millisecond(from.cast_signed()).unwrap().to_zoned_datetime(zone.clone());
             let found = parser.parse(expression).unwrap().iter_after(start).map(|time| time.timestamp().as_millisecond().cast_unsigned());
             let expected: Vec<_> = found.take_while(|time| *time < from + 365 * DAY).collect();
@@ -125,6 +132,9 @@ fn expressions_are_read_as_people_type_them() {
         ("0 9 * January,SEPTEMBER Monday-friday", "0 9 * 1,9 1-5"),
         (" 00\t03  * * 7\r\n", "0 3 * * 0"),
         ("0 3 * * sat-sun", "0 3 * * 0,6"),
+        ("0 3 * * 6-0", "0 3 * * 0,6"),
+        ("0 3 * * 7-4/2,5", "0 3 * * 0,2,4,5"),
+        ("0 3 * Sept Tues,Thur,thurs", "0 3 * 9 2,4"),
         ("0 3 ? * 5-7", "0 3 * * 0,5,6"),
         ("0/20 * * * *", "0,20,40 * * * *"),
         ("@Daily", "0 0 * * *"),
@@ -152,6 +162,11 @@ fn what_is_no_expression_is_refused_with_the_reason() {
         ("60 * * * *", "0-59"),
         ("0 24 * * *", "0-23"),
         ("*/90 * * * *", "--every 90m"),
+        ("5,*/256 * * * *", "cannot be longer"),
+        ("0 0 */45 * *", "cannot be longer"),
+        ("0 0 1 */18 *", "cannot be longer"),
+        ("0 0 * * */14", "--every 14d"),
+        ("0 22-2 * * *", "22-23,0-2"),
         ("0 3 * * MO", "illegal character"),
         (&"1,".repeat(200), "at most 256"),
     ] {
