@@ -11,7 +11,11 @@ use crate::output::table::{Table, Way};
 
 /// Says what a command has done to a schedule, such as `is paused`, and when the schedule runs next.
 pub(super) fn report(args: &NameArgs, info: &ScheduleInfo, done: &str) -> Result<(), Failure> {
-    let next = info.next.first().map(|time| format!("; its next time is {}", time.local)).unwrap_or_default();
+    let next = match info.next.first() {
+        Some(time) => format!("; its next time is {}", time.local),
+        None if info.paused => format!("; it has no next time until `qwer-q schedule resume {} -q {}`", info.name, info.queue),
+        None => String::new(),
+    };
     let mut output = Output::stdout();
     match args.json {
         true => output.json(&json(info))?,

@@ -72,7 +72,10 @@ fn creating_the_same_schedule_again_changes_nothing_and_an_update_keeps_the_rest
     assert_eq!(changed, json!(["0 3 29 feb *", null, "Europe/Berlin", {}]));
     assert_eq!(done(&broker, &tick("info", &[])).matches("-02-29T03:00:00+01:00").count(), 5);
 
-    for verb in ["pause", "pause", "run", "resume", "delete"] {
+    done(&broker, &tick("pause", &[]));
+    contains_all(&done(&broker, &tick("update", &[])), &["no next time until `qwer-q schedule resume tick -q jobs`"]);
+    contains_all(&fails(&broker, 2, &["queue", "delete", "jobs"]), &["schedules"]);
+    for verb in ["pause", "run", "resume", "delete"] {
         done(&broker, &tick(verb, &[]));
     }
     let trail = json_lines(&broker, &["audit", "--json"]);
