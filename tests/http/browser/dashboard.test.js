@@ -139,6 +139,7 @@ const PAGES = {
   "dead-letters": "/queues/orders/dead-letters",
   "no-dead-letters": "/queues/bytes/dead-letters",
   schedules: "/queues/orders/schedules",
+  schedule: "/queues/orders/schedules?name=leap-day-report",
   contract: "/queues/orders/contract",
   "no-contract": "/queues/bytes/contract",
   diff: "/queues/orders/contract/diff?from=1&to=1",
@@ -652,7 +653,7 @@ test("a queue is made, changed, emptied and deleted", async (t) => {
   assert.equal(gone.status(), 404);
 });
 
-test("a schedule is created, paused, resumed, run and deleted", async (t) => {
+test("a schedule is created, paused, resumed, run, changed and deleted", async (t) => {
   await typed("reports");
   const { page } = await visit(t, "/queues/reports/schedules", { refusals: [400] });
   await page.getByLabel("Name", { exact: true }).fill("leap");
@@ -671,6 +672,14 @@ test("a schedule is created, paused, resumed, run and deleted", async (t) => {
   }
   const { messages } = await api("GET", "/queues/reports/messages");
   assert.deepEqual(messages.map((message) => message.body), [{ totalCents: "9007199254740993" }]);
+  await page.getByRole("link", { name: "leap" }).click();
+  await page.getByText("What you leave empty stays").waitFor();
+  await page.getByLabel(/^Cron expression/).fill("0 4 29 2 *");
+  await page.getByRole("button", { name: "Save changes" }).click();
+  await notice(page, "The schedule leap is updated.");
+  const { cron, tz, message } = await api("GET", "/queues/reports/schedules/leap");
+  assert.deepEqual([cron, tz, message.body], ["0 4 29 2 *", "Europe/Berlin", messages[0].body]);
+  await page.goto("/queues/reports/schedules");
   await page.getByRole("button", { name: "Delete" }).click();
   await confirm(page, "leap");
   await notice(page, "leap is deleted.");

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::{get, post, register_order, send};
 use crate::support::broker::Broker;
-use crate::support::cli::json_lines;
+use crate::support::cli::{contains_all, json_lines};
 use crate::support::http::ask;
 
 const PATH: &str = "/api/v1/queues/orders/schedules/leap";
@@ -35,6 +35,10 @@ fn a_schedule_is_created_changed_paused_run_and_deleted() {
     for path in ["/api/v1/schedules", "/api/v1/queues/orders/schedules"] {
         assert_eq!(get(&broker, path).ok(), json!({"schedules": json_lines(&broker, &["schedule", "list", "--json"]), "next": null}));
     }
+
+    let page = ask(broker.http, "GET", "/queues/orders/schedules?name=leap", &[], b"").text().to_owned();
+    contains_all(&page, &["A-1", "acme", "Missed: refused", &format!("data-method=\"PATCH\" data-path=\"{PATH}\"")]);
+    assert_eq!(page.matches("-02-29 03:00:00+09:00").count(), 6, "the dashboard has the next time in the row, and five below");
 
     assert_eq!(ask(broker.http, "DELETE", PATH, &[], b"").status, 204);
     get(&broker, PATH).problem(404, "schedule-not-found");

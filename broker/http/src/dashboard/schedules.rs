@@ -1,4 +1,6 @@
 //! The schedules of a queue: their times and what holds them up, with forms that create, pause, resume, run and delete them.
+//!
+//! With a name, the page shows one schedule in full, and its form changes that schedule.
 
 use askama::Template;
 use axum::response::Response;
@@ -12,17 +14,20 @@ use crate::quantity::count;
 use super::asked::{Asked, QueueName};
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::link::encoded;
+use super::message::{MessageView, PageContracts};
 use super::pager::Pager;
 use super::queue_head::{QueueHead, Tab};
 use super::visit::Visit;
 
-/// Which page of the list.
+/// Which page of the list, or which schedule.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct SchedulesPart {
     /// Where the previous page has ended.
     after: String,
+    /// Only the schedule with this name, in full.
+    name: String,
 }
 
 /// A schedule as schedules.html prints it.
@@ -39,12 +44,20 @@ struct ScheduleView {
     trouble: String,
 }
 
+/// What only the page of one schedule prints.
+struct Details {
+    name: String,
+    facts: Vec<(&'static str, String)>,
+    message: MessageView,
+}
+
 #[derive(Template)]
 #[template(path = "schedules.html")]
 struct SchedulesPage {
     frame: Frame,
     head: QueueHead,
     schedules: Vec<ScheduleView>,
+    details: Option<Details>,
     pager: Pager,
     may_change: bool,
     /// The type of the queue's contract; empty: it has none.
@@ -68,22 +81,52 @@ pub(super) async fn schedules(
     let queue = visit.queue(&queue_name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Schedules).await?;
     let here = format!("/queues/{queue_name}/schedules");
-    let previous = (!part.after.is_empty()).then(|| here.clone());
-    let list = wire::ScheduleList { queue: queue_name.clone(), after: part.after };
-    let listed: wire::ScheduleListResponse = visit.ask(Opcode::ScheduleList, &list).await?;
+    let previous = (!part.after.is_empty() || !part.name.is_empty()).then(|| here.clone());
+    let (listed, details) = if part.name.is_empty() {
+        let list = wire::ScheduleList { queue: queue_name.clone(), after: part.after };
+        let listed: wire::ScheduleListResponse = visit.ask(Opcode::ScheduleList, &list).await?;
+        (listed, None)
+    } else {
+        let named = wire::ScheduleName { queue: queue_name.clone(), name: part.name };
+        let mut info: wire::ScheduleInfo = visit.ask(Opcode::ScheduleInfo, &named).await?;
+        let facts = facts(&info);
+        let wire::PublishItem { payload, headers, ordering_key, lane, priority, .. } = info.message.take().unwrap_or_default();
+        let message = wire::Delivered { payload, headers, ordering_key, lane, priority, ..wire::Delivered::default() };
+        let details = Details { name: named.name, facts, message: PageContracts::of(&queue_name).view(&mut visit, message).await };
+        (wire::ScheduleListResponse { schedules: vec![info], next: String::new() }, Some(details))
+    };
+    let previous_text = if details.is_some() { "All schedules" } else { "First" };
     let next = (!listed.next.is_empty()).then(|| format!("{here}?after={}", encoded(&listed.next)));
     Ok(page(&SchedulesPage {
         frame: visit.frame(format!("Schedules of {queue_name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
         may_change: head.may_manage && visit.caller().who.may(Right::Publish, &queue_name) && !name::is_dlq(&queue_name),
         head,
         schedules: listed.schedules.into_iter().map(view).collect(),
-        pager: Pager { words: String::new(), previous, previous_text: "First", next, next_text: "Next" },
+        details,
+        pager: Pager { words: String::new(), previous, previous_text, next, next_text: "Next" },
         message_type: queue.contract.map(|contract| contract.message_type).unwrap_or_default(),
     }))
 }
 
+fn shown(time: Option<&wire::ScheduleTime>) -> String {
+    time.map_or_else(|| "–".to_owned(), |time| time.local.replace('T', " "))
+}
+
+/// What the schedule's row does not show.
+fn facts(info: &wire::ScheduleInfo) -> Vec<(&'static str, String)> {
+    let next = info.next.iter().enumerate().map(|(at, time)| (if at == 0 { "Next time" } else { "Then" }, shown(Some(time))));
+    let counts = [
+        ("Due and waiting", info.waiting),
+        ("Missed: broker down", info.missed_down),
+        ("Missed: refused", info.missed_refused),
+        ("Missed: not settled", info.missed_unsettled),
+        ("Dropped", info.dropped),
+    ];
+    let ttl = info.message.as_ref().and_then(|message| message.ttl_ms).map(|ttl| ("Time to live", duration::format_ms(ttl)));
+    next.chain([("After missed times", info.missed.clone())]).chain(counts.map(|(name, times)| (name, count(times)))).chain(ttl).collect()
+}
+
 fn view(info: wire::ScheduleInfo) -> ScheduleView {
-    let shown = |time: Option<&wire::ScheduleTime>| time.map_or_else(|| "–".to_owned(), |time| time.local.replace('T', " "));
     ScheduleView {
         times: if info.cron.is_empty() { format!("every {}", duration::format_ms(info.every_ms)) } else { info.cron },
         next: shown(info.next.first()),
