@@ -43,8 +43,8 @@ pub(super) async fn run(args: RegisterArgs) -> Result<(), Failure> {
     let candidates = candidates(&args)?;
     let client = args.broker.connect().await?;
     let mut output = Output::stdout();
-    if candidates.len() > 1 && !args.force {
-        check_all(&client, &candidates, args.protected).await?;
+    if candidates.len() > 1 {
+        check_all(&client, &candidates, args.protected, args.force).await?;
     }
     if let Some(refusal) = args.file.refusal() {
         refuse_new(&client, &candidates, refusal).await?;
@@ -57,7 +57,7 @@ pub(super) async fn run(args: RegisterArgs) -> Result<(), Failure> {
                 let incompatible = error.code() == Some(ErrorCode::SchemaIncompatible);
                 let failure = broker::failure(error, Some(&candidate.queue));
                 if args.json && incompatible {
-                    let checked = args.protected.register(&client, NewSchema { dry_run: true, ..candidate }).await?;
+                    let checked = args.protected.register(&client, NewSchema { dry_run: true, force: false, ..candidate }).await?;
                     output.json(&finding::verdict_json(&checked))?;
                 }
                 output.flush()?;
@@ -79,12 +79,12 @@ fn candidates(args: &RegisterArgs) -> Result<Vec<NewSchema>, Failure> {
 }
 
 /// A service is registered as a whole or not at all: what the broker would refuse is found before the first rpc is registered.
-async fn check_all(client: &Client, candidates: &[NewSchema], protected: ProtectedArgs) -> Result<(), Failure> {
+async fn check_all(client: &Client, candidates: &[NewSchema], protected: ProtectedArgs, force: bool) -> Result<(), Failure> {
     let mut output = Output::stdout();
     for candidate in candidates {
-        let dry_run = NewSchema { dry_run: true, ..candidate.clone() };
+        let dry_run = NewSchema { dry_run: true, force, ..candidate.clone() };
         let checked = protected.register(client, dry_run).await.map_err(|error| broker::failure(error, Some(&candidate.queue)))?;
-        if checked.refused {
+        if checked.refused && !force {
             finding::print(&checked.findings, &mut output)?;
             output.flush()?;
             return Err(Failure::failed(format!("the contract of {} would break the rule {}", candidate.queue, checked.compatibility))

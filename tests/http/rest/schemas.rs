@@ -148,6 +148,12 @@ fn a_service_is_registered_as_a_whole_or_not_at_all() {
     for queue in ["pricing.explain", "pricing.get_quote"] {
         assert_eq!(get(&broker, &format!("/api/v1/schemas/{queue}")).ok()["versions"].as_array().map(Vec::len), Some(1), "{queue}");
     }
+    // Force does not remove the field that gives the lanes.
+    let lane_by = |path| json_lines(&broker, &["queue", "update", "pricing.get_quote", "--lane-by", path, "--json"]);
+    lane_by("sku");
+    post(&broker, "/api/v1/schemas", &service(&broken.replace("int32 sku", "int32 article"), true)).problem(409, "schema-incompatible");
+    assert_eq!(get(&broker, "/api/v1/schemas/pricing.explain").ok()["versions"].as_array().map(Vec::len), Some(1));
+    lane_by("none");
     let forced = post(&broker, "/api/v1/schemas", &service(&broken, true)).ok();
     assert_eq!(forced["contracts"][1]["version"], 2);
 

@@ -137,12 +137,9 @@ pub(crate) async fn register_service(
     let (registrations, warnings) = candidate.registrations(&state.proto_text).await?;
     for register in registrations.clone() {
         session.demand(Opcode::SchemaRegister, Right::Contract, &register.queue)?;
-        if register.force {
-            continue;
-        }
         let dry_run = wire::SchemaRegister { dry_run: true, ..register.clone() };
         let checked: wire::SchemaResponse = session.ask(Opcode::SchemaRegister, &dry_run).await?;
-        if checked.refused {
+        if checked.refused && !register.force {
             return Err(refused(&register.queue, &checked));
         }
     }
@@ -180,7 +177,7 @@ fn refused(queue: &str, checked: &wire::SchemaResponse) -> Problem {
     responses((status = 200, description = "The verdict", body = Verdict))
 )]
 pub(crate) async fn check(Session(mut session): Session, Proposed(register): Proposed) -> Result<Json<Verdict>, Problem> {
-    let dry_run = wire::SchemaRegister { dry_run: true, ..register };
+    let dry_run = wire::SchemaRegister { dry_run: true, force: false, ..register };
     let response: wire::SchemaResponse = session.ask(Opcode::SchemaRegister, &dry_run).await?;
     Ok(Json(response.into()))
 }

@@ -76,7 +76,8 @@ impl Admin<'_> {
         };
         let queue = self.state().queue(id).expect("just found or created");
         let known = queue.schemas().by_fingerprint(command.contract.fingerprint()).map(|record| record.version);
-        if !command.dry_run
+        // `force` does not pass these. A dry run without it lists them as findings.
+        if (!command.dry_run || command.force)
             && let Err(error) =
                 check_keeps_lane_field(queue, &command.contract).and_then(|()| self.check_accepts_schedules(queue, &command.contract))
         {
