@@ -31,9 +31,6 @@ pub(crate) const HEADER_BYTES_MAX: usize = 32 << 10;
 /// Longest idempotency or ordering key, in bytes.
 pub(crate) const KEY_BYTES_MAX: usize = 1_024;
 
-/// Longest delay key. Memory and a row of the store have it as text.
-pub(crate) const DELAY_KEY_BYTES_MAX: usize = 256;
-
 /// Most headers of all messages of one PUBLISH. Only headers of less than 16 bytes reach it before the frame is full.
 pub const PUBLISH_HEADERS_MAX: usize = 1 << 20;
 
@@ -60,7 +57,7 @@ const _: () = assert!(DEAD_LETTER_TEXT_BYTES_MAX + 2 * NAME_BYTES_MAX + 512 <= D
 const _: () = assert!(
     KEY_BYTES_MAX
         + qwerq_proto::LANE_BYTES_MAX
-        + DELAY_KEY_BYTES_MAX
+        + qwerq_proto::DELAY_KEY_BYTES_MAX
         + (HEADERS_MAX + DEAD_LETTER_HEADERS) * HEADER_TAGS_BYTES
         + DELIVERY_FIELDS_BYTES
         <= DELIVERY_BYTES

@@ -67,6 +67,9 @@ pub const LANE_BYTES_MAX: usize = 128;
 /// Longest path of the field that gives a message its lane, in bytes.
 pub const LANE_BY_BYTES_MAX: usize = 256;
 
+/// Longest delay key, in bytes.
+pub const DELAY_KEY_BYTES_MAX: usize = 256;
+
 /// The highest priority. The lowest is 0.
 pub const PRIORITY_MAX: u8 = 9;
 

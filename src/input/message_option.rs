@@ -1,8 +1,6 @@
 //! The lane, the priority and the delay key of a message, as flags take them. A wrong value is refused before anything is read or sent.
 
-use qwerq_proto::{LANE_BYTES_MAX, PRIORITY_MAX};
-
-const DELAY_KEY_BYTES_MAX: usize = 256;
+use qwerq_proto::{DELAY_KEY_BYTES_MAX, LANE_BYTES_MAX, PRIORITY_MAX};
 
 /// A parser for the name of a lane.
 pub(crate) fn parse_lane(text: &str) -> Result<String, String> {

@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 use qwerq_core::entry::Cancelled;
 use qwerq_core::stored::Fields;
 use qwerq_core::{Body, DelayedKey, QueueId, Space};
-use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
+use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
 
-use crate::limits::{DELAY_KEY_BYTES_MAX, LISTED_BYTES_MAX, LISTED_MAX};
+use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::session::Asker;
 use crate::shard::connections::reply;
 use crate::shard::format::check_flow_control;

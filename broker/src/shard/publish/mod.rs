@@ -16,9 +16,9 @@ use qwerq_core::{
     Rejection,
 };
 use qwerq_proto::wire::{self, PublishItem};
-use qwerq_proto::{ErrorCode, LANE_BYTES_MAX, MESSAGE_ID_BYTES, PRIORITY_MAX, excerpt, name};
+use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, MESSAGE_ID_BYTES, PRIORITY_MAX, excerpt, name};
 
-use crate::limits::{BATCH_ITEM_BYTES, DELAY_KEY_BYTES_MAX, KEY_BYTES_MAX, MOVED_BYTES};
+use crate::limits::{BATCH_ITEM_BYTES, KEY_BYTES_MAX, MOVED_BYTES};
 use crate::policies::contract_required;
 use crate::session::check_headers;
 

@@ -1,11 +1,11 @@
 //! Cancelling a delayed message. The request waits for the client's earlier publishes to the queue, and is never sent twice.
 
 use bytes::Bytes;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, Opcode, wire};
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::flow_control::{DELAY_KEY_BYTES_MAX, check_length};
+use crate::flow_control::check_length;
 use crate::id::MessageId;
 use crate::queue::Queue;
 use crate::request::Repeat;

@@ -2,11 +2,9 @@
 //!
 //! Only the connection that writes a frame knows its broker, so `session` checks for the feature each time that it sends.
 
-use qwerq_proto::{ErrorCode, LANE_BYTES_MAX, PRIORITY_DEFAULT, PRIORITY_MAX, wire};
+use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, PRIORITY_DEFAULT, PRIORITY_MAX, wire};
 
 use crate::error::Error;
-
-pub(crate) const DELAY_KEY_BYTES_MAX: usize = 256;
 
 /// The options of a publish for which [`PublishOptions`](crate::PublishOptions) has methods and no fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
