@@ -61,7 +61,7 @@ groups:
           description: "{{ $labels.queue }} on {{ $labels.instance }} refuses nothing and grows. Redrive or purge it."
       - alert: QwerqNoConsumers
         expr: >-
-          (qwerq_group_lag > 0) and (qwerq_group_consumers == 0) unless (qwerq_group_paused > 0)
+          (qwerq_group_lag > 0) and (qwerq_group_consumers == 0) unless (qwerq_group_paused{queue!="_all"} > 0)
           unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
         for: 10m
         labels:
@@ -102,7 +102,7 @@ groups:
           description: "Messages of {{ $labels.queue }} on {{ $labels.instance }} wait {{ $value | humanizeDuration }} for group {{ $labels.group }}."
       - alert: QwerqLagGrows
         expr: >-
-          deriv(qwerq_group_lag[30m]) > 0 and qwerq_group_lag > 1000 unless (qwerq_group_paused > 0)
+          deriv(qwerq_group_lag[30m]) > 0 and qwerq_group_lag > 1000 unless (qwerq_group_paused{queue!="_all"} > 0)
           unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
         for: 30m
         labels:

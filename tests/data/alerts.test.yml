@@ -129,6 +129,19 @@ tests:
               summary: "A group is still paused"
               description: "Group crm of orders on b has 5600 messages and has been paused for 6 hours."
 
+  - name: one paused group does not silence the sum of all groups
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_group_lag{instance="b", queue="_all", group="_all"}', values: "2000+10x60" }
+      - { series: 'qwerq_group_consumers{instance="b", queue="_all", group="_all"}', values: "0x60" }
+      - { series: 'qwerq_group_paused{instance="b", queue="_all", group="_all"}', values: "1x60" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 1h
+        exp_samples:
+          - { labels: '{alertname="QwerqNoConsumers"}', value: 1 }
+          - { labels: '{alertname="QwerqLagGrows"}', value: 1 }
+
   - name: a queue that is nearly full
     interval: 1m
     input_series:
