@@ -41,6 +41,13 @@ fn the_largest_lanes_are_listed_for_one_group_or_for_all() {
 }
 
 #[test]
+fn a_list_says_that_delayed_messages_fill_lanes() {
+    let broker = Broker::start(&["--lane-max-messages", "1"]);
+    done(&broker, &words("publish mails --lane a --delay 1h later"));
+    contains_all(&done(&broker, &words("lane list mails")), &["delayed messages (1)", "`qwer-q peek mails --delayed`"]);
+}
+
+#[test]
 fn a_count_of_many_turns_finds_the_largest_lanes_and_those_with_an_exception() {
     let broker = Broker::start(&[]);
     publish(&mut Raw::hello(broker.address), (0..30_000).map(|n| if n % 100 == 99 { 7 } else { n % 10_000 }));

@@ -154,7 +154,7 @@ impl Admin<'_> {
         Ok(())
     }
 
-    /// The pauses of all lanes, and that groups have settings for lanes which a list for all groups does not show.
+    /// The pauses of all lanes, and what the list does not show: the settings of single groups, and delayed messages.
     fn notes_on_lanes(&self, queue: &Queue, group: Option<&Group>) -> Vec<String> {
         let now = self.clock().now();
         let mut notes: Vec<_> = scopes(queue, group).filter_map(|(name, own)| self.pause_note(queue, name, None, own.pause)).collect();
@@ -164,6 +164,12 @@ impl Admin<'_> {
             let (name, more) = (&first.name, others.count());
             let who = if more == 0 { format!("group {name} has") } else { format!("group {name} and {more} more have") };
             notes.push(format!("{who} own limits or pauses for lanes; `qwer-q lane list {} -g {name}` shows them", queue.name));
+        }
+        let (name, delayed) = (&queue.name, queue.delayed().count());
+        if delayed > 0 && queue.options.lane_max_messages != 0 {
+            notes.push(format!(
+                "delayed messages ({delayed}) are not in this list, but count toward --lane-max-messages; `qwer-q peek {name} --delayed` shows them"
+            ));
         }
         notes
     }
