@@ -205,16 +205,11 @@ func setBytes(v reflect.Value, value []byte) error {
 	case reflect.String:
 		v.SetString(string(value))
 	case reflect.Pointer:
-		if v.Type().Elem().Kind() == reflect.String {
-			text := string(value)
-			v.Set(reflect.ValueOf(&text))
-			return nil
-		}
-		if v.Type().Elem().Kind() != reflect.Struct {
-			return fmt.Errorf("bytes where %s is expected", v.Type())
-		}
 		if v.IsNil() {
 			v.Set(reflect.New(v.Type().Elem()))
+		}
+		if v.Elem().Kind() != reflect.Struct {
+			return setBytes(v.Elem(), value)
 		}
 		return readMessage(value, v.Elem())
 	case reflect.Slice:
