@@ -62,6 +62,6 @@ function invalid(message: string): RefusedError {
 /** The broker lacks the feature, which `what` needs. With `maybeStored` an earlier connection has sent the request to a newer broker. */
 export function unsupported(what: string, maybeStored: boolean): RefusedError {
   const more = maybeStored ? " (a connection that was lost may have stored the message)" : "";
-  const details = maybeStored ? { sent: "maybe" } : {};
+  const details: Record<string, string> = maybeStored ? { sent: "maybe" } : {};
   return new RefusedError("unsupported", `the broker is too old for ${what}; update the broker${more}`, { number: 1015, details });
 }
