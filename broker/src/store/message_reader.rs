@@ -42,6 +42,11 @@ impl MessageReader {
         self.in_order > 0
     }
 
+    /// Makes the reads of these scattered messages faster.
+    pub fn prepare(&self, keys: impl Iterator<Item = MessageKey>) {
+        self.store.environment.touch_together(keys);
+    }
+
     /// Calls `each` with a message. `None`: the store does not have it. A removed message may still be found. `each` must be quick and
     /// must not use the store.
     ///

@@ -19,6 +19,12 @@ const NEIGHBOURS: u64 = 64;
 /// Entries at most, which take 2.4 MB. Then the view forgets all of them.
 const REMEMBERED_MAX: usize = 28_000;
 
+/// Bytes of a line of the processor's cache.
+const LINE_BYTES: usize = 64;
+
+/// After so many lines of a message the processor reads ahead by itself.
+const TOUCHED_LINES: usize = 6;
+
 /// The view of a store. The first read opens it.
 #[derive(Default)]
 pub(super) struct View(Mutex<Option<Open>>);
@@ -56,6 +62,18 @@ impl Environment {
             open.last = open.find(self, key)?;
         }
         Ok(open.last.as_ref().map(each))
+    }
+
+    /// Brings small messages of remembered blocks into the processor's cache. Each loop has many loads that do not depend on each other, so
+    /// the processor waits for the memory once, and not once for each message.
+    pub(super) fn touch_together(&self, keys: impl Iterator<Item = MessageKey>) {
+        let view = self.view.lock();
+        let Some(open) = &*view else { return };
+        let blocks: Vec<_> = keys.filter_map(|key| Some((open.blocks.get(&key.at(key.number / NEIGHBOURS))?, key.number))).collect();
+        let messages: Vec<_> = blocks.into_iter().filter_map(|(block, number)| block.remains(number)).collect();
+        for line in 0..TOUCHED_LINES {
+            std::hint::black_box(messages.iter().fold(0, |all, message| all ^ message.get(line * LINE_BYTES).unwrap_or(&0)));
+        }
     }
 }
 

@@ -35,6 +35,10 @@ const READINGS_PER_TURN: usize = 1_024;
 /// Bytes after which a turn delivers no more, and gives readers no more: to copy much of them takes long, and others wait.
 const BYTES_PER_TURN: usize = 4 << 20;
 
+/// So many scattered messages are read together, if none has more than so many bytes.
+const SCATTERED_MAX: usize = 64;
+const SCATTERED_BYTES_MAX: u32 = 4 << 10;
+
 /// Frames whose memory is kept for the next ones.
 const SPARE_FRAMES_MAX: usize = 64;
 
@@ -73,14 +77,25 @@ impl Shard {
             }
         }
         let subscribed = std::mem::take(&mut self.frames.subscribed);
-        let (mut delivered, mut delivered_bytes) = (0, 0);
+        let (mut delivered, mut delivered_bytes, mut scattered) = (0, 0, Vec::new());
         while delivered < DELIVERIES_PER_TURN && delivered_bytes < BYTES_PER_TURN {
             let is_ready = &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
             let Some(delivery) = self.dispatch.next_delivery(&self.state, now, is_ready) else { break };
             delivered += 1;
             self.latencies.delivered(&delivery, now);
             self.activities.of(delivery.queue).delivered += 1;
-            delivered_bytes += self.put_delivery(now, &delivery)?;
+            if !self.payloads.are_scattered() {
+                delivered_bytes += self.put_delivery(now, &delivery)?;
+                continue;
+            }
+            scattered.push(delivery);
+            let facts = self.state.queue(delivery.queue).and_then(|queue| queue.messages().get(delivery.seq));
+            if scattered.len() == SCATTERED_MAX || facts.is_none_or(|facts| facts.size > SCATTERED_BYTES_MAX) {
+                delivered_bytes += self.put_scattered(now, &mut scattered)?;
+            }
+        }
+        if !scattered.is_empty() {
+            delivered_bytes += self.put_scattered(now, &mut scattered)?;
         }
         self.answer_fetches(now);
         let (mut read, mut read_bytes) = (0, 0);
@@ -105,6 +120,12 @@ impl Shard {
         let are_many = delivered == DELIVERIES_PER_TURN || read == READINGS_PER_TURN;
         self.frames.has_more = are_many || delivered_bytes.max(read_bytes) >= BYTES_PER_TURN || has_found_damage;
         Ok(())
+    }
+
+    /// Takes deliveries whose messages are far from each other in the store, as with many lanes, and reads them together. Returns their bytes.
+    fn put_scattered(&mut self, now: Millis, deliveries: &mut Vec<Delivery>) -> Result<usize, Fault> {
+        self.payloads.prepare(deliveries.iter().map(|delivery| (delivery.queue, delivery.seq)));
+        deliveries.drain(..).map(|delivery| self.put_delivery(now, &delivery)).sum()
     }
 
     /// Returns the message's bytes; none for a fetch, whose answer is made whole.

@@ -28,6 +28,7 @@ pub(in crate::shard) struct Payloads {
     store: MessageReader,
     /// A simulation has no threads that run by themselves, and does without.
     prefetch: Option<Prefetch>,
+    are_scattered: bool,
     /// Damaged messages, until the next commit makes them dead letters.
     pub(in crate::shard) damages: Damages,
 }
@@ -159,6 +160,7 @@ impl Payloads {
             journal,
             store: MessageReader::new(store),
             prefetch: None,
+            are_scattered: false,
             damages: Damages::default(),
         }
     }
@@ -173,6 +175,16 @@ impl Payloads {
         let at = (queue, Space::Live);
         // The system still has what was written since the last checkpoint.
         self.locations.has(at, seq) || self.prefetch.as_mut().is_none_or(|prefetch| prefetch.is_ready(queue, seq))
+    }
+
+    /// Whether the last read was from the store, and far from the one before.
+    pub(in crate::shard) fn are_scattered(&self) -> bool {
+        self.are_scattered
+    }
+
+    /// Makes the reads of these scattered messages faster.
+    pub(in crate::shard) fn prepare(&self, messages: impl Iterator<Item = (QueueId, Seq)>) {
+        self.store.prepare(messages.map(|(queue, number)| MessageKey { queue: queue.0, space: store_space(Space::Live), number }));
     }
 
     /// Asks the thread for all that was not ready in this turn.
@@ -222,8 +234,11 @@ impl Payloads {
         each: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, Fault> {
         let Some(location) = self.locations.get(at, number) else {
-            return self.with_stored(at, number, each);
+            let read = self.with_stored(at, number, each);
+            self.are_scattered = !self.store.is_in_order();
+            return read;
         };
+        self.are_scattered = false;
         if let Some(bytes) = self.tail.get(location) {
             return Ok(Some(each(bytes)));
         }
