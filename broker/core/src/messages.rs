@@ -93,6 +93,7 @@ impl Messages {
 
     /// The facts of a stored message.
     #[must_use]
+    #[inline]
     pub fn get(&self, seq: Seq) -> Option<Facts> {
         let (number, at) = split(seq);
         self.chunk(number)?.get(at)

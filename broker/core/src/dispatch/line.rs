@@ -13,6 +13,9 @@ const SEQ_BITS: u32 = 60;
 /// A line keeps room for so many places, however few it holds.
 const ROOM_KEPT: usize = 64;
 
+/// A line has so many of its first places at hand.
+const AT_HAND: usize = 4;
+
 /// The priority and the position of a message. The lower place goes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, PartialOrd, Ord)]
 pub(super) struct Place(u64);
@@ -44,6 +47,9 @@ pub(super) struct Line {
     rising: VecDeque<Place>,
     /// None of them is above this one. With many lanes, reading their last one would wait for the memory.
     last: Place,
+    /// A copy of their first `at_hand` ones, backwards, for the same reason.
+    firsts: [Place; AT_HAND],
+    at_hand: usize,
     /// Those that came behind a higher place.
     others: BTreeSet<Place>,
 }
@@ -72,7 +78,7 @@ impl Line {
     /// The first place whose position is below `end`.
     #[inline]
     pub(super) fn first_below(&self, end: Seq) -> Option<Place> {
-        let mut first = lower(self.rising.front(), self.others.first())?;
+        let mut first = lower(self.first_rising(), self.others.first())?;
         while first.seq() >= end {
             let from = first.next_level();
             first = lower(self.rising.get(self.rising.partition_point(|place| *place < from)), self.others.range(from..).next())?;
@@ -82,16 +88,23 @@ impl Line {
 
     /// Takes out a place that it has.
     pub(super) fn remove(&mut self, place: Place) {
-        if self.rising.front() == Some(&place) {
+        if self.first_rising() == Some(&place) {
             self.rising.pop_front();
+            self.at_hand = self.at_hand.saturating_sub(1);
         } else if !self.others.remove(&place) {
             self.rising.remove(self.rising.binary_search(&place).expect("the line has the place"));
+            self.at_hand = 0;
+        }
+        if self.at_hand == 0 {
+            self.at_hand = self.rising.len().min(AT_HAND);
+            self.firsts[..self.at_hand].iter_mut().rev().zip(&self.rising).for_each(|(copy, place)| *copy = *place);
         }
         self.shrink();
     }
 
     pub(super) fn retain(&mut self, stays: impl Fn(&Place) -> bool) {
         self.rising.retain(&stays);
+        self.at_hand = 0;
         self.others.retain(&stays);
         self.shrink();
     }
@@ -99,6 +112,11 @@ impl Line {
     /// The places before `end`, in no order.
     pub(super) fn before(&self, end: Place) -> impl Iterator<Item = Place> {
         self.rising.iter().take_while(move |place| **place < end).chain(self.others.range(..end)).copied()
+    }
+
+    #[inline]
+    fn first_rising(&self) -> Option<&Place> {
+        self.firsts[..self.at_hand].last().or_else(|| self.rising.front())
     }
 
     fn shrink(&mut self) {
