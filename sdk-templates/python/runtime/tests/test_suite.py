@@ -88,7 +88,7 @@ def name_of(error: BaseException) -> str:
 
 
 def publishing(o: dict[str, Any]) -> qwerq.PublishOptions:
-    options = {name: o[name] for name in ("lane", "priority", "delay_key") if name in o}
+    options: dict[str, Any] = {name: o[name] for name in ("lane", "priority", "delay_key") if name in o}
     if "key" in o:
         options["idempotency_key"] = o["key"]
     if "delay_ms" in o:
