@@ -70,6 +70,7 @@ struct SchedulesPage {
     params(("queue" = String, Path, description = "Name of the queue"), SchedulesPart),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
+        (status = 400, description = "A page that says that the query is wrong", body = String, content_type = "text/html"),
         (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
     )
 )]
