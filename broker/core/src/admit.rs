@@ -94,6 +94,7 @@ impl Pending {
     }
 
     /// Counts an admitted message.
+    #[inline]
     pub fn add(&mut self, queue: &Queue, message: &NewMessage<'_>, id: MessageId) {
         let pending = self.queues.entry(queue.id).or_default();
         if queue.options.lane_max_messages != 0 {
@@ -123,6 +124,7 @@ impl Queue {
     ///
     /// # Errors
     /// The [`Rejection`] that the publisher gets.
+    #[inline]
     pub fn admit_in_place_of(
         &self,
         pending: &Pending,
@@ -184,12 +186,14 @@ impl Queue {
 
     /// Stored messages, delayed ones included.
     #[must_use]
+    #[inline]
     pub fn stored_messages(&self) -> u64 {
         self.messages.count() + self.delayed.count()
     }
 
     /// Their bytes of payload and headers.
     #[must_use]
+    #[inline]
     pub fn stored_bytes(&self) -> u64 {
         self.messages.bytes() + self.delayed.bytes()
     }

@@ -19,6 +19,7 @@ impl Priority {
 
     /// `None`: the number is above the highest priority.
     #[must_use]
+    #[inline]
     pub fn new(number: u32) -> Option<Priority> {
         u8::try_from(number).ok().map(Priority).filter(|priority| *priority <= Priority::MAX)
     }

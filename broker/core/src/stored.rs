@@ -30,6 +30,7 @@ pub struct Content<'a, H> {
 
 impl<'a, H: Iterator<Item = (&'a str, &'a str)>> Content<'a, H> {
     /// Appends the stored form.
+    #[inline]
     pub fn encode(self, out: &mut Vec<u8>) {
         field_bytes(out, 6, &self.id.0);
         field_varint(out, 7, self.published_at);
@@ -184,6 +185,7 @@ fn read_varint(from: &mut &[u8]) -> Option<u64> {
 /// The hash that stands for an ordering key or a lane in state and dispatch: FNV-1a of its bytes, never 0. Two keys with the same hash are
 /// merely delivered one after the other, and two such lanes are one. It is stored, so the function must not change.
 #[must_use]
+#[inline]
 pub fn key_hash(key: &str) -> u64 {
     if key.is_empty() {
         return 0;

@@ -41,6 +41,7 @@ impl Pending {
     }
 
     /// The messages of a queue that are replaced or cancelled, and their bytes.
+    #[inline]
     pub(super) fn freed(&self, queue: QueueId) -> (u64, u64) {
         let batches = self.of(queue).map(|pending| &pending.delay_keys);
         batches.fold((0, 0), |(messages, bytes), batch| (messages + batch.freed_messages, bytes + batch.freed_bytes))

@@ -86,6 +86,7 @@ impl ItemWriter {
     ///
     /// # Panics
     /// As [`ItemWriter::item`].
+    #[inline]
     pub fn item_with_delay_key(&mut self, out: &mut Vec<u8>, head: ItemHead, delay_key: &str, store: impl FnOnce(&mut Vec<u8>)) {
         let delay_key: Option<Box<str>> = (!delay_key.is_empty()).then(|| delay_key.into());
         let ItemHead { size, properties, due, dedup } = head;

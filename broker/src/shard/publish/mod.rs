@@ -224,6 +224,7 @@ impl Shard {
         false
     }
 
+    #[inline]
     fn admit(&self, pending: &Pending, queue: QueueId, item: &PublishItem, now: u64) -> Result<Admission, wire::Error> {
         check_item(item)?;
         let queue = self.state.queue(queue).expect("just found or created");
@@ -363,11 +364,13 @@ fn content(
 }
 
 /// The properties that an item begins with.
+#[inline]
 fn properties(item: &PublishItem, expires_at: Millis) -> Properties {
     Properties { key: key_hash(&item.ordering_key), expires_at, lane: key_hash(&item.lane), priority: priority_of(item.priority) }
 }
 
 /// A priority that was checked.
+#[inline]
 pub(crate) fn priority_of(number: Option<u32>) -> Priority {
     number.and_then(Priority::new).unwrap_or(Priority::DEFAULT)
 }
@@ -409,6 +412,7 @@ fn new_message(item: &PublishItem, size: u64) -> NewMessage<'_> {
 }
 
 /// Checks the rules for an item that do not depend on its queue.
+#[inline]
 fn check_item(item: &PublishItem) -> Result<(), wire::Error> {
     check_headers(&item.headers)?;
     for (what, text, max) in [
