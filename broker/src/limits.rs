@@ -46,6 +46,15 @@ pub(crate) const DEAD_LETTER_TEXT_BYTES_MAX: usize = 4 << 10;
 /// Most bytes of their names and values. Besides the text they name a queue and a group; times and numbers are short.
 pub(crate) const DEAD_LETTER_OVERHEAD_BYTES: usize = 8 << 10;
 
+/// Largest annex of a message: bytes that a front end keeps with it.
+pub const ANNEX_BYTES_MAX: usize = 3 << 20;
+
+/// Most labels of a queue.
+pub(crate) const LABELS_MAX: usize = 128;
+
+/// Most bytes of their names and values. They stay in memory, and each checkpoint writes those of the queues that have changed.
+pub(crate) const LABEL_BYTES_MAX: usize = 128 << 10;
+
 /// Tags and lengths of one header.
 const HEADER_TAGS_BYTES: usize = 12;
 

@@ -1,6 +1,8 @@
 //! The options by which connection tasks read a queue's payloads: whether the queue is strict, and which field gives the lane.
 //!
-//! It is a copy of what the state says. It knows no contract: those are in the registry.
+//! It is a copy of what the state says. It knows no contract: those are in the registry. `views.rs` has whole options for front ends.
+
+mod views;
 
 use std::sync::Arc;
 
@@ -12,11 +14,15 @@ use rustc_hash::FxHashMap;
 
 use qwerq_contracts::Unknown;
 
+pub use views::QueueView;
+use views::Views;
+
 /// The policy of every queue.
 #[derive(Debug)]
 pub struct Policies {
     default: Policy,
     exceptions: ArcSwap<FxHashMap<String, Policy>>,
+    pub(crate) views: Views,
 }
 
 /// How the payloads of one queue are read.
@@ -42,7 +48,7 @@ impl Policies {
     /// All queues have this mode.
     #[must_use]
     pub fn new(mode: SchemaMode) -> Policies {
-        Policies { default: Policy { mode, lane_by: None }, exceptions: ArcSwap::default() }
+        Policies { default: Policy { mode, lane_by: None }, exceptions: ArcSwap::default(), views: Views::default() }
     }
 
     /// A queue's policy.
@@ -66,10 +72,12 @@ impl Policies {
     /// All queues have the broker's policy again.
     pub fn clear(&self) {
         self.exceptions.store(Arc::default());
+        self.views.clear();
     }
 
     /// Follows the options of a queue. `None`: the queue is deleted.
     pub fn set(&self, queue: &str, options: Option<&QueueOptions>) {
+        self.views.forget(queue);
         let policy = Policy {
             mode: options.and_then(|options| options.schema_mode).unwrap_or(self.default.mode),
             lane_by: options.map(|options| options.lane_by.as_str()).filter(|path| !path.is_empty()).map(Arc::from),

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use qwerq_core::options::{Mode, OnFull, SchemaMode, UnknownWord};
 use qwerq_core::{QueueOptions, Rate};
-use qwerq_proto::{ErrorCode, LANE_BY_BYTES_MAX, excerpt, rate, wire};
+use qwerq_proto::{ErrorCode, LANE_BY_BYTES_MAX, excerpt, name, queue_option, rate, wire};
 
 use crate::limits::MESSAGE_BYTES_MAX;
 
@@ -120,6 +120,9 @@ pub fn merged(base: &QueueOptions, given: &wire::QueueOptions, is_new: bool) -> 
     if let Some(path) = &given.lane_by {
         options.lane_by = read_path(path)?;
     }
+    if given.dead_letter_queue.is_some() {
+        options.dead_letter_queue = queue_option::dead_letter_queue(given).map_or(Ok(String::new()), read_dead_letter_queue)?;
+    }
     for (rate, given) in [(&mut options.rate, &given.rate), (&mut options.lane_rate, &given.lane_rate)] {
         if let Some(text) = given {
             *rate = read_rate(text)?;
@@ -158,12 +161,24 @@ fn read_path(path: &str) -> Result<String, wire::Error> {
     Ok(path.to_owned())
 }
 
+/// The name of a dead letter queue, as far as it can be checked without the queues.
+fn read_dead_letter_queue(target: &str) -> Result<String, wire::Error> {
+    let why = match target {
+        _ if !name::is_valid(target) => "that is no name of a queue; write the name of a queue that exists",
+        _ if name::is_dlq(target) => "a queue whose name ends in `.dlq` belongs to one queue; create a queue with another name",
+        _ => return Ok(target.to_owned()),
+    };
+    let text = format!("dead_letter_queue cannot be `{}`: {why}, or write `none`", excerpt(target));
+    Err(ErrorCode::InvalidArgument.with(text).detail("field", "dead_letter_queue"))
+}
+
 /// Every option, as in force.
 pub fn options_on_wire(options: &QueueOptions, schema_mode: SchemaMode) -> wire::QueueOptions {
     wire::QueueOptions {
         schema_mode: Some(options.schema_mode.unwrap_or(schema_mode).to_string()),
         max_message_bytes: Some(u64::from(options.max_message_bytes)),
         lane_by: Some(if options.lane_by.is_empty() { NONE } else { &options.lane_by }.to_owned()),
+        dead_letter_queue: Some(if options.dead_letter_queue.is_empty() { NONE } else { &options.dead_letter_queue }.to_owned()),
         rate: Some(rate_on_wire(options.rate)),
         lane_rate: Some(rate_on_wire(options.lane_rate)),
         ..write(options)
@@ -195,6 +210,7 @@ mod tests {
             (Field::Text(field), ValueKind::Compatibility) => *field(&mut options) = Some("wire,forward,all".to_owned()),
             (Field::Text(field), ValueKind::Rate) => *field(&mut options) = Some("77/s".to_owned()),
             (Field::Text(field), ValueKind::FieldPath) => *field(&mut options) = Some("customer.id".to_owned()),
+            (Field::Text(field), ValueKind::QueueName) => *field(&mut options) = Some("failed".to_owned()),
             (Field::Text(field), _) => *field(&mut options) = option.kind.words().last().map(str::to_owned),
             (Field::U32(field), _) => *field(&mut options) = Some(77),
             (Field::U64(field), _) => *field(&mut options) = Some(77),

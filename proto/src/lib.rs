@@ -72,6 +72,9 @@ pub const VALUES: &str = "values";
 /// The feature of HELLO that brings the queue option `groups` and rights for one group. A broker without it ignores the option.
 pub const GROUPS: &str = "groups";
 
+/// The feature of HELLO that brings the queue option `dead_letter_queue`. A broker without it ignores the option.
+pub const DEAD_LETTER_QUEUE: &str = "dead-letter-queue";
+
 /// Longest name of a lane, in bytes.
 pub const LANE_BYTES_MAX: usize = 128;
 

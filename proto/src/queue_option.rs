@@ -76,6 +76,8 @@ pub enum ValueKind {
     Size,
     /// The path of a field of the contract, or `none`.
     FieldPath,
+    /// The name of a queue, or `none`.
+    QueueName,
     /// A [rate](crate::rate), or `none`.
     Rate,
 }
@@ -180,6 +182,16 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "dlq",
         sentence: "What happens after --max-deliveries.",
         field: Field::Text(|options| &mut options.on_failure),
+        scope: Scope::Queue,
+    },
+    QueueOption {
+        number: 30,
+        name: "dead_letter_queue",
+        flag: Some("dead-letter-queue"),
+        kind: ValueKind::QueueName,
+        default: "none",
+        sentence: "Another queue that takes the dead letters, or none for the queue's own QUEUE.dlq.",
+        field: Field::Text(|options| &mut options.dead_letter_queue),
         scope: Scope::Queue,
     },
     QueueOption {
@@ -406,6 +418,7 @@ impl ValueKind {
             ValueKind::Backoff => "FIRST[..MAX]",
             ValueKind::Size => "SIZE",
             ValueKind::FieldPath => "FIELD",
+            ValueKind::QueueName => "QUEUE",
             ValueKind::Rate => "RATE",
         }
     }
@@ -472,6 +485,12 @@ impl QueueOption {
             Field::U64(field) => field(options).take().map(Value::Number),
         }
     }
+}
+
+/// The queue that these options name for dead letters, if they name one.
+#[must_use]
+pub fn dead_letter_queue(options: &QueueOptions) -> Option<&str> {
+    options.dead_letter_queue.as_deref().filter(|name| !matches!(*name, "" | "none"))
 }
 
 /// The options that have a value, each with it, in the order of the table.

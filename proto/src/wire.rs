@@ -903,6 +903,8 @@ pub struct QueueOptions {
     pub rules: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, optional, tag = "29")]
     pub groups: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "30")]
+    pub dead_letter_queue: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// QUEUE_CREATE: creates a queue. If it exists with the same options, that is no error. With other options the reply is `queue-exists`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

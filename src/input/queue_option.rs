@@ -51,6 +51,7 @@ fn word(kind: ValueKind, text: &str) -> Result<String, String> {
     match kind {
         ValueKind::Compatibility => compatibility(text),
         ValueKind::Rate if text != "none" => rate::parse(text).map(|(count, span_ms)| rate::format(count, span_ms)),
+        ValueKind::QueueName => crate::broker::valid_name(text),
         // Only the broker has the contract.
         ValueKind::Rate | ValueKind::FieldPath => Ok(text.to_owned()),
         _ => one_of(text, &kind.words().collect::<Vec<_>>()),

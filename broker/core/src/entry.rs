@@ -27,6 +27,9 @@ use moved::{optional_group, put_optional_group};
 /// Newest format of an entry's payload.
 const VERSION: u8 = 1;
 
+/// A flag beside the cause of an ended delivery. Only a queue of [`Format::RECEIPTS`](crate::Format::RECEIPTS) has such deliveries.
+const ENDED_HAS_BEGINNING: u8 = 0x80;
+
 /// Most messages that one entry names.
 pub const MESSAGES_PER_ENTRY_MAX: usize = 1_000;
 
@@ -306,6 +309,8 @@ pub struct Ended {
     pub cause: Cause,
     /// Earliest next delivery.
     pub not_before: Millis,
+    /// When the delivery began, if it was the first one and had a receipt. Otherwise 0.
+    pub began_at: Millis,
 }
 
 /// What an entry did. Whatever leaves the process is made of this, so nothing is said before it is durable.
@@ -488,12 +493,16 @@ impl Entry {
                 for ended in &attempt.ended {
                     put_varint(out, ended.seq);
                     put_varint(out, u64::from(ended.attempts));
-                    out.push(match ended.cause {
+                    let cause = match ended.cause {
                         Cause::Nack => 0,
                         Cause::Expired => 1,
                         Cause::Disconnected => 2,
-                    });
+                    };
+                    out.push(if ended.began_at == 0 { cause } else { cause | ENDED_HAS_BEGINNING });
                     put_varint(out, ended.not_before);
+                    if ended.began_at != 0 {
+                        put_varint(out, ended.began_at);
+                    }
                 }
             }
             Body::Floor { queue, to } => {
@@ -653,16 +662,18 @@ fn ended(from: &mut Decoder<'_>) -> Result<Vec<Ended>, DecodeError> {
     let count = from.count("attempts")?;
     (0..count)
         .map(|_| {
+            let (seq, attempts, cause) = (from.varint()?, from.u32("attempts")?, from.byte()?);
             Ok(Ended {
-                seq: from.varint()?,
-                attempts: from.u32("attempts")?,
-                cause: match from.byte()? {
+                seq,
+                attempts,
+                cause: match cause & !ENDED_HAS_BEGINNING {
                     0 => Cause::Nack,
                     1 => Cause::Expired,
                     2 => Cause::Disconnected,
                     other => return Err(DecodeError::Invalid { field: "cause", value: u64::from(other) }),
                 },
                 not_before: from.varint()?,
+                began_at: if cause & ENDED_HAS_BEGINNING == 0 { 0 } else { from.varint()? },
             })
         })
         .collect()
@@ -706,7 +717,10 @@ mod tests {
             Body::AttemptEnded(AttemptEnded {
                 queue: QueueId(1),
                 group: GroupId(2),
-                ended: vec![Ended { seq: 9, attempts: 2, cause: Cause::Expired, not_before: 77 }],
+                ended: vec![
+                    Ended { seq: 9, attempts: 2, cause: Cause::Expired, not_before: 77, began_at: 0 },
+                    Ended { seq: 10, attempts: 1, cause: Cause::Nack, not_before: 77, began_at: 50 },
+                ],
             }),
             Body::Floor { queue: QueueId(1), to: 12 },
             Body::QueueCreated { queue: QueueId(1), name: "orders".to_owned(), options: QueueOptions::default() },

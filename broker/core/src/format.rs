@@ -57,8 +57,11 @@ impl Format {
     /// As with [`Format::KEPT_MESSAGES`], no entry, row or snapshot has this format, and no node demands it of another one.
     pub const KEPT_BY_NODE: Format = Format(7);
 
+    /// Queues that name their dead letter queue, have labels, or have given out receipts.
+    pub const RECEIPTS: Format = Format(8);
+
     /// The newest format of entries and rows that this version reads. A node announces it to the other nodes.
-    pub const NEWEST: Format = Format::GROUPS;
+    pub const NEWEST: Format = Format::RECEIPTS;
 
     /// Splits what is stored of a token into its format and its content. From format 6 on a 0 and the format come first. No protobuf
     /// message begins with a 0, so an older version could not read such a token even if it opened the data.

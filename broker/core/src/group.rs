@@ -16,7 +16,7 @@ pub struct Attempt {
     pub ended: u32,
     /// Earliest next delivery.
     pub not_before: Millis,
-    /// When the first of them ended.
+    /// When the first of them ended. If it had a receipt: when it began.
     pub first_at: Millis,
     /// One of them ended by expiry or disconnect: the message may be what kills its consumers.
     pub suspect: bool,

@@ -1,9 +1,10 @@
 //! A queue's options: names, defaults and limits as docs/queues.md states them, one field each.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use crate::codec::{DecodeError, Decoder};
+use crate::codec::{DecodeError, Decoder, put_bytes};
 use crate::format::{self, Field, Format};
 use crate::rate::Rate;
 
@@ -77,7 +78,7 @@ words! {
 words! {
     /// What happens to a message that has used up its deliveries or was rejected.
     OnFailure, "on_failure", "dlq, drop, retry-forever" {
-        /// It moves to `<queue>.dlq`.
+        /// It moves to the dead letter queue.
         Dlq = 0, "dlq";
         /// It is settled and gone.
         Drop = 1, "drop";
@@ -205,6 +206,9 @@ impl FromStr for Compatibility {
     }
 }
 
+/// Texts by name that a front end keeps with a queue. They mean nothing to the broker.
+pub type Labels = BTreeMap<String, String>;
+
 /// Every option of a queue. Durations are milliseconds, sizes bytes; 0 means none where the field says so.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueOptions {
@@ -266,6 +270,12 @@ pub struct QueueOptions {
     pub rules: Rules,
     /// Whether a consumer may create its group.
     pub groups: Groups,
+    /// The queue that takes the dead letters. Empty: `<queue>.dlq` does.
+    pub dead_letter_queue: String,
+    /// No client of the protocol sees them.
+    pub labels: Labels,
+    /// The random key with which the shell signs [receipts](crate::dispatch::Receipt). No client sees it. `None`: there were none yet.
+    pub receipt_key: Option<[u8; 16]>,
 }
 
 impl Default for QueueOptions {
@@ -300,6 +310,9 @@ impl Default for QueueOptions {
             lane_rate: None,
             rules: Rules::Warn,
             groups: Groups::Auto,
+            dead_letter_queue: String::new(),
+            labels: Labels::new(),
+            receipt_key: None,
         }
     }
 }
@@ -327,6 +340,11 @@ impl QueueOptions {
             out.insert(mode_at + 1, 0);
         }
         out.extend_from_slice(self.lane_by.as_bytes());
+        if self.format() >= Format::RECEIPTS {
+            put_bytes(out, self.dead_letter_queue.as_bytes());
+            out.extend(self.receipt_key.iter().flatten());
+            self.labels.iter().flat_map(|(name, value)| [name, value]).for_each(|text| put_bytes(out, text.as_bytes()));
+        }
     }
 
     /// As they are stored, in this order. A new one goes before the length of `lane_by`, with the format that brings it. That text follows.
@@ -362,7 +380,10 @@ impl QueueOptions {
         let of_flow = |value| Field::since(Format::FLOW_CONTROL, value);
         let rules = Field::since(Format::VALUES, if self.rules == Rules::Enforce { self.rules.number() } else { 0 });
         let groups = Field::since(Format::GROUPS, self.groups.number());
-        first.into_iter().map(Field::first).chain(flow.map(of_flow)).chain([rules, groups, of_flow(self.lane_by.len() as u64)]).collect()
+        // What these count follows the text of `lane_by`.
+        let counts = [u64::from(!self.dead_letter_queue.is_empty()), u64::from(self.receipt_key.is_some()), self.labels.len() as u64];
+        let later = [rules, groups].into_iter().chain(counts.map(|count| Field::since(Format::RECEIPTS, count)));
+        first.into_iter().map(Field::first).chain(flow.map(of_flow)).chain(later).chain([of_flow(self.lane_by.len() as u64)]).collect()
     }
 
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<QueueOptions, DecodeError> {
@@ -404,7 +425,7 @@ impl QueueOptions {
         if format < Format::FLOW_CONTROL {
             return Ok(first);
         }
-        Ok(QueueOptions {
+        let second = QueueOptions {
             lane_max_messages: from.varint()?,
             max_in_flight: from.varint()?,
             lane_max_in_flight: from.varint()?,
@@ -415,8 +436,18 @@ impl QueueOptions {
                 rules => Rules::from_number(rules)?,
             },
             groups: if format < Format::GROUPS { Groups::Auto } else { Groups::from_number(from.varint()?)? },
-            lane_by: from.text()?.to_owned(),
             ..first
+        };
+        if format < Format::RECEIPTS {
+            return Ok(QueueOptions { lane_by: from.text()?.to_owned(), ..second });
+        }
+        let (_names_a_queue, has_key, labels) = (from.varint()?, from.varint()? != 0, from.count("labels")?);
+        Ok(QueueOptions {
+            lane_by: from.text()?.to_owned(),
+            dead_letter_queue: from.text()?.to_owned(),
+            receipt_key: has_key.then(|| from.array()).transpose()?,
+            labels: (0..labels).map(|_| Ok((from.text()?.to_owned(), from.text()?.to_owned()))).collect::<Result<_, DecodeError>>()?,
+            ..second
         })
     }
 }
@@ -482,6 +513,25 @@ mod tests {
             let mut bytes = Vec::new();
             options.encode(&mut bytes);
             assert_eq!((options.format(), bytes[0]), (Format::GROUPS, 6));
+            let mut from = Decoder::new(&bytes);
+            assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+            from.finish().unwrap();
+        }
+    }
+
+    #[test]
+    fn a_dead_letter_queue_labels_and_a_receipt_key_need_format_8_and_come_back() {
+        let plain = || QueueOptions { lane_by: "customer".to_owned(), ..QueueOptions::default() };
+        let labels = Labels::from([("team".to_owned(), "shop".to_owned()), ("empty".to_owned(), String::new())]);
+        for options in [
+            QueueOptions { dead_letter_queue: "failed".to_owned(), ..plain() },
+            QueueOptions { labels: labels.clone(), ..plain() },
+            QueueOptions { receipt_key: Some([7; 16]), ..plain() },
+            QueueOptions { dead_letter_queue: "failed".to_owned(), labels, receipt_key: Some([0; 16]), ..QueueOptions::default() },
+        ] {
+            let mut bytes = Vec::new();
+            options.encode(&mut bytes);
+            assert_eq!((options.format(), bytes[0]), (Format::RECEIPTS, 8));
             let mut from = Decoder::new(&bytes);
             assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
             from.finish().unwrap();

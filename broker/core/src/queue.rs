@@ -209,7 +209,7 @@ impl Queue {
         self.next_delayed
     }
 
-    /// Whether it holds another queue's dead letters.
+    /// Whether it is the `.dlq` of another queue.
     #[must_use]
     pub fn is_dlq(&self) -> bool {
         self.name.ends_with(DLQ_SUFFIX)
@@ -221,7 +221,7 @@ impl Queue {
         self.name.strip_suffix(DLQ_SUFFIX)
     }
 
-    /// The name of the queue that holds its dead letters.
+    /// The name of the queue that holds its dead letters, unless it [names one](crate::State::named_dead_letter_queue).
     #[must_use]
     pub fn dlq_name(&self) -> String {
         format!("{}{DLQ_SUFFIX}", self.name)

@@ -347,6 +347,7 @@ impl State {
     /// # Panics
     /// When the rows contradict each other: going on would lose messages.
     pub fn loaded(&mut self) {
+        self.list_dead_letter_sources();
         for id in self.names.values() {
             self.queues.entry(*id).and_modify(|queue| queue.stored_lanes = queue.count_lanes());
         }

@@ -4,6 +4,7 @@
 //! Messages that change their place (due, dead-lettered, redriven, purged) and groups that do are in `state/moves.rs`.
 
 mod controls;
+mod dead_letter_queues;
 mod delays;
 mod filters;
 mod mend;
@@ -55,6 +56,8 @@ pub struct State {
     pub(crate) schedules: Schedules,
     /// When each queue's first delayed message falls due; follows from the queues.
     pub(crate) dues: BTreeSet<(Millis, QueueId)>,
+    /// The name of each named dead letter queue with that of a queue that names it; follows from the queues.
+    dead_letter_sources: BTreeSet<(Arc<str>, Arc<str>)>,
     dirty: Dirty,
     /// Queues that were deleted, until somebody takes them.
     deleted_queues: Vec<Queue>,
@@ -401,7 +404,7 @@ impl State {
             }
             let before = group.attempts.get(&ended.seq);
             let suspect = ended.cause != Cause::Nack || before.is_some_and(|before| before.suspect);
-            let first_at = before.map_or(now, |before| before.first_at);
+            let first_at = before.map_or(if ended.began_at == 0 { now } else { ended.began_at }, |before| before.first_at);
             group.attempts.insert(ended.seq, Attempt { ended: ended.attempts, not_before: ended.not_before, first_at, suspect });
         }
         self.dirty.groups.insert((attempt.queue, attempt.group));
@@ -448,20 +451,24 @@ impl State {
         let name: Arc<str> = name.into();
         self.names.insert(Arc::clone(&name), id);
         self.queues.insert(id, Queue::new(id, name, options, now));
+        self.list_dead_letter_source(id);
         self.dirty.queues.insert(id);
         Applied::Queue(id)
     }
 
     fn queue_updated(&mut self, id: QueueId, options: QueueOptions) -> Applied {
         self.uses(options.format());
+        self.unlist_dead_letter_source(id);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         queue.options = options;
         queue.follow_lane_limit();
+        self.list_dead_letter_source(id);
         self.dirty.queues.insert(id);
         Applied::Queue(id)
     }
 
     fn queue_deleted(&mut self, id: QueueId) -> Applied {
+        self.unlist_dead_letter_source(id);
         let Some(queue) = self.queues.remove(&id) else { return Applied::Nothing };
         self.names.remove(&queue.name);
         self.schedules.remove_queue(id);
@@ -626,6 +633,7 @@ impl State {
         }
         let first_dues = self.queues().filter_map(|queue| queue.delayed.first().map(|first| (first.due, queue.id)));
         assert_eq!(self.dues, first_dues.collect(), "the queues' first delayed messages are listed");
+        assert_eq!(self.dead_letter_sources, self.all_dead_letter_sources(), "the queues that name a dead letter queue are listed");
     }
 
     /// The first delayed message of a queue may be another one than `before`.

@@ -15,14 +15,18 @@ use tokio::net::TcpListener;
 pub use crate::accept::{Accepted, Descriptors, Entrance};
 pub use crate::cluster::{ClusterStatus, Member, Role, State as NodeState, runs_alone};
 pub use crate::limits::{
-    ALLOWANCE_BYTES, ENTRY_MEMORY_BYTES, HEARTBEAT, PROGRESS_BYTES, PUBLISH_HEADERS_MAX, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS,
-    STALL_TIMEOUT,
+    ALLOWANCE_BYTES, ANNEX_BYTES_MAX, ENTRY_MEMORY_BYTES, HEARTBEAT, PROGRESS_BYTES, PUBLISH_HEADERS_MAX, PUBLISH_WINDOW_BYTES,
+    PUBLISH_WINDOW_REQUESTS, STALL_TIMEOUT,
 };
-pub use crate::net::{Broker, ConnectionInfo, LocalSession, Phase, Stream, Task};
+pub use crate::net::{Broker, ConnectionInfo, LocalSession, Phase, Received, Stream, Task};
+pub use crate::policies::QueueView;
+pub use crate::session::local::{MoveStep, QueueChange, QueueNames, Receive, Redeem};
 pub use crate::session::{Budget, Caller, Room, Way};
 pub use crate::shard::ConsumerInfo;
 pub use crate::system::keep_little_unsent;
 pub use crate::tls::{Tls, is_spoken as speaks_tls};
+pub use qwerq_core::dispatch::{Redeemed, Redemption};
+pub use qwerq_core::options::Labels;
 pub use stand_in::StandIn;
 pub(crate) use threads::Threads;
 

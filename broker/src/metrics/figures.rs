@@ -100,6 +100,8 @@ impl Stats {
 pub struct QueueStats {
     /// The queue's name, which keeps the naming rule.
     pub name: Arc<str>,
+    /// Another queue names it for its dead letters.
+    pub takes_dead_letters: bool,
     /// It is a stream.
     pub is_stream: bool,
     /// Stored and not settled by all groups, delayed ones included.
@@ -173,6 +175,12 @@ impl QueueStats {
     #[must_use]
     pub fn is_dlq(&self) -> bool {
         self.name.ends_with(".dlq")
+    }
+
+    /// Whether its messages count as dead letters: it is a `.dlq`, or another queue names it.
+    #[must_use]
+    pub fn holds_dead_letters(&self) -> bool {
+        self.takes_dead_letters || self.is_dlq()
     }
 
     /// Whether it is unused as a queue of messages. If its contract has a reply type, it is then there for calls.

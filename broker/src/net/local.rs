@@ -1,7 +1,7 @@
 //! A session without a socket: a front end asks the broker through it, exactly as a client asks through its connection.
 //!
 //! Requests go through `requests::handle` and come back through an outbox, so no rule of the broker is written a second time. It knows
-//! neither JSON nor paths.
+//! neither JSON nor paths. `local_requests.rs` has the requests that only a front end can make.
 
 use std::future::ready;
 use std::pin::{Pin, pin};
@@ -25,8 +25,8 @@ use super::{Broker, requests};
 /// A session of this process, open until it is dropped. What it asked for and did not wait to hear is cancelled then.
 #[derive(Debug)]
 pub struct LocalSession {
-    broker: Broker,
-    client: Client,
+    pub(super) broker: Broker,
+    pub(super) client: Client,
     outbox: Arc<Outbox>,
     received: BytesMut,
     last_request: u32,
@@ -103,11 +103,7 @@ impl LocalSession {
     /// # Errors
     /// What the broker refuses it with.
     pub async fn ask<Answer: Message + Default>(&mut self, opcode: Opcode, request: &impl Message) -> Result<Answer, wire::Error> {
-        let frame = self.ask_frame(opcode, request).await?;
-        Answer::decode(frame.payload).map_err(|error| {
-            tracing::error!(opcode = opcode.name(), %error, "the broker does not understand its own answer");
-            ErrorCode::Internal.with(format!("the answer to {} cannot be read", opcode.name()))
-        })
+        decode_answer(opcode, self.ask_frame(opcode, request).await?.payload)
     }
 
     /// Asks, and gives the answer as it comes.
@@ -126,26 +122,36 @@ impl LocalSession {
     /// Boxed, so that it is compiled once and not for each kind of request.
     fn exchange(&mut self, opcode: Opcode, payload: Bytes) -> Pin<Box<dyn Future<Output = Result<Frame, wire::Error>> + Send + '_>> {
         Box::pin(async move {
-            self.last_request += 1;
-            let request_id = Some(self.last_request);
+            let request_id = Some(self.next_request());
             let frame = Frame { opcode: opcode as u8, request_id, payload };
             // Whoever has read the request into memory has found room for it.
             let room = Room::none(&self.broker.shared.budget.requests);
             requests::handle(&self.broker.shared, &self.client, frame, Some(room), Instant::now()).await?;
-            loop {
-                let frame = self.next_frame().await?;
-                // Answers to what an earlier caller gave up on come as well; nobody waits for them.
-                // An error of no request ends the session, as when this node does not lead its cluster.
-                if frame.request_id != request_id && !(frame.request_id.is_none() && frame.opcode == Opcode::Error as u8) {
-                    continue;
-                }
-                return match frame.opcode == Opcode::Error as u8 {
-                    false => Ok(frame),
-                    true => Err(wire::Error::decode(frame.payload)
-                        .unwrap_or_else(|_| ErrorCode::Internal.with(format!("the refusal of {} cannot be read", opcode.name())))),
-                };
-            }
+            self.answer(opcode).await
         })
+    }
+
+    /// The id of a new request.
+    pub(super) fn next_request(&mut self) -> u32 {
+        self.last_request += 1;
+        self.last_request
+    }
+
+    /// Waits for the answer to the last request, which had this opcode.
+    pub(super) async fn answer(&mut self, opcode: Opcode) -> Result<Frame, wire::Error> {
+        loop {
+            let frame = self.next_frame().await?;
+            // Answers to what an earlier caller gave up on come as well; nobody waits for them.
+            // An error of no request ends the session, as when this node does not lead its cluster.
+            if frame.request_id != Some(self.last_request) && !(frame.request_id.is_none() && frame.opcode == Opcode::Error as u8) {
+                continue;
+            }
+            return match frame.opcode == Opcode::Error as u8 {
+                false => Ok(frame),
+                true => Err(wire::Error::decode(frame.payload)
+                    .unwrap_or_else(|_| ErrorCode::Internal.with(format!("the refusal of {} cannot be read", opcode.name())))),
+            };
+        }
     }
 
     async fn next_frame(&mut self) -> Result<Frame, wire::Error> {
@@ -170,6 +176,13 @@ impl LocalSession {
             }
         }
     }
+}
+
+pub(super) fn decode_answer<Answer: Message + Default>(opcode: Opcode, payload: Bytes) -> Result<Answer, wire::Error> {
+    Answer::decode(payload).map_err(|error| {
+        tracing::error!(opcode = opcode.name(), %error, "the broker does not understand its own answer");
+        ErrorCode::Internal.with(format!("the answer to {} cannot be read", opcode.name()))
+    })
 }
 
 impl Drop for LocalSession {

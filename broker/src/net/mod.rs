@@ -10,6 +10,7 @@ mod filters;
 mod handle;
 mod hello;
 mod local;
+mod local_requests;
 mod phase;
 mod requests;
 mod rules;
@@ -49,6 +50,7 @@ pub use connections::ConnectionInfo;
 use connections::Connections;
 pub use handle::{Broker, Stream, Task};
 pub use local::LocalSession;
+pub use local_requests::Received;
 use phase::Lifecycle;
 pub use phase::Phase;
 

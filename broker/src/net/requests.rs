@@ -13,10 +13,9 @@ use tokio::sync::oneshot;
 
 use crate::limits::{ALLOWANCE_BYTES, ENTRY_MEMORY_BYTES, ITEM_MEMORY_BYTES, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
 use crate::metrics::Sender;
-use crate::session::{Asker, Caller, Claim, Encoded, Operation, Request, Room, Window, action_of, lists, publish};
+use crate::session::{Asker, Caller, Claim, Encoded, Operation, Place, Request, Room, Window, action_of, lists, publish};
 use crate::shard::{
-    ActivateCommand, Check, Command, FieldLanes, FilterErrors, Protected, PublishCommand, RegisterCommand, RulesChecked, Traced, compare,
-    for_each_item,
+    ActivateCommand, Check, Command, FieldLanes, FilterErrors, Protected, PublishCommand, RegisterCommand, Traced, compare, for_each_item,
 };
 use crate::traces::{Context, TRACEPARENT};
 use qwerq_contracts::Contract;
@@ -44,6 +43,17 @@ pub(super) struct Client {
 impl Client {
     pub(super) fn new(session: SessionId, caller: Arc<Caller>, name: &str) -> Client {
         Client { session, caller, window: Arc::default(), name: excerpt(&secret::hidden(name)), pace: Pace::default() }
+    }
+
+    /// Counts a publish of so many bytes in its window.
+    #[inline]
+    pub(super) fn enter_window(&self, bytes: u64) -> Result<Place, wire::Error> {
+        self.window.enter(bytes, PUBLISH_WINDOW_REQUESTS, u64::from(PUBLISH_WINDOW_BYTES)).ok_or_else(|| {
+            let text = format!(
+                "more than {PUBLISH_WINDOW_REQUESTS} requests or {PUBLISH_WINDOW_BYTES} bytes are unanswered; wait for PUBLISH_ACKs"
+            );
+            ErrorCode::Overloaded.with(text).retry_after_ms(10)
+        })
     }
 
     /// The client as the list of refusals names it.
@@ -288,11 +298,7 @@ async fn publish(
     let (items, headers) = lists::of_publish(&request.payload).map_err(Refused::Request)?;
     // A small frame cannot have so many headers that they matter.
     let headers = if bytes > ALLOWANCE_BYTES { headers } else { 0 };
-    let Some(mut place) = ask.client.window.enter(bytes, PUBLISH_WINDOW_REQUESTS, u64::from(PUBLISH_WINDOW_BYTES)) else {
-        let text =
-            format!("more than {PUBLISH_WINDOW_REQUESTS} requests or {PUBLISH_WINDOW_BYTES} bytes are unanswered; wait for PUBLISH_ACKs");
-        return Err(Refused::Request(ErrorCode::Overloaded.with(text).retry_after_ms(10)));
-    };
+    let mut place = ask.client.enter_window(bytes).map_err(Refused::Request)?;
     // Before it is decoded: many small items take more memory than their bytes.
     let memory = bytes + items as u64 * ITEM_MEMORY_BYTES + headers as u64 * ENTRY_MEMORY_BYTES;
     match room {
@@ -300,24 +306,19 @@ async fn publish(
         None => place.take_room(&shared.budget.requests, memory).await,
     }
     let (asker, publish) = ask.permit(publish::decode(request.payload, items), request.claim)?;
-    let mut command = PublishCommand {
-        asker,
-        publish,
-        place: Some(place),
-        schema_version: 0,
-        contract_unknown: false,
-        violations: Vec::new(),
-        rules: RulesChecked::default(),
-        lanes: None,
-        received,
-        traced: Vec::new(),
-    };
+    hand_over(shared, ask.client, PublishCommand::new(asker, publish, Some(place), received)).await;
+    Ok(())
+}
+
+/// Checks the payloads of a publish, and gives it to the shard.
+#[inline]
+pub(super) async fn hand_over(shared: &Shared, client: &Client, mut command: Box<PublishCommand>) {
     if shared.tracer.is_some() {
         command.traced = traced(&command.publish.items);
     }
     let checking = (!command.traced.is_empty()).then(Instant::now);
     if let Some(contract) = shared.registry.get(&command.publish.queue)
-        && let Err(error) = check(shared, ask.client, &contract, &mut command).await
+        && let Err(error) = check(shared, client, &contract, &mut command).await
     {
         command.violations = for_each_item(&error).take(command.publish.items.len()).enumerate().collect();
     }
@@ -329,8 +330,7 @@ async fn publish(
     if let Some(place) = &mut command.place {
         place.take_turn(&shared.budget.at_shard).await;
     }
-    shared.send(Command::Publish(Box::new(command)));
-    Ok(())
+    shared.send(Command::Publish(command));
 }
 
 /// The items whose publisher records a trace.

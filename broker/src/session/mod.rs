@@ -9,6 +9,7 @@ mod budget;
 mod caller;
 mod headers;
 pub(crate) mod lists;
+pub(crate) mod local;
 mod outbox;
 mod permission;
 pub(crate) mod publish;

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use prost::{DecodeError, Message};
 use qwerq_proto::name::DEFAULT_GROUP;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{Opcode, queue_option, wire};
 
 use crate::token::Right;
 
@@ -165,13 +165,26 @@ fn committing<'a>(commit: &'a wire::CommitOffset, claim: Claim<'a>) -> Claim<'a>
 }
 
 /// On a stream no name means no group. Only the shard knows the mode, so it checks that case (`shard/delivery/group_rights.rs`).
-fn named_or_default(group: &str) -> &str {
+pub(super) fn named_or_default(group: &str) -> &str {
     if group.is_empty() { DEFAULT_GROUP } else { group }
 }
 
 /// A schedule publishes, so whoever changes one needs `publish` too.
 fn publishing<'a, M>(_: &'a M, claim: Claim<'a>) -> Claim<'a> {
     Claim { besides: Some((Right::Publish, claim.queue)), ..claim }
+}
+
+/// A queue publishes to the dead letter queue that it names, so whoever names one needs `publish` for it.
+pub(super) fn with_options<'a>(options: Option<&'a wire::QueueOptions>, claim: Claim<'a>) -> Claim<'a> {
+    Claim { besides: options.and_then(queue_option::dead_letter_queue).map(|target| (Right::Publish, target)), ..claim }
+}
+
+fn creating<'a>(create: &'a wire::QueueCreate, claim: Claim<'a>) -> Claim<'a> {
+    with_options(create.options.as_ref(), claim)
+}
+
+fn updating<'a>(update: &'a wire::QueueUpdate, claim: Claim<'a>) -> Claim<'a> {
+    with_options(update.options.as_ref(), claim)
 }
 
 /// A request about one queue is refused without the right. One about all queues leaves some out.

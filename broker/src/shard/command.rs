@@ -12,6 +12,8 @@ use tokio::sync::oneshot;
 use crate::files::{DiskFiles, Files};
 use crate::journal::{JournalError, Spare, Synced};
 use crate::metrics::{GroupsOf, QueueStats, Stats};
+use crate::policies::QueueView;
+use crate::session::local::{LocalRequest, QueueNames};
 use crate::session::{Asker, Caller, Operation, Outbox, Place};
 use crate::store::{Checkpoint, Checkpointed, StoreError};
 use crate::troubles::Trouble;
@@ -44,6 +46,46 @@ pub struct PublishCommand {
     pub received: Instant,
     /// Items whose publisher records a trace, if traces are on.
     pub traced: Vec<Traced>,
+    /// The annex of each item, if a front end has given any.
+    pub annexes: Vec<Bytes>,
+    /// It creates its queue, if the settings allow that.
+    pub may_create: bool,
+}
+
+impl PublishCommand {
+    /// A publish of which nothing is checked yet.
+    #[inline]
+    pub(crate) fn new(asker: Asker, publish: wire::Publish, place: Option<Place>, received: Instant) -> Box<PublishCommand> {
+        Box::new(PublishCommand {
+            asker,
+            publish,
+            place,
+            schema_version: 0,
+            contract_unknown: false,
+            violations: Vec::new(),
+            rules: RulesChecked::default(),
+            lanes: None,
+            received,
+            traced: Vec::new(),
+            annexes: Vec::new(),
+            may_create: true,
+        })
+    }
+
+    /// The annex of the item at a position. Empty: it has none.
+    #[inline]
+    pub(super) fn annex(&self, position: usize) -> &[u8] {
+        self.annexes.get(position).map_or(&[], |annex| annex)
+    }
+}
+
+/// How a fetch with receipts differs from others.
+#[derive(Debug, Clone, Copy)]
+pub struct WithReceipts {
+    /// It takes runs of ordering keys.
+    pub runs: bool,
+    /// Its leases end at once.
+    pub hides_nothing: bool,
 }
 
 /// What a connection has found by the value rules of a queue.
@@ -199,6 +241,10 @@ pub enum Command {
     Consume(Asker, Box<wire::Consume>),
     /// FETCH.
     Fetch(Asker, Box<wire::Fetch>),
+    /// A front end's FETCH with receipts.
+    Receive(Asker, Box<wire::Fetch>, WithReceipts),
+    /// Another request that only a front end can make.
+    Local(Asker, Box<LocalRequest>),
     /// CANCEL.
     Cancel(SessionId, wire::Cancel),
     /// CREDIT.
@@ -219,6 +265,10 @@ pub enum Command {
     Stats(GroupsOf, Arc<str>, oneshot::Sender<Stats>),
     /// Asks for the figures of one queue.
     StatsOf(String, oneshot::Sender<Option<QueueStats>>),
+    /// Asks for the options and labels of one queue.
+    ViewOf(String, oneshot::Sender<Option<Arc<QueueView>>>),
+    /// Asks for one page of names of queues.
+    Names(Box<QueueNames>, oneshot::Sender<Vec<Arc<str>>>),
     /// Asks for the causes and remedies of troubles, each with the name of its queue.
     Causes(Vec<(Arc<str>, Trouble)>, oneshot::Sender<Vec<wire::Trouble>>),
     /// Who consumes; of one queue if named.
@@ -258,6 +308,8 @@ impl Command {
             Command::Settle(asker, _, settle) => settle.confirm.then_some(*asker),
             Command::Consume(asker, _)
             | Command::Fetch(asker, _)
+            | Command::Receive(asker, ..)
+            | Command::Local(asker, _)
             | Command::Unsubscribe(asker, _)
             | Command::LargeReply(asker, ..)
             | Command::Operation(asker, _) => Some(*asker),
@@ -272,6 +324,8 @@ impl Command {
             | Command::Credit(..)
             | Command::Stats(..)
             | Command::StatsOf(..)
+            | Command::ViewOf(..)
+            | Command::Names(..)
             | Command::Causes(..)
             | Command::Audited(..)
             | Command::Consumers(..)

@@ -49,11 +49,13 @@ pub use admin::schema_check::compare;
 pub(crate) use clock::logical_now;
 pub use command::{
     ActivateCommand, Check, Command, Compare, ConsumerInfo, FieldLanes, FilterErrors, Protected, PublishCommand, RegisterCommand,
-    RulesChecked,
+    RulesChecked, WithReceipts,
 };
 pub(crate) use commit::apply::apply_entry;
 pub(crate) use connections::reply::for_each_item;
 pub(crate) use dead_letters::damage::{Damage, Lost, Step, dead_letter_steps};
+pub(crate) use dead_letters::{ATTEMPTS, FIRST_FAILED_AT, SOURCE_QUEUE};
+pub(crate) use delivery::receipts::REDEEMED;
 pub use fault::Fault;
 pub(crate) use filters::matcher::version_for;
 pub(crate) use history::Unsaved;
@@ -310,7 +312,9 @@ impl Shard {
             Command::Reply { session, frames } => self.replies.push(Reply::Frames { session, bytes: frames }),
             Command::Publish(command) => self.publish(*command)?,
             Command::Consume(asker, consume) => self.consume(asker, &consume)?,
-            Command::Fetch(asker, fetch) => self.fetch(asker, &fetch),
+            Command::Fetch(asker, fetch) => self.fetch(asker, &fetch, None),
+            Command::Receive(asker, fetch, with) => self.receive_with_receipts(asker, &fetch, with)?,
+            Command::Local(asker, request) => self.carry_out_local(asker, &request)?,
             Command::Cancel(session, cancel) => self.cancel(session, cancel),
             Command::Credit(session, credit) => self.credit(session, &credit),
             Command::Unsubscribe(asker, unsubscribe) => self.unsubscribe(asker, &unsubscribe),
@@ -328,6 +332,13 @@ impl Shard {
             }
             Command::StatsOf(queue, reply) => {
                 let _ = reply.send(self.state.queue_named(&queue).map(|queue| self.figures(queue, false)));
+            }
+            Command::ViewOf(queue, reply) => {
+                let leads = !self.follows();
+                let _ = reply.send(self.admin().view_of(&queue, leads));
+            }
+            Command::Names(wanted, reply) => {
+                let _ = reply.send(self.admin().names(&wanted));
             }
             Command::Causes(troubles, reply) => {
                 let _ = reply.send(self.admin().causes(&troubles)?);

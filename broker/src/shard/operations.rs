@@ -4,6 +4,7 @@
 
 use qwerq_core::dispatch::Intervention;
 
+use crate::session::local::LocalRequest;
 use crate::session::{Asker, Operation};
 
 use super::{Fault, Shard};
@@ -68,5 +69,15 @@ impl Shard {
             Operation::Backup(backup) => self.backup(asker, backup)?,
         }
         Ok(())
+    }
+
+    /// Carries out a request that only a front end can make, and replies.
+    pub(super) fn carry_out_local(&mut self, asker: Asker, request: &LocalRequest) -> Result<(), Fault> {
+        match request {
+            LocalRequest::Create(change) => self.admin().create_with_labels(asker, change),
+            LocalRequest::Update(change) => self.admin().update_with_labels(asker, change),
+            LocalRequest::Redeem(redeem) => self.redeem(asker, redeem),
+            LocalRequest::Move(step) => self.admin().move_messages(asker, step),
+        }
     }
 }

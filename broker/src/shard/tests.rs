@@ -96,18 +96,7 @@ impl Stepped {
     /// Publishes one payload as request `number`.
     pub(super) fn publish(&self, number: u32, queue: &str, item: wire::PublishItem) {
         let publish = wire::Publish { queue: queue.to_owned(), items: vec![item], ..wire::Publish::default() };
-        self.send(Command::Publish(Box::new(PublishCommand {
-            asker: Asker::in_tests(CLIENT.session, Some(number)),
-            publish,
-            place: None,
-            schema_version: 0,
-            contract_unknown: false,
-            violations: Vec::new(),
-            rules: crate::shard::RulesChecked::default(),
-            lanes: None,
-            received: Instant::now(),
-            traced: Vec::new(),
-        })));
+        self.send(Command::Publish(PublishCommand::new(Asker::in_tests(CLIENT.session, Some(number)), publish, None, Instant::now())));
     }
 
     /// Takes a turn, which waits for nothing; whether there is more to do at once.
@@ -192,18 +181,8 @@ impl Scene {
 
     async fn publish(&mut self, publish: wire::Publish, violations: Vec<(usize, wire::Error)>) -> Vec<wire::PublishResult> {
         assert!(publish.encoded_len() <= MAX_FRAME_BYTES as usize, "a client cannot send {} bytes", publish.encoded_len());
-        let command = PublishCommand {
-            asker: CLIENT,
-            publish,
-            place: None,
-            schema_version: u32::from(!violations.is_empty()),
-            contract_unknown: false,
-            violations,
-            rules: crate::shard::RulesChecked::default(),
-            lanes: None,
-            received: Instant::now(),
-            traced: Vec::new(),
-        };
+        let unchecked = *PublishCommand::new(CLIENT, publish, None, Instant::now());
+        let command = PublishCommand { schema_version: u32::from(!violations.is_empty()), violations, ..unchecked };
         self.send(Command::Publish(Box::new(command)));
         self.answer::<wire::PublishAck>(Opcode::PublishAck).await.results
     }

@@ -55,6 +55,8 @@ pub(crate) fn troubles(queue: &QueueStats, dlq: Option<&QueueStats>, surrounding
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a share in percent, rounded before it is cut")]
     let fill_percent = ((queue.fill * 10_000.0).round() / 100.0) as u64;
     let responders = surroundings.responders(queue);
+    // The messages of a named dead letter queue wait for an operator, unless it has a group.
+    let dlq = dlq.filter(|dlq| dlq.depth > 0).or((queue.takes_dead_letters && queue.group_count == 0).then_some(queue));
     let found = [
         dlq.filter(|dlq| dlq.depth > 0).map(|dlq| Trouble::DeadLetters { recent: dlq.arrived_lately, stored: dlq.depth }),
         // A queue with a reply type may also be used as a plain queue, and then it needs no responder.
@@ -63,7 +65,7 @@ pub(crate) fn troubles(queue: &QueueStats, dlq: Option<&QueueStats>, surrounding
         // A stream that drops its oldest is meant to be full.
         (queue.refuses && fill_percent >= NEAR_FULL_PERCENT).then_some(Trouble::NearFull(fill_percent)),
         // A dead letter queue without its source queue waits for an operator, not for consumers.
-        (queue.unclaimed > 0 && !queue.is_dlq()).then_some(Trouble::NeverConsumed(queue.unclaimed)),
+        (queue.unclaimed > 0 && !queue.holds_dead_letters()).then_some(Trouble::NeverConsumed(queue.unclaimed)),
         (queue.schedule_overdue_ms >= LATE_MS).then_some(Trouble::ScheduleWaits(queue.schedule_overdue_ms)),
     ];
     let of_groups = queue.symptoms.iter().map(|(group, symptom)| Trouble::Group(*group, *symptom));

@@ -118,6 +118,7 @@ fn values(option: &QueueOption) -> Value {
         ValueKind::Backoff => duration(&format!("none|{DURATION}(\\.\\.{DURATION})?")),
         ValueKind::Size => number_or(0, "[0-9]+(KiB|MiB|GiB|TiB)?"),
         ValueKind::FieldPath => text("[A-Za-z0-9_]+(\\.[A-Za-z0-9_]+)*"),
+        ValueKind::QueueName => text("[A-Za-z0-9][A-Za-z0-9._-]{0,250}"),
         ValueKind::Rate => text("none|[0-9]+ */ *[0-9]*(ms|s|m|h|d)"),
     }
 }

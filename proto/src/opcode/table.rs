@@ -57,9 +57,9 @@ macro_rules! opcode_table {
                     { needs: Right(Consume), queue: queue, also: committing };
                 GroupPreview = 0x52, "GROUP_PREVIEW", client, GroupRequest -> Done { needs: Right(Manage), queue: queue };
                 QueueCreate = 0x60, "QUEUE_CREATE", client, QueueCreate -> QueueInfoResponse
-                    { needs: Right(Manage), queue: name, audit: "queue.create" };
+                    { needs: Right(Manage), queue: name, also: creating, audit: "queue.create" };
                 QueueUpdate = 0x61, "QUEUE_UPDATE", client, QueueUpdate -> QueueInfoResponse
-                    { needs: Right(Manage), queue: name, audit: "queue.update" };
+                    { needs: Right(Manage), queue: name, also: updating, audit: "queue.update" };
                 QueueDelete = 0x62, "QUEUE_DELETE", client, QueueName -> Done { needs: Right(Manage), queue: name, audit: "queue.delete" };
                 QueueInfo = 0x63, "QUEUE_INFO", client, QueueName -> QueueInfoResponse { needs: Right(Look), queue: name };
                 QueuePurge = 0x65, "QUEUE_PURGE", client, QueueName -> QueuePurged

@@ -3,6 +3,7 @@
 //! `wanted` parses the file's values. `plan` compares each queue with the broker and judges the final state, `report` prints the result,
 //! and `steps` changes the broker. The first change comes after the last judgement.
 
+mod dead_letter_queues;
 mod mistakes;
 mod plan;
 mod report;
@@ -121,6 +122,7 @@ async fn judged(run: &Run<'_>, queues: &[wanted::Queue], report: &mut Report, co
     let plans = pipelined(queues.iter().map(|queue| run.plan(queue, found.get(&queue.name), dead_letters(&queue.name)))).await;
     let mut plans = plans.into_iter().collect::<Result<Vec<_>, _>>()?;
     let mut mistakes = check_room(&plans, schedules);
+    mistakes.append(dead_letter_queues::check(run, queues, &plans).await?);
     plans.iter_mut().for_each(|plan| mistakes.append(std::mem::take(&mut plan.mistakes)));
     if mistakes.is_empty() {
         return Ok(plans);
@@ -146,7 +148,12 @@ fn check_room(plans: &[Plan], stored: usize) -> Mistakes {
 
 /// Takes the steps of all queues. Returns the first error with its queue; a conflict only if there is no other error.
 async fn first_error(run: &Run<'_>, plans: &[Plan]) -> Option<(String, qwerq::Error)> {
-    let outcomes = pipelined(plans.iter().map(|plan| steps::take(run.client, &plan.queue, &plan.steps))).await;
-    let errors = plans.iter().zip(outcomes).filter_map(|(plan, outcome)| Some((plan.queue.clone(), outcome.err()?)));
-    errors.min_by_key(|(_, error)| steps::is_conflict(error))
+    for wave in dead_letter_queues::waves(plans) {
+        let outcomes = pipelined(wave.iter().map(|(queue, steps)| steps::take(run.client, queue, steps))).await;
+        let errors = wave.iter().zip(outcomes).filter_map(|((queue, _), outcome)| Some(((*queue).to_owned(), outcome.err()?)));
+        if let Some(error) = errors.min_by_key(|(_, error)| steps::is_conflict(error)) {
+            return Some(error);
+        }
+    }
+    None
 }

@@ -19,6 +19,7 @@ use toml::Value;
 
 pub(super) use self::contract::Compiled;
 use self::contract::Typed;
+use super::dead_letter_queues::Link;
 use super::mistakes::Mistakes;
 use super::steps::{self, Phase, Step};
 use super::wanted;
@@ -92,6 +93,8 @@ pub(super) struct Plan {
     pub(super) steps: Vec<(Phase, Step)>,
     /// The groups, schedules and filters that the file does not name. A filter has the name of its group.
     pub(super) undeclared: Vec<(Kind, String)>,
+    /// What it is afterwards, as far as dead letter queues depend on it.
+    pub(super) link: Link,
     /// How many bytes the messages of its schedules have afterwards.
     pub(super) schedule_bytes: usize,
     pub(super) mistakes: Mistakes,
@@ -163,6 +166,7 @@ impl Run<'_> {
             return Err(error);
         }
         let given = planner.merge_options();
+        planner.plan.link = Link::of(planner.wanted, planner.found.map(|found| &found.info), &planner.options);
         planner.plan_contract(self).await?;
         planner.plan_options(given);
         planner.plan_groups();

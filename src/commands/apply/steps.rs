@@ -30,6 +30,8 @@ pub(super) enum Phase {
     Members,
     /// Ends what `Hold` and `Clear` began, enforces value rules, and refuses groups that are not declared.
     Finish,
+    /// Names the dead letter queue, when all queues have taken their other steps.
+    DeadLetters,
 }
 
 #[derive(Debug, Clone)]

@@ -6,6 +6,7 @@ use clap::Args;
 use qwerq::{Client, DeadLetterFilter, DeadLetterKind, DeadLetterSelection, MessageId, Peeked};
 use qwerq_broker::troubles::shell_word;
 use qwerq_proto::name::DLQ_SUFFIX;
+use qwerq_proto::queue_option;
 use serde_json::Value;
 
 use crate::broker::{self, valid_name};
@@ -50,12 +51,28 @@ pub(super) struct ChoiceArgs {
     /// At most this number, the oldest ones
     #[arg(short = 'n', long = "count", value_name = "N", value_parser = setting::count::<u64>)]
     count: Option<u64>,
+    /// The user means what is in `QUEUE.dlq`, although the queue names another dead letter queue.
+    #[arg(skip)]
+    means_own: bool,
 }
 
 impl ChoiceArgs {
     /// The queue that the dead letters come from; naming its dead letter queue means the same.
     pub(super) fn queue(&self) -> &str {
         self.queue.strip_suffix(DLQ_SUFFIX).unwrap_or(&self.queue)
+    }
+
+    /// Finds out what the name `QUEUE.dlq` means. If the broker does not say, the request itself gets the error.
+    pub(super) async fn resolve(&mut self, client: &Client) {
+        if self.queue.ends_with(DLQ_SUFFIX) {
+            let options = client.queue_info(self.queue()).await.ok().and_then(|info| info.options);
+            self.means_own = options.is_some_and(|options| queue_option::dead_letter_queue(&options).is_some());
+        }
+    }
+
+    /// The name by which the broker finds the dead letters.
+    fn meant(&self) -> &str {
+        if self.means_own { &self.queue } else { self.queue() }
     }
 
     pub(super) fn dead_letter_queue(&self) -> String {
@@ -75,7 +92,7 @@ impl ChoiceArgs {
 
     /// The dead letters of `filter`, narrowed by the flags that a filter has no field for.
     pub(super) fn select<'a>(&'a self, client: &'a Client, filter: DeadLetterFilter) -> DeadLetterSelection<'a> {
-        let selection = client.select_dead_letters(self.queue(), &filter);
+        let selection = client.select_dead_letters(self.meant(), &filter);
         self.expression.iter().fold(self.error.iter().fold(selection, DeadLetterSelection::error), DeadLetterSelection::matching)
     }
 
@@ -100,7 +117,7 @@ impl ChoiceArgs {
             ("--error", Some(kind.error.clone())),
         ];
         let given = flags.into_iter().filter_map(|(flag, value)| Some(format!(" {flag} {}", shell_word(&value?))));
-        std::iter::once(self.queue().to_owned()).chain(given).collect()
+        std::iter::once(self.meant().to_owned()).chain(given).collect()
     }
 
     /// What is meant, for a question.

@@ -22,8 +22,9 @@ pub(super) struct ListArgs {
     broker: BrokerArgs,
 }
 
-pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
+pub(super) async fn run(mut args: ListArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
+    args.choice.resolve(&client).await;
     if args.by_error {
         return by_error::run(&client, &args.choice, &args.broker, args.json).await;
     }

@@ -19,8 +19,9 @@ pub(super) struct PeekArgs {
     broker: BrokerArgs,
 }
 
-pub(super) async fn run(args: PeekArgs) -> Result<(), Failure> {
+pub(super) async fn run(mut args: PeekArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
+    args.choice.resolve(&client).await;
     let mut output = Output::stdout();
     let mut contracts = MessageLines::default();
     let queue = args.choice.dead_letter_queue();

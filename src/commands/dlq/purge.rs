@@ -23,10 +23,11 @@ pub(super) struct PurgeArgs {
     broker: BrokerArgs,
 }
 
-pub(super) async fn run(args: PurgeArgs) -> Result<(), Failure> {
-    let queue = args.choice.queue();
+pub(super) async fn run(mut args: PurgeArgs) -> Result<(), Failure> {
+    let queue = &args.choice.queue().to_owned();
     args.confirmation.ask_people(&format!("remove {} of queue {queue} for good", args.choice.words()))?;
     let client = args.broker.connect().await?;
+    args.choice.resolve(&client).await;
     let report = SearchReport::on(progress::spinner("{spinner} removing ({elapsed}){msg}"));
     let watcher = |step: &_| report.step(step);
     let selection = args.choice.select(&client, args.choice.filter()).watch(&watcher);

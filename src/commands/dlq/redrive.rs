@@ -31,13 +31,14 @@ pub(super) struct RedriveArgs {
     broker: BrokerArgs,
 }
 
-pub(super) async fn run(args: RedriveArgs) -> Result<(), Failure> {
+pub(super) async fn run(mut args: RedriveArgs) -> Result<(), Failure> {
     let to = match (&args.to, args.all_groups) {
         (Some(queue), _) => RedriveTo::Queue(queue.clone()),
         (None, true) => RedriveTo::AllGroups,
         (None, false) => RedriveTo::Group,
     };
     let client = args.broker.connect().await?;
+    args.choice.resolve(&client).await;
     let queue = args.choice.queue();
     let report = SearchReport::on(progress::spinner("{spinner} redriving ({elapsed}){msg}"));
     let watcher = |step: &_| report.step(step);

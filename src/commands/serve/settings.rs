@@ -435,7 +435,9 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
 
 /// The queue options that `serve` takes as defaults for new queues: all but `schema-mode`, which is the broker's own.
 pub(crate) fn queue_default_settings() -> impl Iterator<Item = &'static QueueOption> {
-    queue_option::flags().filter(|option| BROKER_SETTINGS.iter().all(|setting| setting.flag != option.flag()))
+    // As a default the dead letter queue would also name itself.
+    let defaults = queue_option::flags().filter(|option| option.name != "dead_letter_queue");
+    defaults.filter(|option| BROKER_SETTINGS.iter().all(|setting| setting.flag != option.flag()))
 }
 
 fn store<V>(field: &mut V, value: Result<V, String>) -> Result<(), String> {

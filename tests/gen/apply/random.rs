@@ -52,7 +52,7 @@ impl Writer {
                 ValueKind::Backoff => vec!["'none'", "'2s'", "'5m'", "'0..5s'", "'1s..60s'", "'100ms..2h'"],
                 ValueKind::Size => vec!["5000", "'1024KiB'", "'2MiB'"],
                 ValueKind::Rate => vec!["'none'", "'100/1s'", "'5/m'", "'3/10s'"],
-                ValueKind::FieldPath => vec!["'none'"],
+                ValueKind::FieldPath | ValueKind::QueueName => vec!["'none'"],
             };
             values.extend((scope == Scope::Group).then_some("'inherit'"));
             self.sometimes(&flag.replace('-', "_"), &values);

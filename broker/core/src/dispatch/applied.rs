@@ -218,7 +218,9 @@ impl Dispatch {
         }
         self.unreserve(key);
         let floor = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group)).map_or(0, Group::ack_floor);
-        self.groups.get_mut(&key).expect("looked up above").restart(floor);
+        let run = self.groups.get_mut(&key).expect("looked up above");
+        run.restart(floor);
+        run.sought_after = (self.leases.ids.epoch, self.leases.newest());
         self.sweeps.again(key.queue);
         self.make_runnable(key);
     }

@@ -83,6 +83,8 @@ enum Source {
     New(Place),
     Again(Place),
     Suspects,
+    /// It waits for this ordering key.
+    Run(u64),
 }
 
 impl Picked {
@@ -90,9 +92,14 @@ impl Picked {
     fn new(context: Context<'_>, seq: Seq, facts: Facts, lane: Slot, from: Source) -> Picked {
         let ended = match from {
             Source::Cursor(_) | Source::New(_) => 0,
-            Source::Again(_) | Source::Suspects => context.group.attempts().get(&seq).map_or(0, |attempt| attempt.ended),
+            Source::Again(_) | Source::Suspects | Source::Run(_) => context.group.attempts().get(&seq).map_or(0, |attempt| attempt.ended),
         };
         Picked { seq, bytes: facts.size, attempt: ended + 1, at: facts.at, lane, from }
+    }
+
+    /// A message that joins the run of its ordering key.
+    pub(super) fn for_run(context: Context<'_>, seq: Seq, facts: Facts, lane: Slot) -> Picked {
+        Picked::new(context, seq, facts, lane, Source::Run(facts.properties.key))
     }
 }
 
@@ -170,6 +177,10 @@ impl GroupRun {
             }
             Source::Suspects => {
                 self.suspects.remove(&picked.seq);
+                None
+            }
+            Source::Run(key) => {
+                self.runs.join(key, picked.seq);
                 None
             }
         };

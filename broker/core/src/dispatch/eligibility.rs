@@ -53,7 +53,11 @@ impl GroupRun {
     fn sort_returned(&mut self, context: Context<'_>, seq: Seq) {
         let Some(facts) = context.queue.messages().get(seq).filter(|_| !is_spent(context, seq)) else { return };
         let (slot, place) = (self.lanes.find_or_add(facts.properties.lane, context), Place::new(facts.properties.priority, seq));
-        if is_suspect(context.queue, context.group, seq) {
+        if !self.runs.is_empty() && self.park(facts.properties.key, seq) {
+            self.keep_lane(seq, slot);
+            self.lanes.take(slot, place, true);
+            self.lanes.arrange(slot);
+        } else if is_suspect(context.queue, context.group, seq) {
             self.ready.remove(&seq);
             self.keep_lane(seq, slot);
             self.suspects.insert(seq, Suspect { lane: slot, reserved_since: None });
@@ -70,6 +74,14 @@ impl GroupRun {
         self.keys.lock(facts.properties.key, seq);
         let slot = self.lanes.find_or_add(facts.properties.lane, context);
         self.lanes.add_new(slot, Place::new(facts.properties.priority, seq));
+    }
+
+    /// Sorts so many messages from the cursor on, as far as the step allows.
+    pub(super) fn sort_ahead(&mut self, context: Context<'_>, count: u64) {
+        let end = context.queue.next_seq().min(context.group.next_unsettled(self.cursor) + count);
+        while let Ok(Some((seq, facts))) = self.next_free(context, end) {
+            self.sort_new(context, seq, facts);
+        }
     }
 
     /// Lets the next message beyond the cursor compete, unless its lane has one that goes before it.
@@ -113,7 +125,7 @@ impl GroupRun {
             }
             let facts = queue.messages().get(seq).expect("what a group has not settled is stored");
             // After a rebuild the cursor passes messages that wait for their retry; they come by themselves.
-            let is_new = group.attempts().is_empty() || !group.attempts().contains_key(&seq);
+            let is_new = (group.attempts().is_empty() || !group.attempts().contains_key(&seq)) && !self.runs.has(seq);
             let is_wanted = is_new && !facts.is_expired(now);
             if is_wanted && self.keys.holder(facts.properties.key).is_none() {
                 return Ok(Some((seq, facts)));

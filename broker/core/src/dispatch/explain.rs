@@ -264,7 +264,7 @@ impl Dispatch {
         }
         Obstacle::Leased {
             session: lease.subscription.session,
-            is_detached: lease.is_detached,
+            is_detached: lease.is_detached(),
             attempt: lease.attempt,
             remaining_ms: lease.deadline.saturating_sub(now),
             is_alone: self.groups.get(&lease.group).is_some_and(|run| run.isolation == Some(Isolation::Running { counter })),

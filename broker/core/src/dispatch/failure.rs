@@ -7,7 +7,7 @@ use crate::options::OnFailure;
 use crate::rejection::Rejection;
 use crate::state::State;
 
-use super::lease::{Lease, LeaseId};
+use super::lease::{Holder, Lease, LeaseId};
 
 /// Why a message became a dead letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -124,14 +124,21 @@ impl Dispatch {
     }
 }
 
+/// When a delivery began, if it is the first one and has a receipt. Later deliveries with receipts tell that time.
+fn first_receipt_at(lease: &Lease) -> Option<Millis> {
+    (lease.holder == Holder::Receipt && lease.attempt == 1).then_some(lease.granted_at)
+}
+
 fn retry(lease: &Lease, failure: &Failure<'_>) -> Proposal {
-    let ended = Ended { seq: lease.seq, attempts: lease.attempt, cause: failure.cause, not_before: failure.not_before };
+    let began_at = first_receipt_at(lease).unwrap_or(0);
+    let ended = Ended { seq: lease.seq, attempts: lease.attempt, cause: failure.cause, not_before: failure.not_before, began_at };
     Proposal::AttemptEnded { group: lease.group, ended }
 }
 
 fn fail(state: &State, lease: &Lease, reason: Reason, failure: &Failure<'_>) -> Proposal {
     let GroupKey { queue, group } = lease.group;
     let source = state.queue(queue).expect("a leased message's queue exists");
+    let first_at = first_receipt_at(lease).unwrap_or(failure.now);
     match source.on_failure() {
         OnFailure::RetryForever => retry(lease, failure),
         OnFailure::Drop => Proposal::Settle { group: lease.group, seq: lease.seq, ending: Ending::Dropped },
@@ -142,7 +149,7 @@ fn fail(state: &State, lease: &Lease, reason: Reason, failure: &Failure<'_>) -> 
             reason,
             error: failure.text(),
             attempts: lease.attempt,
-            first_at: source.groups()[&group].attempts().get(&lease.seq).map_or(failure.now, |attempt| attempt.first_at),
+            first_at: source.groups()[&group].attempts().get(&lease.seq).map_or(first_at, |attempt| attempt.first_at),
         })),
     }
 }

@@ -17,6 +17,7 @@ use crate::dispatch::lanes::{Lanes, Slot};
 use crate::dispatch::limits::Meter;
 use crate::dispatch::offers::Offers;
 use crate::dispatch::pace::GroupPace;
+use crate::dispatch::runs::Runs;
 use crate::dispatch::steps::Step;
 use crate::dispatch::subscription::Subscription;
 use crate::group::Group;
@@ -50,7 +51,10 @@ pub(crate) struct GroupRun {
     /// No message from here on was looked at.
     pub(super) cursor: Seq,
     pub(super) keys: Keys,
+    pub(super) runs: Runs,
     pub(super) lanes: Lanes,
+    /// The epoch and the number of the last lease before its last seek. Receipts up to that one are void.
+    pub(super) sought_after: (u64, u64),
     /// How far its filter is, if it has one.
     pub(super) filter: Option<Box<Filtering>>,
     /// Messages that were delivered before, and wait for a consumer again.
@@ -184,6 +188,9 @@ impl GroupRun {
         {
             self.lanes.let_go(lane);
         }
+        if !self.runs.is_empty() {
+            self.leave_run(seq);
+        }
         if !self.keys.is_empty() {
             self.unlock_key_of(seq, group);
         }
@@ -195,7 +202,11 @@ impl GroupRun {
         while let Some((next, lane)) = self.keys.pass_on(seq) {
             seq = next.seq();
             if !group.is_settled(seq) {
-                self.lanes.add_new(lane, next);
+                if self.runs.has(seq) {
+                    self.resume(seq);
+                } else {
+                    self.lanes.add_new(lane, next);
+                }
                 return self.lanes.let_go(lane);
             }
             self.lanes.let_go(lane);
@@ -209,6 +220,7 @@ impl GroupRun {
         self.ready = self.ready.split_off(&to);
         self.suspects = self.suspects.split_off(&to);
         self.leaving.retain(|seq| *seq >= to);
+        self.runs.forget_below(to);
         self.filter.iter_mut().for_each(|filter| filter.forget_below(to));
         let mut void: Vec<_> = self.backing_off.extract_if(|seq, _| *seq < to).collect();
         void.sort_unstable();
@@ -233,5 +245,6 @@ impl GroupRun {
     /// `leases` has the lane of each of its leases.
     pub(super) fn check_invariants(&self, leases: impl Iterator<Item = Slot>) {
         self.lanes.check_invariants(leases, self.keys.waiting() + self.tried.len() as u64);
+        self.check_runs();
     }
 }

@@ -68,7 +68,7 @@ impl Dispatch {
             Intervention::Retry => {
                 // A message that is due already keeps its time.
                 let not_before = earlier.filter(|_| lease.is_none()).map_or(now, |earlier| earlier.not_before.min(now));
-                let ended = Ended { seq, attempts: attempts.ok_or(Inapplicable::NotTried)?, cause: Cause::Nack, not_before };
+                let ended = Ended { seq, attempts: attempts.ok_or(Inapplicable::NotTried)?, cause: Cause::Nack, not_before, began_at: 0 };
                 Proposal::AttemptEnded { group: key, ended }
             }
             Intervention::Reject(_) if queue.is_dlq() => return Err(Inapplicable::DeadLetter),

@@ -5,7 +5,8 @@
 //! and then the suspect, or after one visibility timeout the suspect beside what it still has. While a suspect is leased nothing else
 //! goes to its consumer. A group isolates one suspect at a time. Which messages are suspects is in [`is_suspect`].
 //!
-//! A suspect skips the turns of lanes and priorities, but obeys limits and pauses. Nobody is reserved for one that cannot go.
+//! A suspect skips the turns of lanes and priorities, but obeys limits and pauses. Nobody is reserved for one that cannot go. A pull
+//! with receipts takes suspects first, but not alone (`receipts.rs`).
 
 use crate::dispatch::choice::Picked;
 use crate::dispatch::group_run::Context;
@@ -55,6 +56,9 @@ impl Dispatch {
     /// Delivers a suspect, if one waits and a consumer is free for it.
     pub(super) fn deliver_isolated(&mut self, context: Context<'_>, key: GroupKey) -> Option<Delivery> {
         let suspect = self.next_suspect(context, key)?;
+        if self.groups[&key].least_loaded().is_some_and(|next| self.subscriptions[&next].has_receipts()) {
+            return None;
+        }
         let to = self.consumer_for_suspect(context.now, key, suspect.seq)?;
         Some(self.isolate(context, key, to, &suspect))
     }

@@ -54,6 +54,11 @@ impl Keys {
         self.runs.get(&key).map_or(0, |run| run.waiting.len() as u64)
     }
 
+    /// Those messages in order, with their lanes. Some may be settled.
+    pub(super) fn behind(&self, key: u64) -> impl Iterator<Item = (Seq, Slot)> {
+        self.runs.get(&key).into_iter().flat_map(|run| &run.waiting).map(|&Waiting(place, lane)| (place.seq(), lane))
+    }
+
     /// Whether other messages wait for this one.
     pub(super) fn is_awaited(&self, seq: Seq) -> bool {
         self.held.get(&seq).is_some_and(|key| !self.runs[key].waiting.is_empty())

@@ -26,7 +26,7 @@ pub struct LeaseId {
 /// Makes the ids of an epoch.
 #[derive(Debug)]
 pub(super) struct LeaseIds {
-    epoch: u64,
+    pub(super) epoch: u64,
     /// Has read the broker's secret and the epoch.
     hasher: DefaultHasher,
 }
@@ -66,6 +66,17 @@ impl LeaseId {
     }
 }
 
+/// Who may settle a lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Holder {
+    /// The connection that got it.
+    Connection,
+    /// Whoever is authorised and has its id.
+    Anybody,
+    /// Whoever is authorised and has its [receipt](super::Receipt).
+    Receipt,
+}
+
 /// A granted lease.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Lease {
@@ -78,8 +89,7 @@ pub(crate) struct Lease {
     pub(crate) subscription: SubscriptionKey,
     /// Which of those that had this key one after the other.
     pub(crate) serial: u64,
-    /// It belongs to no connection: whoever is authorised and has the id may settle it.
-    pub(crate) is_detached: bool,
+    pub(crate) holder: Holder,
     /// Its length when it was granted.
     pub(crate) visibility_timeout_ms: u64,
     pub(crate) granted_at: Millis,
@@ -97,7 +107,12 @@ pub(crate) struct Lease {
 impl Lease {
     /// The connection that may settle it; `None`: any.
     pub(crate) fn owner(&self) -> Option<SessionId> {
-        (!self.is_detached).then_some(self.subscription.session)
+        (!self.is_detached()).then_some(self.subscription.session)
+    }
+
+    /// Whether it belongs to no connection.
+    pub(crate) fn is_detached(&self) -> bool {
+        self.holder != Holder::Connection
     }
 }
 
@@ -122,7 +137,7 @@ impl Leases {
             lane,
             subscription: to,
             serial: subscription.serial,
-            is_detached: subscription.is_detached(),
+            holder: subscription.pull.map_or(Holder::Connection, |pull| pull.holder),
             visibility_timeout_ms: subscription.visibility_timeout_ms,
             granted_at: now,
             deadline: now.saturating_add(subscription.visibility_timeout_ms),
@@ -230,7 +245,7 @@ impl Dispatch {
     /// The group of a lease that any connection can settle; `None`: the lease is stale, or belongs to a connection.
     #[must_use]
     pub fn group_of_detached(&self, id: LeaseId) -> Option<GroupKey> {
-        self.lease(id).filter(|lease| lease.is_detached).map(|lease| lease.group)
+        self.lease(id).filter(|lease| lease.is_detached()).map(|lease| lease.group)
     }
 
     fn lease(&self, id: LeaseId) -> Option<&Lease> {

@@ -138,6 +138,11 @@ impl Leases {
         self.places.get(number).map(|place| &place.lease)
     }
 
+    /// The number that was given last.
+    pub(super) fn newest(&self) -> u64 {
+        self.newest
+    }
+
     /// A number for the next lease: higher than all before it, and with a free place.
     pub(super) fn next_number(&mut self) -> u64 {
         if self.count * 4 >= self.places.0.len() * 3 {
@@ -298,7 +303,7 @@ mod tests {
             lane: crate::dispatch::lanes::Slot::UNNAMED,
             subscription: SubscriptionKey { session: SessionId(0), number: 0 },
             serial: 0,
-            is_detached: false,
+            holder: crate::dispatch::lease::Holder::Connection,
             visibility_timeout_ms: length_ms,
             granted_at: now,
             deadline: now + length_ms,

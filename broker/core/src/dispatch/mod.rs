@@ -33,7 +33,9 @@ mod pace;
 mod pull;
 mod reader;
 mod recall;
+mod receipts;
 mod retention;
+mod runs;
 mod steps;
 mod subscription;
 mod symptoms;
@@ -67,7 +69,9 @@ pub use observed::Holding;
 pub use pace::Settlements;
 use reader::Readers;
 pub use reader::Reading;
+pub use receipts::{Receipt, Redeemed, Redemption, Standing};
 use retention::Retention;
+pub use runs::RUN_MAX;
 use steps::Steps;
 use subscription::Subscription;
 pub use subscription::{Bounds, DELIVERY_OVERHEAD_BYTES, Subscribe};
@@ -273,10 +277,15 @@ impl Dispatch {
             if let Some(facts) = queue.messages().get(*seq) {
                 let lane = run.lanes.find_or_add(facts.properties.lane, context);
                 run.keep_lane(*seq, lane);
-                run.keys.lock(facts.properties.key, *seq);
+                if queue.options.receipt_key.is_none() {
+                    run.keys.lock(facts.properties.key, *seq);
+                }
             }
             run.backing_off.insert(*seq, attempt.not_before);
             self.retries.insert((attempt.not_before, key, *seq));
+        }
+        if queue.options.receipt_key.is_some() {
+            run.restore_keys(context);
         }
         self.groups.insert(key, run);
         self.listed.insert(key);
@@ -344,7 +353,9 @@ impl Dispatch {
         if run.narrow(context, to, subscription) {
             return None;
         }
-        let Some(picked) = run.pick(context, is_ready).inspect_err(|_| self.steps.interrupt(key, run, context)).ok()? else {
+        let first = if subscription.has_receipts() { run.pick_for_receipt(context, subscription, &self.leases) } else { None };
+        let picked = if first.is_some() { Ok(first) } else { run.pick(context, is_ready) };
+        let Some(picked) = picked.inspect_err(|_| self.steps.interrupt(key, run, context)).ok()? else {
             let at = run.lanes.next_timer();
             self.steps.wake(key, run, at);
             return None;
@@ -378,8 +389,10 @@ impl Dispatch {
                 self.renew(now, counter);
                 continue;
             }
-            let Lease { subscription: key, serial, .. } = *self.leases.get(counter).expect("it has just run out");
-            let failure = Failure { cause: Cause::Expired, now, not_before: now, error: "" };
+            let Lease { subscription: key, serial, visibility_timeout_ms, .. } = *self.leases.get(counter).expect("it has just run out");
+            // Who asks for a lease without length has not gone silent.
+            let cause = if visibility_timeout_ms == 0 { Cause::Nack } else { Cause::Expired };
+            let failure = Failure { cause, now, not_before: now, error: "" };
             proposals.push(self.end_attempt(state, counter, &failure));
             let subscription = self.subscriptions.get_mut(&key);
             if let Some(subscription) = subscription.filter(|subscription| subscription.serial == serial) {

@@ -40,7 +40,7 @@ impl Dispatch {
 
     /// For each detached lease, the connection that got it.
     pub fn detached_holders(&self) -> impl Iterator<Item = SessionId> {
-        self.leases.iter().filter(|(_, lease)| lease.is_detached).map(|(_, lease)| lease.subscription.session)
+        self.leases.iter().filter(|(_, lease)| lease.is_detached()).map(|(_, lease)| lease.subscription.session)
     }
 
     /// Whether a consumer of the group holds the message.

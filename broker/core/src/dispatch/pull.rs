@@ -4,6 +4,7 @@
 //! is the shell's.
 
 use crate::dispatch::group_run::Context;
+use crate::dispatch::lease::Holder;
 use crate::dispatch::subscription::Subscription;
 use crate::dispatch::{Delivery, Dispatch, Subscribe};
 use crate::ids::{Millis, SubscriptionKey};
@@ -15,19 +16,26 @@ impl Dispatch {
     /// belong to no connection, and whoever has the id may settle them.
     pub fn open_pull(&mut self, key: SubscriptionKey, subscribe: &Subscribe, detached: bool) {
         debug_assert!(key.is_pull() && !self.subscriptions.contains_key(&key), "the shell counts pulls");
-        self.open(key, Subscription::pull(subscribe, detached));
+        self.open(key, Subscription::pull(subscribe, if detached { Holder::Anybody } else { Holder::Connection }, false));
+    }
+
+    /// Opens a pull whose detached leases have [receipts](super::Receipt). It takes suspects as it takes other messages. With `takes_runs`
+    /// it also takes messages that wait for an ordering key behind one that it has got. The queue must have a receipt key.
+    pub fn open_pull_with_receipts(&mut self, key: SubscriptionKey, subscribe: &Subscribe, takes_runs: bool) {
+        debug_assert!(key.is_pull() && !self.subscriptions.contains_key(&key), "the shell counts pulls");
+        self.open(key, Subscription::pull(subscribe, Holder::Receipt, takes_runs));
     }
 
     /// The next message that a pull can have now, whoever else is waiting. A suspect it gets alone. `None` says that there is
     /// none only if its group [is not sorting](Dispatch::is_sorting).
     pub fn pull(&mut self, state: &State, now: Millis, key: SubscriptionKey) -> Option<Delivery> {
         let subscription = self.subscriptions.get(&key).filter(|subscription| subscription.has_credit())?;
-        let (group, is_idle) = (subscription.group, subscription.in_flight == 0);
+        let (group, may_isolate) = (subscription.group, subscription.in_flight == 0 && !subscription.has_receipts());
         let context = Context::of(state, group, now)?;
         self.prepare(group, context)?;
         // Its answer says what there is now, so it cannot wait for a payload.
         let is_ready = &mut |_, _| true;
-        if !is_idle {
+        if !may_isolate {
             return self.deliver_to(context, group, key, is_ready);
         }
         self.isolate_to(context, group, key).or_else(|| self.deliver_to(context, group, key, is_ready))

@@ -2,7 +2,7 @@
 
 use super::adaptive::Window;
 use super::failure::Failure;
-use super::lease::Lease;
+use super::lease::{Holder, Lease};
 use super::leases::List;
 use super::pace::Pace;
 use super::{Dispatch, GroupKey, Proposal};
@@ -40,8 +40,10 @@ pub struct Subscribe {
 /// How a subscription differs that is answered once, in one frame.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Pull {
-    /// Its leases belong to nobody and outlive the connection.
-    pub(crate) detached: bool,
+    /// Whose its leases are.
+    pub(crate) holder: Holder,
+    /// It takes several messages of an ordering key.
+    pub(crate) takes_runs: bool,
     /// A message did not fit any more.
     pub(crate) full: bool,
 }
@@ -98,8 +100,8 @@ impl Subscription {
         }
     }
 
-    pub(crate) fn pull(subscribe: &Subscribe, detached: bool) -> Subscription {
-        Subscription { pull: Some(Pull { detached, full: false }), ..Subscription::new(subscribe) }
+    pub(crate) fn pull(subscribe: &Subscribe, holder: Holder, takes_runs: bool) -> Subscription {
+        Subscription { pull: Some(Pull { holder, takes_runs, full: false }), ..Subscription::new(subscribe) }
     }
 
     pub(crate) fn has_credit(&self) -> bool {
@@ -129,7 +131,12 @@ impl Subscription {
     }
 
     pub(crate) fn is_detached(&self) -> bool {
-        self.pull.is_some_and(|pull| pull.detached)
+        self.pull.is_some_and(|pull| pull.holder != Holder::Connection)
+    }
+
+    #[inline]
+    pub(crate) fn has_receipts(&self) -> bool {
+        self.pull.is_some_and(|pull| pull.holder == Holder::Receipt)
     }
 
     pub(crate) fn lease(&mut self, bytes: u32) {

@@ -61,12 +61,17 @@ impl State {
         }
     }
 
-    /// Where messages go; a queue's dead letter queue comes into being with the first of them.
+    /// Where messages go; `<queue>.dlq` is created with the first of them.
     fn destination(&mut self, now: Millis, origin: &Origin) -> QueueId {
         match origin {
             Origin::Due { queue, .. } | Origin::Redriven { to: queue, .. } => *queue,
             Origin::Scheduled(run) => run.key.0,
             Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } => {
+                // A queue with a contract holds no payload that breaks it.
+                let takes_it = |target: &&Queue| matches!(origin, Origin::Failed { .. }) || target.schemas.active().is_none();
+                if let Some(target) = self.named_dead_letter_queue(&self.queues[queue]).filter(takes_it) {
+                    return target.id;
+                }
                 let name = self.queues[queue].dlq_name();
                 self.names.get(name.as_str()).copied().unwrap_or_else(|| {
                     let id = QueueId(self.next_queue);

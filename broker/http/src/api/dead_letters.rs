@@ -7,10 +7,11 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use bytes::Bytes;
+use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::timestamp;
 use qwerq_proto::error_kind::Tally;
 use qwerq_proto::rate::Pace;
-use qwerq_proto::{ErrorCode, Opcode, name, wire};
+use qwerq_proto::{ErrorCode, Opcode, name, queue_option, wire};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep_until};
@@ -159,7 +160,7 @@ pub(crate) async fn list(
     const LIMIT: usize = 100;
     const LIMIT_MAX: usize = 1_000;
     let limit = limit(query.limit, LIMIT, LIMIT_MAX)?;
-    let queue = source(queue);
+    let queue = meant(&session, queue).await;
     let mut letters = wire::DeadLetters {
         queue: queue.clone(),
         group: query.group.unwrap_or_default(),
@@ -185,8 +186,7 @@ pub(crate) async fn list(
         };
         (letters.from_seq, letters.max) = (next, u32::try_from(limit - page.messages.len()).expect("1,000 at most"));
     }
-    let of = format!("{queue}{}", name::DLQ_SUFFIX);
-    let messages = Message::all(&mut session, &state.contracts, &of, &page.messages).await;
+    let messages = Message::all(&mut session, &state.contracts, &queue, &page.messages).await;
     let full = page.messages.len() >= limit;
     let after_last = page.messages.last().filter(|_| full).map(|last| last.seq + 1);
     let letters = messages.into_iter().zip(&page.messages).map(|(message, delivered)| Letter::new(message, &delivered.headers)).collect();
@@ -259,7 +259,9 @@ pub(crate) async fn by_error(
     Query(KindsQuery { group, reason, error, filter, since, until }): Query<KindsQuery>,
 ) -> Result<Json<LetterKinds>, Problem> {
     let (mut tally, mut searched) = (Tally::default(), None);
-    for mut letters in (LetterChoice { group, reason, error, filter, since, until, ..LetterChoice::default() }).into_wire(queue)? {
+    for mut letters in
+        (LetterChoice { group, reason, error, filter, since, until, ..LetterChoice::default() }).into_wire(meant(&session, queue).await)?
+    {
         loop {
             let step: wire::DeadLetterKinds = session.ask(Opcode::DeadLettersByError, &letters).await?;
             Searched::add(&mut searched, step.searched);
@@ -387,7 +389,7 @@ pub(crate) async fn redrive(
     let choice = LetterChoice { group, ids, reason, error, filter, since, until, max };
     let (mut all, mut left, deadline) = (Redriven::default(), Left::of(&choice), Instant::now() + PACED_TIME_MAX);
     let (to, mut end_seq) = (to.unwrap_or_default(), positions.as_ref().map(|positions| positions.end));
-    for mut letters in choice.into_wire(queue)? {
+    for mut letters in choice.into_wire(meant(&session, queue).await)? {
         letters.from_seq = positions.as_ref().map_or(0, |positions| positions.start);
         let mut due = Instant::now();
         while left.limit(&mut letters) {
@@ -433,7 +435,7 @@ pub(crate) async fn purge(
 ) -> Result<Json<Purged>, Problem> {
     let (mut purged, mut searched) = (0, None);
     let mut left = Left::of(&choice);
-    for mut letters in choice.into_wire(queue)? {
+    for mut letters in choice.into_wire(meant(&session, queue).await)? {
         while left.limit(&mut letters) {
             let done: wire::Purged = session.ask(Opcode::DeadLettersPurge, &letters).await?;
             Searched::add(&mut searched, done.searched);
@@ -452,7 +454,7 @@ impl LetterChoice {
     /// One request for all, or one for each id.
     fn into_wire(self, queue: String) -> Result<impl Iterator<Item = wire::DeadLetters>, Problem> {
         let common = wire::DeadLetters {
-            queue: source(queue),
+            queue,
             group: self.group.unwrap_or_default(),
             reason: self.reason.unwrap_or_default(),
             error: self.error,
@@ -491,6 +493,13 @@ impl Left {
     fn took(&mut self, letters: u64) {
         self.0 = self.0.map(|left| left.saturating_sub(letters));
     }
+}
+
+/// The name by which the broker finds the dead letters. `QUEUE.dlq` means the same as `QUEUE`, unless that names a dead letter queue.
+async fn meant(session: &LocalSession, queue: String) -> String {
+    let Some(source) = queue.strip_suffix(name::DLQ_SUFFIX) else { return queue };
+    let view = if session.caller().who.knows(source) { session.broker().queue(source).await } else { None };
+    if view.is_some_and(|view| queue_option::dead_letter_queue(&view.options).is_some()) { queue } else { source.to_owned() }
 }
 
 /// The queue that the dead letters come from. The client may also name its dead letter queue.

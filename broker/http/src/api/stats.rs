@@ -106,7 +106,7 @@ pub(crate) async fn stats(State(state): State<HttpState>, Extension(caller): Ext
         delayed: sum(|queue| queue.delayed),
         backing_off: sum(|queue| queue.backing_off),
         in_flight: sum(|queue| queue.in_flight),
-        dead_letters: sum(|queue| if qwerq_proto::name::is_dlq(&queue.name) { queue.depth } else { 0 }),
+        dead_letters: sum(|queue| if queue.holds_dead_letters() { queue.depth } else { 0 }),
         connections: metrics.connections(),
         since_start: Totals {
             published: metrics.published.get(),

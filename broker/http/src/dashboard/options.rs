@@ -63,7 +63,9 @@ pub(super) async fn options(mut visit: Visit, QueueName(queue_name): QueueName) 
     ];
     let mut shown = views(&given);
     // The mode is fixed when a queue is created. A dead letter queue retries without limit and keeps its messages.
-    shown.retain(|option| option.name != "mode" && !(is_dlq && matches!(option.name, "on_failure" | "message_ttl_ms" | "delay_ms")));
+    shown.retain(|option| {
+        option.name != "mode" && !(is_dlq && matches!(option.name, "on_failure" | "dead_letter_queue" | "message_ttl_ms" | "delay_ms"))
+    });
     shown.retain(|option| !(is_dlq && is_about_lanes(option.name)));
     Ok(page(&OptionsPage {
         frame: visit.frame(format!("Options of {queue_name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
@@ -123,7 +125,7 @@ pub(super) fn views(options: &wire::QueueOptions) -> Vec<OptionView> {
         flag: option.flag.unwrap_or("retry-backoff"),
         value: option.kind.written(&value),
         kind: match option.kind {
-            ValueKind::Word(_) | ValueKind::Compatibility | ValueKind::FieldPath | ValueKind::Rate => "text",
+            ValueKind::Word(_) | ValueKind::Compatibility | ValueKind::FieldPath | ValueKind::QueueName | ValueKind::Rate => "text",
             ValueKind::Count | ValueKind::CountOrNone => "number",
             ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone | ValueKind::Backoff => "duration",
             ValueKind::Size => "size",

@@ -255,13 +255,13 @@ impl Totals {
         };
         for (queue, rates) in stats.queues.iter().zip(&sample.rates) {
             totals.depth += queue.depth;
-            totals.backlog += if queue.is_dlq() { 0 } else { queue.backlog };
+            totals.backlog += if queue.holds_dead_letters() { 0 } else { queue.backlog };
             totals.bytes += queue.bytes;
             totals.ready += queue.ready;
             totals.delayed += queue.delayed;
             totals.backing_off += queue.backing_off;
             totals.blocked_keys += queue.blocked_keys;
-            totals.dead_letters += if queue.is_dlq() { queue.depth } else { 0 };
+            totals.dead_letters += if queue.holds_dead_letters() { queue.depth } else { 0 };
             totals.rates.published += rates.published;
             totals.rates.delivered += rates.delivered;
             totals.rates.acked += rates.acked;

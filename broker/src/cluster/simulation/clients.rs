@@ -81,20 +81,7 @@ impl Clients {
             ..wire::PublishItem::default()
         };
         let publish = wire::Publish { queue: QUEUE.to_owned(), items: vec![item], ..wire::Publish::default() };
-        let command = |asker| {
-            Command::Publish(Box::new(PublishCommand {
-                asker,
-                publish,
-                place: None,
-                schema_version: 0,
-                contract_unknown: false,
-                violations: Vec::new(),
-                rules: crate::shard::RulesChecked::default(),
-                lanes: None,
-                received: instant(),
-                traced: Vec::new(),
-            }))
-        };
+        let command = |asker| Command::Publish(PublishCommand::new(asker, publish, None, instant()));
         let Some(answer) = connection.ask(command).await else { return false };
         let answer = wire::PublishAck::decode(answer.payload).expect("a PUBLISH_ACK");
         if answer.results[0].duplicate {

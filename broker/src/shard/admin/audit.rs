@@ -3,17 +3,19 @@
 //! A record goes into the same batch as its change, so that both are durable or neither is. Refusals are summed up first
 //! (`metrics/denied.rs`). The core decides how long records are kept.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use prost::Message;
 use qwerq_core::options::SchemaMode;
 use qwerq_core::{Audited, Body, Queue, QueueId, QueueOptions};
 use qwerq_proto::queue_option::given;
-use qwerq_proto::{Excerpt, Opcode, excerpt, wire};
+use qwerq_proto::{Excerpt, Opcode, excerpt, secret, wire};
 
 use crate::limits::LISTED_BYTES_MAX;
 use crate::metrics::{Denied, is_denial};
 use crate::queue_options::options_on_wire;
+use crate::session::local::LocalRequest;
 use crate::session::{Action, Asker, Caller, Operation, action_of_control};
 use crate::shard::Parts;
 use crate::shard::clock::Clock;
@@ -49,6 +51,12 @@ pub(in crate::shard) fn deed(command: &Command) -> Option<(&'static str, Excerpt
         }
         Command::Operation(_, operation) if let Operation::Control(control) = &**operation => (action_of_control(control), &*control.queue),
         Command::Operation(_, operation) => (operation.audit_name()?, operation.queue()),
+        Command::Local(_, request) => match &**request {
+            LocalRequest::Create(change) => (Action::QueueCreate.name(), &*change.name),
+            LocalRequest::Update(change) => (Action::QueueUpdate.name(), &*change.name),
+            LocalRequest::Move(step) => (Action::Redrive.name(), &*step.from),
+            LocalRequest::Redeem(_) => return None,
+        },
         Command::Register(register) if !register.dry_run => (Action::SchemaRegister.name(), &*register.queue),
         Command::SchemaActivate(activate) => (Action::SchemaActivate.name(), &*activate.select.queue),
         _ => return None,
@@ -61,12 +69,17 @@ pub(super) fn value(name: &str, before: impl ToString, after: impl ToString) -> 
     wire::AuditValue { name: name.to_owned(), before: before.to_string(), after: after.to_string() }
 }
 
-/// The options that differ, as users write them.
+/// The options and labels that differ, as users write them.
 fn changed(before: &QueueOptions, after: &QueueOptions, schema_mode: SchemaMode) -> Vec<wire::AuditValue> {
     let written =
         |options| given(&options_on_wire(options, schema_mode)).into_iter().map(|(option, value)| (option, option.kind.written(&value)));
     let pairs = written(before).zip(written(after)).filter(|((_, before), (_, after))| before != after);
-    pairs.map(|((option, before), (_, after))| value(option.name, before, after)).collect()
+    let label =
+        |options: &QueueOptions, name: &String| options.labels.get(name).map_or_else(String::new, |text| secret::hidden(text).to_string());
+    let names: BTreeSet<_> = before.labels.keys().chain(after.labels.keys()).collect();
+    let labels = names.into_iter().filter(|name| before.labels.get(*name) != after.labels.get(*name));
+    let labels = labels.map(|name| value(&format!("label {}", secret::hidden(name)), label(before, name), label(after, name)));
+    pairs.map(|((option, before), (_, after))| value(option.name, before, after)).chain(labels).collect()
 }
 
 /// What a new token may do, and until when.

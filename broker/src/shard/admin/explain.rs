@@ -19,7 +19,7 @@ use super::Admin;
 use super::explanation::{DeadLetter, Teller};
 use crate::shard::Fault;
 use crate::shard::connections::reply;
-use crate::shard::dead_letters::{ERROR, GROUP, REASON, SOURCE_SEQ};
+use crate::shard::dead_letters::{ERROR, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ};
 
 /// Messages that one turn looks at, at most.
 const LOOKED_AT_MAX: usize = 1_000;
@@ -166,8 +166,9 @@ impl Admin<'_> {
     }
 
     fn look_at_dead_letter(&mut self, source: QueueId, from: Seq, search: &mut Explaining) -> Result<Place, Fault> {
-        let name = self.state().queue(source).expect("just looked up").dlq_name();
-        let Some(dlq) = self.state().queue_named(&name) else { return Ok(Place::Done) };
+        let source = self.state().queue(source).expect("just looked up");
+        let Some(dlq) = self.state().dead_letter_queue(source) else { return Ok(Place::Done) };
+        let (source, queue) = (source.name.to_string(), dlq.name.to_string());
         let Some(seq) = dlq.messages().next_at(from) else { return Ok(Place::Done) };
         let decode = |stored: &[u8]| {
             let may_be_meant = search.is_meant(stored) || search.seq.is_some();
@@ -176,9 +177,9 @@ impl Admin<'_> {
         if let Some(delivered) = self.read_message((dlq.id, Space::Live), seq, decode)?.flatten() {
             let header = |name: &str| delivered.headers.iter().find(|header| header.name == name).map(|header| header.value.clone());
             let source_seq = header(SOURCE_SEQ).and_then(|text| text.parse().ok());
-            if search.seq.is_none() || source_seq == search.seq {
+            if header(SOURCE_QUEUE) == Some(source) && (search.seq.is_none() || source_seq == search.seq) {
                 let (group, reason) = (header(GROUP), header(REASON).unwrap_or_default());
-                search.dead_letters.push(DeadLetter { seq, source_seq, group, reason, error: header(ERROR).unwrap_or_default() });
+                search.dead_letters.push(DeadLetter { queue, seq, source_seq, group, reason, error: header(ERROR).unwrap_or_default() });
             }
         }
         Ok(Place::DeadLetters(seq + 1))

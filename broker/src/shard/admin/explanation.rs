@@ -14,7 +14,9 @@ use crate::shard::clock::Clock;
 /// A dead letter that a message became.
 #[derive(Debug)]
 pub(super) struct DeadLetter {
-    /// Its position in the dead letter queue.
+    /// The dead letter queue.
+    pub(super) queue: String,
+    /// Its position there.
     pub(super) seq: Seq,
     /// Where the message was.
     pub(super) source_seq: Option<Seq>,
@@ -118,8 +120,7 @@ impl<'a> Teller<'a> {
     pub(super) fn dead_lettered(&self, dead_letter: &DeadLetter) -> wire::Explanation {
         let message = dead_letter.source_seq.map_or_else(|| "the message".to_owned(), |seq| format!("message {seq}"));
         let by = dead_letter.group.as_ref().map_or_else(String::new, |group| format!(" by group `{group}`"));
-        let DeadLetter { seq, reason, error, .. } = dead_letter;
-        let dlq = self.queue.dlq_name();
+        let DeadLetter { queue: dlq, seq, reason, error, .. } = dead_letter;
         let text = format!("{message} is dead-lettered{by} with the reason {reason} ({error}): it is message {seq} of `{dlq}`");
         let mut details = vec![("reason", reason.clone()), ("error", error.clone()), ("dead_letter_seq", seq.to_string())];
         details.extend(dead_letter.source_seq.map(|seq| ("seq", seq.to_string())));

@@ -2,7 +2,7 @@
 
 use prost::Message;
 use qwerq_core::options::{Mode, UnknownWord};
-use qwerq_core::{Body, Queue, QueueId};
+use qwerq_core::{Body, Queue, QueueId, QueueOptions};
 use qwerq_proto::wire;
 use qwerq_proto::{ErrorCode, Opcode};
 
@@ -54,6 +54,7 @@ impl Admin<'_> {
         match self.state().queue_named(&create.name) {
             None => {
                 let options = merged(&self.parts().config.queue_defaults, &given, true)?;
+                self.check_dead_letter_queue(&create.name, &options.dead_letter_queue)?;
                 check_options(self.parts(), self.state(), &options)?;
                 Ok(Some(self.state().create_queue(&create.name, options)))
             }
@@ -68,26 +69,9 @@ impl Admin<'_> {
     }
 
     pub(in crate::shard) fn queue_update(&mut self, asker: Asker, update: &wire::QueueUpdate) -> Result<(), Fault> {
-        let planned = queue_of(self.state(), &update.name).and_then(|queue| {
-            let given = update.options.clone().unwrap_or_default();
-            let options = merged(&queue.options, &given, false)?;
-            if options.mode != queue.options.mode {
-                return Err(ErrorCode::WrongMode.with("a queue cannot become a stream, nor a stream a queue; create another one"));
-            }
-            if queue.is_dlq() && (given.on_failure.is_some() || given.message_ttl_ms.is_some() || given.delay_ms.is_some()) {
-                return Err(ErrorCode::InvalidArgument.with(
-                    "a dead letter queue retries forever and keeps its letters: on_failure, message_ttl and delay do not apply to it",
-                ));
-            }
-            if let Some(source) = queue.source_name().filter(|_| has_lane_options(&options)) {
-                let text = format!("a dead letter queue ignores lanes; set the lane options on `{source}`, where they apply to a redrive");
-                return Err(ErrorCode::InvalidArgument.with(text));
-            }
-            self.check_lane_by(queue, &options.lane_by)?;
-            self.check_rules(queue, options.rules)?;
-            check_options(self.parts(), self.state(), &options)?;
-            Ok(Body::QueueUpdated { queue: queue.id, options })
-        });
+        let given = update.options.clone().unwrap_or_default();
+        let planned = queue_of(self.state(), &update.name)
+            .and_then(|queue| Ok(Body::QueueUpdated { queue: queue.id, options: self.plan_update(queue, &given)? }));
         match planned {
             Ok(body) => {
                 self.commit_alone(body)?;
@@ -97,6 +81,27 @@ impl Admin<'_> {
             Err(error) => self.reply(reply::error(asker, &error)),
         }
         Ok(())
+    }
+
+    /// The options that a queue has after an update.
+    pub(super) fn plan_update(&self, queue: &Queue, given: &wire::QueueOptions) -> Result<QueueOptions, wire::Error> {
+        let options = merged(&queue.options, given, false)?;
+        if options.mode != queue.options.mode {
+            return Err(ErrorCode::WrongMode.with("a queue cannot become a stream, nor a stream a queue; create another one"));
+        }
+        if queue.is_dlq() && (given.on_failure.is_some() || given.message_ttl_ms.is_some() || given.delay_ms.is_some()) {
+            return Err(ErrorCode::InvalidArgument
+                .with("a dead letter queue retries forever and keeps its letters: on_failure, message_ttl and delay do not apply to it"));
+        }
+        if let Some(source) = queue.source_name().filter(|_| has_lane_options(&options)) {
+            let text = format!("a dead letter queue ignores lanes; set the lane options on `{source}`, where they apply to a redrive");
+            return Err(ErrorCode::InvalidArgument.with(text));
+        }
+        self.check_lane_by(queue, &options.lane_by)?;
+        self.check_rules(queue, options.rules)?;
+        check_options(self.parts(), self.state(), &options)?;
+        self.check_dead_letter_queue(&queue.name, &options.dead_letter_queue)?;
+        Ok(options)
     }
 
     /// Lets connections know how to read a queue's payloads.

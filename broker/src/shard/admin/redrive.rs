@@ -9,7 +9,7 @@ use qwerq_contracts::Unknown;
 use qwerq_contracts::registry::Side;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
-use qwerq_core::stored::{Content, key_hash};
+use qwerq_core::stored::{self, Content, key_hash, split_annex};
 use qwerq_core::{Body, GroupId, MessageId, NewMessage, Properties, Queue, QueueId, Seq, Space};
 use qwerq_proto::error_kind::{ErrorKind, Tally};
 use qwerq_proto::wire;
@@ -18,12 +18,11 @@ use qwerq_proto::{ErrorCode, Opcode, name, secret};
 use crate::cluster::runtime;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::metrics::{Sender, Sent};
-use crate::session::{Action, Asker, RESERVED_HEADER};
+use crate::session::{Action, Asker};
 use crate::shard::filters::search::Search;
 use crate::shard::lookup::{group_of, queue_of};
 use crate::shard::publish::lane::{check_lane, give_lane};
 use crate::shard::publish::priority_of;
-use crate::shard::publish::scheduled::SCHEDULE_HEADERS;
 use crate::timestamp;
 
 use super::Admin;
@@ -32,7 +31,7 @@ use super::passes::Continuation;
 use crate::shard::Fault;
 use crate::shard::commit::log::MovedMessage;
 use crate::shard::connections::reply;
-use crate::shard::dead_letters::{ERROR, FAILED_AT, GROUP, REASON, SOURCE_SEQ, rfc3339};
+use crate::shard::dead_letters::{ERROR, FAILED_AT, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ, is_kept, rfc3339, version_in};
 
 /// Dead letters that DEAD_LETTERS gives when the request does not say how many.
 const LISTED_DEFAULT: u32 = 100;
@@ -41,7 +40,10 @@ const LISTED_DEFAULT: u32 = 100;
 const LETTERS_LOOKED_AT_MAX: usize = 10_000;
 
 /// How long one request redrives into a queue with value rules. The next request goes on.
-const RULES_TIME: Duration = Duration::from_millis(10);
+pub(super) const RULES_TIME: Duration = Duration::from_millis(10);
+
+/// The group that alone gets a message, if there is one, and the message.
+pub(super) type Admitted = (Option<GroupId>, MovedMessage);
 
 /// Dead letters that were chosen, and where to go on.
 struct Chosen {
@@ -55,8 +57,13 @@ struct Chosen {
     searched: Option<wire::Searched>,
 }
 
-fn header<'a>(dead_letter: &'a wire::Delivered, name: &str) -> Option<&'a str> {
+pub(super) fn header<'a>(dead_letter: &'a wire::Delivered, name: &str) -> Option<&'a str> {
     dead_letter.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str())
+}
+
+/// The queue whose dead letters a request means.
+fn source_name(given: &str) -> &str {
+    given.strip_suffix(name::DLQ_SUFFIX).unwrap_or(given)
 }
 
 /// Where a dead letter's message was, and its id; none: it never was in its queue.
@@ -132,7 +139,7 @@ impl Admin<'_> {
                 let messages = dead_letters.len() as u64;
                 if !dead_letters.is_empty() {
                     let sources = dead_letters.iter().filter_map(|(_, _, dead_letter)| source_of(dead_letter)).collect();
-                    self.forget_keys(&wanted.queue, &sources);
+                    self.forget_keys(source_name(&wanted.queue), &sources);
                     self.push(Body::Removed { queue, seqs: dead_letters.into_iter().map(|(seq, ..)| seq).collect() });
                     self.push_record(wire::AuditRecord {
                         action: Action::DeadLettersPurge.name().to_owned(),
@@ -184,10 +191,14 @@ impl Admin<'_> {
         self.commit()?;
         let wanted = redrive.letters.clone().unwrap_or_default();
         // A redrive in steps may take hours and many connections, so its client keeps its end.
-        let end_now = || self.state().queue_named(&format!("{}.dlq", wanted.queue)).map_or(0, Queue::next_seq);
+        let end_now = || self.holder(&wanted.queue).map_or(0, Queue::next_seq);
         let end_seq = redrive.end_seq.map(|end| end.min(end_now()));
         let (end, pass) = end_seq.map_or_else(|| self.resume_pass(asker, &wanted), |end| (end, None));
-        let chosen = match (check_payload(redrive, &wanted).and_then(|()| self.redrive_target(redrive, &wanted.queue)), end_seq) {
+        let chosen = match (
+            check_payload(redrive, &wanted)
+                .and_then(|()| self.redrive_target(if redrive.to.is_empty() { source_name(&wanted.queue) } else { &redrive.to })),
+            end_seq,
+        ) {
             (Ok(to), None) => self.choose(&wanted, end)?.map(|chosen| (to, chosen)),
             (Ok(to), Some(_)) => self.choose(&wanted, end)?.map(|chosen| (to, Chosen { next: chosen.next_page, ..chosen })),
             (Err(error), _) => Err(error),
@@ -204,9 +215,15 @@ impl Admin<'_> {
         Ok(())
     }
 
+    /// The queue that has the dead letters which a request means by this name. `None`: there were none yet.
+    fn holder(&self, given: &str) -> Option<&Queue> {
+        let state = self.state();
+        let named = state.queue_named(given).and_then(|source| state.named_dead_letter_queue(source));
+        named.or_else(|| state.queue_named(&format!("{}{}", source_name(given), name::DLQ_SUFFIX)))
+    }
+
     /// The queue that dead letters go to.
-    fn redrive_target(&self, redrive: &wire::Redrive, source: &str) -> Result<QueueId, wire::Error> {
-        let to = if redrive.to.is_empty() { source } else { &redrive.to };
+    pub(super) fn redrive_target(&self, to: &str) -> Result<QueueId, wire::Error> {
         if name::is_dlq(to) {
             return Err(ErrorCode::ReservedQueue
                 .with(format!("`{to}` holds dead letters, and only the broker writes to it; redrive to another queue"))
@@ -230,16 +247,14 @@ impl Admin<'_> {
                 outcome.next_seq = Some(seq);
                 break;
             }
-            // Rounded up, as for a publish.
-            let now_ms = if redrive.payload.is_some() { self.clock().wall() } else { dead_letter.published_at_ms } + 1;
-            if let Some(payload) = &redrive.payload {
-                dead_letter.payload = payload.clone();
-                // No version of the contract has accepted the new payload.
-                dead_letter.schema_version = 0;
-            }
-            let admitted = match header(&dead_letter, REASON) == Some(Reason::Damaged.word()) && redrive.payload.is_none() {
-                true => Err(ErrorCode::InvalidArgument.with("the disk has damaged this message: redrive it with the payload that it had")),
-                false => self.admit_dead_letter(to, &dead_letter, properties, (anew, now_ms)),
+            let admitted = match &redrive.payload {
+                Some(payload) => {
+                    // No version of the contract has accepted the new payload, and the annex may describe the old one.
+                    (dead_letter.payload, dead_letter.schema_version) = (payload.clone(), 0);
+                    // Rounded up, as for a publish.
+                    self.admit_dead_letter(to, (&dead_letter, &[]), properties, (anew, self.clock().wall() + 1))
+                }
+                None => self.admit_unchanged((chosen.queue, seq), &dead_letter, to, anew)?,
             };
             match admitted {
                 Ok((only, message)) => {
@@ -276,15 +291,34 @@ impl Admin<'_> {
         Ok(outcome)
     }
 
-    /// Admits a dead letter to the queue `to`. Returns the message, and the group that alone gets it, if there is one. `now_ms` is
-    /// the `now` of value rules.
+    /// Admits the stored message at a position to the queue `to`, with its payload and its annex.
+    pub(super) fn admit_unchanged(
+        &mut self,
+        (from, seq): (QueueId, Seq),
+        message: &wire::Delivered,
+        to: QueueId,
+        anew: bool,
+    ) -> Result<Result<Admitted, wire::Error>, Fault> {
+        let damaged = || ErrorCode::InvalidArgument.with("the disk has damaged this message: redrive it with the payload that it had");
+        let facts = self.state().queue(from).and_then(|queue| queue.messages().get(seq)).expect("the caller has just read it");
+        let known = message.payload.len() + message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
+        let annex = match header(message, REASON) {
+            Some(reason) if reason == Reason::Damaged.word() => None,
+            _ if facts.size as usize > known => self.read_message((from, Space::Live), seq, |stored| split_annex(stored).0.to_vec())?,
+            _ => Some(Vec::new()),
+        };
+        let Some(annex) = annex else { return Ok(Err(damaged())) };
+        Ok(self.admit_dead_letter(to, (message, &annex), facts.properties, (anew, message.published_at_ms + 1)))
+    }
+
+    /// Admits a dead letter with its annex to the queue `to`. `now_ms` is the `now` of value rules.
     fn admit_dead_letter(
         &mut self,
         to: QueueId,
-        dead_letter: &wire::Delivered,
+        (dead_letter, annex): (&wire::Delivered, &[u8]),
         properties: Properties,
         (anew, now_ms): (bool, u64),
-    ) -> Result<(Option<GroupId>, MovedMessage), wire::Error> {
+    ) -> Result<Admitted, wire::Error> {
         let queue = self.state().queue(to).expect("just looked up");
         let group = header(dead_letter, GROUP).filter(|_| !anew);
         let only = group
@@ -296,7 +330,6 @@ impl Admin<'_> {
         let (mut lane, priority) = (dead_letter.lane.clone(), priority_of(dead_letter.priority));
         give_lane(self.parts(), queue, schema_version, &dead_letter.payload, &mut lane)?;
         check_lane(self.parts(), self.state(), queue, &lane, priority)?;
-        let is_kept = |name: &str| !name.starts_with(RESERVED_HEADER) || SCHEDULE_HEADERS.contains(&name);
         let kept = || dead_letter.headers.iter().filter(|header| is_kept(&header.name));
         let size = dead_letter.payload.len() + kept().map(|header| header.name.len() + header.value.len()).sum::<usize>();
         let message = NewMessage { size: size as u64, lane: &lane, idempotency_key: "" };
@@ -309,7 +342,8 @@ impl Admin<'_> {
             self.parts().metrics.note_broken_rules(sent, &[(&warning, &dead_letter.payload)]);
         }
         let mut stored = Vec::with_capacity(dead_letter.payload.len() + 64);
-        let properties = Properties { lane: key_hash(&lane), priority, ..properties };
+        stored::annex(&mut stored, annex);
+        let properties = Properties { lane: key_hash(&lane), priority, expires_at: 0, ..properties };
         let content = Content {
             id,
             published_at: dead_letter.published_at_ms,
@@ -322,7 +356,7 @@ impl Admin<'_> {
             payload: &dead_letter.payload,
         };
         content.encode(&mut stored);
-        let size = u32::try_from(size).expect("a message fits a frame");
+        let size = u32::try_from(size + annex.len()).expect("a message fits a frame");
         Ok((only, MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }))
     }
 
@@ -355,7 +389,7 @@ impl Admin<'_> {
 
     /// Where the pass of a request ends, and the request. A queue without dead letters has no pass.
     fn resume_pass(&mut self, asker: Asker, wanted: &wire::DeadLetters) -> (Seq, Option<Continuation>) {
-        let Some(dlq) = self.state().queue_named(&format!("{}.dlq", wanted.queue)) else { return (0, None) };
+        let Some(dlq) = self.holder(&wanted.queue) else { return (0, None) };
         let (request, end) = (Continuation { session: asker.session, dlq: dlq.id, from_seq: wanted.from_seq }, dlq.next_seq());
         (self.own_mut().passes.resume(request).unwrap_or(end), Some(request))
     }
@@ -369,25 +403,28 @@ impl Admin<'_> {
 
     /// The dead letters below the position `end` that match a request, as many as one request handles.
     fn choose(&mut self, wanted: &wire::DeadLetters, end: Seq) -> Result<Result<Chosen, wire::Error>, Fault> {
-        if name::is_dlq(&wanted.queue) {
+        let source = source_name(&wanted.queue);
+        // A queue that names a dead letter queue may still have dead letters in its `.dlq`, and that name means those.
+        if name::is_dlq(&wanted.queue) && self.state().queue_named(source).is_none_or(|source| source.options.dead_letter_queue.is_empty())
+        {
             let source = wanted.queue.trim_end_matches(".dlq");
             return Ok(Err(ErrorCode::InvalidArgument.with(format!("name the queue that the letters come from: `{source}`"))));
         }
         // A queue without dead letters has none to choose from.
-        let dlq = self.state().queue_named(&format!("{}.dlq", wanted.queue));
-        let begun = dlq.map_or_else(|| queue_of(self.state(), &wanted.queue), Ok).and_then(|queue| {
-            let search = (!wanted.filter.is_empty()).then(|| self.begin_search(&wanted.queue, &wanted.filter));
+        let dlq = self.holder(&wanted.queue);
+        let begun = dlq.map_or_else(|| queue_of(self.state(), source), Ok).and_then(|queue| {
+            let search = (!wanted.filter.is_empty()).then(|| self.begin_search(source, &wanted.filter));
             Ok((queue.id, search.transpose()?))
         });
         let (id, mut search) = match begun {
             Ok(begun) => begun,
             Err(error) => return Ok(Err(error)),
         };
-        let end = dlq.map_or(0, Queue::next_seq).min(end);
+        let (end, is_shared) = (dlq.map_or(0, Queue::next_seq).min(end), dlq.is_some_and(|dlq| !dlq.is_dlq()));
         let mut next = dlq.and_then(|dlq| dlq.messages().next_at(wanted.from_seq)).filter(|seq| *seq < end);
         let max = if wanted.max == 0 { usize::MAX } else { wanted.max as usize };
         let kind = wanted.error.as_deref().map(ErrorKind::of);
-        let (mut dead_letters, mut looked_at, mut bytes) = (Vec::new(), 0, 0);
+        let (mut dead_letters, mut looked_at, mut bytes) = (Vec::<(_, _, wire::Delivered)>::new(), 0, 0);
         while let Some(seq) = next.filter(|_| looked_at < LISTED_MAX && bytes < LISTED_BYTES_MAX && dead_letters.len() < max) {
             let messages = self.state().queue(id).expect("just found").messages();
             let facts = messages.get(seq).expect("a stored message has facts");
@@ -399,15 +436,21 @@ impl Admin<'_> {
             looked_at += 1;
             let dead_letter = self.read_message((id, Space::Live), seq, |stored| {
                 let dead_letter = wire::Delivered::decode(stored).expect("what is stored was encoded by us");
-                let is_wanted = matches(wanted, &dead_letter) && is_of_kind(kind.as_ref(), &dead_letter);
+                let is_its_own = !is_shared || header(&dead_letter, SOURCE_QUEUE) == Some(source);
+                let is_wanted = is_its_own && matches(wanted, &dead_letter) && is_of_kind(kind.as_ref(), &dead_letter);
                 search.as_mut().map_or(is_wanted, |search| search.takes(stored, is_wanted)).then_some(dead_letter)
             })?;
             let dead_letter = dead_letter.flatten();
             // A rare kind of error would otherwise let one step read a thousand large payloads.
-            if dead_letter.is_some() || kind.is_some() {
+            if dead_letter.is_some() || kind.is_some() || is_shared {
                 bytes += facts.size as usize;
             }
             dead_letters.extend(dead_letter.map(|dead_letter| (seq, facts.properties, dead_letter)));
+        }
+        // Clients read dead letters with the contract of their source.
+        let typed = self.state().queue(id).filter(|holder| is_shared && holder.schemas().active().is_some());
+        if let Some((holder, source)) = typed.zip(self.state().queue_named(source)) {
+            dead_letters.iter_mut().for_each(|(.., message)| message.schema_version = version_in(source, holder, message.schema_version));
         }
         let (next_page, searched) = (next, search.map(|search| self.end_search(search, next.map_or(0, |next| end - next))));
         Ok(Ok(Chosen { queue: id, next: next.filter(|_| dead_letters.len() < max), dead_letters, next_page, searched }))

@@ -33,8 +33,9 @@ impl Admin<'_> {
             Ok(queue) => queue,
             Err(error) => return Ok(Outcome::refused(error)),
         };
-        if queue.schemas().version(select.version).is_none() {
-            return Ok(Outcome::refused(no_such_version(queue, select.version)));
+        let version = queue.schemas().version(select.version).ok_or_else(|| no_such_version(queue, select.version));
+        if let Err(error) = version.and_then(|version| self.check_version_suits_dead_letters(queue, version)) {
+            return Ok(Outcome::refused(error));
         }
         if let Err(error) =
             self.check_version_keeps_lane_field(queue, select.version).and_then(|()| self.check_version_makes_sense(queue, select.version))
@@ -127,7 +128,10 @@ impl Admin<'_> {
     pub(in crate::shard) fn schema_delete(&mut self, asker: Asker, name: &str) -> Result<(), Fault> {
         let found = queue_of(self.state(), name).and_then(|queue| match queue.schemas().versions() {
             [] => Err(no_such_version(queue, 0)),
-            _ => check_needs_no_contract(queue).and_then(|()| self.check_has_no_filters(queue)).map(|()| queue.id),
+            _ => check_needs_no_contract(queue)
+                .and_then(|()| self.check_has_no_filters(queue))
+                .and_then(|()| self.check_dead_letters_need_no_contract(queue))
+                .map(|()| queue.id),
         });
         match found {
             Ok(id) => {

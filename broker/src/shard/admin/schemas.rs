@@ -84,7 +84,8 @@ impl Admin<'_> {
         }
         let queue = self.state().queue_named(&command.queue).expect("just found or created");
         let id = queue.id;
-        let without_effect = match self.check_predefined(queue, &command.contract, rules) {
+        let suits = self.check_dead_letter_contracts(queue, command.contract.message_type(), command.contract.fingerprint());
+        let without_effect = match suits.and_then(|()| self.check_predefined(queue, &command.contract, rules)) {
             Ok(warning) => warning,
             Err(error) => return Ok(Outcome::refused(error)),
         };

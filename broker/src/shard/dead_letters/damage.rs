@@ -94,7 +94,7 @@ pub(crate) enum Lost {
 pub(crate) enum Step {
     /// A message moves, and this arrives.
     Move(Origin, MovedMessage),
-    /// A damaged dead letter is removed, because a dead letter queue has no dead letter queue.
+    /// A message is removed. For one of a `.dlq` nothing arrives.
     Remove(QueueId, Seq),
 }
 
@@ -112,10 +112,13 @@ pub(crate) fn dead_letter_steps(state: &State, wall: Millis, id: QueueId, lost: 
             queue.next_seq()
         }
     };
-    steps.push(match queue.is_dlq() {
-        true => Step::Remove(id, seq),
-        false => Step::Move(Origin::Failed { queue: id, group: None, seqs: vec![seq] }, substitute(&queue.name, Some(seq), damage, wall)),
-    });
+    let dead_letter = || substitute(&queue.name, Some(seq), damage, wall);
+    match state.named_dead_letter_queue(queue) {
+        _ if queue.is_dlq() => steps.push(Step::Remove(id, seq)),
+        // As an invalid message it stays out of a queue that has a contract.
+        Some(_) => steps.extend([Step::Remove(id, seq), Step::Move(Origin::Invalid { queue: id, count: 1 }, dead_letter())]),
+        None => steps.push(Step::Move(Origin::Failed { queue: id, group: None, seqs: vec![seq] }, dead_letter())),
+    }
     steps
 }
 

@@ -1,6 +1,7 @@
 //! Dead letters: a message that failed moves to its queue's dead letter queue in one entry, with headers that say why.
 
 pub(super) mod damage;
+mod named;
 
 use std::collections::BTreeMap;
 
@@ -13,6 +14,7 @@ use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, MOVED_BYTES};
 
 use super::commit::log::MovedMessage;
 use super::{Fault, Shard};
+pub(super) use named::{arriving_in, is_kept, version_in};
 
 /// Why the message is a dead letter.
 pub(super) const REASON: &str = "qwerq-reason";
@@ -20,6 +22,12 @@ pub(super) const REASON: &str = "qwerq-reason";
 pub(super) const ERROR: &str = "qwerq-error";
 /// The message's position in its queue; absent: it had none.
 pub(super) const SOURCE_SEQ: &str = "qwerq-source-seq";
+/// The queue that it comes from.
+pub(crate) const SOURCE_QUEUE: &str = "qwerq-source-queue";
+/// Its deliveries that have ended, in that queue and in those whose dead letter it was before.
+pub(crate) const ATTEMPTS: &str = "qwerq-attempts";
+/// When the first of those in that queue ended.
+pub(crate) const FIRST_FAILED_AT: &str = "qwerq-first-failed-at";
 /// The group that dead-lettered it; absent: no group did.
 pub(super) const GROUP: &str = "qwerq-group";
 
@@ -48,15 +56,15 @@ impl Cause<'_> {
         };
         put(REASON, self.reason);
         put(ERROR, truncated(self.error));
-        put("qwerq-source-queue", self.queue);
+        put(SOURCE_QUEUE, self.queue);
         if let Some(seq) = self.seq {
             put(SOURCE_SEQ, &seq.to_string());
         }
         if let Some(group) = self.group {
             put(GROUP, group);
         }
-        put("qwerq-attempts", &self.attempts.to_string());
-        put("qwerq-first-failed-at", &rfc3339(self.first_at));
+        put(ATTEMPTS, &self.attempts.to_string());
+        put(FIRST_FAILED_AT, &rfc3339(self.first_at));
         put(FAILED_AT, &rfc3339(self.now));
         size
     }
@@ -117,19 +125,22 @@ impl Shard {
         let Some(queue) = self.state.queue(dead_letter.queue) else { return Ok(None) };
         let Some(facts) = queue.messages().get(dead_letter.seq) else { return Ok(None) };
         let Some(mut stored) = self.payloads.with(dead_letter.queue, dead_letter.seq, <[u8]>::to_vec)? else { return Ok(None) };
+        let target = self.state.named_dead_letter_queue(queue);
+        let earlier = named::prepare(&mut stored, queue, target);
         let cause = Cause {
             reason: dead_letter.reason.word(),
             error: &dead_letter.error,
             queue: &queue.name,
             seq: Some(dead_letter.seq),
             group: dead_letter.group.and_then(|group| queue.groups().get(&group)).map(|group| group.name.as_str()),
-            attempts: dead_letter.attempts,
+            attempts: dead_letter.attempts.saturating_add(earlier.attempts),
             first_at: self.clock.wall_at(dead_letter.first_at),
             now: self.clock.wall_at(now),
         };
         let added = cause.append(&mut stored);
-        let size = facts.size.saturating_add(u32::try_from(added).unwrap_or(u32::MAX));
-        Ok(Some(MovedMessage { head: ItemHead { size, properties: facts.properties.of_dead_letter(), due: 0, dedup: None }, stored }))
+        let size = u32::try_from((facts.size as usize + added).saturating_sub(earlier.header_bytes)).unwrap_or(u32::MAX);
+        let properties = target.map_or(facts.properties.of_dead_letter(), |target| arriving_in(target, facts.properties, now));
+        Ok(Some(MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }))
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use qwerq_core::dispatch::{Bounds, Subscribe};
+use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
 use qwerq_core::{Delivery, Millis, Seq, SessionId, SubscriptionKey};
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire};
 
@@ -16,7 +16,7 @@ use super::consume::{check_wishes, or_default};
 use super::{Deliveries, put_delivered};
 use crate::shard::admin::clients::MadeFor;
 use crate::shard::connections::reply::{self, Reply};
-use crate::shard::{Fault, Shard};
+use crate::shard::{Fault, Shard, WithReceipts};
 
 /// Most messages that one FETCH may ask for.
 const FETCH_MAX: u32 = 65_536;
@@ -31,7 +31,7 @@ const BEHIND_WAIT_MS: Millis = 5_000;
 const BEHIND_RETRY_MS: u64 = 100;
 
 /// The field of `Fetched` that messages are.
-const FETCHED_MESSAGES: u8 = 1;
+pub(super) const FETCHED_MESSAGES: u8 = 1;
 
 /// A FETCH that may be answered: its queue and group exist.
 #[derive(Debug)]
@@ -39,6 +39,7 @@ pub(in crate::shard) struct Fetch {
     asker: Asker,
     subscribe: Subscribe,
     detached: bool,
+    receipts: Option<WithReceipts>,
     /// Until when it waits; `None`: it does not.
     until: Option<Millis>,
     /// The end of the queue at its first try. It waits until its group's filter has come that far, and no longer.
@@ -57,6 +58,8 @@ struct Waiting {
     until: Millis,
     /// What this turn's deliveries have brought it, as a FETCHED.
     fetched: Deliveries,
+    /// If it has receipts: its group and this turn's deliveries, instead of that.
+    for_receipts: Option<(GroupKey, Vec<Delivery>)>,
 }
 
 /// The fetches that wait.
@@ -97,15 +100,32 @@ impl Fetches {
         SubscriptionKey::pull(session, self.begun)
     }
 
-    fn wait(&mut self, key: SubscriptionKey, asker: Asker, until: Millis) {
-        self.waiting.insert(key, Waiting { asker, until, fetched: Deliveries::default() });
-        self.deadlines.insert((until, key));
+    fn wait(&mut self, key: SubscriptionKey, fetch: &Fetch, until: Millis) {
+        let for_receipts = fetch.receipts.map(|_| (fetch.subscribe.group, Vec::new()));
+        self.put_back(key, Waiting { asker: fetch.asker, until, fetched: Deliveries::default(), for_receipts });
+    }
+
+    fn put_back(&mut self, key: SubscriptionKey, waiting: Waiting) {
+        self.deadlines.insert((waiting.until, key));
+        self.waiting.insert(key, waiting);
     }
 
     fn take(&mut self, key: SubscriptionKey) -> Option<Waiting> {
         let waiting = self.waiting.remove(&key)?;
         self.deadlines.remove(&(waiting.until, key));
         Some(waiting)
+    }
+
+    /// Keeps a delivery to a waiting fetch with receipts until that is answered. Says whether it is one.
+    pub(super) fn keep_for_receipt(&mut self, delivery: &Delivery) -> bool {
+        let Some((_, kept)) = self.waiting.get_mut(&delivery.subscription).and_then(|waiting| waiting.for_receipts.as_mut()) else {
+            return false;
+        };
+        if kept.is_empty() {
+            self.filled.push(delivery.subscription);
+        }
+        kept.push(*delivery);
+        true
     }
 
     /// Adds a delivery to the answer of a fetch that waits.
@@ -124,18 +144,18 @@ fn put_fetched(fetched: &mut Deliveries, delivery: &Delivery, stored: &[u8]) {
 }
 
 impl Shard {
-    pub(in crate::shard) fn fetch(&mut self, asker: Asker, fetch: &wire::Fetch) {
+    pub(in crate::shard) fn fetch(&mut self, asker: Asker, fetch: &wire::Fetch, receipts: Option<WithReceipts>) {
         if fetch.detached {
             self.admin().note_detached(asker.session);
         }
-        let reply = match self.plan_fetch(asker, fetch) {
+        let reply = match self.plan_fetch(asker, fetch, receipts) {
             Ok(fetch) => Reply::Fetch(fetch),
             Err(error) => reply::error(asker, &error),
         };
         self.replies.push(reply);
     }
 
-    fn plan_fetch(&mut self, asker: Asker, fetch: &wire::Fetch) -> Result<Fetch, wire::Error> {
+    fn plan_fetch(&mut self, asker: Asker, fetch: &wire::Fetch, receipts: Option<WithReceipts>) -> Result<Fetch, wire::Error> {
         self.check_fetch(asker, fetch)?;
         let queue = self.queue_to_consume(&fetch.queue)?;
         if fetch.group.is_empty() && self.is_stream(queue) {
@@ -149,10 +169,13 @@ impl Shard {
         self.admin.clients.consumed(asker.session, queue, &found.groups()[&group.group].name, made_for, self.clock.now());
         let rules = found.rules(&found.groups()[&group.group]);
         let bounds = Bounds { messages: fetch.max.max(1), bytes: u64::from(MAX_FRAME_BYTES) };
-        let visibility_timeout_ms = or_default(fetch.visibility_timeout_ms, rules.visibility_timeout_ms());
+        let visibility_timeout_ms = match receipts {
+            Some(WithReceipts { hides_nothing: true, .. }) => 0,
+            _ => or_default(fetch.visibility_timeout_ms, rules.visibility_timeout_ms()),
+        };
         let subscribe = Subscribe { group, bounds, concurrency: 1, visibility_timeout_ms };
         let until = (fetch.wait_ms > 0).then(|| self.clock.now().saturating_add(fetch.wait_ms));
-        Ok(Fetch { asker, subscribe, detached: fetch.detached, until, end: None })
+        Ok(Fetch { asker, subscribe, detached: fetch.detached, receipts, until, end: None })
     }
 
     pub(super) fn check_fetch(&self, asker: Asker, fetch: &wire::Fetch) -> Result<(), wire::Error> {
@@ -192,12 +215,15 @@ impl Shard {
             self.send(asker.session, |out| encode_frame(out, Opcode::Error, asker.request_id, &error));
             return Ok(());
         }
-        self.dispatch.open_pull(key, subscribe, *detached);
+        match fetch.receipts {
+            None => self.dispatch.open_pull(key, subscribe, *detached),
+            Some(with) => self.dispatch.open_pull_with_receipts(key, subscribe, with.runs),
+        }
         let now = self.clock.now();
         if is_behind {
             // It gets something when its client has caught up.
             self.dispatch.pause(asker.session);
-            self.fetches.wait(key, *asker, until.unwrap_or(now + BEHIND_WAIT_MS));
+            self.fetches.wait(key, &fetch, until.unwrap_or(now + BEHIND_WAIT_MS));
             return Ok(());
         }
         self.run_group_filters()?;
@@ -213,8 +239,11 @@ impl Shard {
         let mut fetched = Deliveries::default();
         let mut messages = 0;
         while let Some(delivery) = self.dispatch.pull(&self.state, now, key) {
-            let put = |stored: &[u8]| put_fetched(&mut fetched, &delivery, stored);
-            messages += u64::from(self.payloads.with(delivery.queue, delivery.seq, put)?.is_some());
+            messages += u64::from(if fetch.receipts.is_some() {
+                self.put_with_receipt(now, subscribe.group, &delivery, &mut fetched.bytes)?
+            } else {
+                self.payloads.with(delivery.queue, delivery.seq, |stored| put_fetched(&mut fetched, &delivery, stored))?.is_some()
+            });
         }
         if messages == 0 && self.dispatch.is_filtering(&self.state, now, key, end) {
             self.dispatch.close_pull(key);
@@ -230,7 +259,7 @@ impl Shard {
         self.parts.metrics.consumed.add(messages);
         self.large_replies.made(fetched.bytes.len());
         match until {
-            Some(until) if messages == 0 => self.fetches.wait(key, *asker, *until),
+            Some(until) if messages == 0 => self.fetches.wait(key, &fetch, *until),
             _ => self.end_fetch(now, key, *asker, &fetched),
         }
         Ok(())
@@ -243,12 +272,21 @@ impl Shard {
     }
 
     /// Answers the fetches that this turn's deliveries have brought something.
-    pub(super) fn answer_fetches(&mut self, now: Millis) {
+    pub(super) fn answer_fetches(&mut self, now: Millis) -> Result<(), Fault> {
         for key in std::mem::take(&mut self.fetches.filled) {
-            if let Some(waiting) = self.fetches.take(key) {
-                self.end_fetch(now, key, waiting.asker, &waiting.fetched);
+            let Some(mut waiting) = self.fetches.take(key) else { continue };
+            if let Some((group, mut deliveries)) = waiting.for_receipts {
+                // While other fetches wait too, it was not asked again for the rest of its run.
+                let given = deliveries.len();
+                deliveries.extend(std::iter::from_fn(|| self.dispatch.pull(&self.state, now, key)));
+                self.parts.metrics.consumed.add((deliveries.len() - given) as u64);
+                for delivery in &deliveries {
+                    self.put_with_receipt(now, group, delivery, &mut waiting.fetched.bytes)?;
+                }
             }
+            self.end_fetch(now, key, waiting.asker, &waiting.fetched);
         }
+        Ok(())
     }
 
     /// Answers the fetches whose time is up.
@@ -257,7 +295,7 @@ impl Shard {
             let waiting = self.fetches.take(key).expect("a deadline is a waiting fetch's");
             if self.dispatch.is_sorting(&self.state, now, key) {
                 // Nobody knows yet whether there is a message.
-                self.fetches.wait(key, waiting.asker, now + 1);
+                self.fetches.put_back(key, Waiting { until: now + 1, ..waiting });
             } else {
                 self.end_fetch(now, key, waiting.asker, &Deliveries::default());
             }

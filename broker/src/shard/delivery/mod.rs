@@ -1,21 +1,22 @@
 //! Deliveries: what dispatch hands out becomes MESSAGE frames. A stored message is copied into the frame as it is.
 //!
 //! The core's dispatch decides who gets which message. `consume.rs` has subscriptions and settlements, `fetch.rs` single requests for
-//! messages, `read.rs` subscriptions without a group, and `serve.rs` those of responders. `transit.rs` keeps leases alive until their
-//! messages arrive.
+//! messages, `receipts.rs` those of front ends, `read.rs` subscriptions without a group, and `serve.rs` those of responders.
+//! `transit.rs` keeps leases alive until their messages arrive.
 
 pub(super) mod consume;
 pub(super) mod fetch;
 mod group_rights;
 pub(super) mod new_groups;
 mod read;
+pub(super) mod receipts;
 mod serve;
 pub(super) mod transit;
 
 use std::collections::BTreeMap;
 
 use qwerq_core::dispatch::Reading;
-use qwerq_core::stored::{field_bytes, field_varint, varint, varint_len};
+use qwerq_core::stored::{field_bytes, field_varint, split_annex, varint, varint_len};
 use qwerq_core::{Delivery, Millis, QueueId, Seq, SubscriptionKey};
 use qwerq_proto::{LEASE_ID_BYTES, MAX_FRAME_BYTES, Opcode, encode_payload_frame, wire};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -101,7 +102,7 @@ impl Shard {
         if !scattered.is_empty() {
             delivered_bytes += self.put_scattered(now, &mut scattered)?;
         }
-        self.answer_fetches(now);
+        self.answer_fetches(now)?;
         let (mut read, mut read_bytes) = (0, 0);
         while read < READINGS_PER_TURN && read_bytes < BYTES_PER_TURN && !self.tails_have_enough() {
             let is_ready = &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
@@ -150,7 +151,9 @@ impl Shard {
         }
         if delivery.subscription.is_pull() {
             let fetches = &mut self.fetches;
-            self.payloads.with(delivery.queue, delivery.seq, |stored| fetches.put(delivery, stored))?;
+            if !fetches.keep_for_receipt(delivery) {
+                self.payloads.with(delivery.queue, delivery.seq, |stored| fetches.put(delivery, stored))?;
+            }
             return Ok(0);
         }
         let put = |frame: &mut Vec<u8>, stored: &[u8]| put_delivered(frame, DELIVER_MESSAGES, delivery, stored);
@@ -248,6 +251,7 @@ fn begin_frame(frame: &mut Vec<u8>, key: SubscriptionKey) {
 
 /// Appends one `Delivered` as the given field of its frame's message: the delivery's own fields, then the stored message.
 pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery, stored: &[u8]) {
+    let (_, stored) = split_annex(stored);
     let skipped_len = if delivery.skipped == 0 { 0 } else { 1 + varint_len(delivery.skipped) };
     let attempt_len = varint_len(u64::from(delivery.attempt));
     let own = 2 + LEASE_ID_BYTES + 1 + varint_len(delivery.seq) + 1 + attempt_len + skipped_len + 1 + varint_len(delivery.lease_ms);
@@ -265,6 +269,7 @@ pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery,
 
 /// Appends a stored message to the FETCHED of a PEEK.
 pub(super) fn put_peeked(fetched: &mut Vec<u8>, seq: Seq, stored: &[u8]) {
+    let (_, stored) = split_annex(stored);
     fetched.push(1 << 3 | 2);
     varint(fetched, (1 + varint_len(seq) + stored.len()) as u64);
     field_varint(fetched, 2, seq);
@@ -273,6 +278,7 @@ pub(super) fn put_peeked(fetched: &mut Vec<u8>, seq: Seq, stored: &[u8]) {
 
 /// Appends one `Delivered` without a lease.
 fn put_reading(frame: &mut Vec<u8>, reading: &Reading, stored: &[u8]) {
+    let (_, stored) = split_annex(stored);
     let skipped_len = if reading.skipped == 0 { 0 } else { 1 + varint_len(reading.skipped) };
     let own = 1 + varint_len(reading.seq) + 2 + skipped_len;
     frame.push(DELIVER_MESSAGES << 3 | 2);

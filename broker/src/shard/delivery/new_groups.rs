@@ -35,7 +35,9 @@ fn named(command: &Command) -> Option<Named<'_>> {
         Command::Consume(_, consume) if consume.role() == Role::Consume => {
             Some(Named { queue: &consume.queue, group: &consume.group, start_at: consume.start_at.as_ref() })
         }
-        Command::Fetch(_, fetch) => Some(Named { queue: &fetch.queue, group: &fetch.group, start_at: fetch.start_at.as_ref() }),
+        Command::Fetch(_, fetch) | Command::Receive(_, fetch, _) => {
+            Some(Named { queue: &fetch.queue, group: &fetch.group, start_at: fetch.start_at.as_ref() })
+        }
         Command::Operation(_, operation) => match &**operation {
             Operation::GroupCreate(create) => {
                 Some(Named { queue: &create.queue, group: &create.group, start_at: create.start_at.as_ref() })
@@ -52,7 +54,7 @@ impl Shard {
         let Named { queue, group, start_at } = named(command)?;
         let is_consumer = !matches!(command, Command::Operation(..));
         let missing = match self.state.queue_named(queue) {
-            None if is_consumer && self.may_create(queue).is_ok() => Missing::Queue(queue),
+            None if is_consumer && !matches!(command, Command::Receive(..)) && self.may_create(queue).is_ok() => Missing::Queue(queue),
             Some(queue) if is_consumer && queue.options.groups == Groups::Declared => return None,
             Some(queue) if group.is_empty() && queue.groups().is_empty() && !self.is_stream(queue.id) => {
                 Missing::Group(queue, DEFAULT_GROUP, start_at)
@@ -65,7 +67,7 @@ impl Shard {
                 let key = qwerq_core::SubscriptionKey { session: asker.session, number: consume.subscription.into() };
                 check_consume(consume).is_ok() && !self.has_subscription(key)
             }
-            Command::Fetch(asker, fetch) => self.check_fetch(*asker, fetch).is_ok(),
+            Command::Fetch(asker, fetch) | Command::Receive(asker, fetch, _) => self.check_fetch(*asker, fetch).is_ok(),
             _ => check_name("group", group).is_ok(),
         };
         // The audit record needs the caller, so a connection that has ended creates nothing.

@@ -56,6 +56,7 @@ impl Shard {
         let (schedules, schedules_waiting) = self.agenda.count(queue.id);
         let mut figures = QueueStats {
             name: queue.name.clone(),
+            takes_dead_letters: !is_stream && self.state.dead_letter_sources(&queue.name).next().is_some(),
             is_stream,
             depth: queue.stored_messages(),
             bytes: queue.stored_bytes(),
@@ -104,7 +105,7 @@ impl Shard {
             figures.unclaimed = if is_stream || figures.is_paused { 0 } else { figures.ready };
         }
         figures.backlog = if is_stream { largest_lag } else { figures.depth };
-        if queue.is_dlq() {
+        if figures.holds_dead_letters() {
             let first = queue.messages().first_since(now.saturating_sub(LATELY_MS));
             figures.arrived_lately = first.map_or(0, |first| queue.next_seq() - first).min(figures.depth);
         }

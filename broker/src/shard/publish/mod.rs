@@ -12,7 +12,7 @@ use bytes::Bytes;
 use qwerq_core::dispatch::{GroupKey, Reason};
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::options::{OnInvalid, SchemaMode};
-use qwerq_core::stored::{Content, key_hash};
+use qwerq_core::stored::{self, Content, key_hash};
 use qwerq_core::{
     Admission, DelayedMessage, MessageId, Millis, NewMessage, Obstacle, Pending, Priority, Properties, Queue, QueueId, QueueOptions,
     Rejection,
@@ -30,6 +30,7 @@ use super::commit::log::MovedMessage;
 use super::connections::reply::{self, ItemReply, PublishReply, Reply};
 use super::dead_letters::Cause;
 use super::format::check_flow_control;
+use super::lookup::queue_not_found;
 use super::{Fault, Shard};
 use lane::{check_lane, give_lanes};
 use rules::enforce_rules;
@@ -57,7 +58,7 @@ impl Shard {
             return Ok(());
         }
         command.violations.iter().for_each(|(_, error)| self.parts.metrics.checked(&command.publish.queue, error));
-        let bytes = batch_bytes(&command.publish.items);
+        let bytes = batch_bytes(&command.publish.items) + command.annexes.iter().map(Bytes::len).sum::<usize>();
         let mut is_long = !self.log.has_room(bytes);
         if is_long {
             self.commit()?;
@@ -106,10 +107,14 @@ impl Shard {
                         let at = writer.positioned();
                         let id = self.message_id(queue, item, now);
                         let target = self.state.queue(queue).expect("just found or created");
-                        let (head, replaced) = accept(&mut self.pending, target, &self.clock, now, item, id);
-                        let due = head.due;
+                        let (mut head, replaced) = accept(&mut self.pending, target, &self.clock, now, item, id);
+                        let (due, annex) = (head.due, command.annex(position - 1));
+                        head.size += u32::try_from(annex.len()).expect("an annex is bounded");
                         let content = content(item, id, self.clock.wall_at(now), command.schema_version);
-                        writer.item_with_delay_key(self.log.buffer(), head, &item.delay_key, |out| content.encode(out));
+                        writer.item_with_delay_key(self.log.buffer(), head, &item.delay_key, |out| {
+                            stored::annex(out, annex);
+                            content.encode(out);
+                        });
                         if due == 0 { ItemReply::Stored { id, entry, at, replaced } } else { ItemReply::Delayed { id, replaced } }
                     }
                 });
@@ -177,7 +182,7 @@ impl Shard {
         if let Some(queue) = self.state.queue_named(queue) {
             return Ok(Some(queue.id));
         }
-        self.may_create(queue).map(|()| None)
+        if command.may_create { self.may_create(queue).map(|()| None) } else { Err(queue_not_found(queue)) }
     }
 
     /// The connection checked the payloads by the contract that it saw. When the queue had none then and has one now, they are checked here.
@@ -309,6 +314,7 @@ fn accept(pending: &mut Pending, queue: &Queue, clock: &Clock, now: Millis, item
 fn invalid_message(command: &PublishCommand, position: usize, id: MessageId, error: &wire::Error, now: Millis) -> MovedMessage {
     let item = &command.publish.items[position];
     let mut stored = Vec::new();
+    stored::annex(&mut stored, command.annex(position));
     content(item, id, now, command.schema_version).encode(&mut stored);
     let detail = |name: &str| error.details.get(name).map_or("", String::as_str);
     let place = if error.details.contains_key("rule") { "rule" } else { "offset" };
@@ -330,7 +336,7 @@ fn invalid_message(command: &PublishCommand, position: usize, id: MessageId, err
         first_at: now,
         now,
     };
-    let size = message_size(item) + cause.append(&mut stored) as u64;
+    let size = message_size(item) + (command.annex(position).len() + cause.append(&mut stored)) as u64;
     let size = u32::try_from(size).expect("a frame is smaller");
     MovedMessage { head: ItemHead { size, properties: properties(item, 0).of_dead_letter(), due: 0, dedup: None }, stored }
 }

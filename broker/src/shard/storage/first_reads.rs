@@ -73,7 +73,7 @@ impl Shard {
     /// Asks for the messages that a command is about to read, and returns their queue. `None`: it need not wait.
     fn prefetch_for(&mut self, command: &Command) -> Option<QueueId> {
         let (name, group, start_at, count) = match command {
-            Command::Fetch(_, fetch) => (&fetch.queue, &fetch.group, None, fetch.max),
+            Command::Fetch(_, fetch) | Command::Receive(_, fetch, _) => (&fetch.queue, &fetch.group, None, fetch.max),
             Command::Consume(_, consume) if consume.role() == Role::Consume => {
                 (&consume.queue, &consume.group, consume.start_at.as_ref(), bounds(consume).messages)
             }

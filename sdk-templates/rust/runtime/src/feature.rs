@@ -2,7 +2,7 @@
 //!
 //! Only the connection that writes a frame knows its broker, so `session` checks for the feature each time that it sends.
 
-use qwerq_proto::{ErrorCode, FLOW_CONTROL, GROUPS, STATUS, VALUES, wire};
+use qwerq_proto::{DEAD_LETTER_QUEUE, ErrorCode, FLOW_CONTROL, GROUPS, STATUS, VALUES, queue_option, wire};
 
 use crate::error::Error;
 
@@ -13,10 +13,12 @@ pub(crate) enum Feature {
     Status,
     Values,
     Groups,
+    DeadLetterQueue,
 }
 
 impl Feature {
-    pub(crate) const ALL: [Feature; 4] = [Feature::FlowControl, Feature::Status, Feature::Values, Feature::Groups];
+    pub(crate) const ALL: [Feature; 5] =
+        [Feature::FlowControl, Feature::Status, Feature::Values, Feature::Groups, Feature::DeadLetterQueue];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -24,6 +26,7 @@ impl Feature {
             Feature::Status => STATUS,
             Feature::Values => VALUES,
             Feature::Groups => GROUPS,
+            Feature::DeadLetterQueue => DEAD_LETTER_QUEUE,
         }
     }
 
@@ -56,6 +59,9 @@ pub(crate) struct Needed {
 
 /// The newest feature that a queue's options need.
 pub(crate) fn needed_by(options: &wire::QueueOptions) -> Option<Needed> {
+    if queue_option::dead_letter_queue(options).is_some() {
+        return Feature::DeadLetterQueue.needed_for("a named dead letter queue");
+    }
     // An older broker does what `auto` says.
     if options.groups.as_ref().is_some_and(|groups| groups != "auto") {
         return Feature::Groups.needed_for("declared groups");

@@ -1,5 +1,5 @@
 //! The options of a queue. Most are set before the contract; the field of the lanes, enforced value rules and
-//! `groups = "declared"` come after it.
+//! `groups = "declared"` come after it. The dead letter queue comes last.
 
 use qwerq_broker::queue_options::{merged, options_on_wire};
 use qwerq_core::QueueOptions;
@@ -89,6 +89,11 @@ impl Planner<'_> {
         if changes.max_age_ms() > 0 && self.options.mode == Mode::Queue {
             change.notes.push("max_age holds for streams only; message_ttl lets the messages of a queue expire".to_owned());
         }
+        let dead_letter_queue = changes.dead_letter_queue.take_if(|_| !self.options.dead_letter_queue.is_empty());
+        let has_changes = dead_letter_queue.is_some() || changes != wire::QueueOptions::default();
+        if dead_letter_queue.is_some() {
+            self.step(Phase::DeadLetters, Step::UpdateQueue(Box::new(wire::QueueOptions { dead_letter_queue, ..Default::default() })));
+        }
         let Some(found) = self.found else {
             // A registration creates its queue, and needs no right to manage.
             if !self.has_new_contract || changes != wire::QueueOptions::default() {
@@ -96,7 +101,7 @@ impl Planner<'_> {
             }
             return self.plan.changes.push(change);
         };
-        if changes == wire::QueueOptions::default() {
+        if !has_changes {
             return;
         }
         change

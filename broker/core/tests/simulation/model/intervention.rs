@@ -11,8 +11,10 @@ impl Model {
         let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
         let lease = self.leases.iter().position(|lease| lease.group == key && lease.seq == seq);
         let (running, earlier) = (lease.map(|at| self.leases[at].attempt), group.attempts.get(&seq).copied());
-        let retry =
-            |attempts, not_before| Proposal::AttemptEnded { group: key, ended: Ended { seq, attempts, cause: Cause::Nack, not_before } };
+        let retry = |attempts, not_before| Proposal::AttemptEnded {
+            group: key,
+            ended: Ended { seq, attempts, cause: Cause::Nack, not_before, began_at: 0 },
+        };
         let proposal = match (asked, running, earlier) {
             _ if seq >= queue.next_seq => return Err(Inapplicable::NotFound),
             _ if group.settled.contains(&seq) => return Err(Inapplicable::Settled),

@@ -81,7 +81,11 @@ impl Model {
             return self.fail(id, Reason::MaxDeliveries, cause, now, not_before, error);
         }
         lease.settling = true;
-        Expected::retry(lease.group, Ended { seq: lease.seq, attempts: lease.attempt, cause, not_before: *not_before.start() }, not_before)
+        Expected::retry(
+            lease.group,
+            Ended { seq: lease.seq, attempts: lease.attempt, cause, not_before: *not_before.start(), began_at: 0 },
+            not_before,
+        )
     }
 
     fn fail(
@@ -99,7 +103,7 @@ impl Model {
         let queue = &self.queues[&key.queue];
         match queue.on_failure() {
             OnFailure::RetryForever => {
-                Expected::retry(key, Ended { seq, attempts: attempt, cause, not_before: *not_before.start() }, not_before)
+                Expected::retry(key, Ended { seq, attempts: attempt, cause, not_before: *not_before.start(), began_at: 0 }, not_before)
             }
             OnFailure::Drop => Expected::exactly(Proposal::Settle { group: key, seq, ending: Ending::Dropped }),
             OnFailure::Dlq => Expected::exactly(Proposal::DeadLetter(Box::new(DeadLetter {

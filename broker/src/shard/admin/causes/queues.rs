@@ -1,5 +1,7 @@
 //! The troubles of a whole queue: refusals, dead letters, a pause, a limit of its size, no group, no responder, and a schedule that waits.
 
+use std::sync::Arc;
+
 use qwerq_core::controls::Pause;
 use qwerq_core::stored::Fields;
 use qwerq_core::{Queue, QueueId, Space};
@@ -10,7 +12,7 @@ use super::arrival;
 use crate::quantity::{age, bytes, count, counted};
 use crate::shard::Fault;
 use crate::shard::admin::Admin;
-use crate::shard::dead_letters::{ERROR, REASON};
+use crate::shard::dead_letters::{ERROR, REASON, SOURCE_QUEUE};
 use crate::shard::schedules::overdue_schedule;
 use crate::troubles::{Report, Trouble, describe_publishers, remedy};
 
@@ -28,9 +30,17 @@ impl Admin<'_> {
     }
 
     pub(super) fn stored_dead_letters(&mut self, report: &mut Report, id: QueueId, stored: u64) -> Result<(), Fault> {
-        let name = self.troubled(id).name.clone();
+        let queue = self.troubled(id);
+        let own = self.state().queue_named(&queue.dlq_name()).filter(|own| own.stored_messages() > 0);
+        // The name by which `qwer-q dlq` finds them.
+        let name = match own {
+            Some(own) if !queue.options.dead_letter_queue.is_empty() => own.name.clone(),
+            Some(_) => queue.name.clone(),
+            None => self.source_of_oldest(id)?,
+        };
         report.text(" has ").figure(counted(stored, "dead letter", "dead letters")).detail("dead_letters", stored);
-        let dlq = self.state().queue_named(&self.troubled(id).dlq_name());
+        let queue = self.troubled(id);
+        let dlq = self.state().queue_named(&queue.dlq_name()).filter(|own| own.stored_messages() > 0).or(Some(queue));
         if let Some((dlq, oldest)) = dlq.and_then(|dlq| Some((dlq.id, arrival(dlq, 0)?))) {
             report.text(format!("{} {} old", if stored == 1 { "," } else { ", the first" }, age(self.ago_ms(oldest))));
             report.since(self.clock().wall_at(oldest));
@@ -47,6 +57,15 @@ impl Admin<'_> {
         }
         report.text(".").remedy(remedy::dead_letters_by_error(&name)).remedy(remedy::redrive(&name));
         Ok(())
+    }
+
+    /// The queue that the oldest message of a named dead letter queue comes from. If it is no dead letter: the first one that names it.
+    fn source_of_oldest(&mut self, id: QueueId) -> Result<Arc<str>, Fault> {
+        let queue = self.troubled(id);
+        let first = self.state().dead_letter_sources(&queue.name).next().unwrap_or(queue).name.clone();
+        let Some(seq) = queue.messages().next_at(0) else { return Ok(first) };
+        let source = self.read_message((id, Space::Live), seq, |stored| Fields::of(stored).header(SOURCE_QUEUE).map(Arc::from))?;
+        Ok(source.flatten().unwrap_or(first))
     }
 
     /// The kinds of errors among the newest dead letters, the most frequent first.

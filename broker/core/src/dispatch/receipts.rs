@@ -1,0 +1,186 @@
+//! Receipts: a message is settled or hidden by its position and attempt, without its lease id. That also works after the lease has
+//! ended, and after a restart, unless a later delivery exists.
+//!
+//! A receipt is no proof: the shell signs it. `pull.rs` opens the pulls that have receipts, and `runs.rs` has their runs.
+
+use super::choice::Picked;
+use super::failure::Failure;
+use super::group_run::{Context, GroupRun};
+use super::leases::Leases;
+use super::line::Place;
+use super::subscription::Subscription;
+use super::{Delivery, Dispatch, Ending, GroupKey, Proposal};
+use crate::entry::{Cause, Ended};
+use crate::ids::{Millis, Seq};
+use crate::state::State;
+
+/// Names one delivery.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Receipt {
+    /// To which group.
+    pub group: GroupKey,
+    /// Of which message.
+    pub seq: Seq,
+    /// When that message got its position. After the restore of a backup another message may have the same position.
+    pub arrived_at: Millis,
+    /// 1 for the first delivery.
+    pub attempt: u32,
+    /// The epoch and the number of its lease. A restart counts no attempt, so two deliveries may have the same one.
+    pub lease: (u64, u64),
+}
+
+/// What the holder of a receipt asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Redemption {
+    /// The group is done with the message.
+    Settle,
+    /// Nobody gets the message for so long from now on. 0 is a nack without delay.
+    Hide {
+        /// How long.
+        for_ms: u64,
+    },
+}
+
+/// What came of that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Redeemed {
+    /// It is done.
+    Done,
+    /// The group no longer has the message, or does not exist.
+    Gone,
+    /// A later delivery exists, or the group has sought. Nothing has changed.
+    Superseded,
+    /// The message can be delivered again, and late receipts were to be refused. Nothing has changed.
+    Late,
+    /// It is no receipt of this queue and group. Only the shell says so.
+    Invalid,
+}
+
+/// What has become of the delivery that a receipt names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// Its lease runs.
+    Leased,
+    /// It has failed, and that is being written.
+    Failing,
+    /// It has ended, and was the last one of its message.
+    Ended,
+    /// See [`Redeemed::Gone`].
+    Gone,
+    /// See [`Redeemed::Superseded`].
+    Superseded,
+}
+
+impl Receipt {
+    /// The receipt of a delivery to this group.
+    #[must_use]
+    pub fn of(group: GroupKey, delivery: &Delivery) -> Receipt {
+        let Delivery { seq, at, attempt, lease_id, .. } = *delivery;
+        Receipt { group, seq, arrived_at: at, attempt, lease: (lease_id.epoch, lease_id.counter) }
+    }
+}
+
+impl Dispatch {
+    /// What has become of the delivery of a receipt.
+    #[must_use]
+    pub fn standing(&self, state: &State, receipt: &Receipt) -> Standing {
+        let (Some(Context { queue, group, .. }), Some(run)) = (Context::of(state, receipt.group, 0), self.groups.get(&receipt.group))
+        else {
+            return Standing::Gone;
+        };
+        let is_stored = queue.messages().get(receipt.seq).is_some_and(|facts| facts.at == receipt.arrived_at);
+        if !is_stored || group.is_settled(receipt.seq) || run.leaving.contains(&receipt.seq) {
+            return Standing::Gone;
+        }
+        let epoch = self.leases.ids.epoch;
+        if receipt.lease <= run.sought_after {
+            return Standing::Superseded;
+        }
+        if let Some(&counter) = run.leased.get(&receipt.seq) {
+            return match self.leases.get(counter).filter(|_| (epoch, counter) == receipt.lease) {
+                None => Standing::Superseded,
+                Some(lease) if lease.is_acked => Standing::Gone,
+                Some(lease) if lease.settling => Standing::Failing,
+                Some(_) => Standing::Leased,
+            };
+        }
+        match group.attempts().get(&receipt.seq) {
+            Some(tried) if tried.ended > receipt.attempt || (receipt.lease.0 != epoch && tried.first_at > self.began_at) => {
+                Standing::Superseded
+            }
+            _ => Standing::Ended,
+        }
+    }
+
+    /// Does what the holder of a receipt asks for.
+    ///
+    /// If the delivery is [failing](Standing::Failing) or has [ended](Standing::Ended), the caller commits all earlier proposals first,
+    /// and this one before the next tick or delivery.
+    pub fn redeem(
+        &mut self,
+        state: &State,
+        now: Millis,
+        receipt: &Receipt,
+        redemption: Redemption,
+        refuse_late: bool,
+    ) -> (Redeemed, Option<Proposal>) {
+        let (&Receipt { group, seq, lease: (_, counter), .. }, standing) = (receipt, self.standing(state, receipt));
+        let settle = Proposal::Settle { group, seq, ending: Ending::Acked };
+        let proposal = match (standing, redemption) {
+            (Standing::Gone, _) => return (Redeemed::Gone, None),
+            (Standing::Superseded | Standing::Failing, _) => return (Redeemed::Superseded, None),
+            (Standing::Leased, Redemption::Settle) => {
+                self.leases.hold(counter).expect("it runs").is_acked = true;
+                Some(settle)
+            }
+            (Standing::Leased, Redemption::Hide { for_ms: 0 }) => {
+                Some(self.end_attempt(state, counter, &Failure { cause: Cause::Nack, now, not_before: now, error: "" }))
+            }
+            (Standing::Leased, Redemption::Hide { for_ms }) => {
+                self.leases.restart(now, counter, for_ms);
+                None
+            }
+            (Standing::Ended, _) => {
+                let context = Context::of(state, group, now).expect("it is not gone");
+                let tried = context.group.attempts().get(&seq);
+                if refuse_late && tried.is_some_and(|tried| tried.ended == receipt.attempt && tried.not_before <= now) {
+                    return (Redeemed::Late, None);
+                }
+                match redemption {
+                    Redemption::Settle => Some(settle),
+                    // Without attempts the message is a new one since the restart, and goes in its turn.
+                    Redemption::Hide { for_ms } => tried.map(|tried| self.hide_again(context, group, seq, tried.ended, for_ms)),
+                }
+            }
+        };
+        (Redeemed::Done, proposal)
+    }
+
+    /// Proposes another time for the retry of a message, and takes it from where it waits for a consumer.
+    fn hide_again(&mut self, context: Context<'_>, key: GroupKey, seq: Seq, attempts: u32, for_ms: u64) -> Proposal {
+        let run = self.groups.get_mut(&key).expect("the caller has found it");
+        run.runs.unpark(seq);
+        if run.ready.remove(&seq) {
+            run.returned.retain(|returned| *returned != seq);
+            let properties = context.queue.messages().get(seq).expect("what a group has not settled is stored").properties;
+            if let Some(lane) = run.lanes.find(properties.lane) {
+                run.lanes.take(lane, Place::new(properties.priority, seq), true);
+                run.lanes.arrange(lane);
+            }
+        }
+        if run.suspects.remove(&seq).is_some() {
+            self.unreserve(key);
+        }
+        let ended = Ended { seq, attempts, cause: Cause::Nack, not_before: context.now.saturating_add(for_ms), began_at: 0 };
+        Proposal::AttemptEnded { group: key, ended }
+    }
+}
+
+impl GroupRun {
+    /// What a pull with receipts gets before the message whose turn it is: the next one of its run, or else a suspect.
+    pub(super) fn pick_for_receipt(&mut self, context: Context<'_>, pull: &Subscription, leases: &Leases) -> Option<Picked> {
+        let takes_runs = pull.pull.is_some_and(|pull| pull.takes_runs);
+        let last = takes_runs.then(|| leases.get(leases.of(pull.leases).last()?)).flatten();
+        last.and_then(|last| self.pick_for_run(context, last.seq)).or_else(|| self.pick_suspect(context))
+    }
+}

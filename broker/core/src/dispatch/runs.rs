@@ -1,0 +1,140 @@
+//! Runs: one pull leases several messages of an ordering key, in order. The key waits until the run has ended.
+//!
+//! The first message holds the key. The others keep their places among those that wait for it (`keys.rs`), also while they are leased.
+//! One that comes back is *parked* until it holds the key and no other one of the run is *out*: leased, or waiting for its retry. So
+//! the same messages come again in order. A group without runs has nothing in here.
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::choice::Picked;
+use super::group_run::{Context, GroupRun};
+use super::line::Place;
+use crate::ids::Seq;
+
+/// Most messages of a run.
+pub const RUN_MAX: usize = 32;
+
+/// How many messages beyond the cursor a run searches for its key. It does not search while as many wait in their lanes.
+const SEARCHED_MAX: usize = 256;
+
+/// The messages of a group's runs.
+#[derive(Debug, Default)]
+pub(super) struct Runs {
+    /// The key of each message that was leased without holding it, until the message is settled.
+    members: FxHashMap<Seq, u64>,
+    parked: FxHashSet<Seq>,
+}
+
+impl Runs {
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty() && self.parked.is_empty()
+    }
+
+    /// Whether a message has joined a run. Then it never is a new one again.
+    #[inline]
+    pub(super) fn has(&self, seq: Seq) -> bool {
+        !self.members.is_empty() && self.members.contains_key(&seq)
+    }
+
+    pub(super) fn join(&mut self, key: u64, seq: Seq) {
+        self.members.insert(seq, key);
+        self.unpark(seq);
+    }
+
+    /// Says whether it was parked.
+    pub(super) fn unpark(&mut self, seq: Seq) -> bool {
+        self.parked.remove(&seq)
+    }
+
+    /// Everything below `to` is settled.
+    pub(super) fn forget_below(&mut self, to: Seq) {
+        self.members.retain(|seq, _| *seq >= to);
+        self.parked.retain(|seq| *seq >= to);
+    }
+}
+
+impl GroupRun {
+    /// The next message of the key of `last`, which the same pull has just got.
+    pub(super) fn pick_for_run(&mut self, context: Context<'_>, last: Seq) -> Option<Picked> {
+        let Context { queue, group, now } = context;
+        let key = Some(queue.messages().get(last)?.properties.key).filter(|key| *key != 0)?;
+        if self.keys.waiting_for(key) < RUN_MAX as u64 && self.lanes.waiting() < SEARCHED_MAX {
+            self.sort_ahead(context, SEARCHED_MAX as u64);
+        }
+        let (seq, lane) = self.keys.behind(key).take(RUN_MAX - 1).find(|(seq, _)| *seq > last && !group.is_settled(*seq))?;
+        let facts = queue.messages().get(seq).filter(|facts| !facts.is_expired(now))?;
+        let is_free = if self.runs.has(seq) { self.runs.parked.contains(&seq) } else { seq < self.lanes.horizon() };
+        let can_go = is_free && self.lanes.get(lane).is_open() && self.filter.as_ref().is_none_or(|filter| filter.has_passed(seq));
+        can_go.then(|| Picked::for_run(context, seq, facts, lane))
+    }
+
+    /// Parks a message that has come back, if it must wait for its run. Says whether it must.
+    pub(super) fn park(&mut self, key: u64, seq: Seq) -> bool {
+        self.runs.unpark(seq);
+        let Some(holder) = self.keys.holder(key) else { return false };
+        if holder != seq {
+            self.resume(holder);
+        } else if !self.keys.behind(key).take(RUN_MAX - 1).any(|(seq, _)| self.is_out(seq)) {
+            return false;
+        }
+        self.ready.remove(&seq);
+        self.runs.parked.insert(seq);
+        true
+    }
+
+    /// Lets a parked message be looked at again.
+    pub(super) fn resume(&mut self, seq: Seq) {
+        if self.runs.unpark(seq) {
+            self.bring_back(seq);
+        }
+    }
+
+    /// A message is settled. The first one of its run may have waited for that.
+    pub(super) fn leave_run(&mut self, seq: Seq) {
+        self.runs.unpark(seq);
+        if let Some(holder) = self.runs.members.remove(&seq).and_then(|key| self.keys.holder(key)) {
+            self.resume(holder);
+        }
+    }
+
+    fn is_out(&self, seq: Seq) -> bool {
+        self.leased.contains_key(&seq) || self.backing_off.contains_key(&seq)
+    }
+
+    /// How many messages are out although they wait for their key.
+    pub(super) fn out_in_runs(&self) -> u64 {
+        self.runs.members.iter().filter(|(seq, key)| self.is_out(**seq) && self.keys.holder(**key) != Some(**seq)).count() as u64
+    }
+
+    /// Gives the keys of a rebuilt group to their first messages. A rebuild forgets leases, so a message with attempts may stand behind
+    /// others of its run that have none.
+    pub(super) fn restore_keys(&mut self, context: Context<'_>) {
+        let Context { queue, group, .. } = context;
+        let properties = |seq: Seq| queue.messages().get(seq).map(|facts| facts.properties).filter(|properties| properties.key != 0);
+        let last_tried: FxHashMap<u64, Seq> = group.attempts().keys().filter_map(|seq| Some((properties(*seq)?.key, *seq))).collect();
+        let Some(&end) = last_tried.values().max() else { return };
+        let unsettled = std::iter::successors(Some(group.ack_floor()), |seq| Some(group.next_unsettled(seq + 1)));
+        for seq in unsettled.take_while(|seq| *seq <= end) {
+            let Some(properties) = properties(seq).filter(|of| last_tried.get(&of.key).is_some_and(|last| seq <= *last)) else { continue };
+            let lane = self.lanes.find_or_add(properties.lane, context);
+            self.keep_lane(seq, lane);
+            if self.keys.holder(properties.key).is_none() {
+                self.keys.lock(properties.key, seq);
+            } else {
+                self.lanes.keep(lane);
+                self.keys.wait(properties.key, Place::new(properties.priority, seq), lane);
+            }
+            self.runs.join(properties.key, seq);
+            if !group.attempts().contains_key(&seq) {
+                self.bring_back(seq);
+            }
+        }
+    }
+
+    /// A parked message is nowhere else, unless it waits to be sorted again.
+    pub(super) fn check_runs(&self) {
+        let is_elsewhere = |seq: &Seq| self.is_out(*seq) || self.suspects.contains_key(seq);
+        assert!(!self.runs.parked.iter().any(is_elsewhere), "a parked message is neither out nor a suspect");
+    }
+}

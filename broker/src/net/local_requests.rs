@@ -1,0 +1,203 @@
+//! What only a front end can ask for: labels of queues, annexes of messages, receipts, and moves between any two queues.
+//!
+//! Each request passes the check of rights, and is answered through the session's outbox, as those of the protocol are. None creates a
+//! queue by the way. `session/local.rs` has their types and rights, and docs/adr/0060 the reasons.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use prost::Message;
+use qwerq_core::SessionId;
+use qwerq_core::dispatch::{RUN_MAX, Redeemed};
+use qwerq_core::entry::MESSAGES_PER_ENTRY_MAX;
+use qwerq_proto::{ErrorCode, Opcode, wire};
+
+use crate::limits::{ANNEX_BYTES_MAX, ITEM_MEMORY_BYTES, MESSAGE_BYTES_MAX};
+use crate::policies::QueueView;
+use crate::session::local::{self, LocalRequest, MoveStep, QueueChange, QueueNames, Receive, ReceivedFields, Redeem};
+use crate::session::{Asker, Caller, Claim, Room, action_of};
+use crate::shard::{ATTEMPTS, Command, FIRST_FAILED_AT, PublishCommand, REDEEMED, SOURCE_QUEUE, WithReceipts};
+use crate::timestamp;
+use crate::token::Right;
+
+use super::local::decode_answer;
+use super::{Broker, LocalSession, requests};
+
+/// A message that [`LocalSession::receive`] has leased.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Received {
+    /// The delivery, without a lease id.
+    pub message: wire::Delivered,
+    /// What [`LocalSession::redeem`] takes. The broker has signed it with a key of the queue.
+    pub receipt: Bytes,
+    /// As it was published. Empty: none.
+    pub annex: Bytes,
+    /// When the message was delivered first. If that delivery had no receipt: when it ended.
+    pub first_delivered_at_ms: u64,
+    /// Its attempt. For a dead letter also the attempts in the queues that it was in before.
+    pub deliveries: u32,
+    /// The queue that a dead letter comes from.
+    pub source_queue: Option<String>,
+}
+
+/// A FETCHED whose messages are not decoded yet.
+#[derive(Message)]
+struct Encoded {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    messages: Vec<Bytes>,
+}
+
+impl Received {
+    fn decode(encoded: Bytes) -> Result<Received, wire::Error> {
+        let mut message: wire::Delivered = decode_answer(Opcode::Fetch, encoded.clone())?;
+        let ReceivedFields { annex, first_delivered_at_ms } = decode_answer(Opcode::Fetch, encoded)?;
+        let receipt = std::mem::take(&mut message.lease_id);
+        let header = |name| message.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str());
+        let earlier: u32 = header(ATTEMPTS).and_then(|count| count.parse().ok()).unwrap_or(0);
+        let before = header(FIRST_FAILED_AT).filter(|_| earlier > 0).and_then(|at| timestamp::parse_ms(at).ok());
+        Ok(Received {
+            receipt,
+            annex,
+            first_delivered_at_ms: before.unwrap_or(first_delivered_at_ms),
+            deliveries: message.attempt.saturating_add(earlier),
+            source_queue: header(SOURCE_QUEUE).map(str::to_owned),
+            message,
+        })
+    }
+}
+
+/// Cancels a request if it is dropped while it still has the broker.
+struct Waiting(Option<Broker>, SessionId, u32);
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        if let Some(broker) = &self.0 {
+            broker.shared.send(Command::Cancel(self.1, wire::Cancel { request_id: self.2 }));
+        }
+    }
+}
+
+impl LocalSession {
+    /// Creates a queue without a group. It needs `manage`, and `publish` for a dead letter queue that it names.
+    ///
+    /// # Errors
+    /// Those of QUEUE_CREATE. `queue-exists` whatever options the queue has.
+    pub async fn create_queue(&mut self, change: QueueChange) -> Result<(), wire::Error> {
+        self.request(Opcode::QueueCreate, LocalRequest::Create(Box::new(change))).await
+    }
+
+    /// Changes options and labels of a queue, with the same rights.
+    ///
+    /// # Errors
+    /// Those of QUEUE_UPDATE.
+    pub async fn update_queue(&mut self, change: QueueChange) -> Result<(), wire::Error> {
+        self.request(Opcode::QueueUpdate, LocalRequest::Update(Box::new(change))).await
+    }
+
+    /// PUBLISH to a queue that exists. `annexes` is empty, or has one for each item.
+    ///
+    /// An annex stays with its message, and only [`LocalSession::receive`] gives it out. It counts toward `max_bytes`, but not toward
+    /// `max_message_bytes`. A redrive with another payload drops it.
+    ///
+    /// # Errors
+    /// Those of PUBLISH. If the queue does not exist, the result of each item is `queue-not-found`, and so is the error.
+    pub async fn publish_existing(&mut self, publish: wire::Publish, annexes: Vec<Bytes>) -> Result<wire::PublishAck, wire::Error> {
+        let asker = self.permit(Opcode::Publish, local::claim(Right::Publish, &publish.queue))?;
+        let (items, bytes) = (publish.items.len(), publish.encoded_len() + annexes.iter().map(Bytes::len).sum::<usize>());
+        check_count("messages", items, MESSAGES_PER_ENTRY_MAX)?;
+        if bytes > MESSAGE_BYTES_MAX as usize || annexes.iter().any(|annex| annex.len() > ANNEX_BYTES_MAX) {
+            let text = format!("the messages have {bytes} bytes with their annexes; send fewer or smaller ones");
+            return Err(ErrorCode::MessageTooLarge.with(text));
+        }
+        let shared = &self.broker.shared;
+        let mut place = self.client.enter_window(bytes as u64)?;
+        // Whoever has read the request into memory has found room for it.
+        place.keep(Room::none(&shared.budget.requests), bytes as u64 + items as u64 * ITEM_MEMORY_BYTES);
+        let mut command = PublishCommand::new(asker, publish, Some(place), Instant::now());
+        (command.annexes, command.may_create) = (annexes, false);
+        requests::hand_over(shared, &self.client, command).await;
+        let ack: wire::PublishAck = decode_answer(Opcode::Publish, self.answer(Opcode::Publish).await?.payload)?;
+        let refusal = ack.results.first().and_then(|result| result.error.as_ref());
+        refusal.filter(|error| error.known_code() == Some(ErrorCode::QueueNotFound)).cloned().map_or(Ok(ack), Err)
+    }
+
+    /// Leases messages, and creates the group as FETCH does. Dropping the future ends the wait.
+    ///
+    /// # Errors
+    /// Those of FETCH.
+    pub async fn receive(&mut self, receive: Receive) -> Result<Vec<Received>, wire::Error> {
+        let asker = self.permit(Opcode::Fetch, local::consuming(&receive.queue, &receive.group))?;
+        let Receive { queue, group, max, wait_ms, visibility_timeout_ms, runs } = receive;
+        check_count("messages", max as usize, RUN_MAX)?;
+        let with = WithReceipts { runs, hides_nothing: visibility_timeout_ms == Some(0) };
+        let visibility_timeout_ms = visibility_timeout_ms.unwrap_or(0);
+        let fetch = wire::Fetch { queue, group, max, wait_ms, visibility_timeout_ms, detached: true, ..wire::Fetch::default() };
+        self.broker.shared.send(Command::Receive(asker, Box::new(fetch), with));
+        let mut waiting = Waiting((wait_ms > 0).then(|| self.broker.clone()), asker.session, asker.request_id.unwrap_or(0));
+        let answer = self.answer(Opcode::Fetch).await;
+        waiting.0 = None;
+        decode_answer::<Encoded>(Opcode::Fetch, answer?.payload)?.messages.into_iter().map(Received::decode).collect()
+    }
+
+    /// Gives one outcome for each receipt, when the changes are durable. It needs `consume` for the group.
+    ///
+    /// # Errors
+    /// `forbidden`, `queue-not-found`, and those of every request.
+    pub async fn redeem(&mut self, redeem: Redeem) -> Result<Vec<Redeemed>, wire::Error> {
+        check_count("receipts", redeem.receipts.len(), MESSAGES_PER_ENTRY_MAX)?;
+        let outcomes: Vec<u8> = self.request(Opcode::Ack, LocalRequest::Redeem(redeem)).await?;
+        Ok(outcomes.into_iter().map(|outcome| REDEEMED[usize::from(outcome)]).collect())
+    }
+
+    /// Moves some messages. It needs `manage` for their queue, and `publish` for each destination, whose time to live begins anew.
+    ///
+    /// # Errors
+    /// Those of REDRIVE.
+    pub async fn move_messages(&mut self, step: MoveStep) -> Result<wire::Redriven, wire::Error> {
+        self.request(Opcode::Redrive, LocalRequest::Move(step)).await
+    }
+
+    /// `like` is the request of the protocol under whose name the audit trail notes a refusal.
+    async fn request<Answer: Message + Default>(&mut self, like: Opcode, request: LocalRequest) -> Result<Answer, wire::Error> {
+        let asker = self.permit(like, request.claim())?;
+        self.broker.shared.send(Command::Local(asker, Box::new(request)));
+        decode_answer(like, self.answer(like).await?.payload)
+    }
+
+    fn permit(&mut self, like: Opcode, claim: Claim<'_>) -> Result<Asker, wire::Error> {
+        let place = (self.client.session, Some(self.next_request()));
+        self.caller().permit(place, claim).inspect_err(|error| self.broker.shared.denied(self.caller(), &action_of(like), error))
+    }
+}
+
+fn check_count(what: &str, count: usize, max: usize) -> Result<(), wire::Error> {
+    if count <= max {
+        return Ok(());
+    }
+    Err(ErrorCode::InvalidArgument.with(format!("the request is about {count} {what}; ask for at most {max} at once")))
+}
+
+impl Broker {
+    /// The options and labels of a queue. After the first call it does not ask the shard until the queue changes. It checks no right.
+    pub async fn queue(&self, name: &str) -> Option<Arc<QueueView>> {
+        match self.shared.policies.views.get(name) {
+            Some(view) => Some(view),
+            None => self.ask(|reply| Command::ViewOf(name.to_owned(), reply)).await.flatten(),
+        }
+    }
+
+    /// The names of the queues for which `caller` has any right, in order.
+    pub async fn queue_names(&self, caller: &Arc<Caller>, mut wanted: QueueNames) -> Vec<Arc<str>> {
+        let limit = if wanted.limit == 0 { usize::MAX } else { wanted.limit };
+        let mut names = Vec::new();
+        while names.len() < limit {
+            let page = self.ask(|reply| Command::Names(Box::new(wanted.clone()), reply)).await.unwrap_or_default();
+            let Some(last) = page.last() else { break };
+            wanted.after = last.to_string();
+            names.extend(page.into_iter().filter(|name| caller.who.knows(name)));
+        }
+        names.truncate(limit);
+        names
+    }
+}

@@ -1,0 +1,43 @@
+//! The options and labels of the queues that front ends have asked for, so that a request need not ask the shard for them.
+//!
+//! Only the shard adds and forgets views, and only while it leads. It forgets one before it answers the request that changed the queue.
+
+use std::collections::HashMap;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use qwerq_core::options::Labels;
+use qwerq_proto::wire;
+
+/// What a front end knows of a queue.
+#[derive(Debug, Clone, PartialEq)]
+pub struct QueueView {
+    /// Its name.
+    pub name: Arc<str>,
+    /// When it was created.
+    pub created_at_ms: u64,
+    /// All options as they are in force.
+    pub options: wire::QueueOptions,
+    /// What front ends keep with it.
+    pub labels: Labels,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Views(RwLock<HashMap<Arc<str>, Arc<QueueView>>>);
+
+impl Views {
+    pub(crate) fn get(&self, queue: &str) -> Option<Arc<QueueView>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).get(queue).cloned()
+    }
+
+    pub(crate) fn add(&self, view: Arc<QueueView>) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).insert(Arc::clone(&view.name), view);
+    }
+
+    pub(super) fn forget(&self, queue: &str) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).remove(queue);
+    }
+
+    pub(crate) fn clear(&self) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+}

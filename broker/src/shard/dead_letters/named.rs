@@ -1,0 +1,69 @@
+//! Dead letters in a queue that the option `dead_letter_queue` names. They are ordinary messages there: they keep their lane and
+//! priority, expire, and may become dead letters again.
+//!
+//! `admin/dead_letter_queue.rs` decides which queues may be named.
+
+use prost::Message;
+use qwerq_core::stored::{self, Content, Fields, split_annex};
+use qwerq_core::{MessageId, Millis, Properties, Queue};
+use qwerq_proto::wire;
+
+use crate::session::RESERVED_HEADER;
+use crate::shard::publish::priority_of;
+use crate::shard::publish::scheduled::SCHEDULE_HEADERS;
+
+use super::ATTEMPTS;
+
+/// What a message had from being a dead letter before.
+#[derive(Default)]
+pub(super) struct Earlier {
+    pub(super) attempts: u32,
+    /// The bytes of the headers that it has lost.
+    pub(super) header_bytes: usize,
+}
+
+/// Whether a header stays when a dead letter moves on.
+pub(in crate::shard) fn is_kept(header: &str) -> bool {
+    !header.starts_with(RESERVED_HEADER) || SCHEDULE_HEADERS.contains(&header)
+}
+
+/// The properties of a message that moves into `queue` at `now`.
+pub(in crate::shard) fn arriving_in(queue: &Queue, properties: Properties, now: Millis) -> Properties {
+    let ttl_ms = queue.options.message_ttl_ms;
+    Properties { expires_at: if ttl_ms == 0 { 0 } else { now.saturating_add(ttl_ms) }, ..properties }
+}
+
+/// The number that a version of the contract of `from` has in that of `queue`; the active one's if `queue` lacks it. 0: there is none.
+pub(in crate::shard) fn version_in(queue: &Queue, from: &Queue, version: u32) -> u32 {
+    let (schemas, version) = (queue.schemas(), from.schemas().version(version));
+    version.and_then(|version| schemas.by_fingerprint(&version.fingerprint).or(schemas.active())).map_or(0, |found| found.version)
+}
+
+/// Makes a stored form of `source` ready for the headers of a dead letter. It loses such headers if it has them, and gets the number
+/// that its version has in the contract of `target`.
+pub(super) fn prepare(stored: &mut Vec<u8>, source: &Queue, target: Option<&Queue>) -> Earlier {
+    let target = target.filter(|target| target.schemas().active().is_some());
+    let attempts = Fields::of(stored).header(ATTEMPTS).map(|count| count.parse().unwrap_or(0));
+    if attempts.is_none() && target.is_none() {
+        return Earlier::default();
+    }
+    let message = wire::Delivered::decode(stored.as_slice()).expect("what is stored was encoded by us");
+    let schema_version = target.map_or(message.schema_version, |target| version_in(target, source, message.schema_version));
+    let (kept, lost): (Vec<_>, Vec<_>) = message.headers.iter().partition(|header| is_kept(&header.name));
+    let mut anew = Vec::with_capacity(stored.len());
+    stored::annex(&mut anew, split_annex(stored).0);
+    let content = Content {
+        id: MessageId(message.id.as_ref().try_into().expect("a stored id has 16 bytes")),
+        published_at: message.published_at_ms,
+        schema_version,
+        headers: kept.iter().map(|header| (header.name.as_str(), header.value.as_str())),
+        ordering_key: &message.ordering_key,
+        lane: &message.lane,
+        priority: priority_of(message.priority),
+        delay_key: &message.delay_key,
+        payload: &message.payload,
+    };
+    content.encode(&mut anew);
+    *stored = anew;
+    Earlier { attempts: attempts.unwrap_or(0), header_bytes: lost.iter().map(|header| header.name.len() + header.value.len()).sum() }
+}

@@ -1,0 +1,186 @@
+//! Receipts for front ends: the shard signs one for each delivery, and checks it when it comes back.
+//!
+//! The key is an option of the queue, so it survives a restart, all nodes have it, and a later queue of that name has another one. The
+//! core decides what a receipt can still do (`dispatch/receipts.rs`).
+
+use prost::Message;
+use qwerq_core::dispatch::{GroupKey, Receipt, Redeemed, Redemption, Standing};
+use qwerq_core::stored::{field_bytes, field_varint, varint};
+use qwerq_core::{Body, Delivery, Format, GroupId, Millis, Queue, QueueId, QueueOptions};
+use qwerq_proto::name::DEFAULT_GROUP;
+use qwerq_proto::{Opcode, wire};
+use sha2::{Digest as _, Sha256};
+use subtle::ConstantTimeEq;
+
+use crate::limits::VISIBILITY_TIMEOUT_MS_MAX;
+use crate::session::Asker;
+use crate::session::local::{ReceivedFields, Redeem};
+
+use super::fetch::FETCHED_MESSAGES;
+use crate::shard::connections::reply;
+use crate::shard::lookup::queue_of;
+use crate::shard::{Fault, Shard, WithReceipts, format};
+
+/// The outcomes in the reply to a [`Redeem`], which has one byte for each receipt: its position here.
+pub(crate) const REDEEMED: [Redeemed; 5] = [Redeemed::Done, Redeemed::Gone, Redeemed::Superseded, Redeemed::Late, Redeemed::Invalid];
+
+/// The bytes of group, position, time of arrival, attempt, epoch and lease, each big-endian.
+const PART_BYTES: [usize; 6] = [4, 8, 6, 4, 8, 8];
+
+const CONTENT_BYTES: usize = 38;
+
+/// A guess costs a request, so 80 bits are plenty.
+const SIGNATURE_BYTES: usize = 10;
+
+impl Shard {
+    /// Gives a queue its key, unless it has one, and then fetches.
+    pub(in crate::shard) fn receive_with_receipts(&mut self, asker: Asker, fetch: &wire::Fetch, with: WithReceipts) -> Result<(), Fault> {
+        let planned = queue_of(&self.state, &fetch.queue).and_then(|queue| {
+            if queue.options.receipt_key.is_some() {
+                return Ok(None);
+            }
+            format::check(&self.parts, &self.state, Format::RECEIPTS, "a fetch with receipts")?;
+            let options = QueueOptions { receipt_key: Some(rand::random()), ..queue.options.clone() };
+            Ok(Some(Body::QueueUpdated { queue: queue.id, options }))
+        });
+        match planned {
+            Ok(Some(body)) => self.admin().commit_alone(body)?,
+            Ok(None) => {}
+            Err(error) => {
+                self.replies.push(reply::error(asker, &error));
+                return Ok(());
+            }
+        }
+        self.fetch(asker, fetch, Some(with));
+        Ok(())
+    }
+
+    /// Appends a delivery to a FETCHED, with its receipt and its annex. Says whether its message could be read.
+    pub(super) fn put_with_receipt(&mut self, now: Millis, group: GroupKey, delivery: &Delivery, out: &mut Vec<u8>) -> Result<bool, Fault> {
+        let queue = self.state.queue(group.queue).expect("a delivery comes from a queue");
+        let key = queue.options.receipt_key.expect("the queue got its key before the fetch");
+        let first_at = queue.groups()[&group.group].attempts().get(&delivery.seq).map_or(now, |tried| tried.first_at);
+        let own = &mut self.scratch;
+        own.clear();
+        field_bytes(own, 1, &signed(&key, &Receipt::of(group, delivery)));
+        field_varint(own, 2, delivery.seq);
+        field_varint(own, 3, delivery.attempt.into());
+        field_varint(own, 4, delivery.skipped);
+        field_varint(own, 5, delivery.lease_ms);
+        let fields = ReceivedFields { first_delivered_at_ms: self.clock.wall_at(first_at), ..ReceivedFields::default() };
+        fields.encode(own).expect("a vector grows");
+        let put = |stored: &[u8]| {
+            out.push(FETCHED_MESSAGES << 3 | 2);
+            varint(out, (own.len() + stored.len()) as u64);
+            out.extend_from_slice(own);
+            out.extend_from_slice(stored);
+        };
+        Ok(self.payloads.with(delivery.queue, delivery.seq, put)?.is_some())
+    }
+
+    pub(in crate::shard) fn redeem(&mut self, asker: Asker, redeem: &Redeem) -> Result<(), Fault> {
+        let group = if redeem.group.is_empty() { DEFAULT_GROUP } else { &redeem.group };
+        let receipts: Vec<_> = match queue_of(&self.state, &redeem.queue) {
+            Ok(queue) => redeem.receipts.iter().map(|(bytes, redemption)| (read(queue, group, bytes), *redemption)).collect(),
+            Err(error) => {
+                self.replies.push(reply::error(asker, &error));
+                return Ok(());
+            }
+        };
+        let (mut outcomes, mut is_alone) = (Vec::with_capacity(receipts.len()), false);
+        for (receipt, redemption) in receipts {
+            let outcome = match receipt {
+                Some(receipt) => {
+                    // No lease keeps such a message from other consumers, so no delivery may come before the commit.
+                    let standing = self.dispatch.standing(&self.state, &receipt);
+                    if standing == Standing::Failing || (standing == Standing::Ended && !is_alone) {
+                        self.commit()?;
+                        is_alone = true;
+                    }
+                    self.redeem_one(&receipt, redemption, redeem.refuse_late)
+                }
+                None => Redeemed::Invalid,
+            };
+            outcomes.extend((0..).zip(REDEEMED).find_map(|(number, known)| (known == outcome).then_some::<u8>(number)));
+        }
+        self.replies.push(reply::frame(asker, Opcode::Settled, &outcomes));
+        if is_alone { self.commit() } else { Ok(()) }
+    }
+
+    fn redeem_one(&mut self, receipt: &Receipt, redemption: Redemption, refuse_late: bool) -> Redeemed {
+        let redemption = match redemption {
+            Redemption::Hide { for_ms } => Redemption::Hide { for_ms: for_ms.min(VISIBILITY_TIMEOUT_MS_MAX) },
+            settle @ Redemption::Settle => settle,
+        };
+        let (now, was_leased) = (self.clock.now(), self.dispatch.standing(&self.state, receipt) == Standing::Leased);
+        let (outcome, proposal) = self.dispatch.redeem(&self.state, now, receipt, redemption, refuse_late);
+        match (proposal, redemption) {
+            (None, _) => {}
+            (Some(proposal), Redemption::Settle) => {
+                self.parts.metrics.acked.add(1);
+                self.propose(now, proposal);
+            }
+            (Some(proposal), _) if was_leased => {
+                self.parts.metrics.nacked.add(1);
+                self.admin().note_failure(&proposal, "");
+                self.propose(now, proposal);
+            }
+            // Only the time of the retry changes, so no failure is counted.
+            (Some(proposal), _) => self.log.propose(now, proposal),
+        }
+        outcome
+    }
+}
+
+/// The content has a fixed length, so the hash of key and content cannot be extended to another content.
+fn signature(key: &[u8; 16], content: &[u8]) -> impl AsRef<[u8]> + use<> {
+    Sha256::new().chain_update(key).chain_update(content).finalize()
+}
+
+fn signed(key: &[u8; 16], receipt: &Receipt) -> [u8; CONTENT_BYTES + SIGNATURE_BYTES] {
+    let Receipt { group, seq, arrived_at, attempt, lease: (epoch, lease) } = *receipt;
+    let (mut bytes, mut at) = ([0; CONTENT_BYTES + SIGNATURE_BYTES], 0);
+    for (part, length) in [group.group.0.into(), seq, arrived_at, attempt.into(), epoch, lease].into_iter().zip(PART_BYTES) {
+        bytes[at..at + length].copy_from_slice(&part.to_be_bytes()[8 - length..]);
+        at += length;
+    }
+    let signature = signature(key, &bytes[..CONTENT_BYTES]);
+    bytes[CONTENT_BYTES..].copy_from_slice(&signature.as_ref()[..SIGNATURE_BYTES]);
+    bytes
+}
+
+fn verified(key: &[u8; 16], queue: QueueId, bytes: &[u8]) -> Option<Receipt> {
+    let (content, given) = bytes.split_at_checked(CONTENT_BYTES)?;
+    bool::from(signature(key, content).as_ref()[..SIGNATURE_BYTES].ct_eq(given)).then_some(())?;
+    let mut content = content.iter();
+    let [group, seq, arrived_at, attempt, epoch, lease] =
+        PART_BYTES.map(|length| content.by_ref().take(length).fold(0, |part, byte| part << 8 | u64::from(*byte)));
+    let group = GroupKey { queue, group: GroupId(group.try_into().ok()?) };
+    Some(Receipt { group, seq, arrived_at, attempt: attempt.try_into().ok()?, lease: (epoch, lease) })
+}
+
+/// A receipt of this queue, unless it is one of another group than the caller has the right for. Its group may be deleted.
+fn read(queue: &Queue, group: &str, bytes: &[u8]) -> Option<Receipt> {
+    let receipt = verified(queue.options.receipt_key.as_ref()?, queue.id, bytes)?;
+    queue.groups().get(&receipt.group.group).is_none_or(|its| its.name == group).then_some(receipt)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_receipt_comes_back_only_unchanged_and_under_its_key() {
+        let group = GroupKey { queue: QueueId(3), group: GroupId(u32::MAX) };
+        let receipt = Receipt { group, seq: u64::MAX, arrived_at: 1_700_000_000_000, attempt: 7, lease: (5, u64::MAX - 1) };
+        let (key, bytes) = ([1; 16], signed(&[1; 16], &receipt));
+        assert_eq!((verified(&key, group.queue, &bytes), verified(&[2; 16], group.queue, &bytes)), (Some(receipt), None));
+        for bit in 0..bytes.len() * 8 {
+            let mut changed = bytes;
+            changed[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(verified(&key, group.queue, &changed), None, "bit {bit}");
+            assert_eq!(verified(&key, group.queue, &bytes[..bit / 8]), None);
+        }
+        assert_eq!(verified(&key, group.queue, &[&bytes[..], &[0]].concat()), None);
+    }
+}
