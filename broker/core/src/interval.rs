@@ -38,6 +38,12 @@ impl IntervalSet {
         (seq < end).then_some(start..end)
     }
 
+    /// Where the first interval above `seq` begins.
+    #[must_use]
+    pub fn next_start(&self, seq: Seq) -> Option<Seq> {
+        self.intervals.range(seq + 1..).next().map(|(start, _)| *start)
+    }
+
     /// Whether `seq` is in the set.
     #[must_use]
     pub fn contains(&self, seq: Seq) -> bool {
@@ -50,6 +56,11 @@ impl IntervalSet {
             return;
         }
         self.count += range.end - range.start;
+        // Most ranges follow the last interval.
+        if let Some(mut last) = self.intervals.last_entry().filter(|last| *last.get() == range.start) {
+            *last.get_mut() = range.end;
+            return;
+        }
         let mut end = range.end;
         // From the right, the range absorbs what begins inside of it or at its end. Mostly one look finds the interval to extend.
         while let Some((&start, found_end)) = self.intervals.range_mut(..=range.end).next_back()
@@ -124,6 +135,7 @@ mod tests {
                 assert_eq!(set.count(), plain.len() as u64);
                 assert_eq!(set.end(), plain.last().map(|last| last + 1));
                 for n in 0..70 { assert_eq!(set.contains(n), plain.contains(&n), "{n} in {set:?}"); }
+                for n in (0..70).filter(|n| !plain.contains(n)) { assert_eq!(set.next_start(n), plain.range(n..).next().copied()); }
                 let all: Vec<_> = set.iter().collect();
                 for pair in all.windows(2) { assert!(pair[0].end < pair[1].start); }
             }

@@ -78,10 +78,12 @@ impl Messages {
 
     /// Where a chunk is, or where it would be.
     fn index(&self, number: u64) -> Result<usize, usize> {
-        // Mostly none is missing in between.
-        let first = self.chunks.front().map_or(0, |chunk| chunk.number);
-        let guess = number.checked_sub(first).and_then(|index| usize::try_from(index).ok());
-        match guess.filter(|index| self.chunks.get(*index).is_some_and(|chunk| chunk.number == number)) {
+        // Mostly none is missing between it and one end.
+        let (Some(first), Some(last)) = (self.chunks.front(), self.chunks.back()) else { return Err(0) };
+        let found =
+            |index: u64| usize::try_from(index).ok().filter(|index| self.chunks.get(*index).is_some_and(|chunk| chunk.number == number));
+        let from_back = (self.chunks.len() as u64 - 1).wrapping_sub(last.number.wrapping_sub(number));
+        match found(from_back).or_else(|| found(number.wrapping_sub(first.number))) {
             Some(index) => Ok(index),
             None => self.chunks.binary_search_by_key(&number, |chunk| chunk.number),
         }
@@ -97,6 +99,14 @@ impl Messages {
     pub fn get(&self, seq: Seq) -> Option<Facts> {
         let (number, at) = split(seq);
         self.chunk(number)?.get(at)
+    }
+
+    /// Whether a message is stored.
+    #[must_use]
+    #[inline]
+    pub fn has(&self, seq: Seq) -> bool {
+        let (number, at) = split(seq);
+        self.chunk(number).is_some_and(|chunk| chunk.present.has(at))
     }
 
     /// The first stored sequence at or above `seq`.

@@ -1,6 +1,7 @@
 //! One queue's durable state: options, stored messages, groups, remembered idempotency keys, contract.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
@@ -309,6 +310,18 @@ impl Queue {
     pub fn holder(&self) -> Option<&str> {
         let behind = self.groups.values().filter(|group| group.floor < self.next_seq);
         behind.min_by_key(|group| group.floor).map(|group| group.name.as_str())
+    }
+
+    /// Whether every group has settled a position, and the positions from there on that have the same answer.
+    pub(crate) fn is_settled_by_all(&self, seq: Seq) -> (bool, Range<Seq>) {
+        let mut end = Seq::MAX;
+        for group in self.groups.values() {
+            match group.next_unsettled(seq) {
+                unsettled if unsettled == seq => return (false, seq..group.settled.next_start(seq).unwrap_or(Seq::MAX)),
+                unsettled => end = end.min(unsettled),
+            }
+        }
+        (true, seq..end)
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {

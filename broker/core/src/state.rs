@@ -387,8 +387,12 @@ impl State {
             return;
         }
         let mut removal = Removal::new(id);
+        let (mut is_settled, mut alike) = (false, 0..0);
         for seq in seqs {
-            if queue.groups.values().all(|group| group.is_settled(seq)) && queue.stored_lanes.take(&mut queue.messages, seq) {
+            if !alike.contains(&seq) {
+                (is_settled, alike) = queue.is_settled_by_all(seq);
+            }
+            if is_settled && queue.stored_lanes.take(&mut queue.messages, seq) {
                 removal.push(seq, &mut self.dirty);
             }
         }

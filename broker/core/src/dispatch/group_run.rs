@@ -18,6 +18,7 @@ use crate::dispatch::limits::Meter;
 use crate::dispatch::offers::Offers;
 use crate::dispatch::pace::GroupPace;
 use crate::dispatch::runs::Runs;
+use crate::dispatch::seq_map::SeqMap;
 use crate::dispatch::steps::Step;
 use crate::dispatch::subscription::Subscription;
 use crate::group::Group;
@@ -65,7 +66,7 @@ pub(crate) struct GroupRun {
     pub(super) suspects: BTreeMap<Seq, Suspect>,
     pub(super) isolation: Option<Isolation>,
     /// Leased messages and their lease's counter.
-    pub(crate) leased: FxHashMap<Seq, u64>,
+    pub(crate) leased: SeqMap<u64>,
     /// Messages that wait for their retry, and until when.
     pub(crate) backing_off: FxHashMap<Seq, Millis>,
     /// The named lanes of the messages whose delivery has ended. Such a lane remembers its turn.

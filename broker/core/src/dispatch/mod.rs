@@ -36,6 +36,7 @@ mod recall;
 mod receipts;
 mod retention;
 mod runs;
+mod seq_map;
 mod steps;
 mod subscription;
 mod symptoms;

@@ -79,7 +79,15 @@ pub(crate) fn apply_entry(
 /// Forgets the locations of those `seqs` that are no longer stored.
 fn forget_removed(state: &State, locations: &mut Locations, queue: qwerq_core::QueueId, seqs: &[qwerq_core::Seq]) {
     let Some(messages) = state.queue(queue).map(qwerq_core::Queue::messages) else { return };
-    for seq in seqs.iter().filter(|seq| messages.get(**seq).is_none()) {
-        locations.remove((queue, Space::Live), *seq..*seq + 1);
+    // Positions are mostly settled in order, and leave in runs.
+    for run in seqs.chunk_by(|seq, next| seq + 1 == *next) {
+        let (mut seq, end) = (run[0], run[0] + run.len() as u64);
+        while seq < end {
+            let stored = if messages.has(seq) { seq } else { messages.next_at(seq).map_or(end, |stored| stored.min(end)) };
+            if stored > seq {
+                locations.remove((queue, Space::Live), seq..stored);
+            }
+            seq = stored + 1;
+        }
     }
 }

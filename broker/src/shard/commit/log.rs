@@ -222,10 +222,13 @@ impl Log {
     /// Adds what dispatch proposes.
     pub(in crate::shard) fn propose(&mut self, now: Millis, proposal: Proposal) {
         match proposal {
-            Proposal::Settle { group, seq, .. } => {
-                self.note_group(group);
-                self.settles.entry(group).or_default().push(seq);
-            }
+            Proposal::Settle { group, seq, .. } => match self.settles.get_mut(&group).filter(|seqs| !seqs.is_empty()) {
+                Some(seqs) => seqs.push(seq),
+                None => {
+                    self.note_group(group);
+                    self.settles.entry(group).or_default().push(seq);
+                }
+            },
             Proposal::AttemptEnded { group, ended } => {
                 self.note_group(group);
                 self.ended.entry(group).or_default().push(ended);

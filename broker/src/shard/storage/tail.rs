@@ -18,6 +18,8 @@ const COPIED_BYTES_MAX: usize = 512 << 10;
 pub(super) struct Tail {
     batches: VecDeque<(Position, Bytes)>,
     bytes: usize,
+    /// The batch that had the last message. The next one is mostly in it, too.
+    last_read: usize,
 }
 
 impl Tail {
@@ -39,14 +41,18 @@ impl Tail {
         free?.try_into_mut().ok().map(Vec::from)
     }
 
-    pub(super) fn get(&self, location: Location) -> Option<&[u8]> {
-        let at = Position { segment: location.segment, offset: location.offset };
-        let after = self.batches.partition_point(|(position, _)| *position <= at);
-        let (position, bytes) = self.batches.get(after.checked_sub(1)?)?;
-        if position.segment != at.segment {
-            return None;
+    pub(super) fn get(&mut self, location: Location) -> Option<&[u8]> {
+        if self.in_batch(self.last_read, location).is_none() {
+            let at = Position { segment: location.segment, offset: location.offset };
+            self.last_read = self.batches.partition_point(|(position, _)| *position <= at).checked_sub(1)?;
         }
-        let start = (at.offset - position.offset) as usize;
+        self.in_batch(self.last_read, location)
+    }
+
+    #[inline]
+    fn in_batch(&self, index: usize, location: Location) -> Option<&[u8]> {
+        let (position, bytes) = self.batches.get(index).filter(|(position, _)| position.segment == location.segment)?;
+        let start = location.offset.checked_sub(position.offset)? as usize;
         bytes.get(start..start + location.len as usize)
     }
 
@@ -83,6 +89,9 @@ mod tests {
         let mut tail = Tail::default();
         let free: Vec<_> = (1..=3).map(|number| tail.push(appended(number.into(), vec![number; 3 << 20])).map(|free| free[0])).collect();
         assert_eq!(free, [None, None, Some(1)]);
-        assert_eq!((tail.get(start_of(1)), tail.get(start_of(2)), tail.bytes()), (None, Some(&[2, 2][..]), 6 << 20));
+        assert_eq!(tail.bytes(), 6 << 20);
+        for (segment, start) in [(3, Some(&[3, 3][..])), (1, None), (2, Some(&[2, 2][..])), (4, None)] {
+            assert_eq!(tail.get(start_of(segment)), start);
+        }
     }
 }
