@@ -62,7 +62,7 @@ use slow::{SlowCommits, Took};
 use sync::{Handles, Unsynced};
 
 /// Where batches are larger on average, the next segment is not written in advance: it would cost more than it saves their syncs.
-const LARGE_BATCH_BYTES: u64 = 256 << 10;
+const LARGE_BATCH_BYTES: u64 = 128 << 10;
 
 /// The journal of one shard.
 pub struct Journal<F: Files> {

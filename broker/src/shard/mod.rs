@@ -245,9 +245,11 @@ impl Shard {
         let until = (!patience.is_zero()).then(|| began + patience);
         let mut worked = Duration::ZERO;
         for _ in 1..COMMANDS_PER_TURN {
-            let is_time =
-                worked >= TURN_TIME || self.in_cluster.is_none() && self.pipeline.is_time(worked, self.pending.messages, patience);
-            if self.stopping || self.log.bytes() >= BATCH_BYTES_SOFT_MAX || is_time {
+            let is_time = match self.in_cluster {
+                Some(_) => Pipeline::has_half_a_window(self.pending.messages, patience),
+                None => self.pipeline.is_time(worked, self.pending.messages, patience),
+            };
+            if self.stopping || self.log.bytes() >= BATCH_BYTES_SOFT_MAX || worked >= TURN_TIME || is_time {
                 return Ok(true);
             }
             let next = match self.commands.try_recv() {

@@ -53,7 +53,7 @@ const APART_MAX: Duration = Duration::from_millis(1);
 /// New messages that a batch has before it leaves although more have arrived.
 const MESSAGES_MIN: u64 = 64;
 
-/// The same limit for fast commits: half of a client's default window.
+/// The same limit for fast commits and for a cluster: half of a client's default window.
 const HALF_WINDOW: u64 = 512;
 
 /// An extra fast commit is worth it if the turn has worked for the usual commit time divided by this.
@@ -191,9 +191,15 @@ impl Pipeline {
         if self.is_slow {
             return messages >= MESSAGES_MIN && worked >= self.apart();
         }
-        // Where the turn waits for each commit there are only two parts, however much has arrived. A batch interval asks for few syncs.
+        // Where the turn waits for each commit there are only two parts, however much has arrived.
         let is_worth_a_sync = if self.is_empty() { !self.has_left_some && worked >= self.usual / WORKED_PART } else { !self.is_full() };
-        batch_interval.is_zero() && messages >= HALF_WINDOW && is_worth_a_sync
+        Pipeline::has_half_a_window(messages, batch_interval) && is_worth_a_sync
+    }
+
+    /// Whether a batch has so many messages that a client can prepare the other half of its window meanwhile. A batch interval asks for
+    /// few syncs, and keeps the batch whole.
+    pub(in crate::shard) fn has_half_a_window(messages: u64, batch_interval: Duration) -> bool {
+        batch_interval.is_zero() && messages >= HALF_WINDOW
     }
 
     /// How much longer the next batch collects. Without this, many small batches would fill the pipeline, and the next one would wait.
