@@ -31,6 +31,11 @@ impl Descriptors {
         let clients = most.saturating_sub(RESERVE).max(most / 4).max(1);
         Descriptors(Arc::new(Semaphore::new(usize::try_from(clients).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS))))
     }
+
+    /// One for a connection that the broker opens for a client. `None`: all are in use.
+    pub(crate) fn try_take(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.0).try_acquire_owned().ok()
+    }
 }
 
 /// A port on which connections come in.

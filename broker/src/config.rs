@@ -46,6 +46,8 @@ pub struct Config {
     pub port: u16,
     /// Port of HTTP; 0: any free one.
     pub http_port: u16,
+    /// Port of the SQS API; 0: any free one. `None`: it is off.
+    pub sqs_port: Option<u16>,
     /// Where everything durable lives.
     pub data_dir: PathBuf,
     /// Whether queues without a mode of their own accept messages without a contract.
@@ -96,6 +98,7 @@ impl Config {
             bind: std::net::Ipv4Addr::LOCALHOST.into(),
             port: 0,
             http_port: 0,
+            sqs_port: None,
             data_dir: data_dir.to_owned(),
             schema_mode: SchemaMode::Permissive,
             batch_interval: Duration::ZERO,

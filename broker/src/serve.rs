@@ -11,7 +11,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::calls::Calls;
-use crate::cluster::{Cluster, ClusterConfig, Node};
+use crate::cluster::{Cluster, ClusterConfig, FrontEnds, Node};
 use crate::config::Config;
 use crate::front_end::{FrontEnd, HTTP, Task, Threads};
 use crate::limits::{DRAIN, DRAIN_MIN, FRONT_END_DRAIN, HAND_OVER, LAST_ANSWERS, LAST_FRAMES};
@@ -124,7 +124,9 @@ pub async fn serve(
         Some(cluster) => {
             let listener = listen(cluster.bind, "--cluster-bind").await?;
             addresses.cluster = Some(address_of(&listener)?);
-            let (node, cluster) = become_node(&config, cluster, listener, tls_of_nodes.clone(), &addresses, &metrics)?;
+            let ports = addresses.front_ends.iter().map(|(name, address)| ((*name).to_owned(), address.port()));
+            let offered = FrontEnds::new(ports.collect(), tls.clone());
+            let (node, cluster) = become_node(&config, cluster, listener, tls_of_nodes.clone(), &addresses, offered, &metrics)?;
             (Some(Arc::new(node)), Some(cluster))
         }
         None => (None, None),
@@ -276,6 +278,7 @@ fn become_node(
     listener: TcpListener,
     tls: Option<Arc<Tls>>,
     ports: &Addresses,
+    front_ends: FrontEnds,
     metrics: &Arc<Metrics>,
 ) -> Result<(Node, Cluster), ServeError> {
     let lost = || ServeError::Lost { what: "listening socket" };
@@ -284,7 +287,8 @@ fn become_node(
     let listener = listener.into_std().map_err(|_| lost())?;
     let address = cluster.address(port, ports.broker.port(), http.port());
     tracing::info!(node = cluster.node_id, raft = address.raft, client = address.client, http = address.http, "a node of a cluster");
-    let node = Node::new(cluster.clone(), &config.data_dir, config.auth_token.clone(), tls, listener, address, Arc::clone(metrics));
+    let reached = (address, front_ends);
+    let node = Node::new(cluster.clone(), &config.data_dir, config.auth_token.clone(), tls, listener, reached, Arc::clone(metrics));
     node.map_err(|source| ServeError::Start {
         directory: cluster.dir.clone(),
         source: Box::new(Fault::Io { action: "opening the cluster's directory".to_owned(), source }.into()),

@@ -2,6 +2,8 @@
 //!
 //! What is in the files is the crate `qwerq-tls`'s business. What a plain connection is told is that of its port, which speaks its protocol.
 
+mod pinned;
+
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::metrics::Metrics;
+pub(crate) use pinned::{Fingerprint, connect_pinned};
 
 /// How often the files are looked at.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
@@ -107,6 +110,11 @@ impl Tls {
     /// Whether plain connections are served too.
     pub fn is_optional(&self) -> bool {
         self.config.optional
+    }
+
+    /// The hash of the certificate that is shown now.
+    pub(crate) fn fingerprint(&self) -> Fingerprint {
+        pinned::fingerprint(self.shown.load().identity.chain().first().expect("a file without a certificate is refused"))
     }
 
     /// Shakes hands, which must be done by then.

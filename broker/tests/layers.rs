@@ -63,8 +63,8 @@ fn administration_sees_the_shard_only_through_its_view() {
 }
 
 #[test]
-fn the_http_crate_names_only_the_modules_for_front_ends() {
-    for (path, text) in http_sources() {
+fn the_front_ends_name_only_the_modules_for_front_ends() {
+    for (path, text) in front_end_sources() {
         for path_start in tokens(&text).windows(3) {
             if let [(line, "qwerq_broker"), _, (_, module)] = path_start {
                 assert!(FOR_FRONT_ENDS.contains(module), "{}:{line}: a front end may name only {FOR_FRONT_ENDS:?}", path.display());
@@ -74,11 +74,11 @@ fn the_http_crate_names_only_the_modules_for_front_ends() {
 }
 
 #[test]
-fn the_http_crate_logs_as_a_part_of_the_broker() {
-    for (path, text) in http_sources() {
+fn the_front_ends_log_as_a_part_of_the_broker() {
+    for (path, text) in front_end_sources() {
         for call in text.split("tracing::").skip(1) {
             let arguments = call.split_once('(').map_or("", |(_, arguments)| arguments.trim_start());
-            assert!(arguments.starts_with("target: \"qwerq_broker::http"), "{}: RUST_LOG=qwerq_broker misses a log line", path.display());
+            assert!(arguments.starts_with("target: \"qwerq_broker::"), "{}: RUST_LOG=qwerq_broker misses a log line", path.display());
         }
     }
 }
@@ -121,9 +121,11 @@ fn every_form_of_an_import_that_runs_upwards_is_found() {
     }
 }
 
-fn http_sources() -> Vec<(PathBuf, String)> {
+fn front_end_sources() -> Vec<(PathBuf, String)> {
     let mut files = Vec::new();
-    rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("http/src"), &mut files);
+    for folder in ["http/src", "sqs/src", "web/src"] {
+        rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut files);
+    }
     assert!(files.len() > 50, "only {} sources", files.len());
     files.into_iter().map(|path| (path.clone(), fs::read_to_string(path).expect("a source is text"))).collect()
 }

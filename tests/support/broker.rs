@@ -42,7 +42,12 @@ pub(crate) struct Broker {
     pub(crate) address: SocketAddr,
     /// Where HTTP is spoken.
     pub(crate) http: SocketAddr,
+    /// Where SQS is spoken, if that port is on.
+    pub(crate) sqs: Option<SocketAddr>,
 }
+
+/// A process that is ready, and its addresses as [`Broker`] has them.
+type Ready = (Child, SocketAddr, SocketAddr, Option<SocketAddr>);
 
 impl Broker {
     /// Starts a broker on an empty directory with further flags of `serve`, and waits until it is ready.
@@ -56,8 +61,8 @@ impl Broker {
         let data = directory.path().join("data");
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
         let environment: Vec<_> = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        let (child, address, http) = spawn(&[], &data, &args, &environment);
-        Broker { child, runner: Vec::new(), args, environment, protection: None, data, _directory: Some(directory), address, http }
+        let (child, address, http, sqs) = spawn(&[], &data, &args, &environment);
+        Broker { child, runner: Vec::new(), args, environment, protection: None, data, _directory: Some(directory), address, http, sqs }
     }
 
     /// Starts a broker that speaks TLS only, and lets nobody in without a token. Commands that are addressed to it have the admin's.
@@ -72,14 +77,25 @@ impl Broker {
 
     /// Starts a broker on a data directory of the test's, run by a command that becomes it, such as `nsenter`.
     pub(crate) fn start_by(runner: Vec<String>, data: PathBuf) -> Broker {
-        let (child, address, http) = spawn(&runner, &data, &[], &[]);
-        Broker { child, runner, args: Vec::new(), environment: Vec::new(), protection: None, data, _directory: None, address, http }
+        let (child, address, http, sqs) = spawn(&runner, &data, &[], &[]);
+        Broker { child, runner, args: Vec::new(), environment: Vec::new(), protection: None, data, _directory: None, address, http, sqs }
     }
 
     /// The same for a broker that may refuse to start: how it ended.
     pub(crate) fn try_start_by(runner: Vec<String>, data: PathBuf) -> Result<Broker, ExitStatus> {
-        let (child, address, http) = try_spawn(&runner, &data, &[], &[])?;
-        Ok(Broker { child, runner, args: Vec::new(), environment: Vec::new(), protection: None, data, _directory: None, address, http })
+        let (child, address, http, sqs) = try_spawn(&runner, &data, &[], &[])?;
+        Ok(Broker {
+            child,
+            runner,
+            args: Vec::new(),
+            environment: Vec::new(),
+            protection: None,
+            data,
+            _directory: None,
+            address,
+            http,
+            sqs,
+        })
     }
 
     /// Starts `qwer-q demo` on free ports, and waits until its shop has reached the present. Its temporary folder is in [`Broker::data`].
@@ -90,9 +106,9 @@ impl Broker {
         command.args(["demo", "--port", "0", "--metrics-port", "0"]).env("TMPDIR", &data).envs(environment.iter().copied());
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("the binary starts");
         let stdout = child.stdout.take().expect("stdout is piped");
-        let (child, address, http) = until_ready(child, stdout).expect("the demo starts");
+        let (child, address, http, sqs) = until_ready(child, stdout).expect("the demo starts");
         let (runner, args, environment) = Default::default();
-        Broker { child, runner, args, environment, protection: None, data, _directory: Some(directory), address, http }
+        Broker { child, runner, args, environment, protection: None, data, _directory: Some(directory), address, http, sqs }
     }
 
     /// The address that clients are given.
@@ -149,10 +165,11 @@ impl Broker {
 
     /// Starts again on the same directory, on new ports.
     pub(crate) fn restart(&mut self) {
-        let (child, address, http) = spawn(&self.runner, &self.data, &self.args, &self.environment);
+        let (child, address, http, sqs) = spawn(&self.runner, &self.data, &self.args, &self.environment);
         self.child = child;
         self.address = address;
         self.http = http;
+        self.sqs = sqs;
     }
 
     /// Starts again on the same directory without waiting for anything; what it says on stdout.
@@ -257,31 +274,28 @@ fn launch(runner: &[String], data: &Path, args: &[String], environment: &[(Strin
     (child, stdout)
 }
 
-fn spawn(runner: &[String], data: &Path, args: &[String], environment: &[(String, String)]) -> (Child, SocketAddr, SocketAddr) {
+fn spawn(runner: &[String], data: &Path, args: &[String], environment: &[(String, String)]) -> Ready {
     try_spawn(runner, data, args, environment)
         .unwrap_or_else(|status| panic!("the broker says that it is ready, and does not end: {status}"))
 }
 
 /// Waits until the broker is ready, or has ended.
-fn try_spawn(
-    runner: &[String],
-    data: &Path,
-    args: &[String],
-    environment: &[(String, String)],
-) -> Result<(Child, SocketAddr, SocketAddr), ExitStatus> {
+fn try_spawn(runner: &[String], data: &Path, args: &[String], environment: &[(String, String)]) -> Result<Ready, ExitStatus> {
     let (child, stdout) = launch(runner, data, args, environment);
     until_ready(child, stdout)
 }
 
-fn until_ready(mut child: Child, stdout: ChildStdout) -> Result<(Child, SocketAddr, SocketAddr), ExitStatus> {
+fn until_ready(mut child: Child, stdout: ChildStdout) -> Result<Ready, ExitStatus> {
     let mut line = String::new();
     BufReader::new(Patient::new("the broker is ready", stdout)).read_line(&mut line).expect("stdout is text");
     if line.is_empty() {
         return Err(child.finish().status);
     }
-    let address = |after: &str| {
-        let rest = line.split_once(after).unwrap_or_else(|| panic!("the broker says that it is ready, not {line:?}")).1;
-        rest.split([',', '\n']).next().and_then(|text| text.trim().parse().ok()).expect("an address")
-    };
-    Ok((child, address("broker "), address("http ")))
+    let address = |name| address_in(&line, name).unwrap_or_else(|| panic!("the broker says that it is ready, not {line:?}"));
+    Ok((child, address("broker"), address("http"), address_in(&line, "sqs")))
+}
+
+/// The address of a port in the line that says that a broker is ready.
+pub(crate) fn address_in(line: &str, name: &str) -> Option<SocketAddr> {
+    line.split_once(&format!("{name} "))?.1.split([',', '\n']).next()?.trim().parse().ok()
 }

@@ -1,10 +1,11 @@
 //! HTTP as curl speaks it: one request on a connection of its own, and all of the answer.
 
 use std::io::{Read, Write};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 
 use serde_json::Value;
 
+use super::certificates::Certificates;
 use super::patience::{Patient, connect};
 
 /// An answer.
@@ -17,6 +18,26 @@ pub(crate) struct Answer {
 
 /// Sends a request with these header lines, Host and Content-Length aside, and reads the answer to its end.
 pub(crate) fn ask(address: SocketAddr, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+    ask_on(patient(address), address, method, path, headers, body)
+}
+
+/// The same by TLS.
+pub(crate) fn ask_by_tls(
+    trusted: &Certificates,
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+) -> Answer {
+    ask_on(trusted.speak(patient(address)), address, method, path, headers, body)
+}
+
+fn patient(address: SocketAddr) -> Patient<TcpStream> {
+    Patient::new("a request over HTTP is answered", connect(address))
+}
+
+fn ask_on(mut stream: impl Read + Write, address: SocketAddr, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
     let mut head = format!("{method} {path} HTTP/1.1\r\nConnection: close\r\n");
     if !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("host")) {
         head.push_str(&format!("Host: localhost:{}\r\n", address.port()));
@@ -28,11 +49,10 @@ pub(crate) fn ask(address: SocketAddr, method: &str, path: &str, headers: &[(&st
         head.push_str(&format!("Content-Length: {}\r\n", body.len()));
     }
     head.push_str("\r\n");
-    let mut stream = connect(address);
     // A broker that refuses before it has read all may close while this is sent; the answer says why.
     let _ = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body));
     let mut bytes = Vec::new();
-    let _ = Patient::new("a request over HTTP is answered", stream).read_to_end(&mut bytes);
+    let _ = stream.read_to_end(&mut bytes);
     let end = bytes.windows(4).position(|window| window == b"\r\n\r\n").unwrap_or_else(|| panic!("{method} {path}: {bytes:?} has a head"));
     let head = String::from_utf8(bytes[..end].to_vec()).expect("a head is text");
     let status = head.split(' ').nth(1).expect("a status line").parse().expect("a number");

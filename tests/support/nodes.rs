@@ -6,7 +6,7 @@ use std::process::{Child, Command, Output, Stdio};
 
 use serde_json::Value;
 
-use super::broker::binary;
+use super::broker::{address_in, binary};
 use super::child::Finish;
 use super::http::{Answer, ask};
 use super::patience::{Patient, until};
@@ -17,6 +17,8 @@ pub(crate) struct Node {
     pub(crate) client: SocketAddr,
     pub(crate) http: SocketAddr,
     pub(crate) raft: SocketAddr,
+    /// Its SQS port, if that is on. Each start takes another one.
+    pub(crate) sqs: Option<SocketAddr>,
     data: PathBuf,
     flags: Vec<String>,
     child: Option<Child>,
@@ -29,16 +31,27 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    /// Three nodes, all of which vote when this returns.
-    pub(crate) fn three() -> Nodes {
+    /// Three nodes with further flags that listen, and may not have formed their cluster yet.
+    pub(crate) fn started(flags: &[&str]) -> Nodes {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let mut nodes = Nodes { all: Vec::new(), folder };
         for id in 1..=3 {
-            nodes.add(id);
+            nodes.add(id).flags.extend(flags.iter().map(|flag| (*flag).to_owned()));
         }
         let peers: Vec<String> = nodes.all[1..].iter().map(|node| format!("{}={}", node.id, node.raft)).collect();
         nodes.all[0].flags.extend(["--cluster-bootstrap".to_owned(), "--cluster-peers".to_owned(), peers.join(",")]);
         nodes.all.iter_mut().for_each(Node::start);
+        nodes
+    }
+
+    /// Three nodes, all of which vote when this returns.
+    pub(crate) fn three() -> Nodes {
+        Nodes::three_with(&[])
+    }
+
+    /// The same with further flags.
+    pub(crate) fn three_with(flags: &[&str]) -> Nodes {
+        let nodes = Nodes::started(flags);
         nodes.until("all three vote", |status| {
             let members = status["members"].as_array().expect("members");
             // A node that lags may not know yet who votes.
@@ -52,7 +65,7 @@ impl Nodes {
     pub(crate) fn add(&mut self, id: u64) -> &mut Node {
         let [client, http, raft] = addresses();
         let data = self.folder.path().join(id.to_string());
-        self.all.push(Node { id, client, http, raft, data, flags: Vec::new(), child: None });
+        self.all.push(Node { id, client, http, raft, sqs: None, data, flags: Vec::new(), child: None });
         self.all.last_mut().expect("it was pushed")
     }
 
@@ -105,6 +118,7 @@ impl Node {
         let mut line = String::new();
         std::io::BufRead::read_line(&mut std::io::BufReader::new(stdout), &mut line).expect("stdout is text");
         assert!(line.contains("broker "), "node {} says {line:?}", self.id);
+        self.sqs = address_in(&line, "sqs");
         self.child = Some(child);
     }
 

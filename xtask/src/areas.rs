@@ -78,11 +78,12 @@ pub(crate) const AREAS: &[Area] = &[
     Area { name: "cli", ..NOTHING },
     Area {
         name: "http",
-        crates: &["qwerq-http"],
+        crates: &["qwerq-http", "qwerq-web"],
         broker_modules: &["config", "front_end", "metrics", "quantity", "token", "traces", "troubles"],
         needs: &[COMPARISONS, TYPESCRIPT, BROWSER, ASYNCAPI, OPENAPI],
         ..NOTHING
     },
+    Area { name: "sqs", crates: &["qwerq-sqs"], ..NOTHING },
     Area { name: "cluster", broker_modules: &["cluster"], needs: &[PYTHON, TYPESCRIPT], ..NOTHING },
     Area {
         name: "docs",

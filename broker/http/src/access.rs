@@ -16,10 +16,10 @@ use axum::response::{IntoResponse, Response};
 use qwerq_broker::front_end::{Broker, Caller, Way};
 use qwerq_broker::token::{Tokens, Who};
 use qwerq_proto::ErrorCode;
+use qwerq_web::server::Peer;
 
 use super::login::Logins;
 use super::problem::Problem;
-use super::server::Peer;
 
 /// What pages of allowed origins may send and read. A test compares the headers with those of the OpenAPI document.
 const CORS_METHODS: &str = "GET, POST, PUT, PATCH, DELETE";

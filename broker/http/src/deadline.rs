@@ -3,68 +3,24 @@
 //! 408 says that the request did not arrive whole, so clients and proxies send it again (RFC 9110, 15.5.9). A request that did arrive may
 //! have been carried out, and gets 504. It knows no route; `router` gives each group its limit.
 
-use std::pin::{Pin, pin};
-use std::sync::{Arc, Weak};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
-use hyper::body::{Body as _, Frame, SizeHint};
-use qwerq_proto::ErrorCode;
+use qwerq_web::deadline::{Overdue, within};
 
 use super::problem::Problem;
 
 /// Middleware that gives a request `limit`, its body included.
 pub(crate) async fn in_time(State(limit): State<Duration>, request: Request, next: Next) -> Response {
-    within(limit, request, |request| next.run(request)).await
-}
-
-async fn within<F: Future<Output = Response>>(limit: Duration, request: Request, run: impl FnOnce(Request) -> F) -> Response {
-    let mut unread = Weak::new();
-    let request = request.map(|body| {
-        if body.is_end_stream() {
-            return body;
+    match within(limit, request, |request| next.run(request)).await {
+        Ok(response) => response,
+        Err(Overdue::Unread(error)) => {
+            ([(header::CONNECTION, "close")], Problem::from(error).with_status(StatusCode::REQUEST_TIMEOUT)).into_response()
         }
-        let alive = Arc::new(());
-        unread = Arc::downgrade(&alive);
-        Body::new(Unread { body, _alive: alive })
-    });
-    // It outlives the timeout, and so does a body that it still waits for.
-    let mut running = pin!(run(request));
-    if let Ok(response) = tokio::time::timeout(limit, &mut running).await {
-        return response;
-    }
-    let seconds = limit.as_secs();
-    if unread.strong_count() > 0 {
-        let text = format!("the body did not arrive within {seconds} s, so nothing was done; send the request again");
-        return ([(header::CONNECTION, "close")], Problem::new(ErrorCode::Timeout, text).with_status(StatusCode::REQUEST_TIMEOUT))
-            .into_response();
-    }
-    let text = format!("the broker did not finish within {seconds} s; the request may still take effect, so check before you repeat it");
-    Problem::new(ErrorCode::Timeout, text).into_response()
-}
-
-/// A body whose end can be seen from outside. A handler drops it, read or not, before it acts.
-struct Unread {
-    body: Body,
-    _alive: Arc<()>,
-}
-
-impl hyper::body::Body for Unread {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        Err(Overdue::Unfinished(error)) => Problem::from(error).into_response(),
     }
 }
 
@@ -73,6 +29,7 @@ mod tests {
     use axum::Router;
     use axum::middleware::from_fn_with_state;
     use axum::routing::post;
+    use bytes::Bytes;
     use hyper::server::conn::http1;
     use hyper_util::rt::TokioIo;
     use hyper_util::service::TowerToHyperService;

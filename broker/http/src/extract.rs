@@ -5,22 +5,22 @@
 
 use std::sync::Arc;
 
-use axum::extract::rejection::BytesRejection;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use bytes::Bytes;
 use qwerq_broker::front_end::{Caller, LocalSession};
 use qwerq_proto::ErrorCode;
+use qwerq_web::server::client_name;
+use qwerq_web::{body, json_lists};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::HttpState;
+use super::json_text;
 use super::problem::Problem;
-use super::server::Peer;
-use super::{json_lists, json_text};
 
 /// What a body is, as its Content-Type says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,50 +122,16 @@ pub(crate) struct RawBody(pub(crate) Bytes);
 impl<S: Send + Sync> FromRequest<S> for RawBody {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, state: &S) -> Result<RawBody, Problem> {
+    async fn from_request(request: Request, _: &S) -> Result<RawBody, Problem> {
         let Some(kind) = BodyKind::of(request.headers()) else {
             let what = "POST, PUT and PATCH take application/json, application/x-protobuf or application/octet-stream";
             return Err(content_type(what));
         };
-        if let Some(encoding) = encoding_of(request.headers()) {
-            let text =
-                format!("the body is packed ({encoding}), and the broker would store it like that; send it without Content-Encoding");
-            return Err(Problem::new(ErrorCode::Unsupported, text).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
-        }
-        let peer = request.extensions().get::<Peer>().cloned();
-        if let Some(peer) = &peer {
-            peer.take_room(length_of(request.headers())).await;
-        }
-        let body = Bytes::from_request(request, state).await.map_err(unread)?;
-        let entries_memory = if kind == BodyKind::Json { json_lists::check_body(&body)? } else { 0 };
-        if let Some(peer) = &peer {
-            peer.body_came(body.len(), entries_memory).await;
-        }
-        Ok(RawBody(body))
-    }
-}
-
-/// The Content-Encoding of a body, if it has one.
-fn encoding_of(headers: &HeaderMap) -> Option<String> {
-    let encodings = headers.get_all(header::CONTENT_ENCODING).iter().map(|encoding| String::from_utf8_lossy(encoding.as_bytes()));
-    encodings.map(|encoding| encoding.trim().to_ascii_lowercase()).find(|encoding| !matches!(encoding.as_str(), "" | "identity"))
-}
-
-/// The most bytes that a body can have: its declared length, or the limit.
-fn length_of(headers: &HeaderMap) -> u64 {
-    let most = super::BODY_BYTES_MAX as u64;
-    let is_chunked = headers.contains_key(header::TRANSFER_ENCODING);
-    let length = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    if is_chunked { most } else { length.unwrap_or(0).min(most) }
-}
-
-fn unread(rejection: BytesRejection) -> Problem {
-    match rejection.status() {
-        StatusCode::PAYLOAD_TOO_LARGE => {
-            let limit = super::BODY_BYTES_MAX;
-            Problem::new(ErrorCode::FrameTooLarge, format!("the body is longer than {limit} bytes")).detail("limit", limit)
-        }
-        _ => Problem::new(ErrorCode::InvalidArgument, format!("the body cannot be read: {}", rejection.body_text())),
+        let entries_memory: fn(&[u8]) -> _ = if kind == BodyKind::Json { json_lists::check_body } else { |_| Ok(0) };
+        body::read(request, entries_memory).await.map(RawBody).map_err(|error| match error.known_code() {
+            Some(ErrorCode::Unsupported) => Problem::from(error).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE),
+            _ => error.into(),
+        })
     }
 }
 
@@ -238,7 +204,7 @@ impl FromRequestParts<HttpState> for Session {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Session, Problem> {
-        Ok(Session(state.session(caller(parts)?, &client_name(&parts.headers))))
+        Ok(Session(state.session(caller(parts)?, &client_name(&parts.headers, "http"))))
     }
 }
 
@@ -246,12 +212,4 @@ impl FromRequestParts<HttpState> for Session {
 pub(crate) fn caller(parts: &Parts) -> Result<Arc<Caller>, Problem> {
     let caller = parts.extensions.get::<Arc<Caller>>().cloned();
     caller.ok_or_else(|| Problem::new(ErrorCode::Internal, "it is not known who sends this request"))
-}
-
-/// The name under which `schema clients` shows an HTTP client.
-fn client_name(headers: &HeaderMap) -> String {
-    const CHARS_MAX: usize = 64;
-    let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
-    let agent: String = agent.chars().take(CHARS_MAX).collect();
-    if agent.is_empty() { "http".to_owned() } else { agent }
 }

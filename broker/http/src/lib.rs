@@ -9,14 +9,11 @@
 mod access;
 mod api;
 mod asyncapi;
-mod contracts;
 mod dashboard;
 mod deadline;
 mod events;
 mod extract;
 mod generators;
-mod half_close;
-mod json_lists;
 mod json_text;
 mod login;
 mod metrics;
@@ -24,10 +21,8 @@ mod openapi;
 mod problem;
 pub mod proto_text;
 mod readiness;
-mod server;
 mod trouble;
 mod turned_away;
-mod visit;
 mod ws;
 
 use std::sync::Arc;
@@ -41,7 +36,10 @@ use axum::routing::any;
 use axum::{Extension, Router};
 use qwerq_broker::front_end::{Broker, Caller, FrontEnd, HTTP, LocalSession, Phase, Port, Task};
 use qwerq_broker::metrics::GroupsOf;
-use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES};
+use qwerq_proto::ErrorCode;
+use qwerq_web::body;
+use qwerq_web::contracts::TypeCache;
+use qwerq_web::server::{self, Site};
 use serde::Deserialize;
 use utoipa::IntoParams;
 use utoipa::openapi::OpenApi;
@@ -49,13 +47,9 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use access::Access;
-use contracts::TypeCache;
 use deadline::in_time;
 use problem::{Problem, ProblemBody};
 use proto_text::ProtoText;
-
-/// Longest body of a request, in bytes: what one frame of the protocol takes.
-const BODY_BYTES_MAX: usize = MAX_FRAME_BYTES as usize;
 
 /// How long a request may take, its body included, unless it is one that waits.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -99,7 +93,10 @@ impl HttpState {
 fn serve(port: Port, broker: Broker, proto_text: Arc<dyn ProtoText>) -> Task {
     let connections_max = broker.config().http_connections;
     let (router, _) = router(HttpState::new(broker, proto_text));
-    Box::pin(server::serve(port, router, connections_max))
+    Box::pin(server::serve(
+        port,
+        Site { clients: "HTTP clients", router, refuse: |_, error| Problem::from(error).into_response(), connections_max },
+    ))
 }
 
 /// Builds the router and the OpenAPI document. The routes are in four groups, by who may ask: anyone; scrapers with the token; clients that
@@ -130,7 +127,7 @@ fn router(state: HttpState) -> (Router, OpenApi) {
         .layer(from_fn(dashboard::instead_of_problems));
     let all = group(probes()).merge(scraped).merge(open).merge(guarded);
     let all = all
-        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(DefaultBodyLimit::max(body::BYTES_MAX))
         .layer(from_fn(access::careful))
         .layer(from_fn_with_state(state.clone(), turned_away::note))
         .with_state(state);

@@ -15,6 +15,7 @@ use axum::response::{IntoResponse, Response};
 use qwerq_broker::front_end::Caller;
 use qwerq_broker::token::Who;
 use qwerq_proto::ErrorCode;
+use qwerq_web::server::Peer;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
@@ -25,7 +26,6 @@ use super::HttpState;
 use super::access::Access;
 use super::extract::{JsonBody, NoBody, Nothing};
 use super::problem::{Problem, ProblemBody};
-use super::server::Peer;
 
 /// Name of the cookie.
 pub(crate) const COOKIE: &str = "qwerq_login";

@@ -8,9 +8,9 @@ use axum::middleware::Next;
 use axum::response::Response;
 use qwerq_broker::front_end::Way;
 use qwerq_proto::{ErrorCode, wire};
+use qwerq_web::server::Peer;
 
 use super::HttpState;
-use super::server::Peer;
 
 /// Middleware of all routes.
 pub(crate) async fn note(State(state): State<HttpState>, request: Request, next: Next) -> Response {

@@ -8,11 +8,11 @@ use axum::response::{IntoResponse, Response};
 use hyper_util::rt::TokioIo;
 use qwerq_broker::front_end::{Phase, Stream};
 use qwerq_proto::ErrorCode;
+use qwerq_web::server::Peer;
 use tungstenite::handshake::derive_accept_key;
 
 use super::HttpState;
 use super::problem::Problem;
-use super::server::Peer;
 
 /// The version of RFC 6455.
 const VERSION: &str = "13";

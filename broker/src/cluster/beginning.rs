@@ -234,7 +234,17 @@ mod tests {
     fn a_cluster_begins_when_all_say_that_there_is_none() {
         let peers = [(2, "b:1".to_owned()), (3, "c:1".to_owned())];
         let says = |id, cluster: Option<&str>, begins| {
-            (id, Welcome { node_id: id, cluster: cluster.map(str::to_owned), address: Address::default(), format: 1, begins })
+            (
+                id,
+                Welcome {
+                    node_id: id,
+                    cluster: cluster.map(str::to_owned),
+                    address: Address::default(),
+                    format: 1,
+                    begins,
+                    front_ends: Default::default(),
+                },
+            )
         };
         let checked = |own, answers: &[(u64, Welcome)]| check(own, &peers, &answers.iter().cloned().collect());
         assert_eq!(checked(1, &[says(2, None, false), says(3, None, false)]), Ok(Beginning::Begins));

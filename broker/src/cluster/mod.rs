@@ -57,6 +57,8 @@ pub(crate) use known_members::KnownMembers;
 pub(crate) use leadership::{Consequence, LOOK_AGAIN, Leadership};
 pub(crate) use link::{Applicable, Interruption, Link};
 pub(crate) use mark::{Mark, is_own};
+pub use network::FrontEndStream;
+pub(crate) use network::FrontEnds;
 pub(crate) use node::{MemberError, Node, Opened};
 pub(crate) use on_wire::change;
 pub use on_wire::runs_alone;

@@ -29,7 +29,7 @@ use super::log_throttle::LogThrottle;
 use super::machine::Machine;
 use super::mark::Mark;
 use super::moment::Moment;
-use super::network::{Answering, Dialler, Heart, Identity, Whereabouts, pass_on_refusals, pre_vote, serve};
+use super::network::{Answering, Dialler, FrontEnds, Heart, Hops, Identity, Whereabouts, pass_on_refusals, pre_vote, serve};
 use super::raft::{Address, LogId, Membership, Metrics, Raft, StoredMembership, config};
 use super::state::State;
 use super::status::Announced;
@@ -188,7 +188,7 @@ impl Node {
         token: Option<Secret>,
         tls: Option<Arc<Tls>>,
         listener: TcpListener,
-        address: Address,
+        (address, front_ends): (Address, FrontEnds),
         metrics: Arc<crate::metrics::Metrics>,
     ) -> std::io::Result<(Node, Cluster)> {
         let files = DiskFiles::open(&config.dir)?;
@@ -196,6 +196,7 @@ impl Node {
         let identity = Arc::new(Identity {
             node_id: config.node_id,
             address,
+            front_ends,
             token,
             tls,
             whereabouts,
@@ -207,8 +208,8 @@ impl Node {
         let view = Arc::new(View::default());
         let (sender, receiver) = mpsc::unbounded_channel();
         let cluster = {
-            let (view, identity) = (Arc::clone(&view), Arc::clone(&identity));
-            Cluster::new(move || view.status(&identity), sender)
+            let (view, identity, hops) = (Arc::clone(&view), Arc::clone(&identity), Hops::new(Arc::clone(&identity)));
+            Cluster::new(move || view.status(&identity), sender).with_hops(hops)
         };
         let changes = Arc::new(tokio::sync::Mutex::new(receiver));
         Ok((Node { config, data_dir: data_dir.to_owned(), files, identity, listener, view, changes, beginning: OnceLock::new() }, cluster))

@@ -10,6 +10,7 @@ use std::time::Duration;
 use qwerq_proto::{ErrorCode, wire};
 use tokio::sync::{mpsc, oneshot};
 
+use super::network::Hops;
 use super::state::State;
 use crate::limits::NODE_ALIVE;
 
@@ -248,6 +249,8 @@ pub(crate) type Changes = mpsc::UnboundedSender<(Change, oneshot::Sender<Result<
 pub(crate) struct Cluster {
     status: Arc<dyn Fn() -> ClusterStatus + Send + Sync>,
     changes: Changes,
+    /// `None`: the node is simulated, and has no ports.
+    pub(crate) hops: Option<Arc<Hops>>,
 }
 
 impl std::fmt::Debug for Cluster {
@@ -259,7 +262,12 @@ impl std::fmt::Debug for Cluster {
 impl Cluster {
     /// A handle. `status` is called on any thread and does not block.
     pub(crate) fn new(status: impl Fn() -> ClusterStatus + Send + Sync + 'static, changes: Changes) -> Cluster {
-        Cluster { status: Arc::new(status), changes }
+        Cluster { status: Arc::new(status), changes, hops: None }
+    }
+
+    /// The same for a node that has ports.
+    pub(super) fn with_hops(self, hops: Hops) -> Cluster {
+        Cluster { hops: Some(Arc::new(hops)), ..self }
     }
 
     /// How things are now, as this node sees them.

@@ -18,7 +18,7 @@ pub use crate::limits::{
     ALLOWANCE_BYTES, ANNEX_BYTES_MAX, ENTRY_MEMORY_BYTES, HEARTBEAT, PROGRESS_BYTES, PUBLISH_HEADERS_MAX, PUBLISH_WINDOW_BYTES,
     PUBLISH_WINDOW_REQUESTS, STALL_TIMEOUT,
 };
-pub use crate::net::{Broker, ConnectionInfo, LocalSession, Phase, Received, Stream, Task};
+pub use crate::net::{Broker, ConnectionInfo, Hop, LocalSession, Phase, Received, Stream, Task};
 pub use crate::policies::QueueView;
 pub use crate::session::local::{MoveStep, QueueChange, QueueNames, Receive, Redeem};
 pub use crate::session::{Budget, Caller, Room, Way};

@@ -15,9 +15,9 @@ use qwerq_contracts::registry::Registry;
 use qwerq_core::SubscriptionKey;
 use qwerq_core::dispatch::Bounds;
 use qwerq_proto::{ErrorCode, wire};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 
+pub use crate::cluster::FrontEndStream as Stream;
 use crate::cluster::{Cluster, ClusterStatus};
 use crate::config::Config;
 use crate::metrics::{GroupsOf, Metrics, QueueStats, Stats};
@@ -29,11 +29,6 @@ use super::{ConnectionInfo, LocalSession, Phase, Shared, cluster, connection, st
 
 /// A future that can be spawned.
 pub type Task<T = ()> = Pin<Box<dyn Future<Output = T> + Send>>;
-
-/// The bytes of a connection that a front end has accepted.
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// A running broker. Cheap to clone.
 #[derive(Debug, Clone)]

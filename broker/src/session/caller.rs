@@ -26,6 +26,8 @@ pub enum Way {
     WebSocket,
     /// REST, or a page of the dashboard.
     Http,
+    /// The SQS port.
+    Sqs,
 }
 
 impl fmt::Display for Way {
@@ -34,6 +36,7 @@ impl fmt::Display for Way {
             Way::Protocol => "protocol",
             Way::WebSocket => "websocket",
             Way::Http => "http",
+            Way::Sqs => "sqs",
         })
     }
 }

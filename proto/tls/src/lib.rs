@@ -29,6 +29,7 @@ pub use validity::Lapse;
     deprecated,
     reason = "the other provider takes minutes to build; what it has more is an exchange of keys that quantum computers cannot break"
 )]
-fn provider() -> Arc<CryptoProvider> {
+#[must_use]
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

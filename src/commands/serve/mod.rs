@@ -1,7 +1,7 @@
 //! `qwer-q serve`: settings in, a running broker out.
 //!
 //! What can be set is in `settings.rs`, where values come from in `sources.rs`; the broker itself is the crate `qwerq-broker`,
-//! and its HTTP port the crate `qwerq-http`.
+//! and its other ports the crates `qwerq-http` and `qwerq-sqs`.
 
 mod admin_token;
 mod declared;
@@ -127,7 +127,8 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
 
 /// The protocols that a broker serves besides the binary one.
 pub(crate) fn front_ends(config: &Config) -> Vec<FrontEnd> {
-    vec![qwerq_http::front_end(config.http_port, Arc::new(ProtoCompiler))]
+    let http = qwerq_http::front_end(config.http_port, Arc::new(ProtoCompiler));
+    std::iter::once(http).chain(config.sqs_port.map(qwerq_sqs::front_end)).collect()
 }
 
 /// SIGTERM, SIGQUIT and Ctrl-C drain the broker. Other signals that end a process by default, such as that of a closed terminal, do not.
@@ -208,6 +209,7 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
         bind: settings.bind,
         port: settings.port,
         http_port: settings.metrics_port,
+        sqs_port: settings.sqs_port,
         data_dir: settings.data_dir,
         schema_mode: match settings.schema_mode {
             settings::SchemaMode::Permissive => SchemaMode::Permissive,

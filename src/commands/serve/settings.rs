@@ -45,8 +45,10 @@ pub(crate) struct Settings {
     pub(crate) port: u16,
     /// TCP port of HTTP; 0 lets the system choose.
     pub(crate) metrics_port: u16,
+    /// TCP port of the SQS API; 0 lets the system choose; none: it is off.
+    pub(crate) sqs_port: Option<u16>,
     pub(crate) data_dir: PathBuf,
-    /// Address that both ports listen on.
+    /// Address that all ports listen on.
     pub(crate) bind: IpAddr,
     pub(crate) schema_mode: SchemaMode,
     /// Wait for more publishes before a commit; zero: none.
@@ -107,6 +109,7 @@ impl Default for Settings {
         Settings {
             port: qwerq_proto::BROKER_PORT,
             metrics_port: qwerq_proto::HTTP_PORT,
+            sqs_port: None,
             data_dir: PathBuf::from("./qwerq-data"),
             bind: IpAddr::V4(Ipv4Addr::LOCALHOST),
             schema_mode: SchemaMode::Permissive,
@@ -196,6 +199,14 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         default: "9877",
         doc: "TCP port for HTTP: dashboard, REST, metrics, health; 0 takes a free one.",
         set: |s, text| store(&mut s.metrics_port, port(text)),
+    },
+    BrokerSetting {
+        flag: "sqs-port",
+        short: None,
+        placeholder: "PORT",
+        default: "off",
+        doc: "TCP port for the SDKs of Amazon SQS, such as 9324; 0 takes a free one.",
+        set: |s, text| store(&mut s.sqs_port, (text != "off").then(|| port(text)).transpose()),
     },
     BrokerSetting {
         flag: "data-dir",

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
 use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_web::server::Peer;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -19,7 +20,6 @@ use utoipa_axum::routes;
 use crate::HttpState;
 use crate::extract::{BodyKind, Path, RawBody, Session, parse};
 use crate::problem::Problem;
-use crate::server::Peer;
 
 use super::message::{MESSAGE_HEADER, Payload, Wanted, content_type, headers, message_header};
 use super::new_headers::NewHeaders;

@@ -12,6 +12,7 @@ use qwerq_broker::timestamp;
 use qwerq_proto::error_kind::Tally;
 use qwerq_proto::rate::Pace;
 use qwerq_proto::{ErrorCode, Opcode, name, queue_option, wire};
+use qwerq_web::contracts::Typed;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep_until};
@@ -20,7 +21,6 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::HttpState;
-use crate::contracts::Typed;
 use crate::extract::{JsonBody, Path, Query, Session, limit};
 use crate::problem::{Problem, ProblemBody};
 

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
 use qwerq_proto::{ErrorCode, Opcode, excerpt, wire};
+use qwerq_web::server::Peer;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -18,7 +19,6 @@ use utoipa_axum::routes;
 use crate::HttpState;
 use crate::extract::{JsonBody, Path, Session};
 use crate::problem::{Problem, ProblemBody};
-use crate::server::Peer;
 
 use super::message::{self, Message, Wanted};
 use super::start_at;

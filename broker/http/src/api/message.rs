@@ -14,9 +14,9 @@ use qwerq_proto::{ErrorCode, wire};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::contracts::{TypeCache, Typed};
 use crate::problem::Problem;
 use qwerq_contracts::json::{self, Json};
+use qwerq_web::contracts::{TypeCache, Typed};
 
 use super::schema_version::hex;
 

@@ -6,12 +6,12 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use qwerq_broker::timestamp;
 use qwerq_proto::{ErrorCode, wire};
+use qwerq_web::contracts::Typed;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::contracts::Typed;
 use crate::extract;
 use crate::problem::Problem;
 
@@ -113,7 +113,7 @@ pub(crate) fn payload(
 ) -> Result<Option<Bytes>, Problem> {
     let payload = match (body, text, base64, typed) {
         (None, None, None, _) => return Ok(None),
-        (Some(body), None, None, Some(typed)) => typed.decode(body.get().as_bytes()),
+        (Some(body), None, None, Some(typed)) => typed.decode(body.get().as_bytes()).map_err(Problem::from),
         (Some(body), None, None, None) => Ok(Bytes::copy_from_slice(body.get().as_bytes())),
         (None, Some(text), None, _) => Ok(Bytes::copy_from_slice(text.as_bytes())),
         (None, None, Some(base64), _) => {

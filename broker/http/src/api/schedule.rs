@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use qwerq_proto::{PRIORITY_DEFAULT, wire};
+use qwerq_web::contracts::Typed;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::contracts::Typed;
 use crate::problem::Problem;
 
 use super::message::{Payload, headers};

@@ -10,11 +10,11 @@ use prost::Message;
 use qwerq_broker::front_end::{Broker, Caller, LocalSession, Role};
 use qwerq_broker::token::Right;
 use qwerq_proto::{Opcode, wire};
+use qwerq_web::server::Peer;
 
 use crate::HttpState;
 use crate::extract::caller;
 use crate::problem::Problem;
-use crate::server::Peer;
 
 use super::frame::{ErrorPage, Frame, Look, Section};
 use super::message::Readable;

@@ -17,11 +17,11 @@ use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_
 use axum::response::Response;
 use qwerq_broker::front_end::{Caller, LocalSession};
 use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_web::server::Peer;
 use tokio::time::timeout;
 
 use super::HttpState;
 use super::login;
-use super::server::Peer;
 pub(super) use feed::Feed;
 use feed::Sample;
 use view::{Event, GroupView, Watch};

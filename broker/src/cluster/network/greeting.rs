@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::super::formats::Formats;
 use super::super::raft::Address;
-use super::{Identity, VERSION, Wire, broken, json, kind};
+use super::{Identity, Offer, VERSION, Wire, broken, json, kind};
 use crate::limits::HELLO_TIMEOUT;
 
 /// The first frame of whoever dials. It has the token, and therefore no `Debug`.
@@ -59,6 +59,9 @@ pub(crate) struct Welcome {
     /// It is in no cluster and is to begin one.
     #[serde(default)]
     pub(crate) begins: bool,
+    /// Its front ends. An older version tells none.
+    #[serde(default)]
+    pub(crate) front_ends: Offer,
 }
 
 /// The other answer to it; also to a request that makes no sense.
@@ -132,7 +135,8 @@ impl Identity {
     /// Lets whoever has said HELLO speak.
     pub(crate) async fn welcome(&self, hello: &Hello, own: Option<String>, begins: bool, wire: &mut Wire) -> io::Result<()> {
         self.formats.note(hello.from, hello.format);
-        let welcome = Welcome { node_id: self.node_id, cluster: own, address: self.address.clone(), format: Format::NEWEST.0, begins };
+        let (address, front_ends) = (self.address.clone(), self.front_ends.offer());
+        let welcome = Welcome { node_id: self.node_id, cluster: own, address, format: Format::NEWEST.0, begins, front_ends };
         wire.send_json(kind::WELCOME, &welcome).await
     }
 

@@ -5,6 +5,7 @@
 //! a snapshot is JSON. Read on in `greeting.rs` (HELLO), `peer.rs` (asking) and `server.rs` (answering).
 
 pub(super) mod append;
+mod front_ends;
 mod greeting;
 mod heartbeat;
 mod link;
@@ -36,6 +37,8 @@ use crate::metrics::Metrics;
 use crate::tls::Tls;
 use crate::token::Token;
 
+pub use front_ends::Stream as FrontEndStream;
+pub(crate) use front_ends::{FrontEnds, Hops, Offer};
 pub(crate) use greeting::{Hello, Led, Refused, Welcome};
 pub(crate) use heartbeat::Heart;
 use link::Stream;
@@ -79,6 +82,7 @@ mod kind {
 pub(crate) struct Identity {
     pub(crate) node_id: u64,
     pub(crate) address: Address,
+    pub(crate) front_ends: FrontEnds,
     pub(crate) token: Option<Secret>,
     /// How connections are protected; `None`: everybody on the way can read along.
     pub(crate) tls: Option<Arc<Tls>>,

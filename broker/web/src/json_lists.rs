@@ -1,11 +1,9 @@
 //! Counts the entries of JSON before it is parsed, because an entry of two bytes in a body takes up to some hundred in memory.
 //!
-//! It does not know the routes, and does not check that the text is JSON. `extract.rs` counts every body, so a new route needs nothing.
+//! It does not know the routes, and does not check that the text is JSON. A front end counts every body, so a new route needs nothing.
 
 use qwerq_broker::front_end::{ENTRY_MEMORY_BYTES, PUBLISH_HEADERS_MAX};
-use qwerq_proto::{ErrorCode, PUBLISH_ITEMS_MAX};
-
-use super::problem::Problem;
+use qwerq_proto::{ErrorCode, PUBLISH_ITEMS_MAX, wire};
 
 /// Most entries of all lists and objects in a body that is one object.
 const OBJECT_ENTRIES_MAX: usize = 100_000;
@@ -31,24 +29,36 @@ struct Counts {
 }
 
 /// Checks the body of a request. Returns the memory that its entries take when it is parsed.
-pub(crate) fn check_body(json: &[u8]) -> Result<u64, Problem> {
+///
+/// # Errors
+/// `invalid-argument`: it has too many entries.
+pub fn check_body(json: &[u8]) -> Result<u64, wire::Error> {
     let Counts { elements, entries } = count(json, Some(PAYLOAD_KEY));
     at_most(elements, PUBLISH_ITEMS_MAX, "the array", "send them in several requests")?;
     at_most(entries, if elements > 0 { ENTRIES_MAX } else { OBJECT_ENTRIES_MAX }, "the body", "send them in several requests")?;
     Ok(elements as u64 * MESSAGE_MEMORY_BYTES + entries as u64 * ENTRY_MEMORY_BYTES)
 }
 
+/// The same for a body that is one object, and has no payload in JSON.
+///
+/// # Errors
+/// `invalid-argument`: it has too many entries.
+pub fn check_object(json: &[u8]) -> Result<u64, wire::Error> {
+    let entries = count(json, None).entries;
+    at_most(entries, OBJECT_ENTRIES_MAX, "the body", "send them in several requests")?;
+    Ok(entries as u64 * ENTRY_MEMORY_BYTES)
+}
+
 /// Checks a payload before its contract converts it.
-pub(crate) fn check_payload(json: &[u8]) -> Result<(), Problem> {
+pub(crate) fn check_payload(json: &[u8]) -> Result<(), wire::Error> {
     at_most(count(json, None).entries, ENTRIES_MAX, "the message", "send it as protobuf, with Content-Type: application/x-protobuf")
 }
 
-fn at_most(entries: usize, max: usize, what: &str, advice: &str) -> Result<(), Problem> {
+fn at_most(entries: usize, max: usize, what: &str, advice: &str) -> Result<(), wire::Error> {
     if entries <= max {
         return Ok(());
     }
-    Err(Problem::new(ErrorCode::InvalidArgument, format!("{what} has {entries} entries, at most {max} are possible; {advice}"))
-        .detail("limit", max))
+    Err(ErrorCode::InvalidArgument.with(format!("{what} has {entries} entries, at most {max} are possible; {advice}")).detail("limit", max))
 }
 
 /// Counts everything but the values of the key `skipped`.

@@ -15,39 +15,40 @@ use qwerq_contracts::json::{self, JsonError};
 use qwerq_contracts::registry::ContractVersion;
 use qwerq_contracts::{Fingerprint, message_descriptor};
 
-use super::problem::Problem;
-
 /// The most contracts in the cache. Beyond that the oldest one is dropped.
 const KEPT_MAX: usize = 256;
 
 /// The types of one version of a contract.
 #[derive(Debug)]
-pub(crate) struct Types {
+pub struct Types {
     /// The type of messages and requests.
-    pub(crate) message: MessageDescriptor,
+    pub message: MessageDescriptor,
     /// The type of replies.
-    pub(crate) reply: Option<MessageDescriptor>,
+    pub reply: Option<MessageDescriptor>,
 }
 
 /// A version whose types are known.
 #[derive(Debug, Clone)]
-pub(crate) struct Typed {
+pub struct Typed {
     /// The version.
-    pub(crate) version: Arc<ContractVersion>,
+    pub version: Arc<ContractVersion>,
     /// Its types.
-    pub(crate) types: Arc<Types>,
+    pub types: Arc<Types>,
 }
 
 /// Types in use.
 #[derive(Debug, Default)]
-pub(crate) struct TypeCache {
+pub struct TypeCache {
     kept: Mutex<VecDeque<(Fingerprint, Arc<Types>)>>,
 }
 
 impl TypeCache {
     /// The version of a queue's contract that new messages are checked by; `None`: it has no contract. `needed_for` is the request
     /// that the audit trail names if the caller has no right for the queue.
-    pub(crate) async fn active(&self, session: &mut LocalSession, needed_for: Opcode, queue: &str) -> Result<Option<Typed>, Problem> {
+    ///
+    /// # Errors
+    /// `forbidden`, or `schema-invalid` if the types cannot be built.
+    pub async fn active(&self, session: &mut LocalSession, needed_for: Opcode, queue: &str) -> Result<Option<Typed>, wire::Error> {
         session.demand_any(needed_for, queue)?;
         let contract = session.broker().contracts().get(queue);
         match contract.as_ref().and_then(|contract| contract.active()) {
@@ -58,14 +59,14 @@ impl TypeCache {
 
     /// The contract version that a stored message was accepted under. Dead letters keep the contract of their source queue. `None`: the
     /// message was accepted without a contract, the version no longer exists, or its types cannot be built.
-    pub(crate) async fn version(&self, session: &mut LocalSession, queue: &str, version: u32) -> Option<Typed> {
+    pub async fn version(&self, session: &mut LocalSession, queue: &str, version: u32) -> Option<Typed> {
         let queue = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
         let contract = session.broker().contracts().get(queue).filter(|_| session.caller().who.knows(queue))?;
         let version = contract.version(version)?;
         self.typed(session, queue, version).await.ok()
     }
 
-    async fn typed(&self, session: &mut LocalSession, queue: &str, version: &Arc<ContractVersion>) -> Result<Typed, Problem> {
+    async fn typed(&self, session: &mut LocalSession, queue: &str, version: &Arc<ContractVersion>) -> Result<Typed, wire::Error> {
         let fingerprint = version.contract.fingerprint();
         let types = match self.kept(fingerprint) {
             Some(types) => types,
@@ -75,7 +76,7 @@ impl TypeCache {
                 let made = tokio::task::spawn_blocking(move || types(&schema)).await;
                 let types = made.unwrap_or_else(|_| Err("the descriptor library gave up on it".to_owned())).map_err(|why| {
                     let text = format!("the contract of `{queue}` cannot be read for JSON: {why}; publish bytes as they are instead");
-                    Problem::new(ErrorCode::SchemaInvalid, text)
+                    ErrorCode::SchemaInvalid.with(text)
                 })?;
                 self.keep(*fingerprint, Arc::new(types))
             }
@@ -104,21 +105,25 @@ impl TypeCache {
 
 impl Typed {
     /// Converts a message from JSON to its payload.
-    pub(crate) fn decode(&self, json: &[u8]) -> Result<Bytes, Problem> {
+    ///
+    /// # Errors
+    /// `schema-violation`, or `invalid-argument` for too many entries.
+    pub fn decode(&self, json: &[u8]) -> Result<Bytes, wire::Error> {
         crate::json_lists::check_payload(json)?;
         json::decode(&self.types.message, json)
-            .map_err(|error| self.problem(&error).detail("type", self.types.message.full_name()).detail("version", self.version.version))
-    }
-
-    fn problem(&self, error: &JsonError) -> Problem {
-        let problem = Problem::new(ErrorCode::SchemaViolation, error.to_string());
-        if error.path.is_empty() { problem } else { problem.detail("path", &error.path) }
+            .map_err(|error| violation(&error).detail("type", self.types.message.full_name()).detail("version", self.version.version))
     }
 
     /// The fingerprint that a publisher names to be validated against this version.
-    pub(crate) fn fingerprint(&self) -> Bytes {
+    #[must_use]
+    pub fn fingerprint(&self) -> Bytes {
         Bytes::copy_from_slice(self.version.contract.fingerprint())
     }
+}
+
+fn violation(error: &JsonError) -> wire::Error {
+    let violation = ErrorCode::SchemaViolation.with(error.to_string());
+    if error.path.is_empty() { violation } else { violation.detail("path", &error.path) }
 }
 
 fn types(schema: &wire::SchemaResponse) -> Result<Types, String> {

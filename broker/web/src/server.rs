@@ -7,16 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::response::IntoResponse;
-use hyper::Request;
+use axum::response::Response;
 use hyper::body::Incoming;
-use hyper::header;
+use hyper::header::{self, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
+use hyper::{HeaderMap, Request};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use qwerq_broker::front_end::{Accepted, Entrance, Port, Tls, keep_little_unsent, speaks_tls};
-use qwerq_proto::ErrorCode;
+use qwerq_proto::{ErrorCode, wire};
 use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -24,7 +24,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::half_close::{Probing, Waiting};
-use super::problem::Problem;
 use super::visit::{Resting, Socket, Visit};
 
 /// How long a client may take to send the head of its next request; a connection that is idle for so long is closed.
@@ -45,13 +44,26 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// How long an idle connection that was told to close may take to end gracefully.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
+/// What a front end serves on its port.
+pub struct Site {
+    /// Its clients in the log, such as `HTTP clients`.
+    pub clients: &'static str,
+    /// Makes the responses.
+    pub router: Router,
+    /// Makes the response to a request that the server refuses by itself.
+    pub refuse: fn(&HeaderMap, wire::Error) -> Response,
+    /// The most connections at a time.
+    pub connections_max: usize,
+}
+
 /// The sender of a request, stored as an extension of the request. A WebSocket keeps its peer until it ends, so it still counts towards the
 /// limit of connections.
 #[derive(Debug, Clone)]
-pub(crate) struct Peer {
-    pub(crate) address: SocketAddr,
+pub struct Peer {
+    /// Its address and port.
+    pub address: SocketAddr,
     /// Whether the connection uses TLS.
-    pub(crate) is_encrypted: bool,
+    pub is_encrypted: bool,
     stream: Arc<TcpStream>,
     visit: Arc<Visit>,
     waiting: Arc<Waiting>,
@@ -60,7 +72,8 @@ pub(crate) struct Peer {
 
 impl Peer {
     /// The descriptor of the connection's socket. It is valid while this value lives.
-    pub(crate) fn descriptor(&self) -> RawFd {
+    #[must_use]
+    pub fn descriptor(&self) -> RawFd {
         self.stream.as_raw_fd()
     }
 
@@ -85,7 +98,7 @@ impl Peer {
     }
 
     /// Gives back the memory that the request does not need while it waits for another client.
-    pub(crate) fn waits(&self, body_bytes: usize) {
+    pub fn waits(&self, body_bytes: usize) {
         self.visit.waits(body_bytes as u64);
     }
 
@@ -94,21 +107,30 @@ impl Peer {
     ///
     /// # Errors
     /// `cancelled`: the client has left.
-    pub(crate) async fn while_there<T>(peer: Option<&Peer>, answer: impl Future<Output = T>) -> Result<T, Problem> {
+    pub async fn while_there<T>(peer: Option<&Peer>, answer: impl Future<Output = T>) -> Result<T, wire::Error> {
         let Some(peer) = peer else { return Ok(answer.await) };
         let _wait = peer.waiting.begin();
         tokio::select! {
             biased;
             answer = answer => Ok(answer),
-            _ = peer.stream.ready(Interest::ERROR) => Err(Problem::new(ErrorCode::Cancelled, "the client has closed its connection")),
+            _ = peer.stream.ready(Interest::ERROR) => Err(ErrorCode::Cancelled.with("the client has closed its connection")),
         }
     }
+}
+
+/// The name under which `schema clients` shows a client: its User-Agent, or else `unnamed`.
+#[must_use]
+pub fn client_name(headers: &HeaderMap, unnamed: &str) -> String {
+    const CHARS_MAX: usize = 64;
+    let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).filter(|agent| !agent.is_empty());
+    agent.unwrap_or(unnamed).chars().take(CHARS_MAX).collect()
 }
 
 /// Accepts connections up to their limit.
 struct Door<'a> {
     entrance: Entrance<'a>,
     slots: Arc<Semaphore>,
+    clients: &'static str,
     connections_max: usize,
     resting: Arc<Resting>,
     /// An accepted connection that waits for a slot.
@@ -118,9 +140,9 @@ struct Door<'a> {
 }
 
 impl<'a> Door<'a> {
-    fn new(entrance: Entrance<'a>, connections_max: usize) -> Door<'a> {
+    fn new(entrance: Entrance<'a>, clients: &'static str, connections_max: usize) -> Door<'a> {
         let slots = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
-        Door { entrance, slots, connections_max, resting: Arc::default(), next: None, is_full: false }
+        Door { entrance, slots, clients, connections_max, resting: Arc::default(), next: None, is_full: false }
     }
 
     /// The next connection, once there is a slot. The connection that has been idle for longest is closed to make room. Further connections
@@ -144,6 +166,7 @@ impl<'a> Door<'a> {
                 if !self.is_full {
                     tracing::warn!(target: "qwerq_broker::http::server",
                         connections = self.connections_max,
+                        of = self.clients,
                         "all HTTP connections are in use; the broker closes those without a request for new ones (--http-connections)"
                     );
                     self.is_full = true;
@@ -162,9 +185,10 @@ impl<'a> Door<'a> {
 
 /// Serves HTTP to at most `connections_max` clients at a time until the port stops. Then it answers the requests in progress and returns. A
 /// client that stalls in the middle of a request can delay the return, so the broker limits its wait.
-pub(crate) async fn serve(port: Port, router: Router, connections_max: usize) {
+pub async fn serve(port: Port, Site { clients, router, refuse, connections_max }: Site) {
     let Port { listener, descriptors, tls, budget, stop: mut shutdown } = port;
-    let mut door = Door::new(Entrance::new(&listener, "HTTP clients", Some(descriptors)), connections_max);
+    let mut door = Door::new(Entrance::new(&listener, clients, Some(descriptors)), clients, connections_max);
+    let refusing = Router::new().fallback(async move |headers: HeaderMap| tls_required(&headers, refuse));
     let (stop, stopped) = watch::channel(false);
     let mut connections = JoinSet::new();
     loop {
@@ -177,7 +201,7 @@ pub(crate) async fn serve(port: Port, router: Router, connections_max: usize) {
                 let (router, stopped) = (router.clone(), stopped.clone());
                 match tls.clone() {
                     None => connections.spawn(serve_plain(peer, router, stopped)),
-                    Some(tls) => connections.spawn(serve_either(peer, tls, router, stopped)),
+                    Some(tls) => connections.spawn(serve_either(peer, tls, router, refusing.clone(), stopped)),
                 };
             }
             Some(_) = connections.join_next(), if !connections.is_empty() => {}
@@ -195,8 +219,8 @@ async fn serve_plain(peer: Peer, router: Router, stopped: watch::Receiver<bool>)
     converse(peer, socket, router, stopped).await;
 }
 
-/// Serves a client that speaks TLS, or a plain client if TLS is optional. Otherwise a plain client gets an error.
-async fn serve_either(mut peer: Peer, tls: Arc<Tls>, router: Router, stopped: watch::Receiver<bool>) {
+/// Serves a client that speaks TLS, or a plain client if TLS is optional. Otherwise `refusing` answers a plain client.
+async fn serve_either(mut peer: Peer, tls: Arc<Tls>, router: Router, refusing: Router, stopped: watch::Receiver<bool>) {
     let until = Instant::now() + HANDSHAKE_TIMEOUT;
     let visit = Arc::clone(&peer.visit);
     let shaken = async {
@@ -216,15 +240,16 @@ async fn serve_either(mut peer: Peer, tls: Arc<Tls>, router: Router, stopped: wa
             converse(peer, stream, router, stopped).await;
         }
         Ok(None) if tls.is_optional() => serve_plain(peer, router, stopped).await,
-        Ok(None) => serve_plain(peer, Router::new().fallback(tls_required), stopped).await,
+        Ok(None) => serve_plain(peer, refusing, stopped).await,
         Err(error) => tracing::debug!(target: "qwerq_broker::http::server", %error, "an HTTP connection could not be opened"),
     }
 }
 
 /// The response to every plain request on a port that requires TLS.
-async fn tls_required() -> impl IntoResponse {
-    let problem = Problem::new(ErrorCode::TlsRequired, "this port speaks TLS only; begin the address with https:// or wss://");
-    ([(header::CONNECTION, "close")], problem)
+fn tls_required(headers: &HeaderMap, refuse: fn(&HeaderMap, wire::Error) -> Response) -> Response {
+    let mut response = refuse(headers, ErrorCode::TlsRequired.with("this port speaks TLS only; begin the address with https:// or wss://"));
+    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    response
 }
 
 /// Speaks HTTP on a stream.
@@ -281,7 +306,7 @@ mod tests {
         let router = Router::new().route("/", get(|| async { "here" })).route("/", post(|body: String| async { body }));
         let (descriptors, budget) = (Descriptors::of_process(), Arc::new(Budget::new(64 << 20)));
         let port = Port { listener, descriptors, tls: None, budget, stop: Box::pin(std::future::pending()) };
-        tokio::spawn(serve(port, router, connections_max));
+        tokio::spawn(serve(port, Site { clients: "tests", router, refuse: |_, _| Response::default(), connections_max }));
         address
     }
 

@@ -1,0 +1,65 @@
+//! Who may ask. The access key id of a request is its token, and its signature is ignored. No web page may ask.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::http::{HeaderMap, header};
+use qwerq_broker::front_end::{Broker, Caller, Way};
+use qwerq_broker::token::Who;
+use qwerq_proto::{ErrorCode, wire};
+
+use crate::parameter::is_word;
+
+/// The region in ARNs for a request that names none.
+const REGION: &str = "us-east-1";
+
+/// What the header Authorization says.
+#[derive(Clone, Copy)]
+pub(crate) struct Credential<'a> {
+    token: &'a str,
+    pub(crate) region: &'a str,
+}
+
+impl Credential<'_> {
+    /// Reads `Credential=TOKEN/DATE/REGION/SERVICE/aws4_request` from the right, because a token may have any character.
+    pub(crate) fn of(headers: &HeaderMap) -> Credential<'_> {
+        let read = || {
+            let authorization = std::str::from_utf8(headers.get(header::AUTHORIZATION)?.as_bytes()).ok()?;
+            let (scope, _) = authorization.split_once("Credential=")?.1.rsplit_once("/aws4_request")?;
+            let mut parts = scope.rsplitn(4, '/');
+            let (region, token) = (parts.nth(1)?, parts.nth(1)?);
+            Some(Credential { token, region: if is_word(region) { region } else { REGION } })
+        };
+        read().unwrap_or(Credential { token: "", region: REGION })
+    }
+}
+
+/// Finds who has sent a request from `address`. The audit trail notes a refusal.
+pub(crate) async fn admit(broker: &Broker, headers: &HeaderMap, address: SocketAddr) -> Result<Arc<Caller>, wire::Error> {
+    let peer = address.to_string();
+    // A browser sends this header with every POST, and a page cannot prevent that.
+    let who = match headers.contains_key(header::ORIGIN) {
+        true => Err(ErrorCode::OriginRefused.with("the SQS port takes no request with the header Origin; a web page must use REST")),
+        false => identify(broker, Credential::of(headers).token, address).await,
+    };
+    let who = who.inspect_err(|error| broker.turned_away(&peer, Way::Sqs, error))?;
+    Ok(Arc::new(Caller { who, peer: peer.into(), way: Way::Sqs }))
+}
+
+/// A node of a cluster refuses a token only after it has learned the newest tokens. An address with many wrong tokens must wait.
+async fn identify(broker: &Broker, token: &str, address: SocketAddr) -> Result<Who, wire::Error> {
+    let look_up = || {
+        let unknown = || ErrorCode::Unauthorized.with("the access key id must be a token of this broker; the secret key may be anything");
+        broker.tokens().whose(token)?.ok_or_else(unknown)
+    };
+    let is_wrong = |who: &Result<Who, wire::Error>| who.as_ref().is_err_and(|error| error.known_code() == Some(ErrorCode::Unauthorized));
+    let mut who = look_up();
+    if is_wrong(&who) && !token.is_empty() {
+        broker.learn_tokens(Some(address.ip())).await?;
+        who = look_up();
+        if is_wrong(&who) {
+            broker.tokens().refuse(Some(address.ip())).await;
+        }
+    }
+    who
+}

@@ -1,0 +1,71 @@
+//! The last receives that had a `ReceiveRequestAttemptId`, so that a client which has lost the answer can get it again.
+//!
+//! They are in memory only. A receive that is forgotten costs time and no message: its messages come again after their timeout.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use prost::Message as _;
+use qwerq_broker::front_end::Received;
+
+/// How long SQS remembers a receive.
+const KEPT_FOR: Duration = Duration::from_secs(300);
+
+/// The most receives, and the most bytes of their messages. Beyond that the oldest ones are forgotten.
+const COUNT_MAX: usize = 1_000;
+const BYTES_MAX: usize = 16 << 20;
+
+/// What a receive has got, and when.
+#[derive(Clone)]
+pub(super) struct Attempt {
+    pub(super) received: Vec<Received>,
+    pub(super) at_ms: u64,
+}
+
+struct Kept {
+    key: String,
+    attempt: Attempt,
+    bytes: usize,
+    since: Instant,
+}
+
+/// The receives whose messages nobody has deleted or changed, the oldest first.
+#[derive(Default)]
+pub(crate) struct Attempts(Mutex<VecDeque<Kept>>);
+
+impl Attempts {
+    pub(super) fn find(&self, key: &str) -> Option<Attempt> {
+        self.lock().iter().find(|kept| kept.key == key).map(|kept| kept.attempt.clone())
+    }
+
+    pub(super) fn keep(&self, key: String, attempt: &Attempt) {
+        let mut all = self.lock();
+        all.retain(|kept| kept.key != key);
+        if attempt.received.is_empty() {
+            return;
+        }
+        let bytes = attempt.received.iter().map(|received| received.message.encoded_len() + received.annex.len()).sum();
+        all.push_back(Kept { key, attempt: attempt.clone(), bytes, since: Instant::now() });
+        let mut total: usize = all.iter().map(|kept| kept.bytes).sum();
+        while total > BYTES_MAX || all.len() > COUNT_MAX {
+            total -= all.pop_front().map_or(0, |oldest| oldest.bytes);
+        }
+    }
+
+    /// Forgets the receives that have given one of these receipts.
+    pub(super) fn forget<'a>(&self, receipts: impl Iterator<Item = &'a Bytes> + Clone) {
+        let is_used = |received: &Received| receipts.clone().any(|receipt| *receipt == received.receipt);
+        self.lock().retain(|kept| !kept.attempt.received.iter().any(is_used));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Kept>> {
+        // A panic cannot leave the data inconsistent.
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        while all.front().is_some_and(|oldest| oldest.since.elapsed() > KEPT_FOR) {
+            all.pop_front();
+        }
+        all
+    }
+}

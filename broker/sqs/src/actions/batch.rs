@@ -1,0 +1,82 @@
+//! What the three kinds of batches share: the rules for their entries, and a result for each entry.
+
+use qwerq_proto::excerpt;
+use serde::Serialize;
+
+use crate::error::{Error, Kind};
+use crate::parameter::is_word;
+
+const ENTRIES_MAX: usize = 10;
+
+/// Checks the number of the entries and their ids. Returns the ids.
+pub(super) fn ids<'a>(given: impl ExactSizeIterator<Item = &'a Option<String>>) -> Result<Vec<String>, Error> {
+    match given.len() {
+        0 => return Err(Kind::EmptyBatchRequest.with("There should be at least one entry in the request.")),
+        1..=ENTRIES_MAX => {}
+        count => return Err(Kind::TooManyEntriesInBatchRequest.with(format!("The batch has {count} entries. Send at most {ENTRIES_MAX}."))),
+    }
+    let mut ids = Vec::with_capacity(given.len());
+    for id in given.map(|id| id.clone().unwrap_or_default()) {
+        if !is_word(&id) {
+            let text = format!("The id `{}` must have 1 to 80 letters, digits, hyphens and underscores.", excerpt(&id));
+            return Err(Kind::InvalidBatchEntryId.with(text));
+        }
+        if ids.contains(&id) {
+            return Err(Kind::BatchEntryIdsNotDistinct.with(format!("Id {id} repeated. Give each entry its own id.")));
+        }
+        ids.push(id);
+    }
+    Ok(ids)
+}
+
+/// What became of the entries. As in SQS, an empty list is left out.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Outcome<T> {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    successful: Vec<Successful<T>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    failed: Vec<Failed>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Successful<T> {
+    id: String,
+    #[serde(flatten)]
+    result: T,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Failed {
+    id: String,
+    sender_fault: bool,
+    code: &'static str,
+    message: String,
+}
+
+impl<T> Outcome<T> {
+    pub(super) fn of(ids: Vec<String>, results: Vec<Result<T, Error>>) -> Outcome<T> {
+        let mut outcome = Outcome { successful: Vec::with_capacity(ids.len()), failed: Vec::new() };
+        for (id, result) in ids.into_iter().zip(results) {
+            match result {
+                Ok(result) => outcome.successful.push(Successful { id, result }),
+                Err(Error { kind, message }) => {
+                    outcome.failed.push(Failed { id, sender_fault: kind.is_fault_of_sender(), code: kind.code(), message });
+                }
+            }
+        }
+        outcome
+    }
+}
+
+/// The result of a request that is carried out as a batch of one entry.
+pub(super) fn only<T>(mut results: Vec<Result<T, Error>>) -> Result<T, Error> {
+    results.pop().expect("each entry has a result")
+}
+
+/// The error for an entry that the broker's reply lacks.
+pub(super) fn unanswered() -> Error {
+    Kind::InternalFailure.with("The broker said nothing of this entry. Its log may say why.")
+}

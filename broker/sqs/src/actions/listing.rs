@@ -1,0 +1,72 @@
+//! ListQueues and ListDeadLetterSourceQueues. They list only queues for which the caller has a right, in the order of their names.
+
+use qwerq_broker::front_end::QueueNames;
+use qwerq_proto::name::NAME_BYTES_MAX;
+use serde::{Deserialize, Serialize};
+
+use super::Call;
+use crate::error::Error;
+use crate::parameter::{Integer, invalid, within};
+
+const PAGE_MAX: u32 = 1_000;
+
+/// A token is this and the last name of its page.
+const TOKEN_PREFIX: &str = "after:";
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Request {
+    queue_url: Option<String>,
+    queue_name_prefix: Option<String>,
+    max_results: Option<Integer>,
+    next_token: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Queues {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    queue_urls: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_token: Option<String>,
+}
+
+/// SQS spells this list with a small letter, and never leaves it out.
+#[derive(Serialize)]
+pub(super) struct Sources {
+    #[serde(rename = "queueUrls")]
+    queue_urls: Vec<String>,
+    #[serde(rename = "NextToken", skip_serializing_if = "Option::is_none")]
+    next_token: Option<String>,
+}
+
+pub(super) async fn queues(call: &mut Call<'_>, mut request: Request) -> Result<Queues, Error> {
+    let prefix = request.queue_name_prefix.take().unwrap_or_default();
+    page(call, &request, QueueNames { prefix, ..QueueNames::default() }).await
+}
+
+pub(super) async fn sources(call: &mut Call<'_>, request: Request) -> Result<Sources, Error> {
+    let (name, _) = call.looked_at(request.queue_url.as_deref()).await?;
+    let wanted = QueueNames { dead_letter_queue: Some(name.queue), ..QueueNames::default() };
+    let Queues { queue_urls, next_token } = page(call, &request, wanted).await?;
+    Ok(Sources { queue_urls, next_token })
+}
+
+async fn page(call: &Call<'_>, request: &Request, wanted: QueueNames) -> Result<Queues, Error> {
+    let most = within("MaxResults", request.max_results, 1..=PAGE_MAX)?;
+    let after = match request.next_token.as_deref().unwrap_or_default() {
+        "" => "",
+        token => {
+            let after = token.strip_prefix(TOKEN_PREFIX).filter(|after| after.len() <= 2 * NAME_BYTES_MAX);
+            after.ok_or_else(|| invalid("NextToken", token, "Use the NextToken of the page before."))?
+        }
+    };
+    let limit = most.unwrap_or(PAGE_MAX) as usize;
+    let wanted = QueueNames { after: after.to_owned(), limit: limit + 1, ..wanted };
+    let mut names = call.endpoint.broker.queue_names(call.session.caller(), wanted).await;
+    // As in SQS, only a request with MaxResults gets a token.
+    let has_more = most.is_some() && names.len() > limit;
+    names.truncate(limit);
+    let next_token = names.last().filter(|_| has_more).map(|last| format!("{TOKEN_PREFIX}{last}"));
+    Ok(Queues { queue_urls: names.iter().map(|name| call.place.url(name)).collect(), next_token })
+}

@@ -1,0 +1,141 @@
+//! The actions of SQS. Each one is a function from the parameters of a request to its result, and `run` has the table of them.
+//!
+//! An action checks the caller's right before it looks for a queue, so that nobody learns of queues that are not theirs.
+
+mod attempts;
+mod batch;
+mod listing;
+mod move_tasks;
+mod permissions;
+mod queue_attributes;
+mod queues;
+mod receive;
+mod send;
+mod settle;
+mod tags;
+
+use std::sync::Arc;
+
+use qwerq_broker::front_end::{LocalSession, Phase, QueueView};
+use qwerq_broker::token::Right;
+use qwerq_proto::{ErrorCode, Opcode, excerpt};
+use qwerq_web::server::Peer;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use crate::Endpoint;
+use crate::error::{Error, Kind};
+use crate::names::{Place, QueueName, does_not_exist};
+use crate::parameter::missing;
+pub(crate) use attempts::Attempts;
+pub(crate) use move_tasks::MoveTasks;
+
+/// One request.
+pub(crate) struct Call<'a> {
+    pub(crate) endpoint: &'a Arc<Endpoint>,
+    pub(crate) session: LocalSession,
+    pub(crate) peer: &'a Peer,
+    pub(crate) place: Place<'a>,
+    /// It names the queue if the parameters do not.
+    pub(crate) path: &'a str,
+    /// The header `X-Amzn-Trace-Id`.
+    pub(crate) trace_id: Option<&'a str>,
+}
+
+/// Carries out an action. Its parameters and its result are JSON.
+pub(crate) async fn run(call: &mut Call<'_>, action: &str, parameters: &[u8]) -> Result<Vec<u8>, Error> {
+    macro_rules! table {
+        ($($name:literal => $function:path,)*) => {
+            match action {
+                // Boxed, so that the future of a request is not as large as that of the largest action.
+                $($name => serde_json::to_vec(&Box::pin($function(call, read(parameters)?)).await?),)*
+                _ => return Err(Kind::InvalidAction.with(format!("The action {} is not valid for this endpoint.", excerpt(action)))),
+            }
+        };
+    }
+    let result = table! {
+        "SendMessage" => send::one,
+        "SendMessageBatch" => send::batch,
+        "ReceiveMessage" => receive::receive,
+        "DeleteMessage" => settle::delete,
+        "DeleteMessageBatch" => settle::delete_batch,
+        "ChangeMessageVisibility" => settle::change_visibility,
+        "ChangeMessageVisibilityBatch" => settle::change_visibility_batch,
+        "CreateQueue" => queues::create,
+        "GetQueueUrl" => queues::url,
+        "PurgeQueue" => queues::purge,
+        "DeleteQueue" => queues::delete,
+        "GetQueueAttributes" => queue_attributes::get,
+        "SetQueueAttributes" => queue_attributes::set,
+        "ListQueues" => listing::queues,
+        "ListDeadLetterSourceQueues" => listing::sources,
+        "TagQueue" => tags::add,
+        "UntagQueue" => tags::remove,
+        "ListQueueTags" => tags::list,
+        "AddPermission" => permissions::add,
+        "RemovePermission" => permissions::remove,
+        "StartMessageMoveTask" => move_tasks::start,
+        "ListMessageMoveTasks" => move_tasks::list,
+        "CancelMessageMoveTask" => move_tasks::cancel,
+    };
+    Ok(result.expect("a result has only texts as keys"))
+}
+
+fn read<T: DeserializeOwned>(parameters: &[u8]) -> Result<T, Error> {
+    serde_json::from_slice(parameters).map_err(|error| match error.is_data() {
+        true => Kind::InvalidParameterValue.with(format!("A parameter has the wrong type: {error}.")),
+        false => Kind::Serialization.with(format!("The body is not JSON: {error}.")),
+    })
+}
+
+/// A request that only names a queue.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct OfQueue {
+    queue_url: Option<String>,
+}
+
+impl Call<'_> {
+    /// The queue that the parameter `QueueUrl` names, or else the path.
+    fn name(&self, queue_url: Option<&str>) -> Result<QueueName, Error> {
+        let url = queue_url.filter(|url| !url.is_empty()).or(Some(self.path).filter(|path| *path != "/"));
+        QueueName::of_url(url.ok_or_else(|| missing("QueueUrl"))?)
+    }
+
+    /// Looks for a queue. The caller's right must be checked.
+    async fn find(&self, queue: &str) -> Result<Option<Arc<QueueView>>, Error> {
+        let broker = &self.endpoint.broker;
+        match broker.queue(queue).await {
+            // A shard that has ended knows no queue.
+            None if broker.phase() == Phase::Draining => Err(ErrorCode::Draining.with("the broker is shutting down; try again").into()),
+            found => Ok(found),
+        }
+    }
+
+    /// The same for a queue that must exist.
+    async fn existing(&self, queue: &str) -> Result<Arc<QueueView>, Error> {
+        self.find(queue).await?.ok_or_else(|| does_not_exist(queue))
+    }
+
+    /// The queue of a request that only reads about it.
+    async fn looked_at(&self, queue_url: Option<&str>) -> Result<(QueueName, Arc<QueueView>), Error> {
+        let name = self.name(queue_url)?;
+        self.session.demand(Opcode::QueueInfo, Right::Look, &name.queue)?;
+        let view = self.existing(&name.queue).await?;
+        Ok((name, view))
+    }
+
+    /// The queue of a request that changes its attributes or tags.
+    async fn to_update(&self, queue_url: Option<&str>) -> Result<Arc<QueueView>, Error> {
+        let QueueName { queue, group } = self.name(queue_url)?;
+        self.session.demand(Opcode::QueueUpdate, Right::Manage, &queue)?;
+        let view = self.existing(&queue).await?;
+        let of_group = format!("All groups of `{queue}` share its attributes and tags. Change them by the URL of the queue, without `~`.");
+        if group.is_some() { Err(Kind::UnsupportedOperation.with(of_group)) } else { Ok(view) }
+    }
+
+    /// Milliseconds since 1970.
+    fn now_ms(&self) -> u64 {
+        self.endpoint.broker.arrival_ms()
+    }
+}

@@ -1,0 +1,101 @@
+//! CreateQueue, GetQueueUrl, PurgeQueue and DeleteQueue.
+
+use qwerq_broker::front_end::QueueChange;
+use qwerq_broker::token::Right;
+use qwerq_proto::{ErrorCode, Opcode, wire};
+use serde::{Deserialize, Serialize};
+
+use super::{Call, OfQueue, queue_attributes, tags};
+use crate::error::{Error, Kind};
+use crate::names::{FIFO, QueueName, does_not_exist};
+use crate::parameter::{invalid, is_word, required};
+use crate::settings::{self, Attributes, FIFO_QUEUE, Settings, Wanted};
+
+const NAME_RULE: &str = "A new name has 1 to 80 letters, digits, hyphens and underscores, and begins with a letter or a digit. That of a FIFO queue ends in .fifo.";
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Request {
+    queue_name: Option<String>,
+    attributes: Option<Attributes>,
+    #[serde(alias = "tags")]
+    tags: Option<tags::Tags>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Url {
+    queue_url: String,
+}
+
+/// A queue that exists stays as it is, and its name need not keep the rules of SQS.
+pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url, Error> {
+    let text = required("QueueName", request.queue_name)?;
+    let name = QueueName::parse(&text).ok_or_else(|| invalid("QueueName", &text, NAME_RULE))?;
+    call.session.demand(Opcode::QueueCreate, Right::Manage, &name.queue)?;
+    let mut attributes = request.attributes.unwrap_or_default();
+    let says_fifo = attributes.get(FIFO_QUEUE).map(|value| value.eq_ignore_ascii_case("true"));
+    if attributes.get(FIFO_QUEUE).is_some_and(|value| value.eq_ignore_ascii_case("false")) {
+        attributes.remove(FIFO_QUEUE);
+    }
+    let existing = call.find(&name.queue).await?;
+    if says_fifo.unwrap_or(existing.is_some() && name.is_fifo()) != name.is_fifo() {
+        return Err(invalid("QueueName", &text, "A FIFO queue has both the ending .fifo and the attribute FifoQueue=true."));
+    }
+    let wanted = Wanted::check(attributes, name.is_fifo())?;
+    let url = Url { queue_url: call.place.url(&name) };
+    let existing = match existing {
+        Some(existing) => existing,
+        None if text.len() > 80 || !is_word(text.strip_suffix(FIFO).unwrap_or(&text)) => {
+            return Err(invalid("QueueName", &text, NAME_RULE));
+        }
+        None => {
+            let labels = tags::labels(request.tags.unwrap_or_default(), None)?;
+            let mut change = QueueChange { name: text, options: settings::default_options(), labels };
+            wanted.apply(&mut change, None, call.now_ms())?;
+            queue_attributes::check_dead_letter_queue(call, Opcode::QueueCreate, &name.queue, &wanted).await?;
+            match call.session.create_queue(change).await {
+                // Another client was faster.
+                Err(error) if error.known_code() == Some(ErrorCode::QueueExists) => call.existing(&name.queue).await?,
+                created => return created.map(|()| url).map_err(Error::from),
+            }
+        }
+    };
+    match Settings(&existing).first_difference(&wanted, call.place) {
+        Some(attribute) => Err(Kind::QueueNameExists.with(format!(
+            "A queue already exists with the same name and a different value for attribute {attribute}. SetQueueAttributes changes it."
+        ))),
+        None => Ok(url),
+    }
+}
+
+pub(super) async fn url(call: &mut Call<'_>, request: Request) -> Result<Url, Error> {
+    let text = required("QueueName", request.queue_name)?;
+    let name = QueueName::parse(&text).ok_or_else(|| does_not_exist(&text))?;
+    call.session.demand_any(Opcode::QueueInfo, &name.queue)?;
+    call.existing(&name.queue).await?;
+    Ok(Url { queue_url: call.place.url(&name) })
+}
+
+/// By the URL of a group, only that group skips its messages.
+pub(super) async fn purge(call: &mut Call<'_>, request: OfQueue) -> Result<(), Error> {
+    let end = wire::StartAt { at: Some(wire::start_at::At::End(true)) };
+    let purged = match call.name(request.queue_url.as_deref())? {
+        QueueName { queue, group: None } => call.session.ask_frame(Opcode::QueuePurge, &wire::QueueName { name: queue }).await,
+        QueueName { queue, group: Some(group) } => {
+            call.session.ask_frame(Opcode::Seek, &wire::GroupRequest { queue, group, start_at: Some(end) }).await
+        }
+    };
+    purged.map(drop).map_err(Error::from)
+}
+
+/// By the URL of a group, only that group is deleted.
+pub(super) async fn delete(call: &mut Call<'_>, request: OfQueue) -> Result<(), Error> {
+    let deleted = match call.name(request.queue_url.as_deref())? {
+        QueueName { queue, group: None } => call.session.ask_frame(Opcode::QueueDelete, &wire::QueueName { name: queue }).await,
+        QueueName { queue, group: Some(group) } => {
+            call.session.ask_frame(Opcode::GroupDelete, &wire::GroupRequest { queue, group, start_at: None }).await
+        }
+    };
+    deleted.map(drop).map_err(Error::from)
+}

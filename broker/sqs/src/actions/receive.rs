@@ -1,0 +1,193 @@
+//! ReceiveMessage: it leases messages, and writes them as SQS does.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use prost::Message as _;
+use qwerq_broker::front_end::{Receive, Received, Redeem, Redeemed, Redemption};
+use qwerq_contracts::json;
+use qwerq_proto::Opcode;
+use qwerq_web::server::Peer;
+use serde::{Deserialize, Serialize};
+
+use super::Call;
+use super::attempts::Attempt;
+use super::send::TRACE_HEADER;
+use crate::error::Error;
+use crate::message::attributes::Attributes;
+use crate::message::handle::Handle;
+use crate::message::{Annex, md5, number_of, uuid};
+use crate::names::{ACCOUNT, QueueName};
+use crate::parameter::{Integer, VISIBILITY_S_MAX, WAIT_S_MAX, check_id, invalid, is_text, ms, within};
+use crate::settings::Settings;
+
+/// The attribute that marks a body which is a binary payload in base64.
+const ENCODING: &str = "Content-Transfer-Encoding";
+
+/// The most names of attributes that a receive may ask for.
+const NAMES_MAX: usize = 1_000;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Request {
+    queue_url: Option<String>,
+    max_number_of_messages: Option<Integer>,
+    visibility_timeout: Option<Integer>,
+    wait_time_seconds: Option<Integer>,
+    /// The older name of `message_system_attribute_names`.
+    attribute_names: Option<Vec<String>>,
+    message_system_attribute_names: Option<Vec<String>>,
+    message_attribute_names: Option<Vec<String>>,
+    receive_request_attempt_id: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Messages {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    messages: Vec<Message>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Message {
+    message_id: String,
+    receipt_handle: String,
+    #[serde(rename = "MD5OfBody")]
+    md5_of_body: String,
+    body: String,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    attributes: BTreeMap<&'static str, String>,
+    #[serde(rename = "MD5OfMessageAttributes", skip_serializing_if = "Option::is_none")]
+    md5_of_attributes: Option<String>,
+    #[serde(skip_serializing_if = "Attributes::is_empty")]
+    message_attributes: Attributes,
+}
+
+/// The attributes that a receive asks for.
+struct Wanted {
+    system: Vec<String>,
+    own: Vec<String>,
+}
+
+pub(super) async fn receive(call: &mut Call<'_>, request: Request) -> Result<Messages, Error> {
+    let name = call.name(request.queue_url.as_deref())?;
+    call.session.demand_consume(Opcode::Fetch, &name.queue)?;
+    let view = call.existing(&name.queue).await?;
+    let settings = Settings(&view);
+    let visibility_ms = within("VisibilityTimeout", request.visibility_timeout, 0..=VISIBILITY_S_MAX)?.map(ms);
+    let receive = Receive {
+        queue: name.queue.clone(),
+        group: name.group().to_owned(),
+        max: within("MaxNumberOfMessages", request.max_number_of_messages, 1..=10)?.unwrap_or(1),
+        wait_ms: ms(within("WaitTimeSeconds", request.wait_time_seconds, 0..=WAIT_S_MAX)?.unwrap_or_else(|| settings.wait_s())),
+        // Without a value the group's own option counts.
+        visibility_timeout_ms: visibility_ms.or_else(|| (settings.visibility_ms() == 0).then_some(0)),
+        runs: name.is_fifo(),
+    };
+    let system = [request.attribute_names, request.message_system_attribute_names].into_iter().flatten().flatten().collect();
+    let wanted = Wanted { system, own: request.message_attribute_names.unwrap_or_default() };
+    let names = wanted.system.len() + wanted.own.len();
+    if names > NAMES_MAX {
+        return Err(invalid("MessageAttributeNames", &format!("with {names} names"), "Ask for All, or for fewer names."));
+    }
+    let attempt_id = request.receive_request_attempt_id.filter(|_| name.is_fifo());
+    check_id("ReceiveRequestAttemptId", attempt_id.as_deref())?;
+
+    let key = attempt_id.map(|id| format!("{name} {} {id}", call.session.caller().who));
+    let earlier = key.as_ref().and_then(|key| call.endpoint.attempts.find(key));
+    let attempt = match earlier {
+        Some(earlier) if hide_again(call, &name, &earlier, visibility_ms.unwrap_or_else(|| settings.visibility_ms())).await? => earlier,
+        _ => {
+            let attempt = Attempt { received: wait(call, receive).await?, at_ms: call.now_ms() };
+            key.into_iter().for_each(|key| call.endpoint.attempts.keep(key, &attempt));
+            attempt
+        }
+    };
+    let mut messages = Vec::with_capacity(attempt.received.len());
+    for received in attempt.received {
+        messages.push(message(call, &name, &wanted, received, attempt.at_ms).await);
+    }
+    Ok(Messages { messages })
+}
+
+/// Waits for messages, until the client leaves or the broker stops.
+async fn wait(call: &mut Call<'_>, receive: Receive) -> Result<Vec<Received>, Error> {
+    if receive.wait_ms == 0 {
+        return Ok(call.session.receive(receive).await?);
+    }
+    let drains = call.endpoint.broker.drains();
+    tokio::select! {
+        biased;
+        () = drains => Ok(Vec::new()),
+        received = Peer::while_there(Some(call.peer), call.session.receive(receive)) => Ok(received??),
+    }
+}
+
+/// Begins the visibility timeout of an earlier receive anew. Returns whether all of its messages were still hidden.
+async fn hide_again(call: &mut Call<'_>, name: &QueueName, earlier: &Attempt, for_ms: u64) -> Result<bool, Error> {
+    let receipts = earlier.received.iter().map(|received| (received.receipt.clone(), Redemption::Hide { for_ms })).collect();
+    let redeem = Redeem { queue: name.queue.clone(), group: name.group().to_owned(), refuse_late: true, receipts };
+    Ok(call.session.redeem(redeem).await?.iter().all(|redeemed| matches!(redeemed, Redeemed::Done)))
+}
+
+async fn message(call: &mut Call<'_>, name: &QueueName, wanted: &Wanted, mut received: Received, received_at_ms: u64) -> Message {
+    let mut annex = Annex::decode(&received.annex[..]).unwrap_or_default();
+    let mut own = Attributes::of_stored(std::mem::take(&mut received.message.headers), std::mem::take(&mut annex.attributes));
+    let text = match std::mem::take(&mut annex.text) {
+        text if text.is_empty() => text_of_payload(call, &name.queue, &received).await,
+        text => Some(text),
+    };
+    let body = text.unwrap_or_else(|| {
+        own.set_text(ENCODING.to_owned(), "base64".to_owned());
+        BASE64.encode(&received.message.payload)
+    });
+    own.keep(&wanted.own);
+    let mut attributes = if wanted.system.is_empty() { BTreeMap::new() } else { system_attributes(call, name, &received, annex) };
+    attributes.retain(|name, value| !value.is_empty() && wanted.system.iter().any(|wanted| wanted == "All" || wanted == name));
+    Message {
+        message_id: uuid(number_of(&received.message.id)),
+        receipt_handle: Handle { receipt: received.receipt, received_at_ms }.write(),
+        md5_of_body: md5(body.as_bytes()),
+        body,
+        attributes,
+        md5_of_attributes: own.md5(),
+        message_attributes: own,
+    }
+}
+
+/// A payload as JSON if it has a contract, or else as it is. `None`: SQS cannot carry it as text.
+async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) -> Option<String> {
+    let message = &received.message;
+    if message.schema_version == 0 {
+        return std::str::from_utf8(&message.payload).ok().filter(|text| is_text(text)).map(str::to_owned);
+    }
+    // A dead letter has the contract version of the queue in which it failed.
+    let mut typed = None;
+    for queue in received.source_queue.as_deref().into_iter().chain([queue]) {
+        if typed.is_none() {
+            typed = call.endpoint.contracts.version(&mut call.session, queue, message.schema_version).await;
+        }
+    }
+    let text = serde_json::to_string(&json::encode(&typed?.types.message, &message.payload).ok()?).ok()?;
+    // JSON escapes all other characters that SQS forbids.
+    Some(if is_text(&text) { text } else { text.replace('\u{fffe}', "\\ufffe").replace('\u{ffff}', "\\uffff") })
+}
+
+/// An empty value stands for an attribute that the message does not have.
+fn system_attributes(call: &Call<'_>, name: &QueueName, received: &Received, annex: Annex) -> BTreeMap<&'static str, String> {
+    let message = &received.message;
+    let group_id = [&annex.group_id, &message.ordering_key, &message.lane].into_iter().find(|id| !id.is_empty() && is_text(id)).cloned();
+    BTreeMap::from([
+        ("SenderId", if annex.sender.is_empty() { ACCOUNT.to_owned() } else { annex.sender }),
+        ("SentTimestamp", message.published_at_ms.to_string()),
+        ("ApproximateReceiveCount", received.deliveries.to_string()),
+        ("ApproximateFirstReceiveTimestamp", received.first_delivered_at_ms.to_string()),
+        ("MessageGroupId", group_id.unwrap_or_default()),
+        ("MessageDeduplicationId", annex.deduplication_id),
+        ("SequenceNumber", if name.is_fifo() { number_of(&message.id).to_string() } else { String::new() }),
+        (TRACE_HEADER, annex.trace_header),
+        ("DeadLetterQueueSourceArn", received.source_queue.as_ref().map(|source| call.place.arn(source)).unwrap_or_default()),
+    ])
+}

@@ -1,0 +1,234 @@
+//! SendMessage and SendMessageBatch. Each is one PUBLISH.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message as _;
+use qwerq_broker::metrics::{self, Refusal};
+use qwerq_broker::token::{Right, Who};
+use qwerq_proto::{Opcode, wire};
+use qwerq_web::contracts::Typed;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::Call;
+use super::batch::{self, Outcome};
+use crate::error::{Error, Kind};
+use crate::message::attributes::{Attributes, Given};
+use crate::message::{Annex, hex, md5, number_of, uuid};
+use crate::names::QueueName;
+use crate::parameter::{DELAY_S_MAX, Integer, MESSAGE_BYTES_MAX, Text, check_id, invalid, is_text, missing, ms, required, within};
+use crate::settings::{CONTENT_BASED, PER_GROUP, SCOPE, Settings};
+
+/// The only system attribute that a sender can set.
+pub(super) const TRACE_HEADER: &str = "AWSTraceHeader";
+
+/// Longest trace header, in bytes. It does not count toward the size of the message.
+const TRACE_HEADER_BYTES_MAX: usize = 4 << 10;
+
+/// A SendMessage, or an entry of a batch.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct NewMessage {
+    queue_url: Option<String>,
+    id: Option<String>,
+    message_body: Option<Text>,
+    delay_seconds: Option<Integer>,
+    message_attributes: Option<Given>,
+    message_system_attributes: Option<Given>,
+    message_group_id: Option<String>,
+    message_deduplication_id: Option<String>,
+}
+
+impl NewMessage {
+    /// Its size as SQS counts it.
+    fn bytes(&self) -> u64 {
+        let attributes = self.message_attributes.iter().flat_map(BTreeMap::iter).map(|(name, attribute)| attribute.bytes(name));
+        (self.message_body.as_ref().map_or(0, |body| body.0.len()) + attributes.sum::<usize>()) as u64
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Batch {
+    queue_url: Option<String>,
+    entries: Option<Vec<NewMessage>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Sent {
+    message_id: String,
+    #[serde(rename = "MD5OfMessageBody")]
+    md5_of_body: String,
+    #[serde(rename = "MD5OfMessageAttributes", skip_serializing_if = "Option::is_none")]
+    md5_of_attributes: Option<String>,
+    #[serde(rename = "MD5OfMessageSystemAttributes", skip_serializing_if = "Option::is_none")]
+    md5_of_system_attributes: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sequence_number: Option<String>,
+}
+
+pub(super) async fn one(call: &mut Call<'_>, message: NewMessage) -> Result<Sent, Error> {
+    let name = call.name(message.queue_url.as_deref())?;
+    call.session.demand(Opcode::Publish, Right::Publish, &name.queue)?;
+    let view = call.existing(&name.queue).await?;
+    batch::only(publish(call, name, Settings(&view), vec![message]).await?)
+}
+
+pub(super) async fn batch(call: &mut Call<'_>, request: Batch) -> Result<Outcome<Sent>, Error> {
+    let name = call.name(request.queue_url.as_deref())?;
+    call.session.demand(Opcode::Publish, Right::Publish, &name.queue)?;
+    let view = call.existing(&name.queue).await?;
+    let messages = request.entries.unwrap_or_default();
+    let ids = batch::ids(messages.iter().map(|message| &message.id))?;
+    let bytes: u64 = messages.iter().map(NewMessage::bytes).sum();
+    if bytes > u64::from(MESSAGE_BYTES_MAX) {
+        let text = format!("Batch requests cannot be longer than {MESSAGE_BYTES_MAX} bytes. You have sent {bytes} bytes.");
+        return Err(Kind::BatchRequestTooLong.with(text));
+    }
+    // SQS refuses the whole batch for these.
+    for message in messages.iter().filter(|_| name.is_fifo()) {
+        check_fifo_ids(message, Settings(&view)).map_err(|error| Kind::InvalidParameterValue.with(error.message))?;
+    }
+    Ok(Outcome::of(ids, publish(call, name, Settings(&view), messages).await?))
+}
+
+/// Publishes the messages that keep the rules. Returns a result for each message.
+async fn publish(
+    call: &mut Call<'_>,
+    name: QueueName,
+    settings: Settings<'_>,
+    messages: Vec<NewMessage>,
+) -> Result<Vec<Result<Sent, Error>>, Error> {
+    let typed = call.endpoint.contracts.active(&mut call.session, Opcode::Publish, &name.queue).await?;
+    let target = Target { call, name: &name, settings, typed: typed.as_ref() };
+    let (mut items, mut annexes, mut results) = (Vec::new(), Vec::new(), Vec::new());
+    for message in messages {
+        results.push(target.prepare(message).map(|(item, annex, sent)| {
+            items.push(item);
+            annexes.push(Bytes::from(annex.encode_to_vec()));
+            sent
+        }));
+    }
+    if items.is_empty() {
+        return Ok(results);
+    }
+    let is_fifo = name.is_fifo();
+    let contract = typed.as_ref().map(Typed::fingerprint).unwrap_or_default();
+    let ack = call.session.publish_existing(wire::Publish { queue: name.queue, items, atomic: false, contract }, annexes).await?;
+    let mut stored = ack.results.into_iter();
+    let complete = |sent: Sent, result: Option<wire::PublishResult>| match result.ok_or_else(batch::unanswered)? {
+        wire::PublishResult { error: Some(error), dead_lettered: false, .. } => Err(error.into()),
+        wire::PublishResult { id, .. } => {
+            let id = number_of(&id);
+            Ok(Sent { message_id: uuid(id), sequence_number: is_fifo.then(|| id.to_string()), ..sent })
+        }
+    };
+    Ok(results.into_iter().map(|result| complete(result?, stored.next())).collect())
+}
+
+fn check_fifo_ids(message: &NewMessage, settings: Settings<'_>) -> Result<(), Error> {
+    if message.message_group_id.is_none() {
+        return Err(missing("MessageGroupId"));
+    }
+    if message.message_deduplication_id.is_none() && settings.stored(CONTENT_BASED) != "true" {
+        return Err(
+            Kind::InvalidParameterValue.with(format!("Send a MessageDeduplicationId, or set the queue's attribute {CONTENT_BASED}."))
+        );
+    }
+    Ok(())
+}
+
+/// The queue that messages are sent to.
+struct Target<'a> {
+    call: &'a Call<'a>,
+    name: &'a QueueName,
+    settings: Settings<'a>,
+    typed: Option<&'a Typed>,
+}
+
+impl Target<'_> {
+    /// Checks a message. Returns what the broker stores, and the result without the id.
+    fn prepare(&self, mut message: NewMessage) -> Result<(wire::PublishItem, Annex, Sent), Error> {
+        let (bytes, bytes_max) = (message.bytes(), self.settings.message_bytes_max());
+        let body = required("MessageBody", message.message_body.take().map(|body| body.0))?;
+        if bytes > bytes_max {
+            let text = format!("Message must be shorter than {bytes_max} bytes. With its attributes it has {bytes} bytes.");
+            return Err(Kind::InvalidParameterValue.with(text));
+        }
+        if !is_text(&body) {
+            return Err(Kind::InvalidMessageContents.with("The body has a character that XML does not allow. Send binary data in base64."));
+        }
+        let attributes = Attributes::of_request(message.message_attributes.take().unwrap_or_default())?;
+        let system_attributes = Attributes::of_request(message.message_system_attributes.take().unwrap_or_default())?;
+        let sent = Sent {
+            message_id: String::new(),
+            md5_of_body: md5(body.as_bytes()),
+            md5_of_attributes: attributes.md5(),
+            md5_of_system_attributes: system_attributes.md5(),
+            sequence_number: None,
+        };
+        let (mut item, mut annex) = self.order(message, &body)?;
+        (item.headers, annex.attributes) = attributes.into_stored();
+        annex.trace_header = self.trace_header(&system_attributes)?;
+        if let who @ Who::Token(_) = &self.call.session.caller().who {
+            annex.sender = who.to_string();
+        }
+        match self.typed {
+            Some(typed) => (item.payload, annex.text) = (self.convert(typed, &body)?, body),
+            None => item.payload = body.into(),
+        }
+        Ok((item, annex, sent))
+    }
+
+    /// What decides when a message is delivered: its delay, its group and its deduplication id.
+    fn order(&self, message: NewMessage, body: &str) -> Result<(wire::PublishItem, Annex), Error> {
+        let not_for = |queues| format!("The request includes a parameter that is not valid for {queues} queues.");
+        let delay_s = within("DelaySeconds", message.delay_seconds, 0..=DELAY_S_MAX)?;
+        check_id("MessageGroupId", message.message_group_id.as_deref())?;
+        check_id("MessageDeduplicationId", message.message_deduplication_id.as_deref())?;
+        if !self.name.is_fifo() {
+            if let Some(id) = &message.message_deduplication_id {
+                return Err(invalid("MessageDeduplicationId", id, &not_for("standard")));
+            }
+            let group_id = message.message_group_id.unwrap_or_default();
+            let item = wire::PublishItem { delay_ms: delay_s.map(ms), lane: group_id.clone(), ..wire::PublishItem::default() };
+            return Ok((item, Annex { group_id, ..Annex::default() }));
+        }
+        check_fifo_ids(&message, self.settings)?;
+        if let Some(delay_s @ 1..) = delay_s {
+            return Err(invalid("DelaySeconds", &delay_s.to_string(), &not_for("FIFO")));
+        }
+        let ordering_key = message.message_group_id.unwrap_or_default();
+        let deduplication_id = message.message_deduplication_id.unwrap_or_else(|| hex(&Sha256::digest(body)));
+        // Neither id can have a space.
+        let idempotency_key = match self.settings.stored(SCOPE) {
+            PER_GROUP => format!("{ordering_key} {deduplication_id}"),
+            _ => deduplication_id.clone(),
+        };
+        Ok((
+            wire::PublishItem { ordering_key, idempotency_key, ..wire::PublishItem::default() },
+            Annex { deduplication_id, ..Annex::default() },
+        ))
+    }
+
+    fn trace_header(&self, system_attributes: &Attributes) -> Result<String, Error> {
+        let fits = |header: &&str| header.len() <= TRACE_HEADER_BYTES_MAX;
+        match (system_attributes.len(), system_attributes.text(TRACE_HEADER).filter(fits)) {
+            (0, _) => Ok(self.call.trace_id.filter(fits).unwrap_or_default().to_owned()),
+            (1, Some(header)) => Ok(header.to_owned()),
+            _ => Err(Kind::InvalidParameterValue
+                .with(format!("The only system attribute is {TRACE_HEADER}, a String of at most {TRACE_HEADER_BYTES_MAX} bytes."))),
+        }
+    }
+
+    /// A body that does not fit the contract never reaches the broker, so it is noted here among the queue's refusals.
+    fn convert(&self, typed: &Typed, body: &str) -> Result<Bytes, Error> {
+        typed.decode(body.as_bytes()).map_err(|error| {
+            let refusal = Refusal::of(metrics::Outcome::Refused, &error, body.as_bytes());
+            self.call.session.note_refusals(Right::Publish, &self.name.queue, [refusal]);
+            Error { kind: Kind::InvalidMessageContents, ..error.into() }
+        })
+    }
+}

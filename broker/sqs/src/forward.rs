@@ -1,0 +1,193 @@
+//! In a cluster a follower passes each request to the leader's SQS port, because SDKs follow no redirect.
+//!
+//! A request makes one hop at most: a node that gets one from another node and does not lead says so, and passes nothing on. This module
+//! does not read the request. The broker opens the connections (`Broker::hop`).
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper_util::rt::TokioIo;
+use qwerq_broker::front_end::{Broker, ClusterStatus, Hop, Member, Role};
+use qwerq_proto::secret::Secret;
+use qwerq_web::server::Peer;
+use tokio::time::{Instant, sleep};
+
+use crate::NAME;
+use crate::error::{Error, Kind};
+use crate::protocol::TARGET;
+use crate::request::{TRACE_ID, text_of};
+
+/// Marks a request that a node has passed on. Its value is the leader's pass and the address of the client.
+const HOP: &str = "qwerq-hop";
+
+/// The scheme by which the client has reached a proxy or a follower.
+pub(crate) const FORWARDED_PROTO: &str = "x-forwarded-proto";
+
+/// The headers that the leader needs.
+const PASSED_HEADERS: [&str; 6] = ["authorization", "content-type", "host", "user-agent", TARGET, TRACE_ID];
+
+/// What a node that does not lead answers to another node. It has done nothing.
+const NOT_LEADER: StatusCode = StatusCode::MISDIRECTED_REQUEST;
+
+/// How long a request waits for a leader. SDKs try only three times within a second or less, and an election takes longer.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// How often a request that waits looks who leads.
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
+
+/// How long an idle connection is used again. The leader closes it after 30 s.
+const IDLE_MAX: Duration = Duration::from_secs(20);
+
+/// The address of the client whose request another node has passed on. `None`: the request does not prove that it comes from a node.
+pub(crate) fn first_sender(broker: &Broker, headers: &HeaderMap) -> Option<SocketAddr> {
+    let (pass, address) = text_of(headers, HOP)?.split_once(' ')?;
+    address.parse().ok().filter(|_| broker.is_pass_of_node(pass))
+}
+
+/// Idle connections to the leader, the newest last.
+#[derive(Default)]
+pub(crate) struct Forwarder(Mutex<Vec<Link>>);
+
+/// A connection to a leader.
+struct Link {
+    leader: u64,
+    sender: SendRequest<Body>,
+    pass: Secret,
+    used_at: Instant,
+}
+
+/// Why a leader has not answered.
+enum Failure {
+    /// It has done nothing, so the request can be sent again.
+    NotDone(Error),
+    /// The client must decide whether to send the request again.
+    Final(Error),
+}
+
+impl Forwarder {
+    /// Gets the leader's answer to a request. `None`: this node must answer, because it leads or runs alone.
+    pub(crate) async fn pass_on(
+        &self,
+        broker: &Broker,
+        peer: &Peer,
+        request: (&Parts, &Bytes),
+        scheme: &'static str,
+    ) -> Result<Option<Response>, Error> {
+        let until = Instant::now() + PATIENCE;
+        loop {
+            let Some(status) = broker.cluster_status().filter(|status| status.role != Role::Leader) else { return Ok(None) };
+            if request.0.headers.contains_key(HOP) {
+                return Ok(Some(NOT_LEADER.into_response()));
+            }
+            let answered = match status.leading_member().filter(|leader| leader.id != status.node_id) {
+                Some(leader) => {
+                    let asked = self.ask(broker, (&status, leader), |pass| passed_on(request, pass, peer.address, scheme));
+                    Peer::while_there(Some(peer), asked).await?
+                }
+                None => Err(Failure::NotDone(status.not_leader().into())),
+            };
+            match answered {
+                Ok(response) => return Ok(Some(response)),
+                Err(Failure::NotDone(_)) if Instant::now() < until => sleep(LOOK_AGAIN).await,
+                Err(Failure::NotDone(error) | Failure::Final(error)) => return Err(error),
+            }
+        }
+    }
+
+    async fn ask(
+        &self,
+        broker: &Broker,
+        (status, leader): (&ClusterStatus, &Member),
+        request: impl FnOnce(&Secret) -> Request<Body>,
+    ) -> Result<Response, Failure> {
+        let unavailable = |why: &str| Kind::ServiceUnavailable.with(format!("Node {} leads the cluster, and {why}.", leader.id));
+        let not_reached = |why: &dyn std::fmt::Display| Failure::NotDone(unavailable(&format!("its SQS port cannot be reached: {why}")));
+        let lost = || Failure::Final(unavailable("it has not answered; the request may have taken effect"));
+        let mut link = match self.take(leader.id) {
+            Some(link) => link,
+            None => connect(broker, status, leader).await.map_err(|error| match error.kind() {
+                io::ErrorKind::Unsupported => {
+                    Failure::Final(unavailable(&format!("{error}; start all nodes with --sqs-port, and alike for TLS")))
+                }
+                _ => not_reached(&error),
+            })?,
+        };
+        let exchange = async {
+            link.sender.ready().await.map_err(|error| not_reached(&error))?;
+            let sent = link.sender.try_send_request(request(&link.pass)).await;
+            let response =
+                sent.map_err(|mut error| error.take_message().map_or_else(lost, |_| not_reached(&"the connection has closed")))?;
+            let (mut head, body) = response.into_parts();
+            head.headers.remove(header::CONNECTION);
+            let body = to_bytes(Body::new(body), usize::MAX).await.map_err(|_| lost())?;
+            Ok(Response::from_parts(head, Body::from(body)))
+        };
+        let response = tokio::select! {
+            response = exchange => response?,
+            () = replaced(broker, leader.id) => return Err(lost()),
+        };
+        self.idle().push(Link { used_at: Instant::now(), ..link });
+        if response.status() == NOT_LEADER { Err(not_reached(&"it has just stopped leading")) } else { Ok(response) }
+    }
+
+    fn take(&self, leader: u64) -> Option<Link> {
+        let mut idle = self.idle();
+        let stale = idle.partition_point(|link| link.used_at.elapsed() > IDLE_MAX);
+        idle.drain(..stale);
+        std::iter::from_fn(|| idle.pop()).find(|link| link.leader == leader && !link.sender.is_closed())
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Link>> {
+        // A panic cannot leave the data inconsistent.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn connect(broker: &Broker, status: &ClusterStatus, leader: &Member) -> io::Result<Link> {
+    let Hop { stream, pass, descriptor } = broker.hop(status, leader, NAME).await?;
+    let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+    // It ends when the sender is dropped. So the leader ends a long poll when the client leaves this node.
+    tokio::spawn(async move {
+        if let Err(error) = connection.await {
+            tracing::debug!(target: "qwerq_broker::sqs", %error, "a connection to the leader's SQS port failed");
+        }
+        drop(descriptor);
+    });
+    Ok(Link { leader: leader.id, sender, pass, used_at: Instant::now() })
+}
+
+/// The client's request as the leader gets it.
+fn passed_on((head, body): (&Parts, &Bytes), pass: &Secret, client: SocketAddr, scheme: &'static str) -> Request<Body> {
+    let mut request = Request::new(Body::from(body.clone()));
+    *request.method_mut() = Method::POST;
+    *request.uri_mut() = head.uri.path_and_query().cloned().map(Into::into).unwrap_or_default();
+    let headers = request.headers_mut();
+    for name in PASSED_HEADERS {
+        if let Some(value) = head.headers.get(name) {
+            headers.insert(name, value.clone());
+        }
+    }
+    headers.insert(FORWARDED_PROTO, HeaderValue::from_static(scheme));
+    headers.insert(HOP, HeaderValue::try_from(format!("{} {client}", pass.expose())).unwrap_or(HeaderValue::from_static("")));
+    request
+}
+
+/// Completes when this node has not followed `leader` for a while. A leader that hangs or is cut off does not close its connections. One
+/// that hands over still answers.
+async fn replaced(broker: &Broker, leader: u64) {
+    let mut seen_at = Instant::now();
+    while seen_at.elapsed() < PATIENCE {
+        sleep(PATIENCE / 4).await;
+        if broker.cluster_status().is_some_and(|status| status.leader == Some(leader)) {
+            seen_at = Instant::now();
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! The SQS port of the broker: it answers the SDKs of Amazon SQS.
+//!
+//! It is a [front end](qwerq_broker::front_end): it reaches the broker through sessions and read-only views, and it alone knows the words of
+//! SQS. docs/sqs.md says how they map to queues. Read on in `request.rs`, then in `actions/mod.rs`.
+//!
+//! Each log line names its target, `qwerq_broker::sqs`, because operators filter the broker's log by `RUST_LOG=qwerq_broker`.
+
+mod access;
+mod actions;
+mod error;
+mod forward;
+mod message;
+mod names;
+mod parameter;
+mod protocol;
+mod request;
+mod settings;
+
+use std::sync::Arc;
+
+use axum::Router;
+use qwerq_broker::front_end::{Broker, FrontEnd, Port, Task};
+use qwerq_web::contracts::TypeCache;
+use qwerq_web::server::{self, Site};
+
+use actions::{Attempts, MoveTasks};
+use forward::Forwarder;
+use protocol::Protocol;
+
+/// The name of this front end, in the ready line and among the nodes of a cluster.
+pub const NAME: &str = "sqs";
+
+/// The front end that serves the SQS API on `port`.
+#[must_use]
+pub fn front_end(port: u16) -> FrontEnd {
+    FrontEnd { name: NAME, port, flag: "--sqs-port", serve: Box::new(serve) }
+}
+
+/// What all requests share.
+struct Endpoint {
+    broker: Broker,
+    contracts: TypeCache,
+    attempts: Attempts,
+    move_tasks: MoveTasks,
+    forwarder: Forwarder,
+}
+
+fn serve(port: Port, broker: Broker) -> Task {
+    let connections_max = broker.config().http_connections;
+    let endpoint = Endpoint {
+        broker,
+        contracts: TypeCache::default(),
+        attempts: Attempts::default(),
+        move_tasks: MoveTasks::default(),
+        forwarder: Forwarder::default(),
+    };
+    let router = Router::new().fallback(request::answer).with_state(Arc::new(endpoint));
+    let site =
+        Site { clients: "SQS clients", router, refuse: |headers, error| Protocol::of(headers).refusal(&error.into()), connections_max };
+    Box::pin(server::serve(port, site))
+}

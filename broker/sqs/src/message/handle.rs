@@ -1,0 +1,48 @@
+//! Receipt handles. A handle has the broker's receipt, which the broker signs, and the time of the receive.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use md5::{Digest, Md5};
+use qwerq_proto::excerpt;
+
+use crate::error::{Error, Kind};
+
+/// A checksum ends the handle, so that one with a damaged time is no handle either.
+const CHECKSUM_BYTES: usize = 4;
+
+/// Longest handle that SQS allows, in characters.
+const CHARS_MAX: usize = 1_024;
+
+#[derive(Debug)]
+pub(crate) struct Handle {
+    pub(crate) receipt: Bytes,
+    pub(crate) received_at_ms: u64,
+}
+
+impl Handle {
+    pub(crate) fn read(text: &str) -> Result<Handle, Error> {
+        let read = || {
+            let bytes = BASE64.decode(Some(text).filter(|text| text.len() <= CHARS_MAX)?).ok()?;
+            let (checked, checksum) = bytes.split_last_chunk::<CHECKSUM_BYTES>()?;
+            let (receipt, time) = checked.split_last_chunk()?;
+            let is_whole = Md5::digest(checked).starts_with(checksum);
+            is_whole.then(|| Handle { receipt: Bytes::copy_from_slice(receipt), received_at_ms: u64::from_be_bytes(*time) })
+        };
+        read().ok_or_else(|| invalid(text))
+    }
+
+    pub(crate) fn write(&self) -> String {
+        let mut bytes = [&self.receipt[..], &self.received_at_ms.to_be_bytes()].concat();
+        let checksum = Md5::digest(&bytes);
+        bytes.extend_from_slice(&checksum[..CHECKSUM_BYTES]);
+        BASE64.encode(bytes)
+    }
+}
+
+/// The error for a text that this queue has not given as a handle.
+pub(crate) fn invalid(text: &str) -> Error {
+    let text =
+        format!("The input receipt handle \"{}\" is not a valid receipt handle. Use one that this queue URL has given.", excerpt(text));
+    Kind::ReceiptHandleIsInvalid.with(text)
+}

@@ -1,0 +1,60 @@
+//! A message of SQS, and how the broker stores it.
+//!
+//! The body is the payload, and attributes with text are headers. All else is in the [`Annex`], which only this port reads.
+
+pub(crate) mod attributes;
+pub(crate) mod handle;
+
+use md5::{Digest, Md5};
+
+/// What the broker keeps beside a message. It is stored, so the numbers of its fields never change.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Annex {
+    /// The body as it was sent, if a contract has turned it into protobuf.
+    #[prost(string, tag = "1")]
+    pub(crate) text: String,
+    /// The attributes whose type is not `String`.
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) attributes: Vec<TypedAttribute>,
+    #[prost(string, tag = "3")]
+    pub(crate) deduplication_id: String,
+    /// Only on a standard queue, where `lane_by` may replace the lane.
+    #[prost(string, tag = "4")]
+    pub(crate) group_id: String,
+    #[prost(string, tag = "5")]
+    pub(crate) trace_header: String,
+    /// The name of the sender's token.
+    #[prost(string, tag = "6")]
+    pub(crate) sender: String,
+}
+
+/// The type of an attribute. A binary one also has its value here, because a header is text.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct TypedAttribute {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, tag = "2")]
+    data_type: String,
+    #[prost(bytes = "vec", optional, tag = "3")]
+    binary: Option<Vec<u8>>,
+}
+
+/// The 16 bytes of a message's id as a number. The broker's ids grow, so it is also the sequence number in a FIFO queue.
+pub(crate) fn number_of(id: &[u8]) -> u128 {
+    id.try_into().map_or(0, u128::from_be_bytes)
+}
+
+pub(crate) fn uuid(id: u128) -> String {
+    let digits = hex(&id.to_be_bytes());
+    [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-")
+}
+
+pub(crate) fn md5(bytes: &[u8]) -> String {
+    hex(&Md5::digest(bytes))
+}
+
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    let mut digits = String::with_capacity(2 * bytes.len());
+    digits.extend(bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])));
+    digits
+}

@@ -1,0 +1,129 @@
+//! The values of requests, and the rules that several actions have for them.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use qwerq_proto::excerpt;
+use serde::de::{self, Visitor};
+use serde::{Deserialize, Deserializer};
+
+use crate::error::{Error, Kind};
+
+/// The longest visibility timeout, in seconds.
+pub(crate) const VISIBILITY_S_MAX: u32 = 43_200;
+
+/// The longest delay, in seconds.
+pub(crate) const DELAY_S_MAX: u32 = 900;
+
+/// The longest wait of a receive, in seconds.
+pub(crate) const WAIT_S_MAX: u32 = 20;
+
+/// The largest message, and the largest batch, in bytes.
+pub(crate) const MESSAGE_BYTES_MAX: u32 = 1 << 20;
+
+/// A whole number. The query protocol has it as text, and so do some clients of the JSON protocol.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Integer(pub(crate) i64);
+
+impl<'de> Deserialize<'de> for Integer {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Integer, D::Error> {
+        struct Digits;
+        impl Visitor<'_> for Digits {
+            type Value = Integer;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a whole number")
+            }
+
+            fn visit_i64<E>(self, number: i64) -> Result<Integer, E> {
+                Ok(Integer(number))
+            }
+
+            fn visit_u64<E>(self, number: u64) -> Result<Integer, E> {
+                Ok(Integer(i64::try_from(number).unwrap_or(i64::MAX)))
+            }
+
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<Integer, E> {
+                text.parse().map(Integer).map_err(|_| E::custom(format!("`{}` is not a whole number", excerpt(text))))
+            }
+        }
+        deserializer.deserialize_any(Digits)
+    }
+}
+
+/// The text of a message. If it is not Unicode, such as half of an emoji, it is read as text that [`is_text`] refuses. So only its own entry
+/// of a batch fails.
+#[derive(Debug, Default)]
+pub(crate) struct Text(pub(crate) String);
+
+impl<'de> Deserialize<'de> for Text {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Text, D::Error> {
+        struct Unchecked;
+        impl Visitor<'_> for Unchecked {
+            type Value = Text;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a string")
+            }
+
+            fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Text, E> {
+                Ok(Text(std::str::from_utf8(bytes).unwrap_or("\0").to_owned()))
+            }
+        }
+        deserializer.deserialize_bytes(Unchecked)
+    }
+}
+
+/// Whether XML, and so SQS, allows a character.
+pub(crate) fn is_character(character: char) -> bool {
+    matches!(character, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..)
+}
+
+/// Whether SQS allows all characters of a text.
+pub(crate) fn is_text(text: &str) -> bool {
+    // Most texts have no byte with which a forbidden character begins. This loop has no branch, so it takes many bytes at a time.
+    let is_suspect = |byte: u8| (byte < b' ') & (byte != b'\n') | (byte == 0xef);
+    !text.bytes().fold(false, |found, byte| found | is_suspect(byte)) || text.chars().all(is_character)
+}
+
+/// Whether it has 1 to 80 letters, digits, hyphens and underscores, as names, labels and the ids of entries must.
+pub(crate) fn is_word(text: &str) -> bool {
+    (1..=80).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+}
+
+/// The error for a value that a parameter cannot have.
+pub(crate) fn invalid(name: &str, value: &str, reason: &str) -> Error {
+    Kind::InvalidParameterValue.with(format!("Value {} for parameter {name} is invalid. Reason: {reason}", excerpt(value)))
+}
+
+/// The error for a parameter that a request lacks.
+pub(crate) fn missing(name: &str) -> Error {
+    Kind::MissingParameter.with(format!("The request must contain the parameter {name}."))
+}
+
+/// The value of a parameter that must not be absent or empty.
+pub(crate) fn required(name: &str, value: Option<String>) -> Result<String, Error> {
+    value.filter(|value| !value.is_empty()).ok_or_else(|| missing(name))
+}
+
+/// A number that may be absent.
+pub(crate) fn within(name: &str, value: Option<Integer>, range: RangeInclusive<u32>) -> Result<Option<u32>, Error> {
+    let Some(Integer(value)) = value else { return Ok(None) };
+    match u32::try_from(value) {
+        Ok(value) if range.contains(&value) => Ok(Some(value)),
+        _ => Err(invalid(name, &value.to_string(), &format!("Must be between {} and {}.", range.start(), range.end()))),
+    }
+}
+
+/// Checks the id of a group, of a deduplication or of a receive.
+pub(crate) fn check_id(name: &str, id: Option<&str>) -> Result<(), Error> {
+    match id.filter(|id| !(1..=128).contains(&id.len()) || !id.bytes().all(|byte| byte.is_ascii_graphic())) {
+        Some(id) => Err(invalid(name, id, "Must have 1 to 128 letters, digits and punctuation marks of ASCII.")),
+        None => Ok(()),
+    }
+}
+
+/// Seconds as milliseconds.
+pub(crate) fn ms(seconds: u32) -> u64 {
+    u64::from(seconds) * 1_000
+}

@@ -1,0 +1,125 @@
+//! How a follower reaches a front end of the leader, to pass on requests of clients that follow no redirect.
+//!
+//! A node tells its ports in WELCOME, so nothing is stored, and older nodes ignore it. It also tells the hash of its certificate for
+//! clients: the follower may know neither the authority nor the names of that one. This module knows no protocol of a front end.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use qwerq_proto::secret::Secret;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::super::status::Member;
+use super::{Identity, Welcome, probe};
+use crate::tls::{Fingerprint, Tls, connect_pinned};
+use crate::token::{Token, new_secret};
+
+/// How long a follower uses what the leader has told it, for new connections.
+const FRESH: Duration = Duration::from_secs(1);
+
+/// How long it may take to open a connection, with the question to the leader.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The bytes of a connection.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+/// The front ends of this node.
+#[derive(Debug)]
+pub(crate) struct FrontEnds {
+    ports: BTreeMap<String, u16>,
+    /// The certificate for clients.
+    tls: Option<Arc<Tls>>,
+    /// Only nodes learn it. A front end believes what a request says about its first sender only if the request has it.
+    pass: Secret,
+}
+
+/// What a node tells of its front ends.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Offer {
+    ports: BTreeMap<String, u16>,
+    certificate: Option<Fingerprint>,
+    pass: String,
+}
+
+/// It has a secret.
+impl std::fmt::Debug for Offer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Offer").field("ports", &self.ports).finish_non_exhaustive()
+    }
+}
+
+impl FrontEnds {
+    pub(crate) fn new(ports: BTreeMap<String, u16>, tls: Option<Arc<Tls>>) -> FrontEnds {
+        FrontEnds { ports, tls, pass: new_secret("node") }
+    }
+
+    pub(super) fn offer(&self) -> Offer {
+        Offer {
+            ports: self.ports.clone(),
+            certificate: self.tls.as_ref().map(|tls| tls.fingerprint()),
+            pass: self.pass.expose().to_owned(),
+        }
+    }
+}
+
+/// Opens connections to the front ends of the leader.
+#[derive(Debug)]
+pub(crate) struct Hops {
+    identity: Arc<Identity>,
+    /// The last answer of a leader. The lock lets one task ask at a time.
+    told: Mutex<Option<(Instant, Welcome)>>,
+}
+
+impl Hops {
+    pub(crate) fn new(identity: Arc<Identity>) -> Hops {
+        Hops { identity, told: Mutex::default() }
+    }
+
+    /// Whether this is the pass that other nodes have got from this one.
+    pub(crate) fn admits(&self, pass: &str) -> bool {
+        Token::new(self.identity.front_ends.pass.expose()).matches(pass)
+    }
+
+    /// Connects to the front end `name` of `leader`. Returns the connection, and the leader's pass.
+    ///
+    /// # Errors
+    /// `Unsupported`: the leader does not have the port, or has it without the TLS that this node requires.
+    pub(crate) async fn connect(&self, cluster: &str, leader: &Member, name: &str) -> io::Result<(Box<dyn Stream>, Secret)> {
+        let connected = async {
+            let Welcome { address, front_ends: offer, .. } = self.ask(cluster, leader).await?;
+            let unsupported = |why| io::Error::new(io::ErrorKind::Unsupported, why);
+            let port = offer.ports.get(name).ok_or_else(|| unsupported("it does not have this port"))?;
+            if offer.certificate.is_none() && self.identity.front_ends.tls.as_ref().is_some_and(|tls| !tls.is_optional()) {
+                return Err(unsupported("it does not have TLS"));
+            }
+            let host = address.client.rsplit_once(':').map_or(&*address.client, |(host, _)| host);
+            let address = format!("{host}:{port}");
+            let socket = TcpStream::connect(&address).await?;
+            socket.set_nodelay(true)?;
+            let stream: Box<dyn Stream> = match offer.certificate {
+                Some(certificate) => Box::new(connect_pinned(&address, socket, certificate).await?),
+                None => Box::new(socket),
+            };
+            Ok((stream, Secret::from(offer.pass)))
+        };
+        timeout(CONNECT_TIMEOUT, connected).await?
+    }
+
+    async fn ask(&self, cluster: &str, leader: &Member) -> io::Result<Welcome> {
+        let mut told = self.told.lock().await;
+        if let Some((_, welcome)) = told.as_ref().filter(|(at, welcome)| welcome.node_id == leader.id && at.elapsed() < FRESH) {
+            return Ok(welcome.clone());
+        }
+        let welcome = probe(&self.identity, Some(cluster.to_owned()), leader.id, &leader.raft_address).await?;
+        *told = Some((Instant::now(), welcome.clone()));
+        Ok(welcome)
+    }
+}

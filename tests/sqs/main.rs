@@ -1,0 +1,26 @@
+//! The SQS port, by plain HTTP against the real binary.
+
+// A client of the JSON protocol, and its queues.
+mod client;
+// Followers that pass requests to the leader.
+mod cluster;
+// Redrive policies and move tasks.
+mod dead_letters;
+// Order, groups and deduplication in FIFO queues.
+mod fifo;
+// Bodies, attributes and batches.
+mod messages;
+// Queues that SQS clients share with typed clients, with REST and with other groups.
+mod native;
+// Who may ask: tokens, Origin, TLS; and the limits of the port.
+mod port;
+// The query protocol, and errors in both protocols.
+mod protocols;
+// Queues with their attributes, tags and permissions.
+mod queues;
+// Receipt handles, visibility timeouts and long polls.
+mod visibility;
+
+// What all areas share.
+#[path = "../support/mod.rs"]
+mod support;

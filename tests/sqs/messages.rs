@@ -1,0 +1,161 @@
+//! Bodies, attributes and batches.
+
+use serde_json::{Map, Value, json};
+
+use crate::client::{Sqs, bodies, outcome, result, start, text};
+
+const MIB: usize = 1 << 20;
+
+const TRACE: &str = "Root=1-5759e988-bd862e3fe1be46a994272793;Parent=53995c3f42cd8ad8;Sampled=1";
+
+/// The MD5s are those that AWS gives for these values.
+#[test]
+fn a_message_has_its_uuid_and_the_md5s_that_sdks_check() {
+    let (_broker, sqs) = start(&[]);
+    let queue = sqs.create("orders", json!({"VisibilityTimeout": "0"}));
+    let attributes = json!({"General": text("String", "Kenobi"), "Hello": text("String", "There"), "Help.Me": text("String", "Me")});
+    let mut sent = queue.send_with(
+        "message",
+        json!({"MessageAttributes": attributes, "MessageSystemAttributes": {"AWSTraceHeader": text("String", TRACE)}}),
+    );
+    let id = sent["MessageId"].take();
+    let expected = json!({
+        "MessageId": null, "MD5OfMessageBody": "78e731027d8fd50ed642340b7c9a63b3",
+        "MD5OfMessageAttributes": "4c360f3fdafd970e05fae2f149d997f5", "MD5OfMessageSystemAttributes": "5ae4d5d7636402d80f4eb6d213245a88",
+    });
+    assert_eq!(sent, expected);
+    assert_eq!(id.as_str().expect("an id").split('-').map(str::len).collect::<Vec<_>>(), [8, 4, 4, 4, 12]);
+    for (names, md5) in [
+        (json!([".*"]), json!("4c360f3fdafd970e05fae2f149d997f5")),
+        (json!(["Hel.*"]), json!("83fee93c1bcd8b9a5a923ffacdc636c7")),
+        (json!(["Hello", "absent"]), json!("a311262e065454b75da111d535b8dacd")),
+        (json!([]), Value::Null),
+    ] {
+        let got = queue
+            .one_with(json!({"MessageAttributeNames": names, "MessageSystemAttributeNames": [], "AttributeNames": ["AWSTraceHeader"]}));
+        assert_eq!((&got["MessageId"], &got["MD5OfBody"], &got["MD5OfMessageAttributes"]), (&id, &expected["MD5OfMessageBody"], &md5));
+        assert_eq!(got["Attributes"], json!({"AWSTraceHeader": TRACE}));
+    }
+}
+
+#[test]
+fn bodies_and_typed_attributes_survive_a_crash_byte_for_byte() {
+    let (mut broker, sqs) = start(&[]);
+    let queue = sqs.create("orders", json!({}));
+    let body = " a\tb\r\n<&\"\\é\u{1f600}\u{fffd} ";
+    let attributes =
+        json!({"price": text("Number.euro", "9.50"), "größe": text("String.x", "v"), "raw": {"DataType": "Binary", "BinaryValue": "AP8="}});
+    let sent = queue.send_with(body, json!({"MessageAttributes": attributes, "MessageGroupId": "tenant"}));
+    broker.kill();
+    broker.restart();
+    let got = Sqs::of(&broker).queue("orders").one();
+    assert_eq!((&got["Body"], &got["MessageAttributes"]), (&json!(body), &attributes));
+    assert_eq!((&got["MD5OfMessageAttributes"], &got["Attributes"]["MessageGroupId"]), (&sent["MD5OfMessageAttributes"], &json!("tenant")));
+}
+
+#[test]
+fn a_size_is_counted_as_sqs_counts_it() {
+    let (_broker, sqs) = start(&[]);
+    let queue = sqs.create_fifo("a.fifo", json!({}));
+    let id = "g".repeat(128);
+    let raw = json!({"k": {"DataType": "Binary", "BinaryValue": "AP8="}});
+    for (room, attributes) in [(MIB, json!({})), (MIB - "kBinary".len() - 2, raw)] {
+        let message = |bytes| json!({"MessageBody": "m".repeat(bytes), "MessageGroupId": id, "MessageAttributes": attributes});
+        assert_eq!(queue.refused("SendMessage", message(room + 1)), "InvalidParameterValue");
+        queue.ok("SendMessage", message(room));
+    }
+    assert_eq!(bodies(&queue.receive()).iter().map(|body| body.len()).collect::<Vec<_>>(), [MIB, MIB - 9]);
+}
+
+#[test]
+fn a_wrong_message_is_refused() {
+    let (_broker, sqs) = start(&[]);
+    let queue = sqs.create("orders", json!({}));
+    for (body, code) in [("", "MissingParameter"), ("a\0", "InvalidMessageContents"), ("\u{ffff}", "InvalidMessageContents")] {
+        assert_eq!(queue.refused("SendMessage", json!({"MessageBody": body})), code);
+    }
+    let eleven: Map<String, Value> = (0..11).map(|at| (format!("a{at}"), text("String", "v"))).collect();
+    let of = |name: &str, attribute: Value| ("MessageAttributes", json!({name: attribute}));
+    for (parameter, value) in [
+        of("a", text("String", "")),
+        of("a", text("Text", "v")),
+        of("a", text("Number", "NaN")),
+        of("a", text("Number", "1e127")),
+        of("a", text("Binary", "v")),
+        of("a", text("String", "\u{1b}")),
+        of("a", text("String", &"v".repeat(32 << 10))),
+        of("aWs.a", text("String", "v")),
+        of("a..b", text("String", "v")),
+        of("qwerq-reason", text("String", "v")),
+        ("MessageAttributes", eleven.into()),
+        ("MessageSystemAttributes", json!({"SenderId": text("String", "v")})),
+        ("DelaySeconds", json!(901)),
+        ("DelaySeconds", json!("soon")),
+        ("MessageGroupId", json!("a b")),
+        ("MessageDeduplicationId", json!("d")),
+    ] {
+        assert_eq!(queue.refused("SendMessage", json!({"MessageBody": "x", parameter: value})), "InvalidParameterValue", "{value:.100}");
+    }
+    assert_eq!(queue.counts(), [0, 0, 0]);
+}
+
+#[test]
+fn an_entry_of_a_batch_fails_alone() {
+    let (_broker, sqs) = start(&[]);
+    let queue = sqs.create("orders", json!({"MaximumMessageSize": "1024"}));
+    let entries =
+        [("a", "first"), ("b", "HALF"), ("c", &"m".repeat(1_025)), ("d", "last")].map(|(id, body)| json!({"Id": id, "MessageBody": body}));
+    // JavaScript sends this for a text that is cut within an emoji.
+    let request = json!({"QueueUrl": queue.url, "Entries": entries}).to_string().replace("HALF", "\\ud83d");
+    assert_eq!(
+        outcome(&result(&sqs.call_with("SendMessageBatch", &[], request.as_bytes()))),
+        "a d b:InvalidMessageContents c:InvalidParameterValue"
+    );
+    let got = queue.receive();
+    assert_eq!(bodies(&got), ["first", "last"]);
+    let entry = |id, handle: &Value, seconds| json!({"Id": id, "ReceiptHandle": handle, "VisibilityTimeout": seconds});
+    let entries = [entry("a", &json!("nonsense"), 0), entry("b", &got[0]["ReceiptHandle"], 0), entry("c", &got[1]["ReceiptHandle"], 60)];
+    assert_eq!(outcome(&queue.ok("ChangeMessageVisibilityBatch", json!({"Entries": entries}))), "b c a:ReceiptHandleIsInvalid");
+    assert_eq!(queue.counts(), [1, 1, 0]);
+    assert_eq!(outcome(&queue.ok("DeleteMessageBatch", json!({"Entries": entries}))), "b c a:ReceiptHandleIsInvalid");
+    assert_eq!(queue.counts(), [0, 0, 0]);
+}
+
+#[test]
+fn a_wrong_batch_fails_as_a_whole() {
+    let (_broker, sqs) = start(&[]);
+    let queue = sqs.create("orders", json!({}));
+    let batch =
+        |ids: &str, body: &str| json!({"Entries": ids.chars().map(|id| json!({"Id": id, "MessageBody": body})).collect::<Vec<_>>()});
+    for action in ["SendMessageBatch", "DeleteMessageBatch", "ChangeMessageVisibilityBatch"] {
+        for (ids, code) in [
+            ("", "EmptyBatchRequest"),
+            ("abcdefghijk", "TooManyEntriesInBatchRequest"),
+            ("aa", "BatchEntryIdsNotDistinct"),
+            ("a.", "InvalidBatchEntryId"),
+        ] {
+            assert_eq!(queue.refused(action, batch(ids, "x")), code, "{action}");
+        }
+    }
+    assert_eq!(queue.refused("SendMessageBatch", batch("ab", &"m".repeat(MIB / 2 + 1))), "BatchRequestTooLong");
+    assert_eq!(queue.counts(), [0, 0, 0]);
+}
+
+#[test]
+fn a_group_on_a_standard_queue_is_a_lane_and_holds_nothing_back() {
+    let (_broker, sqs) = start(&[]);
+    let queue = sqs.create("orders", json!({}));
+    for (body, group) in [("a1", "a"), ("a2", "a"), ("a3", "a"), ("b1", "b")] {
+        queue.send_with(body, json!({"MessageGroupId": group}));
+    }
+    assert_eq!(bodies(&queue.receive()), ["a1", "b1", "a2", "a3"]);
+}
+
+#[test]
+fn the_delay_of_a_message_counts_before_that_of_its_queue() {
+    let (_broker, sqs) = start(&[]);
+    let queue = sqs.create("orders", json!({"DelaySeconds": "900"}));
+    queue.send("later");
+    queue.send_with("now", json!({"DelaySeconds": 0}));
+    assert_eq!((bodies(&queue.receive()), queue.counts()), (vec!["now"], [0, 1, 1]));
+}

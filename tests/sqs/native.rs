@@ -1,0 +1,109 @@
+//! Queues that SQS clients share with typed clients, with REST and with other groups.
+
+use serde_json::{Value, json};
+
+use crate::client::{bodies, code, start, text};
+use crate::support::broker::Broker;
+use crate::support::cli::done;
+use crate::support::http::ask;
+use crate::support::patience::until;
+use crate::support::raw::Raw;
+
+/// `Order { id: "o-1", total_cents: 990 }`
+const ORDER: &[u8] = b"\n\x03o-1\x10\xde\x07";
+
+fn rest(broker: &Broker, path: &str, body: &Value) -> Value {
+    ask(broker.http, "POST", &format!("/api/v1/{path}"), &[("Content-Type", "application/json")], body.to_string().as_bytes()).ok()
+}
+
+fn register(broker: &Broker, queue: &str) {
+    let order = "syntax = \"proto3\"; message Order { string id = 1; int64 total_cents = 2; }";
+    rest(broker, &format!("schemas/{queue}"), &json!({"files": {"order.proto": order}}));
+}
+
+#[test]
+fn an_sqs_publisher_and_a_typed_consumer_share_a_queue() {
+    let (broker, sqs) = start(&[]);
+    let queue = sqs.create("orders", json!({}));
+    register(&broker, "orders");
+    let mut typed = Raw::hello(broker.address);
+    typed.consume("orders", "billing", 1);
+    assert_eq!(bodies(&queue.receive()), [""; 0]);
+    for (wrong, says) in [(r#"{"total_cents": "many"}"#, "total_cents"), (r#"{"totl": 1}"#, "totl"), ("no JSON", "JSON")] {
+        let answer = queue.call("SendMessage", json!({"MessageBody": wrong}));
+        assert!(code(&answer) == "InvalidMessageContents" && answer.text().contains(says), "{}", answer.text());
+    }
+    assert!(done(&broker, &["queue", "refusals", "orders"]).contains("total_cents"));
+    let body = r#"{ "total_cents":990, "id": "o-1" }"#;
+    let sent = queue.send_with(body, json!({"MessageAttributes": {"source": text("String", "shop")}}));
+    let delivered = typed.take_one();
+    assert_eq!((&delivered.payload[..], delivered.headers.len(), &*delivered.headers[0].value), (ORDER, 1, "shop"));
+    let id: String = delivered.id.iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(sent["MessageId"].as_str().expect("an id").replace('-', ""), id);
+    assert_eq!(bodies(&queue.receive()), [body]);
+}
+
+#[test]
+fn a_typed_publisher_and_an_sqs_consumer_share_a_queue_and_its_dead_letters() {
+    let (broker, sqs) = start(&[]);
+    let dead = sqs.create("dead", json!({}));
+    let queue = sqs.create("orders", dead.as_target(1));
+    register(&broker, "orders");
+    Raw::hello(broker.address).publish_payloads("orders", &[ORDER]);
+    for at in [queue, dead] {
+        let got = at.one();
+        assert_eq!((&got["Body"], &got["MessageAttributes"]), (&json!(r#"{"id":"o-1","totalCents":"990"}"#), &Value::Null));
+        at.hide(&got, 0);
+    }
+}
+
+#[test]
+fn a_payload_that_is_no_text_of_sqs_comes_in_base64() {
+    let (broker, sqs) = start(&[]);
+    let headers = json!({"source": "web", "empty": "", "bell": "\u{7}"});
+    for payload in ["dGV4dA==", "/wA=", "GyA="] {
+        rest(&broker, "queues/shop.orders/messages", &json!({"payload_base64": payload, "headers": headers}));
+    }
+    let got = sqs.create("shop.orders", json!({})).receive();
+    assert_eq!(bodies(&got), ["text", "/wA=", "GyA="]);
+    assert_eq!(got[0]["MessageAttributes"], json!({"source": text("String", "web")}));
+    assert_eq!(got[1]["MessageAttributes"]["Content-Transfer-Encoding"], text("String", "base64"));
+}
+
+#[test]
+fn a_native_queue_keeps_its_options_and_its_dead_letter_queue() {
+    let (broker, sqs) = start(&[]);
+    done(&broker, &["queue", "create", "orders", "--max-deliveries", "1"]);
+    let (queue, dead) = (sqs.create("orders", json!({})), sqs.queue("orders.dlq"));
+    queue.send("poison");
+    queue.hide(&queue.one(), 0);
+    until("it is a dead letter", || dead.call("GetQueueAttributes", json!({})).status == 200 && dead.counts() == [1, 0, 0]);
+    assert_eq!(dead.refused("SendMessage", json!({"MessageBody": "x"})), "UnsupportedOperation");
+    sqs.ok("StartMessageMoveTask", json!({"SourceArn": dead.arn}));
+    assert_eq!(queue.one()["Body"], "poison");
+}
+
+#[test]
+fn each_group_has_its_own_url_and_gets_every_message() {
+    let (broker, sqs) = start(&[]);
+    let queue = sqs.create("orders", json!({}));
+    let [billing, shipping] = ["orders~billing", "orders%7Eshipping"].map(|name| sqs.queue(name));
+    assert_eq!(sqs.ok("GetQueueUrl", json!({"QueueName": "orders~billing"}))["QueueUrl"], billing.url);
+    assert_eq!((billing.receive(), shipping.receive()), (vec![], vec![]));
+    queue.send("a");
+    let got = billing.one();
+    assert_eq!(code(&shipping.try_delete(&got)), "ReceiptHandleIsInvalid");
+    billing.delete(&got);
+    assert_eq!((billing.counts(), shipping.counts()), ([0, 0, 0], [1, 0, 0]));
+    shipping.delete(&shipping.one());
+    assert_eq!(queue.counts(), [0, 0, 0], "nothing is kept for the group `default`, which nobody has used");
+
+    queue.send("b");
+    assert_eq!(billing.refused("SetQueueAttributes", json!({"Attributes": {"DelaySeconds": "1"}})), "UnsupportedOperation");
+    billing.ok("PurgeQueue", json!({}));
+    assert_eq!(billing.counts(), [0, 0, 0]);
+    billing.ok("DeleteQueue", json!({}));
+    assert_eq!(shipping.one()["Body"], "b");
+    done(&broker, &["queue", "update", "orders", "--groups", "declared"]);
+    assert_eq!(billing.refused("ReceiveMessage", json!({})), "NonExistentQueue");
+}
