@@ -15,6 +15,7 @@ from .errors import ConnectError, FaultError, ProtocolError, QwerqError, Unavail
 from .flow_control import FLOW_CONTROL
 from .frame import FRAME_BYTES_BEFORE_HELLO, FRAME_BYTES_DEFAULT, Frame, FrameDecoder, encode_frame
 from .session import Agreed, Session
+from .time_limit import limited
 from .tls import Tls, context_of, explained
 from .wire import Error, Hello, HelloAck
 
@@ -150,7 +151,7 @@ async def connect_one(address: str, greeting: Greeting, limit: float = SOON) -> 
         return link
 
     try:
-        return await asyncio.wait_for(hello(), min(limit, greeting.connect_timeout))
+        return await limited(hello(), min(limit, greeting.connect_timeout))
     except BaseException:
         if hasattr(link, "transport"):
             link.transport.abort()

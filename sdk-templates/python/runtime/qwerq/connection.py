@@ -17,7 +17,7 @@ from .publish_sent import resolve_all
 from .report import flush, log, printable, warn
 from .request import Receiver, Request, Work
 from .session import Exit, Session
-from .shutdown import within
+from .time_limit import within
 
 __all__ = ["Connection"]
 

@@ -15,6 +15,7 @@ from .errors import DecodeError, UnavailableError, from_wire
 from .queue import payload_of
 from .request import Request as Asked
 from .responder import Request, Responder, headers_of
+from .time_limit import limited
 from .wire import Call, CallResponse
 
 if TYPE_CHECKING:
@@ -60,7 +61,7 @@ class Service(Generic[I, O]):
         asked = Asked(opcode.CALL, encode(call), opcode.CALL_RESPONSE, may_wait=True)
         connection = self._client._connection
         try:
-            payload, _ = await asyncio.wait_for(connection.request(asked), limit)
+            payload, _ = await limited(connection.request(asked), limit)
         except asyncio.TimeoutError:
             message = f"nobody on queue {self.name} replied within {limit:g} s"
             if connection.state == "reconnecting":

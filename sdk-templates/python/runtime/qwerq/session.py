@@ -25,7 +25,7 @@ from .publish_sent import SentPublish, in_time, put_back, resolve_all, without_f
 from .report import warn, warn_of_contract
 from .request import Receiver, Request, Sent, Work, expect
 from .responder import give_back
-from .shutdown import within
+from .time_limit import within
 from .wire import (
     Call,
     CallResponse,

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from asyncio import Future
 
-__all__ = ["Running", "within"]
+__all__ = ["Running"]
 
 
 class Running:
@@ -42,12 +42,3 @@ class Running:
             finally:
                 self._waiting.discard(waiter)
         return self.count == 0
-
-
-async def within(event: asyncio.Event, limit: float) -> bool:
-    """Waits for the event, so many seconds at most, and says whether it has happened."""
-    try:
-        await asyncio.wait_for(event.wait(), limit)
-    except asyncio.TimeoutError:
-        pass
-    return event.is_set()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import pickle
 import runpy
@@ -9,6 +10,7 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 from uuid import UUID
 
 import pytest
@@ -22,6 +24,24 @@ from qwerq.failure import reason_of
 from qwerq.message_id import MessageId
 from qwerq.reads import cut
 from qwerq.retry_key import RetryKeys
+
+
+@pytest.mark.parametrize("turns", range(1, 12))
+def test_a_cancellation_ends_an_attempt_to_connect_at_any_moment(turns: int) -> None:
+    async def refused(*_: object, **__: object) -> None:
+        await asyncio.sleep(0)
+        raise ConnectionRefusedError()
+
+    async def main() -> None:
+        with patch.object(asyncio.get_running_loop(), "create_connection", refused):
+            connecting = asyncio.ensure_future(qwerq.connect("127.0.0.1:1", wait=2))
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            connecting.cancel()
+            await asyncio.wait([connecting])
+        assert connecting.cancelled()
+
+    asyncio.run(main())
 
 
 def test_addresses_are_read_as_people_write_them() -> None:
