@@ -1,5 +1,6 @@
 //! Followers that pass requests to the leader.
 
+use std::io::Write;
 use std::thread;
 
 use serde_json::json;
@@ -7,7 +8,7 @@ use serde_json::json;
 use crate::client::{Sqs, bodies, result};
 use crate::support::certificates::Certificates;
 use crate::support::nodes::Nodes;
-use crate::support::patience::until;
+use crate::support::patience::{connect, until};
 
 const PORT: [&str; 2] = ["--sqs-port", "0"];
 
@@ -22,6 +23,10 @@ fn a_follower_answers_as_the_leader_and_a_handle_outlives_the_leader() {
     assert_eq!(sqs.call_with("ListQueues", &forged, b"{}").status, 421, "a request makes one hop at most");
     result(&Sqs::at(nodes.node(leader).sqs).call_with("CreateQueue", &forged, br#"{"QueueName": "forged"}"#));
     assert!(!nodes.node(leader).get("/api/v1/audit").text().contains("192.0.2.1"));
+    let mut client = connect(sqs.address);
+    write!(client, "POST /?Action=CreateQueue&QueueName=audited HTTP/1.1\r\n\r\n").expect("it is sent");
+    let from = format!("\"{}\"", client.local_addr().expect("an address"));
+    until("the audit trail has the client's address", || nodes.node(leader).get("/api/v1/audit").text().contains(&from));
 
     let queue = sqs.queue("orders");
     assert_eq!(sqs.ok("CreateQueue", json!({"QueueName": "orders"}))["QueueUrl"], queue.url);
@@ -61,4 +66,19 @@ fn a_follower_reaches_a_leader_that_speaks_only_tls_and_has_tokens() {
         assert_eq!(result(&create())["QueueUrl"], sqs.queue("orders").url.replace("http:", "https:"));
         until("a wrong token is refused", || stranger.call("ListQueues", json!({})).status == 403);
     }
+}
+
+/// A leader of an older version tells no port either.
+#[test]
+fn a_follower_says_that_the_leader_lacks_the_port() {
+    let mut nodes = Nodes::three();
+    let follower = nodes.leader() % 3 + 1;
+    let follower = nodes.node(follower);
+    follower.kill();
+    follower.flags.extend(PORT.map(str::to_owned));
+    follower.start();
+    until("the node names the flag", || {
+        let answer = Sqs::at(follower.sqs).call("ListQueues", json!({}));
+        answer.status == 503 && answer.text().contains("start all nodes with --sqs-port")
+    });
 }

@@ -85,3 +85,32 @@ fn a_repeated_receive_gets_the_same_handles_until_one_is_used() {
     queue.delete(&first[0]);
     assert_eq!(bodies(&attempt("one")), [""; 0]);
 }
+
+#[test]
+fn a_hidden_message_holds_back_its_group_until_it_is_a_dead_letter() {
+    let (_broker, sqs) = start(&[]);
+    let dead = sqs.create_fifo("dead.fifo", json!({}));
+    let queue = sqs.create_fifo("a.fifo", dead.as_target(2));
+    send(&queue, &["a1", "a2"]);
+    let run = queue.receive();
+    queue.hide(&run[0], 600);
+    queue.hide(&run[1], 0);
+    send(&queue, &["a3"]);
+    assert_eq!(bodies(&queue.receive()), [""; 0]);
+    queue.hide(&run[0], 0);
+    assert_eq!(queue.one_with(json!({"VisibilityTimeout": 0}))["Body"], "a1");
+    let got = dead.one();
+    assert_eq!((&got["Body"], &got["Attributes"]["MessageGroupId"]), (&json!("a1"), &json!("a")));
+    assert_eq!(got["Attributes"]["MessageDeduplicationId"], got["MessageId"]);
+    assert_eq!(bodies(&queue.receive()), ["a2", "a3"]);
+}
+
+#[test]
+fn a_purge_forgets_deduplication_ids() {
+    let (_broker, sqs) = start(&[]);
+    let queue = sqs.create_fifo("a.fifo", json!({}));
+    send(&queue, &["a1"]);
+    queue.ok("PurgeQueue", json!({}));
+    send(&queue, &["a1"]);
+    assert_eq!(bodies(&queue.receive()), ["a1"]);
+}

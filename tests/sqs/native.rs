@@ -58,6 +58,19 @@ fn a_typed_publisher_and_an_sqs_consumer_share_a_queue_and_its_dead_letters() {
 }
 
 #[test]
+fn a_dead_letter_is_read_by_the_contract_of_its_queue_whatever_number_its_version_has() {
+    let (broker, sqs) = start(&[]);
+    let [dead, queue] = ["dead", "orders"].map(|name| sqs.create(name, json!({})));
+    rest(&broker, "schemas/orders", &json!({"files": {"order.proto": "syntax = \"proto3\"; message Order { string id = 1; }"}}));
+    register(&broker, "orders");
+    register(&broker, "dead");
+    queue.set(dead.as_target(1));
+    Raw::hello(broker.address).publish_payloads("orders", &[ORDER]);
+    queue.hide(&queue.one(), 0);
+    assert_eq!(dead.one()["Body"], r#"{"id":"o-1","totalCents":"990"}"#);
+}
+
+#[test]
 fn a_payload_that_is_no_text_of_sqs_comes_in_base64() {
     let (broker, sqs) = start(&[]);
     let headers = json!({"source": "web", "empty": "", "bell": "\u{7}"});

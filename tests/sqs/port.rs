@@ -1,6 +1,7 @@
 //! Who may ask: tokens, Origin, TLS; and the limits of the port.
 
 use std::io::Read;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
@@ -21,7 +22,7 @@ fn token(broker: &Broker, name: &str, rights: &[&str]) -> String {
 /// Who, by which way, did what, with which outcome.
 fn trail(broker: &Broker) -> Vec<String> {
     let page = ask(broker.http, "GET", "/api/v1/audit", &[("Authorization", &format!("Bearer {ADMIN}"))], b"").ok();
-    let words = |record: &Value| ["who", "by", "action", "outcome"].map(|name| record[name].as_str().unwrap_or("-").to_owned()).join(" ");
+    let words = |record: &Value| ["who", "by", "action", "outcome"].map(|name| record[name].as_str().expect("a text").to_owned()).join(" ");
     page["records"].as_array().expect("a list").iter().map(words).collect()
 }
 
@@ -60,9 +61,18 @@ fn the_access_key_id_is_the_token_and_each_action_needs_its_right() {
     billing.queue("orders~billing").delete(&got);
     let owner = admin.with_key(&token(&broker, "owner", &["--manage", "orders"]));
     assert_eq!(owner.queue("orders").refused("SetQueueAttributes", json!({"Attributes": dead.as_target(1)})), "AccessDenied");
-    for record in ["admin sqs queue.create done", "- sqs connect unauthorized", "shop sqs queue.purge forbidden"] {
+    for record in ["admin sqs queue.create done", " sqs connect unauthorized", "shop sqs queue.purge forbidden"] {
         until(record, || trail(&broker).iter().any(|other| other == record));
     }
+}
+
+#[test]
+fn an_address_with_many_wrong_tokens_must_wait() {
+    let (_broker, stranger) = start(&["--auth-token", ADMIN]);
+    (0..101).for_each(|_| assert_eq!(stranger.refused("ListQueues", json!({})), "InvalidClientTokenId"));
+    let began = Instant::now();
+    assert_eq!(stranger.refused("ListQueues", json!({})), "InvalidClientTokenId");
+    assert!(began.elapsed() >= Duration::from_millis(200));
 }
 
 #[test]

@@ -74,6 +74,7 @@ fn a_request_that_cannot_be_read_gets_a_short_error() {
         ("Dance", "{}", "InvalidAction"),
         ("ListQueues", r#"{"QueueNamePrefix": "#, "SerializationException"),
         ("ListQueues", &json!({"MaxResults": "9".repeat(1 << 20)}).to_string(), "InvalidParameterValue"),
+        ("SendMessage", r#"["a", null, "body", null, null, null, null, null]"#, "SerializationException"),
         ("SendMessage", "{}", "MissingParameter"),
         ("SendMessageBatch", &many, "InvalidParameterValue"),
     ] {
@@ -89,6 +90,22 @@ fn a_request_that_cannot_be_read_gets_a_short_error() {
         (&"a.".repeat(100_000), "MalformedQueryString"),
     ] {
         assert_eq!(code(&query(&sqs, "/000000000000/a", form)), expected, "{form:.50}");
+    }
+}
+
+#[test]
+fn empty_lists_and_numbers_are_read_as_older_sdks_and_php_write_them() {
+    let (_broker, sqs) = start(&[]);
+    let queue = sqs.create("a", json!({"VisibilityTimeout": 5, "SqsManagedSseEnabled": true}));
+    assert_eq!(queue.attributes()["VisibilityTimeout"], "5");
+    sqs.ok("CreateQueue", json!({"QueueName": "a", "Attributes": [], "tags": []}));
+    sqs.ok("ListQueues", json!([]));
+    queue.send_with("x", json!({"MessageAttributes": [], "DelaySeconds": 0.0}));
+    assert_eq!(queue.refused("SendMessage", json!({"MessageBody": "x", "DelaySeconds": 0.5})), "InvalidParameterValue");
+    assert_eq!(within(&query(&sqs, "/a", "Action=ReceiveMessage&MessageAttributeNames=&AttributeName="), "Body"), "x");
+    assert_eq!(query(&sqs, "/a", "Action=SendMessage&MessageBody=x&MessageAttribute=").status, 200);
+    for empty in ["Entries", "SendMessageBatchRequestEntry"] {
+        assert_eq!(code(&query(&sqs, "/a", &format!("Action=SendMessageBatch&{empty}="))), "EmptyBatchRequest");
     }
 }
 

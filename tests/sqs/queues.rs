@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::client::{Sqs, start};
+use crate::client::{Sqs, code, start};
 use crate::support::cli::json_lines;
 
 #[test]
@@ -36,7 +36,8 @@ fn a_new_name_keeps_both_rules_and_only_create_queue_creates() {
     for action in
         ["SendMessage", "ReceiveMessage", "DeleteMessage", "GetQueueUrl", "SetQueueAttributes", "TagQueue", "PurgeQueue", "DeleteQueue"]
     {
-        assert_eq!(sqs.queue("a").refused(action, all.clone()), "NonExistentQueue", "{action}");
+        let answer = sqs.queue("a").call(action, all.clone());
+        assert!(code(&answer) == "NonExistentQueue" && answer.text().contains("The specified queue does not exist."), "{}", answer.text());
     }
     assert_eq!(sqs.ok("ListQueues", json!({})), json!({}));
 }
@@ -46,7 +47,11 @@ fn creating_a_queue_again_changes_nothing() {
     let (_broker, sqs) = start(&[]);
     let attributes = json!({"VisibilityTimeout": "0", "Policy": r#"{"a": 1}"#});
     sqs.create("orders", attributes.clone()).send("kept");
-    for again in [attributes, json!({}), json!({"Policy": r#"{ "a":1 }"#, "DelaySeconds": "0", "KmsDataKeyReusePeriodSeconds": "300"})] {
+    for again in [
+        attributes,
+        json!({"SqsManagedSseEnabled": "true"}),
+        json!({"Policy": r#"{ "a":1 }"#, "DelaySeconds": "0", "KmsDataKeyReusePeriodSeconds": "300"}),
+    ] {
         assert_eq!(sqs.create("orders", again).counts(), [1, 0, 0]);
     }
     assert_eq!(sqs.refused("CreateQueue", json!({"QueueName": "orders", "Attributes": {"VisibilityTimeout": "30"}})), "QueueAlreadyExists");
@@ -84,7 +89,7 @@ fn wrong_attributes_and_tags_change_nothing() {
     let queue = sqs.create("orders", json!({}));
     let before = queue.attributes();
     let huge = "x".repeat(1 << 20);
-    for (name, value, code) in [
+    for (name, value, expected) in [
         ("Colour", "red", "InvalidAttributeName"),
         (&huge, "red", "InvalidAttributeName"),
         ("QueueArn", "a", "InvalidAttributeName"),
@@ -97,7 +102,7 @@ fn wrong_attributes_and_tags_change_nothing() {
         ("RedriveAllowPolicy", r#"{"redrivePermission": "byQueue"}"#, "InvalidParameterValue"),
     ] {
         let answer = queue.call("SetQueueAttributes", json!({"Attributes": {"DelaySeconds": "5", name: value}}));
-        assert_eq!(crate::client::code(&answer), code, "{}", answer.text());
+        assert_eq!(code(&answer), expected, "{}", answer.text());
         assert!(answer.body.len() < 1_000, "{}", answer.text());
     }
     assert_eq!(queue.attributes(), before);
@@ -141,7 +146,7 @@ fn a_purge_and_a_delete_take_effect_at_once() {
     let old = queue.one();
     queue.ok("DeleteQueue", json!({}));
     sqs.create("orders", json!({})).send("new");
-    assert_eq!(crate::client::code(&queue.try_delete(&old)), "ReceiptHandleIsInvalid");
+    assert_eq!(code(&queue.try_delete(&old)), "ReceiptHandleIsInvalid");
     assert_eq!(queue.one()["Body"], "new");
 }
 

@@ -20,7 +20,7 @@ pub(crate) struct Node {
     /// Its SQS port, if that is on. Each start takes another one.
     pub(crate) sqs: Option<SocketAddr>,
     data: PathBuf,
-    flags: Vec<String>,
+    pub(crate) flags: Vec<String>,
     child: Option<Child>,
 }
 

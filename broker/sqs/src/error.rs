@@ -1,7 +1,7 @@
 //! The errors of SQS, and which of them stands for each error of the broker. `protocol/` writes them.
 
 use axum::http::StatusCode;
-use qwerq_proto::{Class, ErrorCode, Excerpt, wire};
+use qwerq_proto::{Class, ErrorCode, Excerpt, excerpt, wire};
 
 /// Longest message of an error, in bytes.
 const MESSAGE_BYTES_MAX: usize = 4 << 10;
@@ -99,9 +99,17 @@ impl Kind {
     }
 }
 
+/// Libraries look for its first sentence.
+pub(crate) fn does_not_exist(name: &str) -> Error {
+    Kind::QueueDoesNotExist.with(format!("The specified queue does not exist. Check the name `{}`, or call CreateQueue.", excerpt(name)))
+}
+
 /// The message ends with the broker's code, which has a page in docs/errors/.
 impl From<wire::Error> for Error {
     fn from(error: wire::Error) -> Error {
+        if let (Some(ErrorCode::QueueNotFound), Some(queue)) = (error.known_code(), error.details.get("queue")) {
+            return does_not_exist(queue);
+        }
         let path = error.details.get("path").filter(|path| !error.message.contains(*path));
         let path = path.map(|path| format!("{path}: ")).unwrap_or_default();
         Kind::of(&error).with(format!("{path}{} ({})", error.message, error.name))

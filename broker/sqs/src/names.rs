@@ -3,9 +3,9 @@
 use std::fmt;
 
 use percent_encoding::percent_decode_str;
-use qwerq_proto::{excerpt, name};
+use qwerq_proto::name;
 
-use crate::error::{Error, Kind};
+use crate::error::{Error, does_not_exist};
 
 /// The account in every URL and ARN.
 pub(crate) const ACCOUNT: &str = "000000000000";
@@ -64,10 +64,6 @@ pub(crate) fn queue_of_arn(arn: &str) -> Option<String> {
         ["arn", _, "sqs", _, _, name] if arn.len() <= BYTES_MAX => Some(QueueName::parse(name).filter(|name| name.group.is_none())?.queue),
         _ => None,
     }
-}
-
-pub(crate) fn does_not_exist(name: &str) -> Error {
-    Kind::QueueDoesNotExist.with(format!("The specified queue does not exist. Check the name `{}`, or call CreateQueue.", excerpt(name)))
 }
 
 /// Where a client believes the queues to be.

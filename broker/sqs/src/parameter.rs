@@ -1,11 +1,15 @@
 //! The values of requests, and the rules that several actions have for them.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::marker::PhantomData;
 use std::ops::RangeInclusive;
 
 use qwerq_proto::excerpt;
-use serde::de::{self, Visitor};
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{self, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 
 use crate::error::{Error, Kind};
 
@@ -43,11 +47,70 @@ impl<'de> Deserialize<'de> for Integer {
                 Ok(Integer(i64::try_from(number).unwrap_or(i64::MAX)))
             }
 
+            fn visit_f64<E: de::Error>(self, number: f64) -> Result<Integer, E> {
+                self.visit_str(&number.to_string())
+            }
+
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Integer, E> {
                 text.parse().map(Integer).map_err(|_| E::custom(format!("`{}` is not a whole number", excerpt(text))))
             }
         }
         deserializer.deserialize_any(Digits)
+    }
+}
+
+/// The value of a queue's attribute. It is text, but some SDKs pass on a number or a boolean as the program has given it.
+#[derive(Debug)]
+pub(crate) struct Scalar(String);
+
+impl<'de> Deserialize<'de> for Scalar {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Scalar, D::Error> {
+        match Value::deserialize(deserializer)? {
+            Value::String(text) => Ok(Scalar(text)),
+            value @ (Value::Number(_) | Value::Bool(_)) => Ok(Scalar(value.to_string())),
+            _ => Err(de::Error::custom("the value of an attribute must be a string")),
+        }
+    }
+}
+
+/// A map. PHP writes an empty one as an empty list.
+#[derive(Debug)]
+pub(crate) struct Map<V>(pub(crate) BTreeMap<String, V>);
+
+impl<V> Default for Map<V> {
+    fn default() -> Map<V> {
+        Map(BTreeMap::new())
+    }
+}
+
+impl Map<Scalar> {
+    pub(crate) fn into_texts(self) -> BTreeMap<String, String> {
+        self.0.into_iter().map(|(name, Scalar(text))| (name, text)).collect()
+    }
+}
+
+impl<'de, V: Deserialize<'de>> Deserialize<'de> for Map<V> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Map<V>, D::Error> {
+        struct Entries<V>(PhantomData<V>);
+        impl<'de, V: Deserialize<'de>> Visitor<'de> for Entries<V> {
+            type Value = Map<V>;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a map")
+            }
+
+            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Map<V>, A::Error> {
+                BTreeMap::deserialize(MapAccessDeserializer::new(map)).map(Map)
+            }
+
+            fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Map<V>, A::Error> {
+                match list.next_element::<IgnoredAny>()? {
+                    None => Ok(Map::default()),
+                    Some(_) => Err(de::Error::invalid_type(de::Unexpected::Seq, &self)),
+                }
+            }
+        }
+        deserializer.deserialize_any(Entries(PhantomData))
     }
 }
 

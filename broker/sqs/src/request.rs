@@ -61,9 +61,11 @@ async fn carry_out(endpoint: &Arc<Endpoint>, peer: &Peer, protocol: Protocol, re
         return Ok(response);
     }
     let (action, parameters) = protocol.read(&head, body)?;
+    // The first word names the SDK and its version.
+    let client = client_name(&head.headers, NAME);
     let mut call = Call {
         endpoint,
-        session: broker.session(caller, &client_name(&head.headers, NAME)),
+        session: broker.session(caller, client.split(' ').next().unwrap_or(NAME)),
         peer,
         place,
         path: head.uri.path(),

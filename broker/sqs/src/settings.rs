@@ -129,7 +129,8 @@ impl<'a> Settings<'a> {
         let is_same = |name: &str, value: &str| {
             let own = all.get(name).map_or_else(|| if name == KMS_REUSE { self.stored(name) } else { "" }, String::as_str);
             let json = |text| serde_json::from_str::<Value>(text).ok();
-            own == value || json(own).is_some_and(|own| Some(own) == json(value))
+            // A new queue of SQS has this encryption, so programs ask for it on queues that they have created without it.
+            (name == SSE && own == "false") || own == value || json(own).is_some_and(|own| Some(own) == json(value))
         };
         wanted.0.iter().find(|(name, value)| !is_same(name, value)).map(|(name, _)| name.as_str())
     }

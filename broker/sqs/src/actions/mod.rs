@@ -24,8 +24,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::Endpoint;
-use crate::error::{Error, Kind};
-use crate::names::{Place, QueueName, does_not_exist};
+use crate::error::{Error, Kind, does_not_exist};
+use crate::names::{Place, QueueName};
 use crate::parameter::missing;
 pub(crate) use attempts::Attempts;
 pub(crate) use move_tasks::MoveTasks;

@@ -63,9 +63,8 @@ enum Status {
 struct Task {
     #[serde(skip)]
     id: String,
-    /// The name of the source and the time of its creation. A new queue of that name does not have the task.
     #[serde(skip)]
-    source: (String, u64),
+    source: String,
     /// Only while it runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     task_handle: Option<String>,
@@ -108,6 +107,11 @@ impl MoveTasks {
         Ok(())
     }
 
+    /// Ends and forgets the tasks of a queue that was deleted.
+    pub(super) fn forget(&self, source: &str) {
+        self.lock().retain(|task| task.source != source);
+    }
+
     /// `None`: there is no such task.
     fn with<T>(&self, id: &str, change: impl FnOnce(&mut Task) -> T) -> Option<T> {
         self.lock().iter_mut().find(|task| task.id == id).map(change)
@@ -141,11 +145,11 @@ pub(super) async fn start(call: &mut Call<'_>, request: Request) -> Result<Start
     let source_arn = required("SourceArn", request.source_arn)?;
     let source = queue(call, "SourceArn", &source_arn, (Opcode::Redrive, Right::Manage)).await?;
     let rate = within("MaxNumberOfMessagesPerSecond", request.max_number_of_messages_per_second, 1..=RATE_MAX)?;
-    let from = source.0.clone();
+    let from = source.clone();
     let destination_arn = request.destination_arn.filter(|arn| !arn.is_empty());
     let mut to = String::new();
     if let Some(arn) = &destination_arn {
-        (to, _) = queue(call, "DestinationArn", arn, (Opcode::Redrive, Right::Publish)).await?;
+        to = queue(call, "DestinationArn", arn, (Opcode::Redrive, Right::Publish)).await?;
         if to == from || to.ends_with(FIFO) != from.strip_suffix(name::DLQ_SUFFIX).unwrap_or(&from).ends_with(FIFO) {
             return Err(invalid("DestinationArn", arn, "Must be another queue of the same type as the source, FIFO or standard."));
         }
@@ -200,12 +204,12 @@ pub(super) async fn cancel(call: &mut Call<'_>, request: Request) -> Result<Canc
         .ok_or_else(|| Kind::ResourceNotFound.with("Task does not exist, or has ended. ListMessageMoveTasks shows the tasks."))
 }
 
-/// The name of the queue in an ARN, and the time of its creation.
-async fn queue(call: &Call<'_>, parameter: &str, arn: &str, (opcode, right): (Opcode, Right)) -> Result<(String, u64), Error> {
+/// The queue in an ARN. It must exist.
+async fn queue(call: &Call<'_>, parameter: &str, arn: &str, (opcode, right): (Opcode, Right)) -> Result<String, Error> {
     let queue = queue_of_arn(arn).ok_or_else(|| invalid(parameter, arn, "Must be the QueueArn of a queue."))?;
     call.session.demand(opcode, right, &queue)?;
     match call.find(&queue).await? {
-        Some(view) => Ok((queue, view.created_at_ms)),
+        Some(_) => Ok(queue),
         None => {
             Err(Kind::ResourceNotFound.with(format!("The queue `{queue}` in the parameter {parameter} does not exist. Check its name.")))
         }

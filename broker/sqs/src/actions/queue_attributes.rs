@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Call;
 use crate::error::Error;
 use crate::names::{FIFO, QueueName};
-use crate::parameter::{invalid, missing};
+use crate::parameter::{Map, Scalar, invalid, missing};
 use crate::settings::{self, Attributes, REDRIVE_POLICY, Settings, Wanted};
 
 const ALL: &str = "All";
@@ -21,7 +21,7 @@ const COUNTS: [&str; 3] = ["ApproximateNumberOfMessages", "ApproximateNumberOfMe
 pub(super) struct Request {
     queue_url: Option<String>,
     attribute_names: Option<Vec<String>>,
-    attributes: Option<Attributes>,
+    attributes: Option<Map<Scalar>>,
 }
 
 #[derive(Serialize)]
@@ -61,7 +61,7 @@ pub(super) async fn counts(call: &mut Call<'_>, name: &QueueName) -> Result<[u64
 
 pub(super) async fn set(call: &mut Call<'_>, request: Request) -> Result<(), Error> {
     let view = call.to_update(request.queue_url.as_deref()).await?;
-    update(call, &view, request.attributes.ok_or_else(|| missing("Attributes"))?).await
+    update(call, &view, request.attributes.ok_or_else(|| missing("Attributes"))?.into_texts()).await
 }
 
 /// Checks attributes, and changes them in one step.

@@ -6,10 +6,10 @@ use qwerq_proto::{ErrorCode, Opcode, wire};
 use serde::{Deserialize, Serialize};
 
 use super::{Call, OfQueue, queue_attributes, tags};
-use crate::error::{Error, Kind};
-use crate::names::{FIFO, QueueName, does_not_exist};
-use crate::parameter::{invalid, is_word, required};
-use crate::settings::{self, Attributes, FIFO_QUEUE, Settings, Wanted};
+use crate::error::{Error, Kind, does_not_exist};
+use crate::names::{FIFO, QueueName};
+use crate::parameter::{Map, Scalar, invalid, is_word, required};
+use crate::settings::{self, FIFO_QUEUE, Settings, Wanted};
 
 const NAME_RULE: &str = "A new name has 1 to 80 letters, digits, hyphens and underscores, and begins with a letter or a digit. That of a FIFO queue ends in .fifo.";
 
@@ -17,9 +17,9 @@ const NAME_RULE: &str = "A new name has 1 to 80 letters, digits, hyphens and und
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Request {
     queue_name: Option<String>,
-    attributes: Option<Attributes>,
+    attributes: Option<Map<Scalar>>,
     #[serde(alias = "tags")]
-    tags: Option<tags::Tags>,
+    tags: Option<Map<String>>,
 }
 
 #[derive(Serialize)]
@@ -33,7 +33,7 @@ pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url,
     let text = required("QueueName", request.queue_name)?;
     let name = QueueName::parse(&text).ok_or_else(|| invalid("QueueName", &text, NAME_RULE))?;
     call.session.demand(Opcode::QueueCreate, Right::Manage, &name.queue)?;
-    let mut attributes = request.attributes.unwrap_or_default();
+    let mut attributes = request.attributes.unwrap_or_default().into_texts();
     let says_fifo = attributes.get(FIFO_QUEUE).map(|value| value.eq_ignore_ascii_case("true"));
     if attributes.get(FIFO_QUEUE).is_some_and(|value| value.eq_ignore_ascii_case("false")) {
         attributes.remove(FIFO_QUEUE);
@@ -50,7 +50,7 @@ pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url,
             return Err(invalid("QueueName", &text, NAME_RULE));
         }
         None => {
-            let labels = tags::labels(request.tags.unwrap_or_default(), None)?;
+            let labels = tags::labels(request.tags.unwrap_or_default().0, None)?;
             let mut change = QueueChange { name: text, options: settings::default_options(), labels };
             wanted.apply(&mut change, None, call.now_ms())?;
             queue_attributes::check_dead_letter_queue(call, Opcode::QueueCreate, &name.queue, &wanted).await?;
@@ -91,11 +91,14 @@ pub(super) async fn purge(call: &mut Call<'_>, request: OfQueue) -> Result<(), E
 
 /// By the URL of a group, only that group is deleted.
 pub(super) async fn delete(call: &mut Call<'_>, request: OfQueue) -> Result<(), Error> {
-    let deleted = match call.name(request.queue_url.as_deref())? {
-        QueueName { queue, group: None } => call.session.ask_frame(Opcode::QueueDelete, &wire::QueueName { name: queue }).await,
-        QueueName { queue, group: Some(group) } => {
-            call.session.ask_frame(Opcode::GroupDelete, &wire::GroupRequest { queue, group, start_at: None }).await
+    match call.name(request.queue_url.as_deref())? {
+        QueueName { queue, group: None } => {
+            call.session.ask_frame(Opcode::QueueDelete, &wire::QueueName { name: queue.clone() }).await?;
+            call.endpoint.move_tasks.forget(&queue);
         }
-    };
-    deleted.map(drop).map_err(Error::from)
+        QueueName { queue, group: Some(group) } => {
+            call.session.ask_frame(Opcode::GroupDelete, &wire::GroupRequest { queue, group, start_at: None }).await?;
+        }
+    }
+    Ok(())
 }

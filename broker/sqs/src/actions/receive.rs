@@ -163,13 +163,10 @@ async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) 
     if message.schema_version == 0 {
         return std::str::from_utf8(&message.payload).ok().filter(|text| is_text(text)).map(str::to_owned);
     }
-    // A dead letter has the contract version of the queue in which it failed.
-    let mut typed = None;
-    for queue in received.source_queue.as_deref().into_iter().chain([queue]) {
-        if typed.is_none() {
-            typed = call.endpoint.contracts.version(&mut call.session, queue, message.schema_version).await;
-        }
-    }
+    // In a queue without a contract, a dead letter has a version of its source's contract.
+    let has_contract = call.endpoint.broker.contracts().get(queue).is_some_and(|contract| contract.active().is_some());
+    let owner = received.source_queue.as_deref().filter(|_| !has_contract).unwrap_or(queue);
+    let typed = call.endpoint.contracts.version(&mut call.session, owner, message.schema_version).await;
     let text = serde_json::to_string(&json::encode(&typed?.types.message, &message.payload).ok()?).ok()?;
     // JSON escapes all other characters that SQS forbids.
     Some(if is_text(&text) { text } else { text.replace('\u{fffe}', "\\ufffe").replace('\u{ffff}', "\\uffff") })
@@ -179,13 +176,14 @@ async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) 
 fn system_attributes(call: &Call<'_>, name: &QueueName, received: &Received, annex: Annex) -> BTreeMap<&'static str, String> {
     let message = &received.message;
     let group_id = [&annex.group_id, &message.ordering_key, &message.lane].into_iter().find(|id| !id.is_empty() && is_text(id)).cloned();
+    let is_dead_in_fifo = name.is_fifo() && received.source_queue.is_some();
     BTreeMap::from([
         ("SenderId", if annex.sender.is_empty() { ACCOUNT.to_owned() } else { annex.sender }),
         ("SentTimestamp", message.published_at_ms.to_string()),
         ("ApproximateReceiveCount", received.deliveries.to_string()),
         ("ApproximateFirstReceiveTimestamp", received.first_delivered_at_ms.to_string()),
         ("MessageGroupId", group_id.unwrap_or_default()),
-        ("MessageDeduplicationId", annex.deduplication_id),
+        ("MessageDeduplicationId", if is_dead_in_fifo { uuid(number_of(&message.id)) } else { annex.deduplication_id }),
         ("SequenceNumber", if name.is_fifo() { number_of(&message.id).to_string() } else { String::new() }),
         (TRACE_HEADER, annex.trace_header),
         ("DeadLetterQueueSourceArn", received.source_queue.as_ref().map(|source| call.place.arn(source)).unwrap_or_default()),

@@ -1,7 +1,5 @@
 //! SendMessage and SendMessageBatch. Each is one PUBLISH.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use prost::Message as _;
 use qwerq_broker::metrics::{self, Refusal};
@@ -43,7 +41,7 @@ pub(super) struct NewMessage {
 impl NewMessage {
     /// Its size as SQS counts it.
     fn bytes(&self) -> u64 {
-        let attributes = self.message_attributes.iter().flat_map(BTreeMap::iter).map(|(name, attribute)| attribute.bytes(name));
+        let attributes = self.message_attributes.iter().flat_map(|given| &given.0).map(|(name, attribute)| attribute.bytes(name));
         (self.message_body.as_ref().map_or(0, |body| body.0.len()) + attributes.sum::<usize>()) as u64
     }
 }

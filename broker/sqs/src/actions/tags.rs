@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Call, OfQueue};
 use crate::error::{Error, Kind};
-use crate::parameter::{invalid, is_text, missing};
+use crate::parameter::{Map, invalid, is_text, missing};
 
 const COUNT_MAX: usize = 50;
 const KEY_CHARS_MAX: usize = 128;
@@ -16,13 +16,13 @@ const VALUE_CHARS_MAX: usize = 256;
 /// The label of a tag is this and its key.
 const PREFIX: &str = "sqs.tag.";
 
-pub(super) type Tags = BTreeMap<String, String>;
+type Tags = BTreeMap<String, String>;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Request {
     queue_url: Option<String>,
-    tags: Option<Tags>,
+    tags: Option<Map<String>>,
     tag_keys: Option<Vec<String>>,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct Found {
 
 pub(super) async fn add(call: &mut Call<'_>, request: Request) -> Result<(), Error> {
     let view = call.to_update(request.queue_url.as_deref()).await?;
-    let tags = request.tags.filter(|tags| !tags.is_empty()).ok_or_else(|| missing("Tags"))?;
+    let tags = request.tags.map(|tags| tags.0).filter(|tags| !tags.is_empty()).ok_or_else(|| missing("Tags"))?;
     let change = QueueChange { name: view.name.to_string(), labels: labels(tags, Some(&view))?, ..QueueChange::default() };
     Ok(call.session.update_queue(change).await?)
 }

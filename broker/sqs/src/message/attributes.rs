@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::{TypedAttribute, hex};
 use crate::error::{Error, Kind};
-use crate::parameter::{Text, is_text};
+use crate::parameter::{Map, Text, is_text};
 
 /// The most attributes of a message.
 const COUNT_MAX: usize = 10;
@@ -26,7 +26,7 @@ const STRING: &str = "String";
 const BROKERS_PREFIX: &str = "qwerq-";
 
 /// The attributes of a request.
-pub(crate) type Given = BTreeMap<String, GivenAttribute>;
+pub(crate) type Given = Map<GivenAttribute>;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -74,7 +74,7 @@ impl Serialize for Attribute {
 
 impl Attributes {
     /// Checks the attributes of a request.
-    pub(crate) fn of_request(given: Given) -> Result<Attributes, Error> {
+    pub(crate) fn of_request(Map(given): Given) -> Result<Attributes, Error> {
         if given.len() > COUNT_MAX {
             return Err(Kind::InvalidParameterValue.with(format!("The message has {} attributes. Send at most {COUNT_MAX}.", given.len())));
         }

@@ -28,18 +28,19 @@ enum Shape {
 
 /// The parameter that numbered fields of this name make. `None`: they are no list and no map.
 fn collection(name: &str) -> Option<(&'static str, Shape)> {
+    // Some SDKs give an empty one the name of its parameter.
     Some(match name {
-        "Attribute" => ("Attributes", Shape::Map("Name")),
-        "MessageAttribute" => ("MessageAttributes", Shape::Map("Name")),
-        "MessageSystemAttribute" => ("MessageSystemAttributes", Shape::Map("Name")),
-        "Tag" => ("Tags", Shape::Map("Key")),
-        "AttributeName" => ("AttributeNames", Shape::List),
-        "MessageAttributeName" => ("MessageAttributeNames", Shape::List),
-        "MessageSystemAttributeName" => ("MessageSystemAttributeNames", Shape::List),
-        "TagKey" => ("TagKeys", Shape::List),
-        "AWSAccountId" => ("AWSAccountIds", Shape::List),
-        "ActionName" => ("Actions", Shape::List),
-        "SendMessageBatchRequestEntry" | "DeleteMessageBatchRequestEntry" | "ChangeMessageVisibilityBatchRequestEntry" => {
+        "Attribute" | "Attributes" => ("Attributes", Shape::Map("Name")),
+        "MessageAttribute" | "MessageAttributes" => ("MessageAttributes", Shape::Map("Name")),
+        "MessageSystemAttribute" | "MessageSystemAttributes" => ("MessageSystemAttributes", Shape::Map("Name")),
+        "Tag" | "Tags" | "tags" => ("Tags", Shape::Map("Key")),
+        "AttributeName" | "AttributeNames" => ("AttributeNames", Shape::List),
+        "MessageAttributeName" | "MessageAttributeNames" => ("MessageAttributeNames", Shape::List),
+        "MessageSystemAttributeName" | "MessageSystemAttributeNames" => ("MessageSystemAttributeNames", Shape::List),
+        "TagKey" | "TagKeys" => ("TagKeys", Shape::List),
+        "AWSAccountId" | "AWSAccountIds" => ("AWSAccountIds", Shape::List),
+        "ActionName" | "Actions" => ("Actions", Shape::List),
+        "SendMessageBatchRequestEntry" | "DeleteMessageBatchRequestEntry" | "ChangeMessageVisibilityBatchRequestEntry" | "Entries" => {
             ("Entries", Shape::List)
         }
         _ => return None,
@@ -98,10 +99,10 @@ fn value(mut fields: Vec<Field<'_>>) -> Value {
     }
 }
 
-/// The items in the order of their numbers. A single item may lack its number.
+/// The items in the order of their numbers. A single item may lack its number, and a name without number and value is no item.
 fn items(fields: Vec<Field<'_>>) -> impl Iterator<Item = Value> {
     let mut by_number: BTreeMap<u32, Vec<Field<'_>>> = BTreeMap::new();
-    for (path, text) in fields {
+    for (path, text) in fields.into_iter().filter(|(path, text)| !path.is_empty() || !text.is_empty()) {
         let (number, rest) = path.split_once('.').unwrap_or((path, ""));
         let (number, rest) = number.parse().map_or((0, path), |number| (number, rest));
         by_number.entry(number).or_default().push((rest, text));

@@ -53,7 +53,12 @@ impl Protocol {
         let action = text_of(&head.headers, TARGET).and_then(|target| target.strip_prefix("AmazonSQS."));
         let action =
             action.ok_or_else(|| Kind::MissingAction.with("Name the action in a header, such as X-Amz-Target: AmazonSQS.ListQueues."))?;
-        Ok((action.to_owned(), if body.is_empty() { Bytes::from_static(b"{}") } else { body }))
+        match body.trim_ascii() {
+            // PHP writes an empty object as an empty list.
+            b"" | b"[]" => Ok((action.to_owned(), Bytes::from_static(b"{}"))),
+            [b'{', ..] => Ok((action.to_owned(), body)),
+            _ => Err(Kind::Serialization.with("The body must be an object in JSON.")),
+        }
     }
 
     /// The response with the result of an action, which is in JSON.
