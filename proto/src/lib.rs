@@ -99,6 +99,9 @@ pub const SCHEDULE_RULE: &str = "schedule-message";
 /// The rule of a finding that says that the filter of a group does not compile under a version of a contract. `force` does not pass it.
 pub const FILTER_RULE: &str = "group-filter";
 
+/// The rule of a finding that says that a queue and its named dead letter queue would have different contracts. `force` does not pass it.
+pub const DEAD_LETTER_RULE: &str = "dead-letter-queue";
+
 /// Length of a lease id on the wire, in bytes: epoch, counter and secret, each a big-endian u64.
 pub const LEASE_ID_BYTES: usize = 24;
 

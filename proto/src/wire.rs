@@ -1339,7 +1339,7 @@ pub struct DelayedCancelled {
 /// DEAD_LETTERS, DEAD_LETTERS_BY_ERROR and DEAD_LETTERS_PURGE: selects dead letters of a queue. A field that is not set selects all.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeadLetters {
-    /// The queue that they come from, without `.dlq`.
+    /// The queue that they come from, without `.dlq`. If it has a `dead_letter_queue`, `QUEUE.dlq` selects the dead letters that are there.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     /// The group that dead-lettered them.

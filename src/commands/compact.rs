@@ -52,6 +52,7 @@ fn summary(Compacted { bytes_before, bytes_after, format }: Compacted) -> String
         Some(4) => "It has format 4, because there are lanes, priorities, limits, pauses, delay keys or schedules".to_owned(),
         Some(5) => "It has format 5, because a queue enforces its value rules or a group has a filter".to_owned(),
         Some(6) => "It has format 6, because a queue has `--groups declared` or a token is limited to a group".to_owned(),
+        Some(8) => "It has format 8, because a queue has `--dead-letter-queue` or was used through the SQS port".to_owned(),
         Some(format) => format!("It has format {format}"),
     };
     format!("The data took {}, and takes {} now. {format}", HumanBytes(bytes_before), HumanBytes(bytes_after))

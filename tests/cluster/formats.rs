@@ -88,6 +88,16 @@ fn declared_groups_and_a_token_for_one_group_need_to_hear_from_every_member() {
 }
 
 #[test]
+fn a_named_dead_letter_queue_needs_to_hear_from_every_member() {
+    let mut nodes = Nodes::protected(3, 3);
+    nodes.form();
+    until("the leader creates it", || nodes.run(1, &["queue", "create", "failed"]).status.success());
+    restart_without_the_third(&mut nodes);
+    let command = ["queue", "create", "orders", "--dead-letter-queue", "failed"];
+    until("the leader refuses it", || stderr(&nodes.run(1, &command)).contains("node 3 has not said yet"));
+}
+
+#[test]
 fn declared_groups_and_a_token_for_one_group_survive_a_snapshot() {
     let mut nodes = Nodes::protected(2, 2);
     let mut alone = Broker::start_by(Vec::new(), nodes.data(1));

@@ -5,6 +5,8 @@
 mod calls;
 // Clients that flood the broker or do not read, many at a time.
 mod crowds;
+// Queues that name another queue for their dead letters.
+mod dead_letter_queues;
 // What goes to the dead letters, what a letter says, how it comes back.
 mod dead_letters;
 // Queues whose consumers create no groups.
@@ -23,6 +25,8 @@ mod filters;
 mod flow;
 // Frames that break the protocol: what the answer is, and that nobody else notices.
 mod frames;
+// What only front ends can ask for: labels, annexes, receipts and moves.
+mod front_ends;
 // How a message gets its lane and priority, and when a lane is full.
 mod lane_options;
 // Queues that come with their first message.

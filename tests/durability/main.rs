@@ -18,6 +18,8 @@ mod delay_keys;
 mod filters;
 // Lanes, priorities and limits in stored data, and format 4.
 mod flow_control;
+// A named dead letter queue in stored data, and format 8.
+mod dead_letter_queues;
 // Declared groups and tokens for one group in stored data, and format 6.
 mod groups;
 // kill -9 at random moments under load.

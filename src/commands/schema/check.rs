@@ -2,7 +2,7 @@
 
 use clap::Args;
 use qwerq_contracts::compatibility::is_break;
-use qwerq_proto::{FILTER_RULE, LANE_RULE, SCHEDULE_RULE};
+use qwerq_proto::{DEAD_LETTER_RULE, FILTER_RULE, LANE_RULE, SCHEDULE_RULE};
 
 use super::protected::{self, ProtectedArgs};
 use super::source::FileArgs;
@@ -81,6 +81,9 @@ pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
         }
         (true, _) if let Some(first) = checked.findings.iter().find(|finding| finding.rule == FILTER_RULE) => {
             Err(Failure::failed(format!("the candidate breaks the filter of {}", first.path)).next_step(&first.instead))
+        }
+        (true, _) if let Some(first) = checked.findings.iter().find(|finding| finding.rule == DEAD_LETTER_RULE) => {
+            Err(Failure::failed(format!("the candidate is another contract than that of {}", first.path)).next_step(&first.instead))
         }
         (true, _) => Err(Failure::failed(format!("the candidate breaks {}", finding::broken(&checked)))
             .next_step("change it as `instead` says, or register it with --force if nobody is left to break")),

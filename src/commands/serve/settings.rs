@@ -586,8 +586,8 @@ mod tests {
         flags.sort_unstable();
         flags.dedup();
         assert_eq!(flags.len(), count);
-        // Both have `schema-mode`.
-        assert_eq!(count, BROKER_SETTINGS.len() + queue_option::flags().count() - 1);
+        // Both have `schema-mode`, and `dead-letter-queue` is no default.
+        assert_eq!(count, BROKER_SETTINGS.len() + queue_option::flags().count() - 2);
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 // Plans, a second run, flags, rights, and many queues.
 mod changes;
+// Queues that name each other for their dead letters.
+mod dead_letter_queues;
 // Odd contracts and schedules, and a folder with files in it.
 mod export;
 // A file with one mistake.

@@ -108,7 +108,7 @@ impl GroupRun {
     }
 
     /// Gives the keys of a rebuilt group to their first messages. A rebuild forgets leases, so a message with attempts may stand behind
-    /// others of its run that have none.
+    /// others of its run that have none. Only a queue with a receipt key can have had runs, so no other one pays for this search.
     pub(super) fn restore_keys(&mut self, context: Context<'_>) {
         let Context { queue, group, .. } = context;
         let properties = |seq: Seq| queue.messages().get(seq).map(|facts| facts.properties).filter(|properties| properties.key != 0);
@@ -121,6 +121,10 @@ impl GroupRun {
             self.keep_lane(seq, lane);
             if self.keys.holder(properties.key).is_none() {
                 self.keys.lock(properties.key, seq);
+                if seq == last_tried[&properties.key] {
+                    // It is the only one of its key that was tried, as always without runs.
+                    continue;
+                }
             } else {
                 self.lanes.keep(lane);
                 self.keys.wait(properties.key, Place::new(properties.priority, seq), lane);

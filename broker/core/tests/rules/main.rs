@@ -31,6 +31,7 @@ mod flow;
 mod interventions;
 #[path = "../support/random.rs"]
 mod random;
+mod receipts;
 #[path = "../support/rows.rs"]
 mod rows;
 mod scenario;

@@ -2,10 +2,11 @@
 
 mod controls;
 mod filters;
+mod receipts;
 
 use std::collections::BTreeMap;
 
-use qwerq_core::dispatch::{Bounds, DeadLetter, GroupKey, Head, Intervention, Obstacle, Subscribe, Symptom, SymptomKind};
+use qwerq_core::dispatch::{Bounds, DeadLetter, GroupKey, Head, Intervention, Obstacle, Receipt, Subscribe, Symptom, SymptomKind};
 use qwerq_core::entry::{Applied, AttemptEnded, ItemHead, ItemWriter, MOVED_KIND, Origin, PUBLISH_KIND, Settle};
 use qwerq_core::stored::key_hash;
 use qwerq_core::{
@@ -49,6 +50,8 @@ pub(crate) struct Lease {
     pub(crate) attempt: u32,
     session: SessionId,
     id: LeaseId,
+    /// As if the group `g` had got it.
+    receipt: Receipt,
 }
 
 /// A dead letter that was proposed, whatever became of it.
@@ -215,6 +218,7 @@ impl Scenario {
             ["verdicts", count] => self.verdicts = count.parse().expect("a number"),
             ["no", "ticks"] | ["ticks"] => self.has_ticks = words == ["ticks"],
             ["filtered"] => self.show_filtered(),
+            ["receive" | "poll" | "redeem" | "hide" | "first" | "target" | "remove", ..] => self.receipt_step(words),
             ["crash"] => self.crash(),
             ["depth", queue @ ..] => {
                 let queue = queue.first().map_or("q", |queue| queue);
@@ -435,7 +439,8 @@ impl Scenario {
         let skipped = if delivery.skipped == 0 { String::new() } else { format!(" skipped {}", delivery.skipped) };
         self.seen.push(format!("deliver {name} #{}{from}{skipped}", delivery.attempt));
         let (attempt, session, id) = (delivery.attempt, delivery.subscription.session, delivery.lease_id);
-        self.leases.push(Lease { name, attempt, session, id });
+        let receipt = Receipt::of(GroupKey { queue: delivery.queue, group: GroupId(0) }, delivery);
+        self.leases.push(Lease { name, attempt, session, id, receipt });
     }
 
     /// The lease of `a`, the newest, or `a@1`, the first.

@@ -3,13 +3,15 @@
 //! A seed decides everything. `cargo xtask simulate --seed N` (`QWERQ_SIM_SEED`) replays one with its steps printed, `--seeds N`
 //! (`QWERQ_SIM_SEEDS`) sets how many are tried, from `QWERQ_SIM_FIRST_SEED` on.
 //! The rules are in `model/`; `world/` holds the shell's part: batches, the journal,
-//! checkpoints and crashes. `schedules.rs` is a small simulation of its own. docs/testing.md says what is tried.
+//! checkpoints and crashes. `schedules.rs`, `delay_keys.rs` and `receipts/` are small simulations of their own. docs/testing.md says what
+//! is tried.
 
 mod delay_keys;
 #[expect(clippy::unwrap_used, reason = "a panic is how the model says that a rule is broken")]
 mod model;
 #[path = "../support/random.rs"]
 mod random;
+mod receipts;
 #[path = "../support/rows.rs"]
 mod rows;
 mod schedules;

@@ -5,7 +5,7 @@
 
 use qwerq_core::options::Mode;
 use qwerq_core::{Queue, SchemaRecord};
-use qwerq_proto::{ErrorCode, name, wire};
+use qwerq_proto::{DEAD_LETTER_RULE, ErrorCode, name, wire};
 
 use super::Admin;
 use crate::shard::lookup::queue_of;
@@ -42,21 +42,36 @@ impl Admin<'_> {
         }
     }
 
+    /// The finding for a version that would leave a queue and its dead letter queue with contracts that do not agree.
+    pub(super) fn dead_letters_broken_by(&self, queue: &Queue, message_type: &str, fingerprint: &[u8; 32]) -> Option<wire::SchemaFinding> {
+        let target = self.typed_target(queue).map(|target| (queue, target, target));
+        let sources = self.state().dead_letter_sources(&queue.name).filter(|_| queue.options.mode == Mode::Queue);
+        let mut pairs = target.into_iter().chain(sources.map(|source| (source, queue, source)));
+        let (source, target, other) = pairs.find(|(.., other)| !agrees(other, queue, message_type, fingerprint))?;
+        let (source, target) = (&source.name, &target.name);
+        Some(wire::SchemaFinding {
+            rule: DEAD_LETTER_RULE.to_owned(),
+            path: format!("queue {}", other.name),
+            before: format!("`{target}` takes the dead letters of `{source}`"),
+            after: "the two queues have different contracts".to_owned(),
+            breaks_new_readers: true,
+            what: "a dead letter queue has no contract, or that of its sources".to_owned(),
+            instead: format!(
+                "register a contract for `{source}` first and the same one for `{target}`, or remove the option: \
+                 qwer-q queue update {source} --dead-letter-queue none"
+            ),
+            version: queue.schemas().active().map_or(0, |active| active.version),
+            ..wire::SchemaFinding::default()
+        })
+    }
+
     /// Checks a version that is to become the active one of a queue. `force` does not override this.
     pub(super) fn check_dead_letter_contracts(&self, queue: &Queue, message_type: &str, fingerprint: &[u8; 32]) -> Result<(), wire::Error> {
-        let target = self.typed_target(queue).map(|target| (queue, target, target));
-        let sources = self.state().dead_letter_sources(&queue.name).map(|source| (source, queue, source));
-        let Some((source, target, _)) =
-            target.into_iter().chain(sources).find(|(.., other)| !agrees(other, queue, message_type, fingerprint))
-        else {
+        let Some(wire::SchemaFinding { before, instead, .. }) = self.dead_letters_broken_by(queue, message_type, fingerprint) else {
             return Ok(());
         };
-        let (source, target) = (&source.name, &target.name);
-        let text = format!(
-            "`{target}` takes the dead letters of `{source}`, so it cannot have another contract, even with --force; register a contract \
-             for `{source}` first and the same one for `{target}`, or run `qwer-q queue update {source} --dead-letter-queue none`"
-        );
-        Err(ErrorCode::SchemaIncompatible.with(text).detail("queue", &queue.name))
+        let text = format!("{before}, so it cannot have another contract, even with --force; {instead}");
+        Err(ErrorCode::SchemaIncompatible.with(text).detail("queue", &queue.name).detail("rule", DEAD_LETTER_RULE))
     }
 
     /// The same for a registered version.

@@ -84,8 +84,8 @@ impl Admin<'_> {
         }
         let queue = self.state().queue_named(&command.queue).expect("just found or created");
         let id = queue.id;
-        let suits = self.check_dead_letter_contracts(queue, command.contract.message_type(), command.contract.fingerprint());
-        let without_effect = match suits.and_then(|()| self.check_predefined(queue, &command.contract, rules)) {
+        let (message_type, fingerprint) = (command.contract.message_type(), command.contract.fingerprint());
+        let without_effect = match self.check_predefined(queue, &command.contract, rules) {
             Ok(warning) => warning,
             Err(error) => return Ok(Outcome::refused(error)),
         };
@@ -94,6 +94,7 @@ impl Admin<'_> {
         // `force` does not pass these. A dry run without it lists them as findings.
         if (!command.dry_run || command.force)
             && let Err(error) = check_keeps_lane_field(queue, &command.contract)
+                .and_then(|()| self.check_dead_letter_contracts(queue, message_type, fingerprint))
                 .and_then(|()| self.check_accepts_schedules(queue, &command.contract, rules))
                 .and_then(|()| self.check_keeps_filters(queue, &command.contract, &command.check.filters))
         {
@@ -112,6 +113,7 @@ impl Admin<'_> {
             let record = self.new_record(queue, command);
             let version = wire::SchemaVersion { version: known.unwrap_or(record.version), ..version_on_wire(queue, &record) };
             let mut findings = Vec::from_iter(lane_field_lost_by(queue, &command.contract));
+            findings.extend(self.dead_letters_broken_by(queue, message_type, fingerprint));
             findings.extend(self.schedules_broken_by(queue, &command.contract, rules));
             findings.extend(self.filters_broken_by(queue, &command.contract, &command.check.filters));
             let refused = refused.is_some() || !findings.is_empty();

@@ -9,7 +9,7 @@ use qwerq::{Client, NewSchema, Schema, SchemaFinding, SchemaVersion};
 use qwerq_contracts::Contract;
 use qwerq_contracts::compatibility::{Candidate, Verdict, is_break, is_stricter_rule};
 use qwerq_core::options::{Against, Level, Rules};
-use qwerq_proto::{ErrorCode, FILTER_RULE, LANE_RULE, SCHEDULE_RULE};
+use qwerq_proto::{DEAD_LETTER_RULE, ErrorCode, FILTER_RULE, LANE_RULE, SCHEDULE_RULE};
 use toml::Value;
 
 use super::{Change, Kind, Planner, Run, differences};
@@ -132,7 +132,7 @@ impl Planner<'_> {
                 None => self.compare(run.client, &run.compiled, &versions, known).await?,
             };
             // The other parts of the plan clear these out of the way.
-            change.findings.retain(|finding| ![LANE_RULE, FILTER_RULE, SCHEDULE_RULE].contains(&finding.rule.as_str()));
+            change.findings.retain(|finding| ![DEAD_LETTER_RULE, LANE_RULE, FILTER_RULE, SCHEDULE_RULE].contains(&finding.rule.as_str()));
         }
         let (breaks, is_forced) = (change.findings.iter().find(|finding| is_break(finding)), run.forced.contains(queue));
         if let Some(first) = breaks.filter(|_| !is_forced) {

@@ -1,0 +1,368 @@
+//! Seeded simulation of what front ends use: pulls with receipts beside ordinary ones, runs of ordering keys, receipts of any age, named
+//! dead letter queues and annexes, with crashes, seeks, purges and operators. `QWERQ_SIM_SEED` runs one seed.
+//!
+//! This file plays the shell. The rules are in `model.rs`.
+
+mod model;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use qwerq_core::dispatch::{Bounds, GroupKey, Intervention, Receipt, Redeemed, Redemption, Standing, Subscribe};
+use qwerq_core::entry::{AttemptEnded, ItemHead, ItemWriter, MOVED_KIND, Origin, PUBLISH_KIND, Settle};
+use qwerq_core::stored::{self, field_varint, split_annex};
+use qwerq_core::{
+    Applied, Body, Dispatch, Entry, GroupId, LeaseId, Millis, Priority, Properties, Proposal, QueueId, QueueOptions, Seq, SessionId, State,
+    SubscriptionKey,
+};
+
+use crate::random::Random;
+use model::{Lease, Message, Model, Pull};
+
+const SEEDS: u64 = 1_000;
+const STEPS: u64 = 200;
+const QUEUE: QueueId = QueueId(0);
+const GROUP: GroupKey = GroupKey { queue: QUEUE, group: GroupId(0) };
+const SESSION: SessionId = SessionId(1);
+
+struct World {
+    dice: Random,
+    now: Millis,
+    state: State,
+    dispatch: Dispatch,
+    model: Model,
+    /// Entries that are not durable yet.
+    batch: Vec<(u8, Vec<u8>)>,
+    /// The entries since the last checkpoint.
+    journal: Vec<(u8, Vec<u8>)>,
+    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The stored form of each message of the queue, as its entry has it.
+    stored: BTreeMap<Seq, Vec<u8>>,
+    receipts: Vec<Receipt>,
+    lease_ids: Vec<LeaseId>,
+    pulls: u64,
+    happened: BTreeSet<String>,
+}
+
+/// The annex of the message that was published at this time. Some have none.
+fn annex_of(published_at: Millis) -> Vec<u8> {
+    published_at.to_be_bytes().repeat(usize::from(published_at.is_multiple_of(2)))
+}
+
+impl World {
+    fn run(seed: u64) -> BTreeSet<String> {
+        let state = State::default();
+        let mut world = World {
+            dice: Random::new(seed),
+            now: 1_000_000,
+            dispatch: Dispatch::new(&state, 1),
+            state,
+            model: Model::default(),
+            batch: Vec::new(),
+            journal: Vec::new(),
+            rows: BTreeMap::new(),
+            stored: BTreeMap::new(),
+            receipts: Vec::new(),
+            lease_ids: Vec::new(),
+            pulls: 0,
+            happened: BTreeSet::new(),
+        };
+        let options = QueueOptions { max_deliveries: world.dice.within_u32(2, 6), receipt_key: Some([1; 16]), ..QueueOptions::default() };
+        world.commit_alone(world.state.create_queue("q", options));
+        world.commit_alone(world.state.create_group(QUEUE, "g", 0));
+        world.crash();
+        for _ in 0..STEPS {
+            match world.dice.below(100) {
+                0..14 => world.publish(),
+                14..34 => world.pull(true),
+                34..39 => world.pull(false),
+                39..62 => world.redeem(),
+                62..66 => world.ack(),
+                66..78 => world.pass_time(),
+                78..90 => world.commit(),
+                90..92 => world.checkpoint(),
+                92..94 => world.crash(),
+                94..96 => world.intervene(),
+                _ => world.administer(),
+            }
+            world.dispatch.check_invariants(&world.state);
+        }
+        world.drain();
+        world.happened
+    }
+
+    fn publish(&mut self) {
+        let mut payload = Vec::new();
+        let mut writer = ItemWriter::begin_publish(&mut payload, self.now, QUEUE, 4);
+        for _ in 0..self.dice.within(1, 4) {
+            let expires_at = if self.dice.one_in(12) { self.now + self.dice.within(1, 60) } else { 0 };
+            let priority = if self.dice.one_in(8) { Priority::MAX } else { Priority::DEFAULT };
+            let properties = Properties { key: self.dice.below(3), expires_at, lane: self.dice.below(6).saturating_sub(3), priority };
+            writer.item(&mut payload, ItemHead { size: 10, properties, due: 0, dedup: None }, |out| {
+                stored::annex(out, &annex_of(self.now));
+                field_varint(out, 7, self.now);
+            });
+        }
+        self.batch.push((PUBLISH_KIND, payload));
+    }
+
+    /// A pull that is answered at once, or one that waits until it is offered something.
+    fn pull(&mut self, has_receipts: bool) {
+        self.tick();
+        self.pulls += 1;
+        let pull = Pull { key: SubscriptionKey::pull(SESSION, self.pulls), has_receipts, takes_runs: has_receipts && !self.dice.one_in(4) };
+        let (max, visibility_timeout_ms) = (self.dice.within_u32(1, 6), self.dice.within(u64::from(!has_receipts), 4) * 8);
+        let subscribe =
+            Subscribe { group: GROUP, bounds: Bounds { messages: max, bytes: u64::MAX }, concurrency: 1, visibility_timeout_ms };
+        match has_receipts {
+            true => self.dispatch.open_pull_with_receipts(pull.key, &subscribe, pull.takes_runs),
+            false => self.dispatch.open_pull(pull.key, &subscribe, true),
+        }
+        let (waits, mut keys) = (self.dice.one_in(3), Vec::new());
+        while let Some(delivery) = match waits {
+            true => self.dispatch.next_delivery(&self.state, self.now, &mut |_, _| true),
+            false => self.dispatch.pull(&self.state, self.now, pull.key),
+        } {
+            let receipt = Receipt::of(GROUP, &delivery);
+            self.model.check_delivery(self.now, pull, &receipt);
+            let message = self.model.messages.get_mut(&delivery.seq).expect("just checked");
+            let tried = self.state.queue(QUEUE).expect("created first").groups()[&GROUP.group].attempts().get(&delivery.seq).copied();
+            assert!(message.first_at.is_none_or(|at| Some(at) == tried.map(|tried| tried.first_at)), "the first time is kept");
+            message.lease = Some(Lease { pull, began_at: self.now, deadline: self.now + visibility_timeout_ms, is_ending: false });
+            message.last = Some(receipt);
+            let key = message.properties.key;
+            self.note("a run", key != 0 && keys.contains(&key));
+            self.note("a run again", key != 0 && keys.contains(&key) && delivery.attempt > 1);
+            keys.push(key);
+            if has_receipts { self.receipts.push(receipt) } else { self.lease_ids.push(delivery.lease_id) }
+        }
+        if has_receipts && keys.len() < max as usize {
+            self.model.check_nothing_is_withheld(self.now, pull);
+        }
+        self.dispatch.close_pull(pull.key);
+    }
+
+    fn redeem(&mut self) {
+        let from = self.receipts.len().saturating_sub(if self.dice.one_in(4) { 30 } else { 6 });
+        let Some(&receipt) = self.dice.pick(&self.receipts[from..]) else { return };
+        let redemption = if self.dice.one_in(2) { Redemption::Settle } else { Redemption::Hide { for_ms: self.dice.below(3) * 15 } };
+        let is_alone = matches!(self.dispatch.standing(&self.state, &receipt), Standing::Failing | Standing::Ended);
+        if is_alone {
+            self.commit();
+        }
+        let refuse_late = self.dice.one_in(3);
+        let expected = self.model.outcome(self.now, &receipt, refuse_late);
+        let (outcome, proposal) = self.dispatch.redeem(&self.state, self.now, &receipt, redemption, refuse_late);
+        assert!(expected.is_none_or(|expected| expected == outcome), "{receipt:?} is {outcome:?}, not {expected:?}");
+        assert!(outcome == Redeemed::Done || proposal.is_none(), "{outcome:?} changes nothing");
+        self.note(&format!("{outcome:?}"), true);
+        self.note("done after a crash", outcome == Redeemed::Done && receipt.lease.0 < self.state.epoch());
+        if outcome == Redeemed::Done {
+            let message = self.model.messages.get_mut(&receipt.seq).expect("it is not gone");
+            match (redemption, &mut message.lease, &proposal) {
+                (Redemption::Settle, _, Some(Proposal::Settle { .. })) => {}
+                (Redemption::Hide { for_ms: 0 }, Some(_), Some(Proposal::AttemptEnded { .. } | Proposal::DeadLetter(_))) => {}
+                (Redemption::Hide { for_ms: for_ms @ 1.. }, Some(lease), None) => lease.deadline = self.now + for_ms,
+                (Redemption::Hide { for_ms }, None, Some(Proposal::AttemptEnded { ended, .. })) => {
+                    assert_eq!((ended.attempts, ended.not_before), (message.ended, self.now + for_ms), "hiding late counts no attempt");
+                }
+                (Redemption::Hide { .. }, None, None) => assert_eq!(message.ended, 0, "only a message without attempts is not hidden"),
+                other => panic!("{receipt:?} leads to {other:?}"),
+            }
+        }
+        proposal.into_iter().for_each(|proposal| self.propose(proposal));
+        if is_alone {
+            self.commit();
+        }
+    }
+
+    fn ack(&mut self) {
+        if let Some(proposal) = self.lease_ids.pop().and_then(|id| self.dispatch.ack(SESSION, id).ok()) {
+            self.propose(proposal);
+        }
+    }
+
+    fn pass_time(&mut self) {
+        self.now += self.dice.below(14);
+        self.tick();
+    }
+
+    fn tick(&mut self) {
+        for proposal in self.dispatch.tick(&self.state, self.now) {
+            if let Proposal::AttemptEnded { ended, .. } = &proposal {
+                let lease = self.model.messages[&ended.seq].lease.expect("only a lease ends");
+                assert!(lease.deadline <= self.now, "{} is hidden for as long as was asked for", ended.seq);
+                let is_first = lease.pull.has_receipts && ended.attempts == 1;
+                assert_eq!(ended.began_at, if is_first { lease.began_at } else { 0 }, "the time of the first receipt is written");
+            }
+            self.propose(proposal);
+        }
+        let mut leases = self.model.messages.values().filter_map(|message| message.lease);
+        assert!(leases.all(|lease| lease.is_ending || lease.deadline > self.now), "a lease ends at its time");
+    }
+
+    fn intervene(&mut self) {
+        self.commit();
+        let seqs: Vec<_> = self.model.messages.keys().copied().take(6).collect();
+        let Some(&seq) = self.dice.pick(&seqs) else { return };
+        let intervention =
+            *self.dice.pick(&[Intervention::Retry, Intervention::Drop, Intervention::Reject("no")]).expect("there are three");
+        if let Ok(proposal) = self.dispatch.intervene(&self.state, self.now, GROUP, seq, intervention) {
+            self.propose(proposal);
+        }
+        self.commit();
+    }
+
+    fn administer(&mut self) {
+        self.commit();
+        let queue = self.state.queue(QUEUE).expect("created first");
+        let body = match self.dice.below(10) {
+            0 => Body::Sought { queue: QUEUE, group: GROUP.group, to: queue.first_seq() },
+            1 => Body::Purged { queue: QUEUE, to: queue.first_seq() + self.dice.below(4), delayed_to: 0 },
+            2..6 => {
+                self.model.names_target ^= true;
+                let dead_letter_queue = if self.model.names_target { "failed" } else { "" }.to_owned();
+                Body::QueueUpdated { queue: QUEUE, options: QueueOptions { dead_letter_queue, ..queue.options.clone() } }
+            }
+            _ => {
+                self.model.has_target ^= true;
+                let delete = self.state.queue_named("failed").map(|target| Body::QueueDeleted { queue: target.id });
+                delete.unwrap_or_else(|| self.state.create_queue("failed", QueueOptions::default()))
+            }
+        };
+        self.commit_alone(body);
+    }
+
+    fn propose(&mut self, proposal: Proposal) {
+        let (seq, body) = match &proposal {
+            Proposal::Settle { seq, .. } => (*seq, Some(Body::Settle(Settle { queue: QUEUE, group: GROUP.group, seqs: vec![*seq] }))),
+            Proposal::AttemptEnded { ended, .. } => {
+                (ended.seq, Some(Body::AttemptEnded(AttemptEnded { queue: QUEUE, group: GROUP.group, ended: vec![*ended] })))
+            }
+            Proposal::DeadLetter(dead_letter) => (dead_letter.seq, None),
+            other => panic!("nothing leads to {other:?}"),
+        };
+        let message = self.model.messages.get_mut(&seq).expect("a proposal is about a message that is not settled");
+        message.lease.iter_mut().for_each(|lease| lease.is_ending = true);
+        message.is_leaving |= matches!(proposal, Proposal::Settle { .. });
+        match body {
+            Some(body) => self.enter(body),
+            None => {
+                let (mut payload, origin) = (Vec::new(), Origin::Failed { queue: QUEUE, group: Some(GROUP.group), seqs: vec![seq] });
+                let head = ItemHead { size: 10, properties: Properties::PLAIN, due: 0, dedup: None };
+                ItemWriter::begin_moved(&mut payload, self.now, &origin).item(&mut payload, head, |out| out.extend(&self.stored[&seq]));
+                self.batch.push((MOVED_KIND, payload));
+            }
+        }
+    }
+
+    fn enter(&mut self, body: Body) {
+        let (kind, mut payload) = (body.kind(), Vec::new());
+        Entry { now: self.now, body }.encode(&mut payload);
+        self.batch.push((kind, payload));
+    }
+
+    fn commit_alone(&mut self, body: Body) {
+        self.enter(body);
+        self.commit();
+    }
+
+    fn commit(&mut self) {
+        for (kind, payload) in std::mem::take(&mut self.batch) {
+            let entry = Entry::decode(kind, &payload).expect("just encoded");
+            let applied = self.state.apply(entry.clone());
+            self.dispatch.applied(&self.state, self.now, &applied);
+            self.follow(&entry, &payload, &applied);
+            self.journal.push((kind, payload));
+        }
+        self.state.check_invariants();
+    }
+
+    /// Applies an entry to the model.
+    fn follow(&mut self, entry: &Entry, payload: &[u8], applied: &Applied) {
+        let stored_form = |range: &std::ops::Range<u32>| &payload[range.start as usize..range.end as usize];
+        let messages = &mut self.model.messages;
+        match (&entry.body, applied) {
+            (Body::Publish(publish), Applied::Published { first, .. }) => {
+                for (seq, item) in (*first..).zip(&publish.items) {
+                    // The annex comes back as it was given, and the rest is the stored form that the message has without one.
+                    let mut plain = Vec::new();
+                    field_varint(&mut plain, 7, entry.now);
+                    assert_eq!(split_annex(stored_form(&item.stored)), (&annex_of(entry.now)[..], &plain[..]));
+                    self.stored.insert(seq, stored_form(&item.stored).to_vec());
+                    messages.insert(seq, Message::new(item.properties));
+                }
+            }
+            (Body::Settle(settle), _) => drop(messages.remove(&settle.seqs[0])),
+            (Body::AttemptEnded(AttemptEnded { ended, .. }), _) => {
+                messages.get_mut(&ended[0].seq).into_iter().for_each(|message| message.attempt_ended(&ended[0]));
+            }
+            (Body::Moved(moved), Applied::Moved { origin: Origin::Failed { seqs, .. }, to, first, .. }) => {
+                assert!(messages.remove(&seqs[0]).is_some(), "a message becomes a dead letter once");
+                assert_eq!(stored_form(&moved.items[0].stored), self.stored[&seqs[0]], "a dead letter keeps its annex");
+                let (target, name) = (self.state.queue(*to).expect("it has got the message"), self.model.dead_letter_queue());
+                assert_eq!((&*target.name, target.messages().get(*first).is_some()), (name, true));
+                self.note(name, true);
+                self.note("the named queue is missing", self.model.names_target && !self.model.has_target);
+            }
+            (Body::Purged { to, .. }, _) => *messages = messages.split_off(to),
+            (Body::Sought { .. }, _) => {
+                messages.values_mut().for_each(|message| *message = Message::new(message.properties));
+                self.model.void.clone_from(&self.receipts);
+            }
+            _ => {}
+        }
+    }
+
+    fn checkpoint(&mut self) {
+        crate::rows::write(&mut self.rows, self.state.take_changes().rows);
+        self.journal.clear();
+    }
+
+    fn crash(&mut self) {
+        self.batch.clear();
+        self.state = State::default();
+        self.rows.iter().for_each(|(key, value)| self.state.load(key, value).expect("it was written"));
+        self.state.loaded();
+        for (kind, payload) in &self.journal {
+            self.state.apply(Entry::decode(*kind, payload).expect("it was written"));
+        }
+        self.model.crash();
+        self.now += 1;
+        self.commit_alone(Body::Epoch { epoch: self.state.epoch() + 1 });
+        self.dispatch = Dispatch::beginning_at(&self.state, 1, self.now);
+    }
+
+    /// Every message ends, as a dead letter at the latest.
+    fn drain(&mut self) {
+        for _ in 0..1_000 {
+            self.now += 40;
+            self.tick();
+            self.commit();
+            if self.model.messages.is_empty() {
+                return assert_eq!(self.state.queue(QUEUE).expect("created first").stored_messages(), 0);
+            }
+            self.pull(true);
+        }
+        panic!("messages are left: {:?}", self.model.messages);
+    }
+
+    fn note(&mut self, what: &str, is_so: bool) {
+        if is_so && !self.happened.contains(what) {
+            self.happened.insert(what.to_owned());
+        }
+    }
+}
+
+#[test]
+fn receipts_settle_only_their_own_deliveries_and_runs_keep_their_order() {
+    if let Some(seed) = super::variable("QWERQ_SIM_SEED") {
+        World::run(seed);
+        return;
+    }
+    let run = |seed| {
+        std::panic::catch_unwind(|| World::run(seed))
+            .unwrap_or_else(|_| panic!("seed {seed} breaks a rule of receipts; replay it with QWERQ_SIM_SEED={seed}"))
+    };
+    let happened: BTreeSet<_> = (0..super::variable("QWERQ_SIM_SEEDS").unwrap_or(0).max(SEEDS)).flat_map(run).collect();
+    assert_eq!(happened.len(), 10, "each rare case happens: {happened:?}");
+}

@@ -1,0 +1,125 @@
+//! The rules of receipts, runs and named dead letter queues for one group, as a list of its messages.
+//!
+//! The durable half changes only by entries. `mod.rs` says what happens.
+
+use std::collections::BTreeMap;
+
+use qwerq_core::dispatch::{Receipt, Redeemed};
+use qwerq_core::entry::Ended;
+use qwerq_core::{Millis, Properties, Seq, SubscriptionKey};
+
+/// A message that the group has not settled.
+#[derive(Debug, Clone)]
+pub(super) struct Message {
+    pub(super) properties: Properties,
+    pub(super) ended: u32,
+    pub(super) not_before: Millis,
+    /// When its first delivery that has ended began, if that had a receipt.
+    pub(super) first_at: Option<Millis>,
+    pub(super) lease: Option<Lease>,
+    /// Its last delivery, unless the group has sought since.
+    pub(super) last: Option<Receipt>,
+    /// Its settlement or its expiry is being written.
+    pub(super) is_leaving: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Lease {
+    pub(super) pull: Pull,
+    pub(super) began_at: Millis,
+    pub(super) deadline: Millis,
+    pub(super) is_ending: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Pull {
+    pub(super) key: SubscriptionKey,
+    pub(super) has_receipts: bool,
+    pub(super) takes_runs: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Model {
+    pub(super) messages: BTreeMap<Seq, Message>,
+    /// Receipts from before a seek of this epoch.
+    pub(super) void: Vec<Receipt>,
+    /// The queue names a dead letter queue, and that exists.
+    pub(super) names_target: bool,
+    pub(super) has_target: bool,
+}
+
+impl Message {
+    pub(super) fn new(properties: Properties) -> Message {
+        Message { properties, ended: 0, not_before: 0, first_at: None, lease: None, last: None, is_leaving: false }
+    }
+
+    fn is_expired(&self, now: Millis) -> bool {
+        (1..=now).contains(&self.properties.expires_at)
+    }
+
+    fn is_free(&self, now: Millis) -> bool {
+        self.lease.is_none() && self.not_before <= now && !self.is_expired(now)
+    }
+
+    pub(super) fn attempt_ended(&mut self, ended: &Ended) {
+        if let Some(lease) = self.lease.take().filter(|lease| self.ended == 0 && lease.pull.has_receipts && ended.began_at != 0) {
+            self.first_at = Some(lease.began_at);
+        }
+        (self.ended, self.not_before) = (ended.attempts, ended.not_before);
+    }
+}
+
+impl Model {
+    /// The other messages of a message's ordering key.
+    fn others_of_key(&self, seq: Seq) -> impl Iterator<Item = (Seq, &Message)> {
+        let key = self.messages[&seq].properties.key;
+        let all = self.messages.iter().map(|(seq, message)| (*seq, message));
+        all.filter(move |(other, message)| key != 0 && *other != seq && message.properties.key == key)
+    }
+
+    /// A message goes only when it is free. Of its key only the same pull has messages, and only if it takes runs: all earlier ones.
+    pub(super) fn check_delivery(&self, now: Millis, pull: Pull, receipt: &Receipt) {
+        let (seq, message) = (receipt.seq, &self.messages[&receipt.seq]);
+        assert!(message.is_free(now), "{seq} is delivered, and is {message:?}");
+        assert_eq!(receipt.attempt, message.ended + 1, "each delivery of {seq} that has ended counts");
+        for (other, message) in self.others_of_key(seq) {
+            match message.lease {
+                Some(lease) => assert!(lease.pull == pull && pull.takes_runs && other < seq, "{seq} goes while {other} is leased"),
+                None => assert!(other > seq || message.is_expired(now), "{seq} passes {other}"),
+            }
+        }
+    }
+
+    /// A pull with receipts that has room has left nothing that it could have had, suspects included.
+    pub(super) fn check_nothing_is_withheld(&self, now: Millis, pull: Pull) {
+        for (&seq, _) in self.messages.iter().filter(|(_, message)| message.is_free(now)) {
+            let is_own = |message: &Message| pull.takes_runs && message.lease.is_some_and(|lease| lease.pull == pull);
+            let waits = self.others_of_key(seq).any(|(other, message)| if other < seq { !is_own(message) } else { !message.is_free(now) });
+            assert!(waits, "{seq} is withheld from {pull:?}: {:?}", self.messages);
+        }
+    }
+
+    /// What comes of a receipt. `None`: a crash has lost what would tell, so it may settle or not.
+    pub(super) fn outcome(&self, now: Millis, receipt: &Receipt, refuse_late: bool) -> Option<Redeemed> {
+        let Some(message) = self.messages.get(&receipt.seq) else { return Some(Redeemed::Gone) };
+        // While the ack of a later delivery is being written, that delivery still exists.
+        if message.is_leaving && (message.lease.is_none() || message.last == Some(*receipt)) {
+            return Some(Redeemed::Gone);
+        }
+        if message.last == Some(*receipt) {
+            let is_late = message.lease.is_none() && message.ended == receipt.attempt && message.not_before <= now;
+            return Some(if is_late && refuse_late { Redeemed::Late } else { Redeemed::Done });
+        }
+        (message.lease.is_some() || message.ended > receipt.attempt || self.void.contains(receipt)).then_some(Redeemed::Superseded)
+    }
+
+    /// The queue that takes the next dead letter.
+    pub(super) fn dead_letter_queue(&self) -> &'static str {
+        if self.names_target && self.has_target { "failed" } else { "q.dlq" }
+    }
+
+    pub(super) fn crash(&mut self) {
+        self.void.clear();
+        self.messages.values_mut().for_each(|message| (message.lease, message.is_leaving) = (None, false));
+    }
+}

@@ -1,0 +1,205 @@
+//! `--dead-letter-queue`: which queue may be named, what arrives there, and how `qwer-q dlq` finds it.
+
+use qwerq_proto::{Opcode, wire};
+use serde_json::json;
+
+use crate::support::broker::Broker;
+use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout};
+use crate::support::project::register;
+use crate::support::raw::{Raw, header};
+use crate::support::{groups, http, regions};
+
+/// Runs a command without quotes that must succeed.
+fn run(broker: &Broker, command: &str) -> String {
+    done(broker, &command.split(' ').collect::<Vec<_>>())
+}
+
+/// The same for one that the broker must refuse.
+fn refused(broker: &Broker, command: &str) -> String {
+    let output = broker.run(&command.split(' ').collect::<Vec<_>>());
+    assert!(!output.status.success(), "{command}");
+    stderr(&output)
+}
+
+/// A broker whose queues `orders` and `mails` name `failed`, which has these flags.
+fn sharing(flags: &str) -> (Broker, Raw) {
+    let broker = Broker::start(&[]);
+    run(&broker, format!("queue create failed {flags}").trim_end());
+    for source in ["orders", "mails"] {
+        run(&broker, &format!("queue create {source} --dead-letter-queue failed"));
+    }
+    let raw = Raw::hello(broker.address);
+    (broker, raw)
+}
+
+/// Rejects the messages that a queue has.
+fn reject_all(raw: &mut Raw, queue: &str) {
+    for message in regions::fetch(raw, queue, "workers") {
+        assert_eq!(raw.settle(Opcode::Reject, &message, wire::Settle::default()).0.settled, 1);
+    }
+}
+
+fn give_up(raw: &mut Raw, queue: &str, payloads: &[&[u8]]) {
+    raw.publish_payloads(queue, payloads);
+    reject_all(raw, queue);
+}
+
+fn payloads(messages: Vec<wire::Delivered>) -> Vec<String> {
+    messages.iter().map(|message| String::from_utf8_lossy(&message.payload).into_owned()).collect()
+}
+
+#[test]
+fn a_shared_queue_takes_dead_letters_and_publishes_and_each_source_sees_only_its_own() {
+    let (mut broker, mut raw) = sharing("");
+    give_up(&mut raw, "orders", &[b"o1", b"o2"]);
+    give_up(&mut raw, "mails", &[b"m1"]);
+    raw.publish_payloads("failed", &[b"direct"]);
+    broker.kill();
+    broker.restart();
+    let mut raw = Raw::hello(broker.address);
+    assert_eq!(payloads(raw.stored("failed")), ["o1", "o2", "m1", "direct"]);
+    assert_eq!(
+        (payloads(raw.letters("orders")), json_lines(&broker, &["dlq", "list", "mails", "--json"]).len()),
+        (vec!["o1".into(), "o2".into()], 1)
+    );
+    contains_all(&run(&broker, "explain orders --seq 0"), &["message 0 of `failed`"]);
+    contains_all(&stdout(&broker.run(&["status"])), &["failed", "4 dead letters", "dlq redrive orders"]);
+    assert_eq!(broker.metric("qwerq_dead_letters"), 4.0);
+
+    run(&broker, "dlq redrive orders");
+    run(&broker, "dlq purge mails");
+    assert_eq!(payloads(raw.stored("failed")), ["direct"]);
+    let back = regions::fetch(&mut raw, "orders", "workers");
+    assert_eq!(back.iter().map(|message| (message.attempt, message.headers.len())).collect::<Vec<_>>(), [(1, 0), (1, 0)]);
+}
+
+#[test]
+fn a_chain_keeps_the_message_adds_up_its_attempts_and_names_the_last_source_once() {
+    let (broker, mut raw) = sharing("");
+    run(&broker, "queue create last");
+    run(&broker, "queue update failed --dead-letter-queue last");
+    let headers = vec![wire::Header { name: "trace".into(), value: "t".into() }];
+    let (ordering_key, lane) = ("k".to_owned(), "acme".to_owned());
+    let item = wire::PublishItem { payload: "p".into(), headers, ordering_key, lane, priority: Some(9), ..Default::default() };
+    let id = raw.publish(&wire::Publish { queue: "orders".into(), items: vec![item], ..Default::default() }).remove(0).id;
+    reject_all(&mut raw, "orders");
+    contains_all(&run(&broker, "lane list failed"), &["acme"]);
+    reject_all(&mut raw, "failed");
+    let message = raw.stored("last").remove(0);
+    assert_eq!(
+        (&message.id, &*message.ordering_key, &*message.lane, message.priority, message.headers.len()),
+        (&id, "k", "acme", Some(9), 9)
+    );
+    assert_eq!(["trace", "qwerq-source-queue", "qwerq-attempts"].map(|name| header(&message, name)), ["t", "failed", "2"].map(Some));
+    let size = message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>() + 1;
+    assert_eq!(raw.info("last").bytes, size as u64);
+}
+
+#[test]
+fn a_full_queue_still_takes_dead_letters_and_its_time_to_live_ends_with_a_redrive() {
+    let (broker, mut raw) = sharing("--max-messages 1 --message-ttl 1h");
+    give_up(&mut raw, "orders", &[b"a", b"b"]);
+    assert_eq!(raw.publish_payloads("failed", &[b"c"])[0].error.as_ref().map(|error| &*error.name), Some("queue-full"));
+    let mut expire = |queue: &str| {
+        let page: wire::StoredPage = raw.ask(Opcode::Dump, &wire::Dump { queue: queue.into(), ..Default::default() }, Opcode::StoredPage);
+        page.messages.iter().map(|message| message.expires_at_ms.is_some()).collect::<Vec<_>>()
+    };
+    assert_eq!(expire("failed"), [true, true]);
+    run(&broker, "dlq redrive orders");
+    assert_eq!(expire("orders"), [false, false]);
+}
+
+#[test]
+fn while_the_named_queue_is_missing_the_own_one_takes_the_dead_letters_and_its_name_finds_them_later() {
+    let (broker, mut raw) = sharing("");
+    run(&broker, "queue delete failed --yes");
+    give_up(&mut raw, "orders", &[b"meanwhile"]);
+    run(&broker, "queue update orders --max-deliveries 2");
+    assert_eq!(payloads(raw.letters("orders")), ["meanwhile"]);
+    run(&broker, "queue create failed");
+    give_up(&mut raw, "orders", &[b"later"]);
+    assert_eq!((payloads(raw.letters("orders")), payloads(raw.letters("orders.dlq"))), (vec!["later".into()], vec!["meanwhile".into()]));
+    contains_all(&stdout(&broker.run(&["status"])), &["dlq redrive orders.dlq"]);
+    let listed = http::ask(broker.http, "GET", "/api/v1/queues/orders.dlq/dlq", &[], b"").ok();
+    assert_eq!(listed["letters"][0]["payload_text"], json!("meanwhile"), "{listed}");
+    run(&broker, "dlq redrive orders.dlq");
+    assert_eq!((payloads(raw.stored("orders")), payloads(raw.stored("failed"))), (vec!["meanwhile".into()], vec!["later".into()]));
+}
+
+#[test]
+fn a_missing_queue_a_stream_a_dlq_and_a_circle_are_refused() {
+    let (broker, mut raw) = sharing("");
+    run(&broker, "queue create events --mode stream");
+    run(&broker, "queue create first --dead-letter-queue orders");
+    for (target, says) in [
+        ("nowhere", "no queue `nowhere`"),
+        ("events", "stream"),
+        ("a.dlq", "belongs to one queue"),
+        ("failed", "circle"),
+        ("first", "circle"),
+    ] {
+        contains_all(&refused(&broker, &format!("queue update failed --dead-letter-queue {target}")), &[says]);
+    }
+    fails(&broker, 2, &["queue", "update", "failed", "--dead-letter-queue", "a b"]);
+    // The name stays with its sources, so a new queue could close a circle too.
+    run(&broker, "queue delete failed --yes");
+    contains_all(&refused(&broker, "queue create failed --dead-letter-queue first"), &["circle"]);
+    run(&broker, "queue update orders --dead-letter-queue none");
+    assert_eq!(raw.info("orders").options.unwrap_or_default().dead_letter_queue(), "none");
+}
+
+#[test]
+fn naming_a_queue_needs_the_right_to_publish_to_it() {
+    let (broker, _) = sharing("");
+    groups::limit_a_token(broker.address);
+    let create = |name: &str, rights: &[&str]| {
+        let made =
+            json_lines(&broker, &[&["token", "create", name, "--manage", "new", "--json", "--auth-token", groups::OPS], rights].concat());
+        made[0]["secret"].as_str().expect("a secret").to_owned()
+    };
+    let (without, with) = (create("without", &[]), create("with", &["--publish", "failed"]));
+    for verb in ["create", "update"] {
+        let command = |secret: &str| format!("queue {verb} new --dead-letter-queue failed --auth-token {secret}");
+        contains_all(&refused(&broker, &command(&without)), &["forbidden", "failed"]);
+        run(&broker, &command(&with));
+    }
+}
+
+#[test]
+fn the_named_queue_has_no_contract_or_that_of_its_sources_whichever_changes() {
+    let (broker, _) = sharing("");
+    let register_refused = |queue: &str, text: &str| {
+        let mut raw = Raw::hello(broker.address);
+        raw.send(Opcode::SchemaRegister, None, &wire::SchemaRegister { force: true, ..regions::registration(queue, text) });
+        raw.expect_error("schema-incompatible").message
+    };
+    let other = "syntax = \"proto3\"; package shop; message Order { int32 number = 1; }";
+    contains_all(&register_refused("failed", other), &["dead letters of `mails`"]);
+    let dry_run = wire::SchemaRegister { dry_run: true, ..regions::registration("failed", other) };
+    let checked: wire::SchemaResponse = Raw::hello(broker.address).ask(Opcode::SchemaRegister, &dry_run, Opcode::SchemaResponse);
+    assert_eq!((checked.refused, &*checked.findings[0].rule), (true, "dead-letter-queue"));
+    ["orders", "mails", "failed"].into_iter().for_each(|queue| register(&broker, queue, "", &[]));
+    contains_all(&register_refused("orders", other), &["dead letters of `orders`"]);
+    register(&broker, "failed", "  bool paid = 2;\n", &[]);
+    register(&broker, "orders", "  bool paid = 2;\n", &[]);
+    contains_all(&refused(&broker, "schema delete -q orders"), &["`failed`, which has a contract"]);
+
+    register(&broker, "refunds", "  int64 cents = 2;\n", &[]);
+    run(&broker, "queue create plain");
+    for queue in ["refunds", "plain"] {
+        contains_all(&refused(&broker, &format!("queue update {queue} --dead-letter-queue failed")), &["another contract"]);
+    }
+}
+
+#[test]
+fn a_named_queue_with_a_contract_gets_its_own_number_of_a_version_and_no_invalid_message() {
+    let (broker, mut raw) = sharing("");
+    run(&broker, "queue update orders --on-invalid dlq");
+    register(&broker, "orders", "", &[]);
+    raw.publish_payloads("orders", &[b"\xffirst"]);
+    assert_eq!(raw.info("failed").depth, 1);
+    ["orders", "mails", "failed"].into_iter().for_each(|queue| register(&broker, queue, "  bool paid = 2;\n", &[]));
+    give_up(&mut raw, "orders", &[b"\xffsecond", b"\x10\x01"]);
+    assert_eq!((raw.info("failed").depth, raw.info("orders.dlq").depth), (2, 1));
+    assert_eq!((raw.stored("failed")[1].schema_version, raw.letters("orders")[1].schema_version), (1, 2));
+}

@@ -1,0 +1,45 @@
+//! The option `--dead-letter-queue` outlives everything that stored data goes through. The data has format 8 only while a queue has it.
+
+use std::process::Command;
+
+use crate::compaction::compact;
+use crate::damage::{doctor, places, spoil};
+use crate::support::broker::{Broker, binary};
+use crate::support::child::Finish;
+use crate::support::cli::done;
+use crate::support::raw::{Raw, header};
+
+fn check(broker: &Broker) {
+    assert_eq!(Raw::hello(broker.address).info("orders").options.unwrap_or_default().dead_letter_queue(), "failed");
+}
+
+#[test]
+fn the_option_survives_a_kill_a_backup_a_compaction_and_a_repair_and_needs_format_8_while_it_is_set() {
+    let (mut broker, home) = (Broker::start(&[]), tempfile::tempdir().expect("a temporary directory"));
+    done(&broker, &["queue", "create", "failed"]);
+    done(&broker, &["queue", "create", "orders", "--dead-letter-queue", "failed"]);
+    Raw::hello(broker.address).publish_payloads("orders", &[b"a payload that gets damaged"]);
+    broker.kill();
+    broker.restart();
+    check(&broker);
+
+    let (backup, data) = (home.path().join("backup"), home.path().join("data"));
+    done(&broker, &["backup", "--to", backup.to_str().expect("a plain name")]);
+    let restored = Command::new(binary()).args(["restore", "--from"]).arg(&backup).arg("--data-dir").arg(&data).finish();
+    assert!(restored.status.success(), "{restored:?}");
+    check(&Broker::start_by(Vec::new(), data));
+
+    broker.kill();
+    assert_eq!(compact(broker.data())["format"], 8);
+    let (file, at) = places(&broker.data().join("store"), b"gets damaged").remove(0);
+    spoil(&file, at as u64, 0xff);
+    doctor(broker.data(), &["--repair"], 0);
+    broker.restart();
+    check(&broker);
+    let mut raw = Raw::hello(broker.address);
+    assert_eq!((raw.info("orders").depth, header(&raw.stored("failed")[0], "qwerq-reason")), (0, Some("damaged")));
+
+    done(&broker, &["queue", "update", "orders", "--dead-letter-queue", "none"]);
+    broker.kill();
+    assert_eq!(compact(broker.data())["format"], 1);
+}
