@@ -94,6 +94,15 @@ fn a_bench_of_tls_publishes_by_it_while_others_shake_hands() {
 }
 
 #[test]
+fn a_bench_of_sqs_sends_receives_and_deletes_by_both_ports() {
+    // The last batch of each connection is not full.
+    let value = figures(&["--scenario", "sqs", "--messages", "105", "--connections", "3", "--durability", "none"]);
+    for name in ["sqs.per_s", "sqs.rest.per_s", "sqs.over_rest"] {
+        assert!(value(name) > 0.0, "{name}");
+    }
+}
+
+#[test]
 fn what_needs_a_process_of_its_own_is_not_measured_on_a_slow_disk() {
     let output = Command::new(binary()).args(["bench", "--scenario", "memory", "--disk-delay", "4ms"]).finish();
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));

@@ -81,10 +81,11 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
         | Scenario::Lanes
         | Scenario::Contracts
         | Scenario::Tls
+        | Scenario::Sqs
         | Scenario::BareLog
         | Scenario::Sizes => {
             let failure =
-                Failure::usage("--compare does not measure monitoring, outage, fairness, lanes, contracts, tls, bare-log and sizes");
+                Failure::usage("--compare does not measure monitoring, outage, fairness, lanes, contracts, tls, sqs, bare-log and sizes");
             return Err(failure.next_step(
                 "name publish, round-trip, groups, keys, latency, call, cluster, memory or stalls with --scenario, and a size with --payload-bytes",
             ));

@@ -27,6 +27,7 @@ mod publish;
 mod round_trip;
 mod scenario;
 mod single;
+mod sqs;
 mod stalls;
 mod target;
 mod tls;

@@ -50,11 +50,12 @@ pub(super) struct BrokerProcess {
     flags: Vec<String>,
 }
 
-/// `host:port` of the protocol and of HTTP.
+/// `host:port` of the protocol, of HTTP, and of the SQS port if that is on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Addresses {
     broker: String,
     http: String,
+    sqs: Option<String>,
 }
 
 impl BrokerProcess {
@@ -146,6 +147,11 @@ impl BrokerProcess {
         self.addresses.as_ref().expect("it is ready").http.clone()
     }
 
+    /// `127.0.0.1:port` of the SQS port.
+    pub(super) fn sqs_address(&self) -> String {
+        self.addresses.as_ref().and_then(|ready| ready.sqs.clone()).expect("it is ready, and has been started with --sqs-port")
+    }
+
     /// A line of /proc/PID/status in bytes, such as `VmRSS` or `RssAnon`.
     pub(super) fn memory_bytes(&self, name: &str) -> Result<u64, Failure> {
         let path = format!("/proc/{}/status", self.child.id());
@@ -230,7 +236,7 @@ fn ready_file(data: &Path) -> PathBuf {
 fn addresses(ready: &str) -> Option<Addresses> {
     let line = ready.lines().next().filter(|_| ready.contains('\n'))?;
     let after = |word: &str| line.split_once(word)?.1.split([',', ' ']).next().map(str::to_owned);
-    Some(Addresses { broker: after("broker ")?, http: after("http ")? })
+    Some(Addresses { broker: after("broker ")?, http: after("http ")?, sqs: after("sqs ") })
 }
 
 fn spawn(launch: &Launch, data: &Path, flags: &[String]) -> Result<Child, Failure> {
@@ -299,7 +305,7 @@ mod tests {
 
     #[test]
     fn a_broker_says_its_addresses_when_it_is_ready() {
-        let both = Addresses { broker: "127.0.0.1:4000".to_owned(), http: "127.0.0.1:4001".to_owned() };
+        let both = Addresses { broker: "127.0.0.1:4000".to_owned(), http: "127.0.0.1:4001".to_owned(), sqs: None };
         let line = "qwer-q 0.1.0 is ready: broker 127.0.0.1:4000, http 127.0.0.1:4001";
         assert_eq!(addresses(&format!("{line}\n")), Some(both.clone()));
         assert_eq!(addresses(&format!("{line}, node 1\n")), Some(both));

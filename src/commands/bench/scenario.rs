@@ -56,6 +56,8 @@ pub(super) enum Scenario {
     Cluster,
     /// TLS beside plain connections, and how long a publish waits while 1,000 clients a second connect
     Tls,
+    /// Send, receive and delete in batches of ten by the SQS port, beside the same by REST
+    Sqs,
     /// A log over TCP that appends and syncs messages and does nothing else
     BareLog,
     /// Publish messages of 16 B to 64 KiB, beside what the disk takes
@@ -81,6 +83,7 @@ impl Scenario {
                 | Scenario::Contracts
                 | Scenario::Cluster
                 | Scenario::Tls
+                | Scenario::Sqs
                 | Scenario::Stalls
         )
     }
@@ -166,6 +169,7 @@ impl Bench {
             Scenario::Contracts => self.contracts_of_a_broker(figures).await,
             Scenario::Cluster => self.cluster(figures).await,
             Scenario::Tls => self.tls(figures).await,
+            Scenario::Sqs => self.sqs(figures).await,
             Scenario::BareLog => self.bare_log(figures),
             Scenario::Sizes => self.sizes(figures).await,
             Scenario::Stalls => self.stalls(figures).await,
