@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use crate::step::Step;
 use crate::test::Form;
-use crate::{asyncapi, browser, corpus, go, kubernetes, openapi, pyright, python, python_client, typescript};
+use crate::{asyncapi, browser, corpus, go, kubernetes, openapi, pyright, python, python_client, sqs_sdks, typescript};
 
 /// What tests need beside cargo.
 pub(crate) struct Need {
@@ -28,6 +28,7 @@ const CORPUS: Need = Need { name: "corpus", form: Form::Full, install: corpus::r
 const ASYNCAPI: Need = Need { name: "AsyncAPI packages", form: Form::Full, install: asyncapi::install };
 const OPENAPI: Need = Need { name: "OpenAPI packages", form: Form::Full, install: openapi::install };
 const KUBERNETES: Need = Need { name: "helm and the types of Kubernetes", form: Form::Full, install: kubernetes::install };
+const SQS_SDKS: Need = Need { name: "SDKs for SQS", form: Form::Full, install: sqs_sdks::install };
 const TWINE: Need = Need { name: "twine", form: Form::Full, install: python::install_twine };
 
 /// One area.
@@ -83,7 +84,7 @@ pub(crate) const AREAS: &[Area] = &[
         needs: &[COMPARISONS, TYPESCRIPT, BROWSER, ASYNCAPI, OPENAPI],
         ..NOTHING
     },
-    Area { name: "sqs", crates: &["qwerq-sqs"], ..NOTHING },
+    Area { name: "sqs", crates: &["qwerq-sqs"], needs: &[SQS_SDKS], ..NOTHING },
     Area { name: "cluster", broker_modules: &["cluster"], needs: &[PYTHON, TYPESCRIPT], ..NOTHING },
     Area {
         name: "docs",

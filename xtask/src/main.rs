@@ -29,6 +29,7 @@ mod python_client;
 mod release;
 mod simulate;
 mod soak;
+mod sqs_sdks;
 mod step;
 mod takeover;
 mod tally;

@@ -28,6 +28,8 @@ pub(super) enum Slow {
     Comparison,
     /// It runs a client in a web server, which only the full form installs.
     WebServer,
+    /// It runs an SDK of Amazon, which only the full form installs.
+    Sdk,
     /// It tries a way to deploy the broker, or a release, with tools that only the full form installs.
     Shipping,
 }
@@ -62,6 +64,7 @@ const SLOW: &[(Slow, &[&str])] = &[
     ),
     (Slow::Packages, &["clients::go_module::", "clients::rust_crate::", "clients::typescript::the_packed_runtime_"]),
     (Slow::WebServer, &["clients::python_web::"]),
+    (Slow::Sdk, &["sqs::sdks::"]),
     (Slow::Shipping, &["docs::chart::", "docs::several_clusters::", "docs::systemd::", "xtask::release::publish::tests::a_release_"]),
     (
         Slow::Corpus,

@@ -131,7 +131,7 @@ fn slow_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Result<Vec<S
         match forms::slow(test) {
             None => {}
             Some(Slow::Load) => steps.extend(steps_of(test, Some(&release))),
-            Some(Slow::Cargo | Slow::Packages | Slow::Corpus | Slow::Comparison | Slow::WebServer | Slow::Shipping) => {
+            Some(Slow::Cargo | Slow::Packages | Slow::Corpus | Slow::Comparison | Slow::WebServer | Slow::Sdk | Slow::Shipping) => {
                 steps.extend(steps_of(test, None))
             }
         }
