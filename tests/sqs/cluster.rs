@@ -82,3 +82,18 @@ fn a_follower_says_that_the_leader_lacks_the_port() {
         answer.status == 503 && answer.text().contains("start all nodes with --sqs-port")
     });
 }
+
+#[test]
+fn a_long_poll_ends_without_an_error_when_another_node_takes_over() {
+    let mut nodes = Nodes::three_with(&PORT);
+    let leader = nodes.leader();
+    let next = leader % 3 + 1;
+    let queue = Sqs::at(nodes.node(next).sqs).create("orders", json!({}));
+    thread::scope(|scope| {
+        let received = scope.spawn(|| queue.receive_with(json!({"WaitTimeSeconds": 20})));
+        until("the receive waits", || nodes.node(leader).get("/api/v1/queues/orders").json()["groups"][0]["consumers"] == 1);
+        assert!(nodes.run(&["cluster", "transfer", &next.to_string()]).status.success());
+        assert_eq!(bodies(&received.join().expect("it ends")), [""; 0]);
+    });
+    queue.send("x");
+}

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use prost::Message as _;
 use qwerq_broker::front_end::{Receive, Received, Redeem, Redeemed, Redemption};
 use qwerq_contracts::json;
-use qwerq_proto::Opcode;
+use qwerq_proto::{ErrorCode, Opcode};
 use qwerq_web::server::Peer;
 use serde::{Deserialize, Serialize};
 
@@ -112,7 +112,7 @@ pub(super) async fn receive(call: &mut Call<'_>, request: Request) -> Result<Mes
     Ok(Messages { messages })
 }
 
-/// Waits for messages, until the client leaves or the broker stops.
+/// Waits for messages, until the client leaves, the broker stops or another node leads.
 async fn wait(call: &mut Call<'_>, receive: Receive) -> Result<Vec<Received>, Error> {
     if receive.wait_ms == 0 {
         return Ok(call.session.receive(receive).await?);
@@ -121,7 +121,11 @@ async fn wait(call: &mut Call<'_>, receive: Receive) -> Result<Vec<Received>, Er
     tokio::select! {
         biased;
         () = drains => Ok(Vec::new()),
-        received = Peer::while_there(Some(call.peer), call.session.receive(receive)) => Ok(received??),
+        received = Peer::while_there(Some(call.peer), call.session.receive(receive)) => match received? {
+            // The client asks again anyway, and then gets to the new leader.
+            Err(error) if error.known_code() == Some(ErrorCode::NotLeader) => Ok(Vec::new()),
+            received => Ok(received?),
+        },
     }
 }
 
