@@ -37,13 +37,13 @@ pub const PUBLISH_HEADERS_MAX: usize = 1 << 20;
 /// Most entries of a list in a request, unless the list has a limit of its own.
 pub(crate) const LIST_ENTRIES_MAX: usize = 65_536;
 
-/// Headers by which a dead letter says why it is one.
+/// Headers by which a dead letter says why it is one. One more may name the queue of its contract.
 pub(crate) const DEAD_LETTER_HEADERS: usize = 8;
 
 /// Longest text in them, in bytes; a consumer's reason may be any length.
 pub(crate) const DEAD_LETTER_TEXT_BYTES_MAX: usize = 4 << 10;
 
-/// Most bytes of their names and values. Besides the text they name a queue and a group; times and numbers are short.
+/// Most bytes of their names and values. Besides the text they name two queues and a group; times and numbers are short.
 pub(crate) const DEAD_LETTER_OVERHEAD_BYTES: usize = 8 << 10;
 
 /// Largest annex of a message: bytes that a front end keeps with it.
@@ -62,12 +62,12 @@ const HEADER_TAGS_BYTES: usize = 12;
 const DELIVERY_FIELDS_BYTES: usize = 128;
 
 const _: () = assert!(HEADER_BYTES_MAX < MESSAGE_BYTES_MAX as usize);
-const _: () = assert!(DEAD_LETTER_TEXT_BYTES_MAX + 2 * NAME_BYTES_MAX + 512 <= DEAD_LETTER_OVERHEAD_BYTES);
+const _: () = assert!(DEAD_LETTER_TEXT_BYTES_MAX + 3 * NAME_BYTES_MAX + 512 <= DEAD_LETTER_OVERHEAD_BYTES);
 const _: () = assert!(
     KEY_BYTES_MAX
         + qwerq_proto::LANE_BYTES_MAX
         + qwerq_proto::DELAY_KEY_BYTES_MAX
-        + (HEADERS_MAX + DEAD_LETTER_HEADERS) * HEADER_TAGS_BYTES
+        + (HEADERS_MAX + DEAD_LETTER_HEADERS + 1) * HEADER_TAGS_BYTES
         + DELIVERY_FIELDS_BYTES
         <= DELIVERY_BYTES
 );

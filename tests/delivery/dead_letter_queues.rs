@@ -65,6 +65,10 @@ fn a_shared_queue_takes_dead_letters_and_publishes_and_each_source_sees_only_its
     contains_all(&run(&broker, "explain orders --seq 0"), &["message 0 of `failed`"]);
     contains_all(&stdout(&broker.run(&["status"])), &["failed", "4 dead letters", "dlq redrive orders"]);
     assert_eq!(broker.metric("qwerq_dead_letters"), 4.0);
+    contains_all(&stderr(&broker.run(&["dlq", "list", "failed"])), &["qwer-q dlq list orders"]);
+    let [source, target] = ["orders", "failed"].map(|queue| broker.get(&format!("/queues/{queue}/dead-letters")).1);
+    assert!(source.contains("o2") && !source.contains("No dead letters"), "{source}");
+    contains_all(&target, &["No dead letters of its own", "href=\"/queues/mails/dead-letters\""]);
 
     run(&broker, "dlq redrive orders");
     run(&broker, "dlq purge mails");

@@ -120,3 +120,22 @@ fn each_group_has_its_own_url_and_gets_every_message() {
     done(&broker, &["queue", "update", "orders", "--groups", "declared"]);
     assert_eq!(billing.refused("ReceiveMessage", json!({})), "NonExistentQueue");
 }
+
+#[test]
+fn a_typed_message_comes_as_json_along_a_chain_and_after_a_move_and_a_held_one_does_not_move() {
+    let (broker, sqs) = start(&[]);
+    let (last, other) = (sqs.create("last", json!({})), sqs.create("other", json!({})));
+    let dead = sqs.create("dead", last.as_target(1));
+    let queue = sqs.create("orders", dead.as_target(1));
+    register(&broker, "orders");
+    Raw::hello(broker.address).publish_payloads("orders", &[ORDER, ORDER]);
+    for at in [&queue, &queue, &dead, &dead] {
+        at.hide(&at.one(), 0);
+    }
+    let held = last.one();
+    sqs.ok("StartMessageMoveTask", json!({"SourceArn": last.arn, "DestinationArn": other.arn}));
+    for message in [&held, &other.one()] {
+        assert_eq!(serde_json::from_str::<Value>(message["Body"].as_str().expect("a body")).expect("JSON")["id"], "o-1");
+    }
+    assert_eq!((last.counts(), other.counts()), ([0, 1, 0], [0, 1, 0]));
+}

@@ -17,7 +17,7 @@ use crate::limits::{ANNEX_BYTES_MAX, ITEM_MEMORY_BYTES, MESSAGE_BYTES_MAX};
 use crate::policies::QueueView;
 use crate::session::local::{self, LocalRequest, MoveStep, QueueChange, QueueNames, Receive, ReceivedFields, Redeem};
 use crate::session::{Asker, Caller, Claim, Room, action_of};
-use crate::shard::{ATTEMPTS, Command, FIRST_FAILED_AT, PublishCommand, REDEEMED, SOURCE_QUEUE, WithReceipts};
+use crate::shard::{ATTEMPTS, CONTRACT_QUEUE, Command, FIRST_FAILED_AT, PublishCommand, REDEEMED, SOURCE_QUEUE, WithReceipts};
 use crate::timestamp;
 use crate::token::Right;
 
@@ -39,6 +39,8 @@ pub struct Received {
     pub deliveries: u32,
     /// The queue that a dead letter comes from.
     pub source_queue: Option<String>,
+    /// If this queue has no contract: the queue whose contract `schema_version` counts in.
+    pub contract_queue: Option<String>,
 }
 
 /// A FETCHED whose messages are not decoded yet.
@@ -62,6 +64,7 @@ impl Received {
             first_delivered_at_ms: before.unwrap_or(first_delivered_at_ms),
             deliveries: message.attempt.saturating_add(earlier),
             source_queue: header(SOURCE_QUEUE).map(str::to_owned),
+            contract_queue: header(CONTRACT_QUEUE).or_else(|| header(SOURCE_QUEUE)).map(str::to_owned),
             message,
         })
     }
@@ -188,7 +191,7 @@ impl Broker {
     }
 
     /// The names of the queues for which `caller` has any right, in order.
-    pub async fn queue_names(&self, caller: &Arc<Caller>, mut wanted: QueueNames) -> Vec<Arc<str>> {
+    pub async fn queue_names(&self, caller: &Caller, mut wanted: QueueNames) -> Vec<Arc<str>> {
         let limit = if wanted.limit == 0 { usize::MAX } else { wanted.limit };
         let mut names = Vec::new();
         while names.len() < limit {

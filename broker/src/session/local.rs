@@ -53,6 +53,7 @@ pub struct Redeem {
 }
 
 /// One step of moving the messages of a queue to other queues. Each message moves in one durable step, and its attempts begin at 1.
+/// A message that a consumer holds or has hidden stays.
 #[derive(Debug, Clone, Default)]
 pub struct MoveStep {
     /// The queue that has them.

@@ -54,7 +54,7 @@ pub use command::{
 pub(crate) use commit::apply::apply_entry;
 pub(crate) use connections::reply::for_each_item;
 pub(crate) use dead_letters::damage::{Damage, Lost, Step, dead_letter_steps};
-pub(crate) use dead_letters::{ATTEMPTS, FIRST_FAILED_AT, SOURCE_QUEUE};
+pub(crate) use dead_letters::{ATTEMPTS, CONTRACT_QUEUE, FIRST_FAILED_AT, SOURCE_QUEUE};
 pub(crate) use delivery::receipts::REDEEMED;
 pub use fault::Fault;
 pub(crate) use filters::matcher::version_for;

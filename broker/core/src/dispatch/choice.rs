@@ -97,6 +97,17 @@ impl Picked {
         Picked { seq, bytes: facts.size, attempt: ended + 1, at: facts.at, lane, from }
     }
 
+    /// A message that waits for its retry in this lane, and is not spent.
+    pub(super) fn for_retry(context: Context<'_>, place: Place, lane: Slot) -> Picked {
+        let facts = context.queue.messages().get(place.seq()).expect("what a group has not settled is stored");
+        Picked::new(context, place.seq(), facts, lane, Source::Again(place))
+    }
+
+    /// Its place among the retries of its lane, if it is one.
+    pub(super) fn retry(&self) -> Option<Place> {
+        if let Source::Again(place) = self.from { Some(place) } else { None }
+    }
+
     /// A message that joins the run of its ordering key.
     pub(super) fn for_run(context: Context<'_>, seq: Seq, facts: Facts, lane: Slot) -> Picked {
         Picked::new(context, seq, facts, lane, Source::Run(facts.properties.key))

@@ -15,6 +15,7 @@ use crate::dispatch::isolation::{Isolation, Suspect};
 use crate::dispatch::keys::Keys;
 use crate::dispatch::lanes::{Lanes, Slot};
 use crate::dispatch::limits::Meter;
+use crate::dispatch::line::Place;
 use crate::dispatch::offers::Offers;
 use crate::dispatch::pace::GroupPace;
 use crate::dispatch::runs::Runs;
@@ -53,6 +54,8 @@ pub(crate) struct GroupRun {
     pub(super) cursor: Seq,
     pub(super) keys: Keys,
     pub(super) runs: Runs,
+    /// For each lane: the retry that a pull with receipts got last, and the last one of that round.
+    pub(super) rounds: FxHashMap<Slot, (Place, Place)>,
     pub(super) lanes: Lanes,
     /// The epoch and the number of the last lease before its last seek. Receipts up to that one are void.
     pub(super) sought_after: (u64, u64),

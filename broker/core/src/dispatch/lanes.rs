@@ -21,7 +21,7 @@ const AWAITED_MAX: usize = 1_024;
 const WASTE_KEPT: usize = 1_024;
 
 /// Where a lane is among those of its group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Slot(u32);
 
 impl Slot {

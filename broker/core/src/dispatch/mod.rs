@@ -354,8 +354,10 @@ impl Dispatch {
         if run.narrow(context, to, subscription) {
             return None;
         }
-        let first = if subscription.has_receipts() { run.pick_for_receipt(context, subscription, &self.leases) } else { None };
-        let picked = if first.is_some() { Ok(first) } else { run.pick(context, is_ready) };
+        let picked = match subscription.has_receipts() {
+            false => run.pick(context, is_ready),
+            true => run.pick_for_receipt(context, subscription, &self.leases, is_ready),
+        };
         let Some(picked) = picked.inspect_err(|_| self.steps.interrupt(key, run, context)).ok()? else {
             let at = run.lanes.next_timer();
             self.steps.wake(key, run, at);
@@ -388,6 +390,9 @@ impl Dispatch {
         while let Some(counter) = self.leases.run_out(now) {
             if self.is_unheard(counter) {
                 self.renew(now, counter);
+                continue;
+            }
+            if self.keeps_order_of_run(state, now, counter) {
                 continue;
             }
             let Lease { subscription: key, serial, visibility_timeout_ms, .. } = *self.leases.get(counter).expect("it has just run out");

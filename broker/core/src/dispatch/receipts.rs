@@ -3,16 +3,23 @@
 //!
 //! A receipt is no proof: the shell signs it. `pull.rs` opens the pulls that have receipts, and `runs.rs` has their runs.
 
+use std::ops::Bound;
+
 use super::choice::Picked;
+use super::eligibility::is_spent;
 use super::failure::Failure;
 use super::group_run::{Context, GroupRun};
 use super::leases::Leases;
 use super::line::Place;
+use super::steps::Interrupted;
 use super::subscription::Subscription;
-use super::{Delivery, Dispatch, Ending, GroupKey, Proposal};
+use super::{Delivery, Dispatch, Ending, GroupKey, IsReady, Proposal};
 use crate::entry::{Cause, Ended};
 use crate::ids::{Millis, Seq};
 use crate::state::State;
+
+/// A round of retries begins anew at so many messages that are settled or have expired.
+const SPENT_SKIPPED_MAX: usize = 64;
 
 /// Names one delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -133,6 +140,7 @@ impl Dispatch {
                 self.leases.hold(counter).expect("it runs").is_acked = true;
                 Some(settle)
             }
+            (Standing::Leased, Redemption::Hide { for_ms: 0 }) if self.keeps_order_of_run(state, now, counter) => None,
             (Standing::Leased, Redemption::Hide { for_ms: 0 }) => {
                 Some(self.end_attempt(state, counter, &Failure { cause: Cause::Nack, now, not_before: now, error: "" }))
             }
@@ -177,10 +185,31 @@ impl Dispatch {
 }
 
 impl GroupRun {
-    /// What a pull with receipts gets before the message whose turn it is: the next one of its run, or else a suspect.
-    pub(super) fn pick_for_receipt(&mut self, context: Context<'_>, pull: &Subscription, leases: &Leases) -> Option<Picked> {
+    /// What a pull with receipts gets next: the next message of its run, a suspect, or else the message whose turn it is.
+    #[inline(never)]
+    pub(super) fn pick_for_receipt(
+        &mut self,
+        context: Context<'_>,
+        pull: &Subscription,
+        leases: &Leases,
+        is_ready: IsReady<'_>,
+    ) -> Result<Option<Picked>, Interrupted> {
         let takes_runs = pull.pull.is_some_and(|pull| pull.takes_runs);
         let last = takes_runs.then(|| leases.get(leases.of(pull.leases).last()?)).flatten();
-        last.and_then(|last| self.pick_for_run(context, last.seq)).or_else(|| self.pick_suspect(context))
+        if let Some(first) = last.and_then(|last| self.pick_for_run(context, last.seq)).or_else(|| self.pick_suspect(context)) {
+            return Ok(Some(first));
+        }
+        Ok(self.pick(context, is_ready)?.map(|picked| self.next_in_round(context, picked)))
+    }
+
+    /// Lets the retries of a lane and a priority take turns, if `picked` is the oldest of them. Such pulls often have neither a backoff
+    /// nor a limit of deliveries, so a message that always comes back would keep the later ones from their retries.
+    fn next_in_round(&mut self, context: Context<'_>, picked: Picked) -> Picked {
+        let Some(oldest) = picked.retry() else { return picked };
+        let (again, round) = (&self.lanes.get(picked.lane).again, self.rounds.entry(picked.lane).or_insert((oldest, oldest)));
+        let left = again.range((Bound::Excluded(round.0), Bound::Included(round.1))).take(SPENT_SKIPPED_MAX);
+        let next = left.take_while(|place| place.level() == oldest.level()).find(|place| !is_spent(context, place.seq()));
+        *round = next.map_or((oldest, again.last().copied().unwrap_or(oldest)), |next| (*next, round.1));
+        Picked::for_retry(context, round.0, picked.lane)
     }
 }

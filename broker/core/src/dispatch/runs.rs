@@ -6,16 +6,23 @@
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use super::Dispatch;
 use super::choice::Picked;
 use super::group_run::{Context, GroupRun};
+use super::lease::{Holder, Lease};
 use super::line::Place;
-use crate::ids::Seq;
+use crate::ids::{Millis, Seq};
+use crate::options::OnFailure;
+use crate::state::State;
 
 /// Most messages of a run.
 pub const RUN_MAX: usize = 32;
 
 /// How many messages beyond the cursor a run searches for its key. It does not search while as many wait in their lanes.
 const SEARCHED_MAX: usize = 256;
+
+/// How often a lease whose last attempt has failed looks whether the earlier ones of its run have ended, in milliseconds.
+const ORDER_WAIT_MS: u64 = 50;
 
 /// The messages of a group's runs.
 #[derive(Debug, Default)]
@@ -51,6 +58,23 @@ impl Runs {
     pub(super) fn forget_below(&mut self, to: Seq) {
         self.members.retain(|seq, _| *seq >= to);
         self.parked.retain(|seq| *seq >= to);
+    }
+}
+
+impl Dispatch {
+    /// Lets a lease last a little longer if its message is about to become a dead letter before an earlier one of its run. Says whether
+    /// it does. So the dead letters of a key keep their order.
+    pub(super) fn keeps_order_of_run(&mut self, state: &State, now: Millis, counter: u64) -> bool {
+        let Some(&Lease { holder: Holder::Receipt, group, seq, attempt, .. }) = self.leases.get(counter) else { return false };
+        let (Some(context), Some(run)) = (Context::of(state, group, now), self.groups.get(&group)) else { return false };
+        let Some(&key) = run.runs.members.get(&seq) else { return false };
+        let is_last = attempt >= context.rules().max_deliveries() && context.queue.on_failure() == OnFailure::Dlq;
+        let mut earlier = run.keys.holder(key).into_iter().chain(run.keys.behind(key).map(|(seq, _)| seq)).take_while(|other| *other < seq);
+        let waits = is_last && earlier.any(|other| run.leased.get(&other).is_some_and(|counter| self.is_running(*counter)));
+        if waits {
+            self.leases.restart(now, counter, ORDER_WAIT_MS);
+        }
+        waits
     }
 }
 

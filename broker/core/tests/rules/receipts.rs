@@ -103,6 +103,26 @@ fn a_run_comes_again_in_order() {
 }
 
 #[test]
+fn the_dead_letters_of_a_run_keep_its_order() {
+    let (run, letters) = (
+        "deliveries 1; publish a/k b/k c/k; receive 5s x3 runs",
+        ["a", "b", "c"].map(|name| format!("{name} max-deliveries of g after 1")),
+    );
+    for end in ["hide c 0s; hide b 0s; letters; hide a 0s", "hide a 9s; +6s; letters; +4s"] {
+        check(&format!("{run}; {end}; +50ms; +50ms; letters"), &format!("{ABC}; no letters; {}", letters.join("; ")));
+    }
+}
+
+#[test]
+fn a_message_that_always_comes_back_keeps_no_other_from_its_retry() {
+    let again = "receive 0s x1; receive 0s x1; receive 0s x1; receive 0s x1";
+    check(&format!("publish a b c; receive 0s x3; {again}"), &format!("{ABC}; deliver a #2; deliver b #2; deliver c #2; deliver a #3"));
+    // New messages that fail do not make a round longer.
+    let seen = "deliver a #1; deliver b #1; deliver a #2; deliver c #1; deliver b #2; deliver d #1; deliver a #3";
+    check(&format!("publish a b; receive 0s x2; publish c d e; {again}; receive 0s x1"), seen);
+}
+
+#[test]
 fn a_crash_keeps_the_order_of_a_run_of_which_only_a_later_message_has_failed() {
     let steps = "publish a/k b/k c/k; receive 5s x3 runs; hide b 0s; crash; receive 5s x9 runs";
     check(steps, &format!("{ABC}; deliver a #1; deliver b #2; deliver c #1"));

@@ -2,14 +2,16 @@
 //!
 //! This module only renders the page. `assets/dead_letters.js` sends the actions.
 
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use askama::Template;
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use qwerq_broker::front_end::QueueNames;
 use qwerq_broker::quantity::count;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{Opcode, queue_option, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -73,12 +75,17 @@ struct DeadLetterView {
     rows: usize,
 }
 
+/// Most queues that the page of a named dead letter queue links to.
+const SOURCES_MAX: usize = 100;
+
 #[derive(Template)]
 #[template(path = "dead_letters.html")]
 struct DeadLettersPage {
     frame: Frame,
     head: QueueHead,
-    total: String,
+    has_none: bool,
+    /// The queues that name this one for their dead letters.
+    sources: Vec<Arc<str>>,
     max_deliveries: u32,
     reasons: Vec<Choice>,
     group: String,
@@ -125,7 +132,12 @@ pub(super) async fn dead_letters(mut visit: Visit, QueueName(name): QueueName, A
     let (listed, next) = condition.judged(listed(&mut visit, wire::DeadLetters { from_seq, ..wanted.clone() }).await)?;
     let kinds = condition.judged(Kinds::count(&mut visit, &wire::DeadLetters { from_seq: count_from, ..wanted.clone() }, address).await)?;
     let is_filtered = wanted != wire::DeadLetters { queue: name.clone(), ..wire::DeadLetters::default() };
-    let matching_count = match (is_filtered, count_from == 0 && kinds.further.is_none()) {
+    let named = QueueNames { dead_letter_queue: Some(name.clone()), limit: SOURCES_MAX, ..QueueNames::default() };
+    let sources = visit.broker().queue_names(visit.caller(), named).await;
+    // The figures do not tell whose the messages of a named dead letter queue are, so they are counted.
+    let is_shared = !sources.is_empty() || queue.options.as_ref().and_then(queue_option::dead_letter_queue).is_some();
+    let has_none = if is_shared { !is_filtered && from_seq == 0 && listed.is_empty() && next.is_none() } else { head.dead == 0 };
+    let matching_count = match (is_filtered || is_shared, count_from == 0 && kinds.further.is_none()) {
         (false, _) => count(head.dead),
         (true, true) => count(kinds.letters),
         (true, false) => format!("at least {}", count(kinds.letters)),
@@ -149,7 +161,8 @@ pub(super) async fn dead_letters(mut visit: Visit, QueueName(name): QueueName, A
         .map(|reason| (reason, if reason.is_empty() { "any" } else { reason }));
     Ok(page(&DeadLettersPage {
         frame: visit.frame(format!("Dead letters of {name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
-        total: count(head.dead),
+        has_none,
+        sources,
         head,
         has_contract: queue.contract.is_some(),
         contract: queue.contract.map(|contract| contract.message_type).unwrap_or_default(),

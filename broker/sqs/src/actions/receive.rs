@@ -167,9 +167,9 @@ async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) 
     if message.schema_version == 0 {
         return std::str::from_utf8(&message.payload).ok().filter(|text| is_text(text)).map(str::to_owned);
     }
-    // In a queue without a contract, a dead letter has a version of its source's contract.
+    // In a queue without a contract, a message that has moved has a version of another queue's contract.
     let has_contract = call.endpoint.broker.contracts().get(queue).is_some_and(|contract| contract.active().is_some());
-    let owner = received.source_queue.as_deref().filter(|_| !has_contract).unwrap_or(queue);
+    let owner = received.contract_queue.as_deref().filter(|_| !has_contract).unwrap_or(queue);
     let typed = call.endpoint.contracts.version(&mut call.session, owner, message.schema_version).await;
     let text = serde_json::to_string(&json::encode(&typed?.types.message, &message.payload).ok()?).ok()?;
     // JSON escapes all other characters that SQS forbids.

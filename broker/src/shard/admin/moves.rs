@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
+use qwerq_core::dispatch::GroupKey;
 use qwerq_core::entry::Origin;
 use qwerq_core::{Queue, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, Opcode, wire};
@@ -20,7 +21,7 @@ use super::audit::value;
 use super::redrive::{Admitted, RULES_TIME, header};
 use crate::shard::Fault;
 use crate::shard::connections::reply;
-use crate::shard::dead_letters::{SOURCE_QUEUE, arriving_in};
+use crate::shard::dead_letters::{SOURCE_QUEUE, arriving_in, contract_queue};
 use crate::shard::lookup::queue_of;
 
 impl Admin<'_> {
@@ -55,6 +56,9 @@ impl Admin<'_> {
                 break;
             }
             outcome.next_seq = next_at(self, seq + 1);
+            if self.is_held(from, seq) {
+                continue;
+            }
             let decode = |stored: &[u8]| wire::Delivered::decode(stored).expect("what is stored was encoded by us");
             let Some(message) = self.read_message((from, Space::Live), seq, decode)? else { continue };
             match self.admit_moving(asker, (from, seq), &message, &step.to)? {
@@ -107,10 +111,20 @@ impl Admin<'_> {
             Err(error) => return Ok(Err(error)),
         };
         let anew = source != Some(&self.found(to).name);
-        Ok(self.admit_unchanged(at, message, to, anew)?.map(|(only, mut message)| {
+        let contract = contract_queue(self.found(at.0), message).map(str::to_owned);
+        Ok(self.admit_unchanged(at, (message, contract.as_deref()), to, anew)?.map(|(only, mut message)| {
             message.head.properties = arriving_in(self.found(to), message.head.properties, self.clock().now());
             (to, (only, message))
         }))
+    }
+
+    /// Whether a consumer has a message, or has hidden it. It would be handled twice if it moved.
+    fn is_held(&self, queue: QueueId, seq: Seq) -> bool {
+        let now = self.clock().now();
+        self.found(queue).groups().values().any(|group| {
+            let is_hidden = group.attempts().get(&seq).is_some_and(|tried| tried.not_before > now);
+            is_hidden || self.dispatch().holding(GroupKey { queue, group: group.id }, seq).is_some()
+        })
     }
 
     fn found(&self, id: QueueId) -> &Queue {

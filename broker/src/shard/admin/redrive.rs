@@ -31,7 +31,7 @@ use super::passes::Continuation;
 use crate::shard::Fault;
 use crate::shard::commit::log::MovedMessage;
 use crate::shard::connections::reply;
-use crate::shard::dead_letters::{ERROR, FAILED_AT, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ, is_kept, rfc3339, version_in};
+use crate::shard::dead_letters::{CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ, is_kept, rfc3339, version_in};
 
 /// Dead letters that DEAD_LETTERS gives when the request does not say how many.
 const LISTED_DEFAULT: u32 = 100;
@@ -252,9 +252,9 @@ impl Admin<'_> {
                     // No version of the contract has accepted the new payload, and the annex may describe the old one.
                     (dead_letter.payload, dead_letter.schema_version) = (payload.clone(), 0);
                     // Rounded up, as for a publish.
-                    self.admit_dead_letter(to, (&dead_letter, &[]), properties, (anew, self.clock().wall() + 1))
+                    self.admit_dead_letter(to, (&dead_letter, &[], None), properties, (anew, self.clock().wall() + 1))
                 }
-                None => self.admit_unchanged((chosen.queue, seq), &dead_letter, to, anew)?,
+                None => self.admit_unchanged((chosen.queue, seq), (&dead_letter, header(&dead_letter, CONTRACT_QUEUE)), to, anew)?,
             };
             match admitted {
                 Ok((only, message)) => {
@@ -291,11 +291,12 @@ impl Admin<'_> {
         Ok(outcome)
     }
 
-    /// Admits the stored message at a position to the queue `to`, with its payload and its annex.
+    /// Admits the stored message at a position to the queue `to`, with its payload and its annex. If `to` has no contract, the message
+    /// keeps its version of that of the queue `contract`.
     pub(super) fn admit_unchanged(
         &mut self,
         (from, seq): (QueueId, Seq),
-        message: &wire::Delivered,
+        (message, contract): (&wire::Delivered, Option<&str>),
         to: QueueId,
         anew: bool,
     ) -> Result<Result<Admitted, wire::Error>, Fault> {
@@ -308,14 +309,21 @@ impl Admin<'_> {
             _ => Some(Vec::new()),
         };
         let Some(annex) = annex else { return Ok(Err(damaged())) };
-        Ok(self.admit_dead_letter(to, (message, &annex), facts.properties, (anew, message.published_at_ms + 1)))
+        let admitted = self.admit_dead_letter(to, (message, &annex, contract), facts.properties, (anew, message.published_at_ms + 1));
+        Ok(admitted.map_err(|error| match error.known_code() {
+            Some(ErrorCode::SchemaViolation) if message.schema_version == 0 => {
+                let advice = "it was stored without a contract, so consume it and publish it again";
+                wire::Error { message: format!("{}; {advice}", error.message), ..error }
+            }
+            _ => error,
+        }))
     }
 
     /// Admits a dead letter with its annex to the queue `to`. `now_ms` is the `now` of value rules.
     fn admit_dead_letter(
         &mut self,
         to: QueueId,
-        (dead_letter, annex): (&wire::Delivered, &[u8]),
+        (dead_letter, annex, contract): (&wire::Delivered, &[u8], Option<&str>),
         properties: Properties,
         (anew, now_ms): (bool, u64),
     ) -> Result<Admitted, wire::Error> {
@@ -344,11 +352,12 @@ impl Admin<'_> {
         let mut stored = Vec::with_capacity(dead_letter.payload.len() + 64);
         stored::annex(&mut stored, annex);
         let properties = Properties { lane: key_hash(&lane), priority, expires_at: 0, ..properties };
+        let contract = contract.filter(|_| schema_version == 0).map(|queue| (CONTRACT_QUEUE, queue));
         let content = Content {
             id,
             published_at: dead_letter.published_at_ms,
-            schema_version,
-            headers: kept().map(|header| (header.name.as_str(), header.value.as_str())),
+            schema_version: if contract.is_some() { dead_letter.schema_version } else { schema_version },
+            headers: kept().map(|header| (header.name.as_str(), header.value.as_str())).chain(contract),
             ordering_key: &dead_letter.ordering_key,
             lane: &lane,
             priority,
@@ -356,7 +365,8 @@ impl Admin<'_> {
             payload: &dead_letter.payload,
         };
         content.encode(&mut stored);
-        let size = u32::try_from(size + annex.len()).expect("a message fits a frame");
+        let size = u32::try_from(size + annex.len() + contract.map_or(0, |(name, queue)| name.len() + queue.len()))
+            .expect("a message fits a frame");
         Ok((only, MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }))
     }
 

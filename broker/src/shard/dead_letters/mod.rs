@@ -14,7 +14,7 @@ use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, MOVED_BYTES};
 
 use super::commit::log::MovedMessage;
 use super::{Fault, Shard};
-pub(super) use named::{arriving_in, is_kept, version_in};
+pub(super) use named::{arriving_in, contract_queue, is_kept, version_in};
 
 /// Why the message is a dead letter.
 pub(super) const REASON: &str = "qwerq-reason";
@@ -28,6 +28,8 @@ pub(crate) const SOURCE_QUEUE: &str = "qwerq-source-queue";
 pub(crate) const ATTEMPTS: &str = "qwerq-attempts";
 /// When the first of those in that queue ended.
 pub(crate) const FIRST_FAILED_AT: &str = "qwerq-first-failed-at";
+/// The queue whose contract the payload has, if that is neither the queue that holds it nor its source.
+pub(crate) const CONTRACT_QUEUE: &str = "qwerq-contract-queue";
 /// The group that dead-lettered it; absent: no group did.
 pub(super) const GROUP: &str = "qwerq-group";
 
@@ -138,7 +140,8 @@ impl Shard {
             now: self.clock.wall_at(now),
         };
         let added = cause.append(&mut stored);
-        let size = u32::try_from((facts.size as usize + added).saturating_sub(earlier.header_bytes)).unwrap_or(u32::MAX);
+        let size =
+            u32::try_from((facts.size as usize + added + earlier.added_bytes).saturating_sub(earlier.lost_bytes)).unwrap_or(u32::MAX);
         let properties = target.map_or(facts.properties.of_dead_letter(), |target| arriving_in(target, facts.properties, now));
         Ok(Some(MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }))
     }

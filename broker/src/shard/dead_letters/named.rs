@@ -4,6 +4,7 @@
 //! `admin/dead_letter_queue.rs` decides which queues may be named.
 
 use prost::Message;
+use qwerq_core::dispatch::Reason;
 use qwerq_core::stored::{self, Content, Fields, split_annex};
 use qwerq_core::{MessageId, Millis, Properties, Queue};
 use qwerq_proto::wire;
@@ -12,14 +13,15 @@ use crate::session::RESERVED_HEADER;
 use crate::shard::publish::priority_of;
 use crate::shard::publish::scheduled::SCHEDULE_HEADERS;
 
-use super::ATTEMPTS;
+use super::{ATTEMPTS, CONTRACT_QUEUE, REASON, SOURCE_QUEUE};
 
 /// What a message had from being a dead letter before.
 #[derive(Default)]
 pub(super) struct Earlier {
     pub(super) attempts: u32,
-    /// The bytes of the headers that it has lost.
-    pub(super) header_bytes: usize,
+    /// The bytes of the headers that it has lost, and of one that it has got.
+    pub(super) lost_bytes: usize,
+    pub(super) added_bytes: usize,
 }
 
 /// Whether a header stays when a dead letter moves on.
@@ -31,6 +33,14 @@ pub(in crate::shard) fn is_kept(header: &str) -> bool {
 pub(in crate::shard) fn arriving_in(queue: &Queue, properties: Properties, now: Millis) -> Properties {
     let ttl_ms = queue.options.message_ttl_ms;
     Properties { expires_at: if ttl_ms == 0 { 0 } else { now.saturating_add(ttl_ms) }, ..properties }
+}
+
+/// The queue whose contract has accepted a message of `holder`, if one has.
+pub(in crate::shard) fn contract_queue<'a>(holder: &'a Queue, message: &'a wire::Delivered) -> Option<&'a str> {
+    let header = |name| message.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str());
+    let own = holder.schemas().active().map(|_| &*holder.name);
+    let is_accepted = message.schema_version != 0 && header(REASON) != Some(Reason::Invalid.word());
+    header(CONTRACT_QUEUE).or(own).or_else(|| header(SOURCE_QUEUE)).filter(|_| is_accepted)
 }
 
 /// The number that a version of the contract of `from` has in that of `queue`; the active one's if `queue` lacks it. 0: there is none.
@@ -50,13 +60,17 @@ pub(super) fn prepare(stored: &mut Vec<u8>, source: &Queue, target: Option<&Queu
     let message = wire::Delivered::decode(stored.as_slice()).expect("what is stored was encoded by us");
     let schema_version = target.map_or(message.schema_version, |target| version_in(target, source, message.schema_version));
     let (kept, lost): (Vec<_>, Vec<_>) = message.headers.iter().partition(|header| is_kept(&header.name));
+    let contract = contract_queue(source, &message).filter(|queue| target.is_none() && *queue != &*source.name);
     let mut anew = Vec::with_capacity(stored.len());
     stored::annex(&mut anew, split_annex(stored).0);
     let content = Content {
         id: MessageId(message.id.as_ref().try_into().expect("a stored id has 16 bytes")),
         published_at: message.published_at_ms,
         schema_version,
-        headers: kept.iter().map(|header| (header.name.as_str(), header.value.as_str())),
+        headers: kept
+            .iter()
+            .map(|header| (header.name.as_str(), header.value.as_str()))
+            .chain(contract.map(|queue| (CONTRACT_QUEUE, queue))),
         ordering_key: &message.ordering_key,
         lane: &message.lane,
         priority: priority_of(message.priority),
@@ -65,5 +79,9 @@ pub(super) fn prepare(stored: &mut Vec<u8>, source: &Queue, target: Option<&Queu
     };
     content.encode(&mut anew);
     *stored = anew;
-    Earlier { attempts: attempts.unwrap_or(0), header_bytes: lost.iter().map(|header| header.name.len() + header.value.len()).sum() }
+    Earlier {
+        attempts: attempts.unwrap_or(0),
+        lost_bytes: lost.iter().map(|header| header.name.len() + header.value.len()).sum(),
+        added_bytes: contract.map_or(0, |queue| CONTRACT_QUEUE.len() + queue.len()),
+    }
 }

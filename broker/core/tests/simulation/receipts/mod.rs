@@ -20,6 +20,8 @@ use model::{Lease, Message, Model, Pull};
 
 const SEEDS: u64 = 1_000;
 const STEPS: u64 = 200;
+/// How much longer a lease lasts whose dead letter waits for an earlier one.
+const ORDER_WAIT_MS: u64 = 50;
 const QUEUE: QueueId = QueueId(0);
 const GROUP: GroupKey = GroupKey { queue: QUEUE, group: GroupId(0) };
 const SESSION: SessionId = SessionId(1);
@@ -66,7 +68,8 @@ impl World {
             pulls: 0,
             happened: BTreeSet::new(),
         };
-        let options = QueueOptions { max_deliveries: world.dice.within_u32(2, 6), receipt_key: Some([1; 16]), ..QueueOptions::default() };
+        world.model.max_deliveries = world.dice.within_u32(1, 6);
+        let options = QueueOptions { max_deliveries: world.model.max_deliveries, receipt_key: Some([1; 16]), ..QueueOptions::default() };
         world.commit_alone(world.state.create_queue("q", options));
         world.commit_alone(world.state.create_group(QUEUE, "g", 0));
         world.crash();
@@ -157,10 +160,12 @@ impl World {
         self.note(&format!("{outcome:?}"), true);
         self.note("done after a crash", outcome == Redeemed::Done && receipt.lease.0 < self.state.epoch());
         if outcome == Redeemed::Done {
+            let waits = self.model.would_overtake(receipt.seq, false);
             let message = self.model.messages.get_mut(&receipt.seq).expect("it is not gone");
             match (redemption, &mut message.lease, &proposal) {
                 (Redemption::Settle, _, Some(Proposal::Settle { .. })) => {}
-                (Redemption::Hide { for_ms: 0 }, Some(_), Some(Proposal::AttemptEnded { .. } | Proposal::DeadLetter(_))) => {}
+                (Redemption::Hide { for_ms: 0 }, Some(_), Some(Proposal::AttemptEnded { .. } | Proposal::DeadLetter(_))) if !waits => {}
+                (Redemption::Hide { for_ms: 0 }, Some(lease), None) if waits => lease.deadline = self.now + ORDER_WAIT_MS,
                 (Redemption::Hide { for_ms: for_ms @ 1.. }, Some(lease), None) => lease.deadline = self.now + for_ms,
                 (Redemption::Hide { for_ms }, None, Some(Proposal::AttemptEnded { ended, .. })) => {
                     assert_eq!((ended.attempts, ended.not_before), (message.ended, self.now + for_ms), "hiding late counts no attempt");
@@ -194,10 +199,18 @@ impl World {
                 let is_first = lease.pull.has_receipts && ended.attempts == 1;
                 assert_eq!(ended.began_at, if is_first { lease.began_at } else { 0 }, "the time of the first receipt is written");
             }
+            if let Proposal::DeadLetter(dead_letter) = &proposal {
+                assert!(!self.model.would_overtake(dead_letter.seq, false), "the dead letters of a run keep its order");
+            }
             self.propose(proposal);
         }
-        let mut leases = self.model.messages.values().filter_map(|message| message.lease);
-        assert!(leases.all(|lease| lease.is_ending || lease.deadline > self.now), "a lease ends at its time");
+        let is_over = |message: &Message| message.lease.is_some_and(|lease| !lease.is_ending && lease.deadline <= self.now);
+        for seq in self.model.messages.iter().filter(|(_, message)| is_over(message)).map(|(seq, _)| *seq).collect::<Vec<_>>() {
+            assert!(self.model.would_overtake(seq, true), "the lease of {seq} ends at its time");
+            let lease = self.model.messages.get_mut(&seq).and_then(|message| message.lease.as_mut()).expect("just found");
+            lease.deadline = self.now + ORDER_WAIT_MS;
+            self.note("a dead letter waits for its run", true);
+        }
     }
 
     fn intervene(&mut self) {
@@ -364,5 +377,5 @@ fn receipts_settle_only_their_own_deliveries_and_runs_keep_their_order() {
             .unwrap_or_else(|_| panic!("seed {seed} breaks a rule of receipts; replay it with QWERQ_SIM_SEED={seed}"))
     };
     let happened: BTreeSet<_> = (0..super::variable("QWERQ_SIM_SEEDS").unwrap_or(0).max(SEEDS)).flat_map(run).collect();
-    assert_eq!(happened.len(), 10, "each rare case happens: {happened:?}");
+    assert_eq!(happened.len(), 11, "each rare case happens: {happened:?}");
 }

@@ -41,6 +41,7 @@ pub(super) struct Pull {
 #[derive(Debug, Default)]
 pub(super) struct Model {
     pub(super) messages: BTreeMap<Seq, Message>,
+    pub(super) max_deliveries: u32,
     /// Receipts from before a seek of this epoch.
     pub(super) void: Vec<Receipt>,
     /// The queue names a dead letter queue, and that exists.
@@ -88,6 +89,13 @@ impl Model {
                 None => assert!(other > seq || message.is_expired(now), "{seq} passes {other}"),
             }
         }
+    }
+
+    /// Whether the leased message would become a dead letter now, before an earlier one of its run. `ending`: those count too whose end is
+    /// being written.
+    pub(super) fn would_overtake(&self, seq: Seq, ending: bool) -> bool {
+        let is_ahead = |(other, message): (Seq, &Message)| other < seq && message.lease.is_some_and(|lease| ending || !lease.is_ending);
+        self.messages[&seq].ended + 1 >= self.max_deliveries && self.others_of_key(seq).any(is_ahead)
     }
 
     /// A pull with receipts that has room has left nothing that it could have had, suspects included.
