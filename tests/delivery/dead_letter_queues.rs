@@ -124,8 +124,10 @@ fn while_the_named_queue_is_missing_the_own_one_takes_the_dead_letters_and_its_n
     give_up(&mut raw, "orders", &[b"later"]);
     assert_eq!((payloads(raw.letters("orders")), payloads(raw.letters("orders.dlq"))), (vec!["later".into()], vec!["meanwhile".into()]));
     contains_all(&stdout(&broker.run(&["status"])), &["dlq redrive orders.dlq"]);
-    let listed = http::ask(broker.http, "GET", "/api/v1/queues/orders.dlq/dlq", &[], b"").ok();
-    assert_eq!(listed["letters"][0]["payload_text"], json!("meanwhile"), "{listed}");
+    for (name, holder, payload) in [("orders", "failed", "later"), ("orders.dlq", "orders.dlq", "meanwhile")] {
+        let first = http::ask(broker.http, "GET", &format!("/api/v1/queues/{name}/dlq"), &[], b"").ok()["letters"][0].take();
+        assert_eq!(json!([first["queue"], first["payload_text"]]), json!([holder, payload]));
+    }
     run(&broker, "dlq redrive orders.dlq");
     assert_eq!((payloads(raw.stored("orders")), payloads(raw.stored("failed"))), (vec!["meanwhile".into()], vec!["later".into()]));
 }

@@ -120,3 +120,16 @@ fn a_task_with_a_rate_runs_alone_until_it_is_cancelled() {
     assert_eq!(sqs.refused("CancelMessageMoveTask", started), "ResourceNotFoundException");
     assert_eq!(sqs.refused("CancelMessageMoveTask", json!({"TaskHandle": "nonsense"})), "InvalidParameterValue");
 }
+
+#[test]
+fn a_task_moves_dead_letters_to_a_source_that_was_created_again() {
+    let (_broker, sqs) = start(&[]);
+    let dead = sqs.create("dead", json!({}));
+    let queue = sqs.create("orders", dead.as_target(1));
+    give_up(&queue, &dead, &["a"]);
+    queue.ok("DeleteQueue", json!({}));
+    let queue = sqs.create("orders", dead.as_target(1));
+    sqs.ok("StartMessageMoveTask", json!({"SourceArn": dead.arn}));
+    task(&sqs, &dead, "COMPLETED");
+    assert_eq!(bodies(&queue.receive()), ["a"]);
+}

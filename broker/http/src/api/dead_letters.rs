@@ -187,9 +187,11 @@ pub(crate) async fn list(
         (letters.from_seq, letters.max) = (next, u32::try_from(limit - page.messages.len()).expect("1,000 at most"));
     }
     let messages = Message::all(&mut session, &state.contracts, &queue, &page.messages).await;
+    let holder = holder(&session, &queue).await;
+    let messages = messages.into_iter().map(|message| message.stored_in(&holder));
     let full = page.messages.len() >= limit;
     let after_last = page.messages.last().filter(|_| full).map(|last| last.seq + 1);
-    let letters = messages.into_iter().zip(&page.messages).map(|(message, delivered)| Letter::new(message, &delivered.headers)).collect();
+    let letters = messages.zip(&page.messages).map(|(message, delivered)| Letter::new(message, &delivered.headers)).collect();
     Ok(Json(LetterPage { letters, next: page.next_seq.or(after_last), searched }))
 }
 
@@ -500,6 +502,17 @@ async fn meant(session: &LocalSession, queue: String) -> String {
     let Some(source) = queue.strip_suffix(name::DLQ_SUFFIX) else { return queue };
     let view = if session.caller().who.knows(source) { session.broker().queue(source).await } else { None };
     if view.is_some_and(|view| queue_option::dead_letter_queue(&view.options).is_some()) { queue } else { source.to_owned() }
+}
+
+/// The queue that has the dead letters which the broker finds by this name.
+async fn holder(session: &LocalSession, queue: &str) -> String {
+    let view = session.broker().queue(queue).await;
+    if let Some(named) = view.as_ref().and_then(|view| queue_option::dead_letter_queue(&view.options))
+        && session.broker().queue(named).await.is_some_and(|named| named.options.mode() == "queue")
+    {
+        return named.to_owned();
+    }
+    format!("{}{}", source(queue.to_owned()), name::DLQ_SUFFIX)
 }
 
 /// The queue that the dead letters come from. The client may also name its dead letter queue.

@@ -125,6 +125,11 @@ impl Message {
         }
         messages
     }
+
+    /// The same message in another queue than the one whose contract it has.
+    pub(crate) fn stored_in(self, queue: &str) -> Message {
+        Message { queue: queue.to_owned(), ..self }
+    }
 }
 
 /// A payload in JSON.

@@ -110,7 +110,8 @@ impl Admin<'_> {
             Ok(to) => to,
             Err(error) => return Ok(Err(error)),
         };
-        let anew = source != Some(&self.found(to).name);
+        // A source that was created again has no group yet, and keeps the message for its first one.
+        let anew = source != Some(&self.found(to).name) || self.found(to).groups().is_empty();
         let contract = contract_queue(self.found(at.0), message).map(str::to_owned);
         Ok(self.admit_unchanged(at, (message, contract.as_deref()), to, anew)?.map(|(only, mut message)| {
             message.head.properties = arriving_in(self.found(to), message.head.properties, self.clock().now());
