@@ -382,6 +382,7 @@ type wireQueueOptions struct {
 	LaneRate            *string `wire:"27,lane_rate"`
 	Rules               *string `wire:"28,rules"`
 	Groups              *string `wire:"29,groups"`
+	DeadLetterQueue     *string `wire:"30,dead_letter_queue"`
 }
 
 type wireQueueCreate struct {

@@ -308,6 +308,7 @@ class QueueOptions:
     lane_rate: str | None = None
     rules: str | None = None
     groups: str | None = None
+    dead_letter_queue: str | None = None
 
 
 @dataclass
