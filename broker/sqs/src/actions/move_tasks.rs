@@ -159,7 +159,7 @@ pub(super) async fn start(call: &mut Call<'_>, request: Request) -> Result<Start
         let text = "Source queue must be configured as a Dead Letter Queue, of a queue for which the token has a right.";
         return Err(Kind::InvalidParameterValue.with(text));
     }
-    let [visible, hidden, _] = queue_attributes::counts(call, &QueueName { queue: from.clone(), group: None }).await?;
+    let [visible, ..] = queue_attributes::counts(call, &QueueName { queue: from.clone(), group: None }).await?;
     let id = uuid(rand::random());
     let handle = Handle { task_id: id.clone(), source_arn: source_arn.clone() };
     let task_handle = BASE64.encode(serde_json::to_vec(&handle).expect("two texts are JSON"));
@@ -172,7 +172,7 @@ pub(super) async fn start(call: &mut Call<'_>, request: Request) -> Result<Start
         destination_arn,
         max_number_of_messages_per_second: rate,
         approximate_number_of_messages_moved: 0,
-        approximate_number_of_messages_to_move: visible + hidden,
+        approximate_number_of_messages_to_move: visible,
         failure_reason: None,
         started_timestamp: call.now_ms(),
     })?;
