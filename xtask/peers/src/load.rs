@@ -86,7 +86,9 @@ type Acknowledged = (Range<u32>, Duration);
 pub async fn run_all<B: Broker>(port: u16, duration: Duration, plan: &mut Vec<u32>) -> Result<Vec<Figure>> {
     LOADS[2].run_in_time::<B>(port, 4, WARM_UP).await.context("warming up")?;
     let mut figures = Vec::new();
-    for (index, load) in LOADS.iter().enumerate() {
+    // The latency comes first: a broker may still be freeing the files of a large backlog when the next load begins.
+    let [rates @ .., latency] = &LOADS;
+    for (index, load) in [latency].into_iter().chain(rates).enumerate() {
         if plan.len() == index {
             plan.push(load.best_batches::<B>(port).await.context(load.name)?);
         }
@@ -94,6 +96,7 @@ pub async fn run_all<B: Broker>(port: u16, duration: Duration, plan: &mut Vec<u3
         eprintln!("  {:<30} {figure:>16}   batches in flight: {:<4} client's core: {:.0}% busy", load.name, plan[index], busy * 100.0);
         figures.push(figure);
     }
+    figures.rotate_left(1);
     Ok(figures)
 }
 

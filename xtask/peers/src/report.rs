@@ -16,7 +16,7 @@ const END: &str = "<!-- end of what cargo xtask peers writes -->\n";
 pub struct Column {
     pub peer: Peer,
     pub installed: Installed,
-    /// The batches in flight for each of [`LOADS`].
+    /// The batches in flight for each load, in the order in which they run.
     pub plan: Vec<u32>,
     /// Each round has a figure for each of [`LOADS`].
     pub rounds: Vec<Vec<Figure>>,
