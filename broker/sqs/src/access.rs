@@ -63,3 +63,24 @@ async fn identify(broker: &Broker, token: &str, address: SocketAddr) -> Result<W
     }
     who
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_credential_is_read_from_the_right() {
+        for (scope, token, region) in [
+            ("secret/20261226/eu-west-1/sqs/aws4_request", "secret", "eu-west-1"),
+            ("a/b=,c/aws4_request/d/20261226/eu-west-1/sqs/aws4_request", "a/b=,c/aws4_request/d", "eu-west-1"),
+            ("secret/20261226/no:region/sqs/aws4_request", "secret", REGION),
+            ("secret/sqs/aws4_request", "", REGION),
+            ("secret", "", REGION),
+        ] {
+            let value = format!("AWS4-HMAC-SHA256 Credential={scope}, SignedHeaders=host, Signature=00");
+            let headers = HeaderMap::from_iter([(header::AUTHORIZATION, value.parse().unwrap())]);
+            let credential = Credential::of(&headers);
+            assert_eq!((credential.token, credential.region), (token, region), "{scope}");
+        }
+    }
+}
