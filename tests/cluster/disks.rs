@@ -35,7 +35,8 @@ fn a_leader_whose_disk_is_low_lets_another_node_lead() {
     nodes.disk(1).fill_but(LEFT);
     nodes.until("another node leads", |nodes| nodes.status_anywhere().is_some_and(|status| status.leader != Some(1)));
     let leader = nodes.leader();
-    publish(&nodes, leader).expect("it has room");
+    // A new leader refuses publishes until a node with room has answered it.
+    nodes.until("the new leader takes a publish", |nodes| publish(nodes, leader).is_ok());
     nodes.until("the lead is not given back", |nodes| {
         let refused = nodes.run(leader, &["cluster", "transfer", "1"]);
         String::from_utf8_lossy(&refused.stderr).contains("the disk of node 1 is almost full")

@@ -4,6 +4,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 
 import { axeViolations, broker, leads, newPage, screenshot, sidewaysScroll } from "./harness.js";
 
@@ -67,12 +68,22 @@ const PAGES = {
   publish: "/queues/orders/publish",
 };
 
+/** The message that blocks its key. It is in flight for a moment at each attempt. */
+async function retrying() {
+  for (let tries = 0; tries < 100; tries += 1) {
+    const [message] = (await get("/queues/stock/groups/warehouse/messages?state=retrying")).messages;
+    if (message) return message;
+    await setTimeout(100);
+  }
+  assert.fail("no message of stock waits for its retry");
+}
+
 for (const [scheme, width] of [["light", 1440], ["dark", 390]]) {
   test(`pages with troubles are accessible and fit, ${scheme}, ${width} px`, async (t) => {
     const page = await visit(t, "/", { scheme, width, height: 844 });
     const first = await page.locator(".troubles > li").first().boundingBox();
     assert.ok(first.y + first.height < 600, `the first trouble ends at ${first.y + first.height} px`);
-    const [{ seq }] = (await get("/queues/stock/groups/warehouse/messages?state=retrying")).messages;
+    const { seq } = await retrying();
     for (const [name, path] of Object.entries({ ...PAGES, message: `/queues/stock/message?seq=${seq}` })) {
       await page.goto(path);
       await screenshot(page, `demo-${name}-${scheme}-${width}`);
