@@ -75,6 +75,9 @@ pub const GROUPS: &str = "groups";
 /// The feature of HELLO that brings the queue option `dead_letter_queue`. A broker without it ignores the option.
 pub const DEAD_LETTER_QUEUE: &str = "dead-letter-queue";
 
+/// The feature of HELLO that brings all that version 0.1.1 adds. A broker without it ignores the new fields.
+pub const V0_1_1: &str = "0.1.1";
+
 /// Longest name of a lane, in bytes.
 pub const LANE_BYTES_MAX: usize = 128;
 

@@ -60,8 +60,11 @@ impl Format {
     /// Queues that name their dead letter queue, have labels, or have given out receipts.
     pub const RECEIPTS: Format = Format(8);
 
+    /// All that version 0.1.1 adds. docs/operating.md lists it.
+    pub const V0_1_1: Format = Format(9);
+
     /// The newest format of entries and rows that this version reads. A node announces it to the other nodes.
-    pub const NEWEST: Format = Format::RECEIPTS;
+    pub const NEWEST: Format = Format::V0_1_1;
 
     /// Splits what is stored of a token into its format and its content. From format 6 on a 0 and the format come first. No protobuf
     /// message begins with a 0, so an older version could not read such a token even if it opened the data.

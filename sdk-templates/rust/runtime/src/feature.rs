@@ -2,7 +2,7 @@
 //!
 //! Only the connection that writes a frame knows its broker, so `session` checks for the feature each time that it sends.
 
-use qwerq_proto::{DEAD_LETTER_QUEUE, ErrorCode, FLOW_CONTROL, GROUPS, STATUS, VALUES, queue_option, wire};
+use qwerq_proto::{DEAD_LETTER_QUEUE, ErrorCode, FLOW_CONTROL, GROUPS, STATUS, V0_1_1, VALUES, queue_option, wire};
 
 use crate::error::Error;
 
@@ -14,11 +14,12 @@ pub(crate) enum Feature {
     Values,
     Groups,
     DeadLetterQueue,
+    V0_1_1,
 }
 
 impl Feature {
-    pub(crate) const ALL: [Feature; 5] =
-        [Feature::FlowControl, Feature::Status, Feature::Values, Feature::Groups, Feature::DeadLetterQueue];
+    pub(crate) const ALL: [Feature; 6] =
+        [Feature::FlowControl, Feature::Status, Feature::Values, Feature::Groups, Feature::DeadLetterQueue, Feature::V0_1_1];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -27,6 +28,7 @@ impl Feature {
             Feature::Values => VALUES,
             Feature::Groups => GROUPS,
             Feature::DeadLetterQueue => DEAD_LETTER_QUEUE,
+            Feature::V0_1_1 => V0_1_1,
         }
     }
 

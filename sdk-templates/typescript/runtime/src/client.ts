@@ -33,7 +33,7 @@ import { Window } from "./publish_window.js";
 import { CallResponseSchema, CallSchema, CancelDelayedSchema, DelayedCancelledSchema, FetchSchema, SettleSchema, type Settled, SettledSchema } from "./wire_pb.js";
 
 /** The version of this runtime, which the broker shows. */
-export const VERSION: string = "0.1.0";
+export const VERSION: string = "0.1.1";
 
 /** How long a call waits when nothing is said. */
 const CALL_TIMEOUT_MS = 30_000;
