@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::Contract;
 use crate::cel::{
-    check::{Purpose, compile},
+    check::{Checked, Purpose, compile},
     error::{ExpressionError, printable},
     program::Program,
 };
@@ -29,6 +29,7 @@ struct Compiled {
     tables: Arc<Tables>,
     program: Program,
     fields: Vec<String>,
+    warnings: Vec<String>,
 }
 
 impl Contract {
@@ -37,8 +38,9 @@ impl Contract {
     /// # Errors
     /// What is wrong with the expression, with its place and often a suggestion.
     pub fn filter(&self, expression: &str) -> Result<Filter, ExpressionError> {
-        let (program, fields) = compile(self.tables(), expression, &Purpose::Filter(0), &mut Steps::new(COMPILE_STEPS_MAX))?;
-        Ok(Filter(Arc::new(Compiled { tables: Arc::clone(self.tables()), program, fields })))
+        let Checked { program, paths: fields, warnings } =
+            compile(self.tables(), expression, &Purpose::Filter(0), &mut Steps::new(COMPILE_STEPS_MAX))?;
+        Ok(Filter(Arc::new(Compiled { tables: Arc::clone(self.tables()), program, fields, warnings })))
     }
 
     /// Why the filter of a group cannot go on when this version replaces `active`. Either it does not compile, or it would misread the
@@ -121,5 +123,12 @@ impl Filter {
     #[must_use]
     pub fn fields(&self) -> &[String] {
         &self.0.fields
+    }
+
+    /// A sentence for each key of a map and each index of a list that it reads without a guard, with the guarded form; the first ten.
+    /// A group gets the messages that lack such a key. The sentences have no control characters.
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        &self.0.warnings
     }
 }

@@ -9,6 +9,7 @@ use prost::Message as _;
 use prost_types::Duration;
 use sha2::{Digest as _, Sha256};
 
+use crate::cel::print::normalized;
 use crate::descriptors::schema::{Field, FieldType, Label, LinkedFiles};
 use crate::proto_text::quoted;
 use crate::raw_fields::{RawFields, RawValue, take_varint};
@@ -37,8 +38,8 @@ pub(crate) struct Stated {
     number: u32,
     /// Each value, with the text that shows it.
     pub(crate) values: BTreeMap<Value, String>,
-    /// The expressions of a predefined rule.
-    pub(crate) expressions: Vec<Vec<u8>>,
+    /// The expressions of a predefined rule, each in its normal spelling.
+    pub(crate) expressions: Vec<String>,
     /// Its values cannot be negative.
     pub(crate) is_unsigned: bool,
 }
@@ -71,7 +72,7 @@ pub(crate) fn predefined(schema: &LinkedFiles, roots: &[u32]) -> Vec<(String, [u
     let mut used = BTreeMap::new();
     for rule in fields.flat_map(|field| stated(schema, "FieldRules", &field.options)).filter(|rule| rule.name.starts_with('(')) {
         let place = (rule.id.strip_suffix(&rule.name).unwrap_or_default().to_owned(), rule.number);
-        used.entry(place).or_insert_with(|| (rule.name, Sha256::digest(rule.expressions.join(&0)).into()));
+        used.entry(place).or_insert_with(|| (rule.name, Sha256::digest(rule.expressions.join("\0")).into()));
     }
     used.into_values().collect()
 }
@@ -109,9 +110,10 @@ fn read(schema: &LinkedFiles, message: u32, bytes: &[u8], path: &[&str], found: 
     }
 }
 
-fn expressions(extension: &Field) -> Vec<Vec<u8>> {
+fn expressions(extension: &Field) -> Vec<String> {
     let predefined = parts(&extension.options, PREDEFINED_OPTION).concat();
-    parts(&predefined, PREDEFINED_CEL).into_iter().map(|rule| parts(rule, EXPRESSION).pop().unwrap_or_default().to_vec()).collect()
+    let expression = |rule| normalized(&String::from_utf8_lossy(parts(rule, EXPRESSION).pop().unwrap_or_default()));
+    parts(&predefined, PREDEFINED_CEL).into_iter().map(expression).collect()
 }
 
 /// The values of a message's field that has bytes.

@@ -35,7 +35,7 @@ pub(super) enum Form<'t> {
 }
 
 /// The operators between two operands, from the weakest.
-const LEVELS: [&[&str]; 5] = [&["||"], &["&&"], &["==", "!=", "<", "<=", ">", ">=", "in"], &["+", "-"], &["*", "/", "%"]];
+pub(super) const LEVELS: [&[&str]; 5] = [&["||"], &["&&"], &["==", "!=", "<", "<=", ">", ">=", "in"], &["+", "-"], &["*", "/", "%"]];
 
 pub(super) fn parse(text: &str) -> Compiled<Syntax<'_>> {
     if text.len() > EXPRESSION_BYTES_MAX {

@@ -104,7 +104,7 @@ fn join<'a>(parts: &[Value<'a>], separator: &str, steps: &mut Steps) -> Evaluate
     Value::text(&joined, steps)
 }
 
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     const ESCAPED: &str = "\x07\x08\x0c\n\r\t\x0b\\\"";
     const LETTERS: &str = "abfnrtv\\\"";
     let mut quoted = String::from('"');

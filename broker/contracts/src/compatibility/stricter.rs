@@ -219,7 +219,7 @@ fn text(rules: &[&Stated]) -> String {
     let one = |rule: &&Stated| {
         let values = rule.values.values().map(String::as_str).collect::<Vec<_>>().join(", ");
         let values = if rule.values.len() > 1 || rule.name.ends_with("in") { format!("[{values}]") } else { values };
-        let expressions: String = rule.expressions.iter().map(|cel| format!(" ({})", String::from_utf8_lossy(cel))).collect();
+        let expressions: String = rule.expressions.iter().map(|cel| format!(" ({cel})")).collect();
         String::from(excerpt(&format!("{} = {values}{expressions}", rule.id)))
     };
     rules.iter().map(one).collect::<Vec<_>>().join(", ")

@@ -3,6 +3,7 @@
 mod bounds;
 mod errors;
 mod fuzz;
+mod guards;
 mod meaning;
 mod patterns;
 mod target;

@@ -15,7 +15,7 @@ use crate::cel::{
 };
 use crate::pattern::Pattern;
 
-pub(super) const MACROS: [&str; 5] = ["all", "exists", "exists_one", "filter", "map"];
+pub(in crate::cel) const MACROS: [&str; 5] = ["all", "exists", "exists_one", "filter", "map"];
 
 impl Checker<'_> {
     pub(super) fn function(&mut self, at: usize, name: &str, parts: &[Syntax<'_>]) -> Compiled<Typed> {

@@ -12,10 +12,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+pub(super) use self::calls::MACROS;
 use super::{
     DEPTH_MAX,
     error::{Compiled, ExpressionError, mistake},
     evaluate::evaluate_constant,
+    guards::{Lookup, unguarded},
     parser::{Form, Syntax, parse},
     program::{Constant, Node, Program},
     types::Type,
@@ -45,18 +47,23 @@ pub(crate) struct Predefined {
     pub(crate) field: u32,
 }
 
-/// Compiles an expression. Also gives back the paths of the fields that it reads.
-pub(crate) fn compile(
-    tables: &Tables,
-    text: &str,
-    purpose: &Purpose,
-    steps: &mut Steps,
-) -> Result<(Program, Vec<String>), ExpressionError> {
-    let mut checker = Checker { tables, purpose, steps, locals: Vec::new(), memos: 0, uses_now: false, paths: BTreeSet::new() };
-    let root = checker.root(text).map_err(|mistake| mistake.placed(text))?;
+/// An expression that compiles.
+pub(crate) struct Checked {
+    pub(crate) program: Program,
+    /// The paths of the fields that it reads.
+    pub(crate) paths: Vec<String>,
+    /// Of a filter: a sentence for each key and index that it reads without a guard.
+    pub(crate) warnings: Vec<String>,
+}
+
+pub(crate) fn compile(tables: &Tables, text: &str, purpose: &Purpose, steps: &mut Steps) -> Result<Checked, ExpressionError> {
+    let mut checker =
+        Checker { tables, purpose, steps, locals: Vec::new(), memos: 0, uses_now: false, paths: BTreeSet::new(), lookups: Vec::new() };
+    let (syntax, root) = checker.root(text).map_err(|mistake| mistake.placed(text))?;
     let is_inner = |path: &str| checker.paths.iter().any(|other| other.strip_prefix(path).is_some_and(|rest| rest.starts_with('.')));
     let paths = checker.paths.iter().filter(|path| !is_inner(path)).cloned().collect();
-    Ok((Program { root, memos: checker.memos, uses_now: checker.uses_now }, paths))
+    let warnings = if checker.is_filter() { unguarded(&syntax, &checker.lookups) } else { Vec::new() };
+    Ok(Checked { program: Program { root, memos: checker.memos, uses_now: checker.uses_now }, paths, warnings })
 }
 
 struct Checker<'c> {
@@ -68,6 +75,7 @@ struct Checker<'c> {
     memos: usize,
     uses_now: bool,
     paths: BTreeSet<String>,
+    lookups: Vec<Lookup>,
 }
 
 struct Local {
@@ -122,15 +130,16 @@ impl Typed {
 }
 
 impl Checker<'_> {
-    fn root(&mut self, text: &str) -> Compiled<Node> {
+    fn root<'t>(&mut self, text: &'t str) -> Compiled<(Syntax<'t>, Node)> {
         self.charge(0, text.len().min(super::EXPRESSION_BYTES_MAX) * BYTE_STEPS)?;
-        let typed = self.check(&parse(text)?)?;
+        let syntax = parse(text)?;
+        let typed = self.check(&syntax)?;
         let (fits, wanted) = match self.purpose {
             Purpose::Filter(_) => (typed.kind.fits(&Type::Bool), "a filter must be true or false"),
             Purpose::Rule { .. } => (typed.kind.fits(&Type::Bool) || typed.kind == Type::String, "a rule must give a bool or a string"),
         };
         if fits {
-            return Ok(typed.node);
+            return Ok((syntax, typed.node));
         }
         Err(mistake(0, format!("{wanted}, but this has the type {}", self.name_of(&typed.kind))).maybe_suggest(self.as_condition(&typed)))
     }

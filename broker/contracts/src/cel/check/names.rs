@@ -3,6 +3,7 @@
 use super::{Checker, Origin, Purpose, Typed};
 use crate::cel::{
     error::{Compiled, mistake},
+    guards::Lookup,
     parser::{Form, Syntax},
     program::{Constant, Node},
     types::Type,
@@ -143,6 +144,7 @@ impl Checker<'_> {
             Type::Dyn => Type::Dyn,
             _ => return Err(self.no_fields(at, &target, name)),
         };
+        self.lookups.extend((!tests).then_some(Lookup { at, is_list: false }));
         let (of, key) = (target.node.into(), Node::Constant(Constant::String(name.into())).into());
         Ok(match tests {
             true => Typed::new(Node::HasMember(of, key), Type::Bool),

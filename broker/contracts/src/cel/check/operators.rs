@@ -3,6 +3,7 @@
 use super::{Checker, Origin, Typed, names::is_called};
 use crate::cel::{
     error::{Compiled, mistake},
+    guards::Lookup,
     parser::{Form, Syntax},
     program::{Arithmetic, Comparison, Constant, Node},
     time::{parse_duration, parse_timestamp},
@@ -148,6 +149,8 @@ impl Checker<'_> {
             }
         };
         let index = self.compared_with(index, &stand_in(key, &Origin::default()))?;
+        let is_list = matches!(target.kind, Type::List(_)) || target.kind == Type::Dyn && index.kind.is_number();
+        self.lookups.push(Lookup { at, is_list });
         Ok(Typed { node: Node::Index(target.node.into(), index.node.into()), kind, origin: Origin { loops: None, ..target.origin } })
     }
 

@@ -10,7 +10,7 @@ use super::{
     options::{PREDEFINED, each, merged, text},
 };
 use crate::cel::{
-    check::{Predefined, Purpose, compile},
+    check::{Checked, Predefined, Purpose, compile},
     types::Type,
 };
 use crate::descriptors::schema::{Field, FieldType};
@@ -91,7 +91,7 @@ impl<'s> Compiler<'s> {
         let returned_false = || format!("\"{}\" returned false", rule.expression.replace('\\', "\\\\").replace('"', "\\\""));
         let label = Label::new(&rule.id, path, &if rule.message.is_empty() { returned_false() } else { rule.message.clone() });
         match compile(self.tables, &rule.expression, purpose, &mut self.steps) {
-            Ok((program, _)) => {
+            Ok(Checked { program, .. }) => {
                 self.count += 1;
                 checks.expressions.push((program, label));
             }
