@@ -215,6 +215,13 @@ impl Contract {
         pairs.find(|((_, now), (_, before))| now != before).map(|((name, _), _)| name.as_str())
     }
 
+    /// What the fingerprint lacks: a hash of the expressions of each predefined rule. Contracts with the same fingerprint and the same
+    /// hashes accept the same payloads.
+    #[must_use]
+    pub fn predefined_hashes(&self) -> Vec<[u8; 32]> {
+        self.predefined.iter().map(|(_, hash)| *hash).collect()
+    }
+
     /// Checks a payload as `validate` does, and against the value rules. `now_ms` is their `now`, in milliseconds since 1970.
     ///
     /// # Errors

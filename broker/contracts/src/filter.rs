@@ -1,6 +1,5 @@
 //! A filter: a condition in CEL over the fields of a payload, checked against one version of a contract (docs/expressions.md).
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::Contract;
@@ -9,10 +8,11 @@ use crate::cel::{
     error::{ExpressionError, printable},
     program::Program,
 };
-use crate::validator::tables::{FieldKind, Tables, VarintKind};
+use crate::validator::tables::Tables;
 use crate::values::{
     EvaluationError,
-    reader::{Message, Reader, entry_fields},
+    difference::{Use, Versions},
+    reader::{Message, Reader},
     steps::Steps,
     value::Value,
 };
@@ -51,40 +51,13 @@ impl Contract {
             Ok(filter) => filter,
             Err(error) => return Some(error),
         };
-        let before = active?.tables();
-        let change = filter.fields().iter().find_map(|path| encoding_change(before, self.tables(), path))?;
+        let before = active?.filter(expression).ok()?;
+        let mut versions = Versions::new(&before.0.tables, &filter.0.tables);
+        let used = before.0.program.means_the_same(&filter.0.program, &mut versions);
+        let change = used.and_then(|used| if used > Use::Selects { versions.message([0, 0], used) } else { Ok(()) }).err()?;
         let message = format!("{}, so the filter would misread the messages of the active version", printable(&change, 300));
         Some(ExpressionError { message, line: 1, column: 1, suggestion: None })
     }
-}
-
-/// How a field on a path is encoded differently in two versions, if both have it.
-fn encoding_change(before: &Tables, after: &Tables, path: &str) -> Option<String> {
-    let is_zigzag = |kind: FieldKind| matches!(kind, FieldKind::Varint(VarintKind::Sint32 | VarintKind::Sint64));
-    let element = |tables: &Tables, index: u32| if tables.field(index).map { entry_fields(tables, index).1 } else { index };
-    let (mut old_message, mut new_message) = (0, 0);
-    for name in path.split('.') {
-        let (old, new) = (before.field_named(old_message, name)?, after.field_named(new_message, name)?);
-        let (old_number, new_number) = (before.field(old).number, after.field(new).number);
-        if old_number != new_number {
-            return Some(format!("the number of field `{name}` changes from {old_number} to {new_number}"));
-        }
-        let (old, new) = (before.field(element(before, old)), after.field(element(after, new)));
-        if is_zigzag(old.kind) != is_zigzag(new.kind) {
-            return Some(format!("the type of field `{name}` changes from {} to {}", before.type_name(old), after.type_name(new)));
-        }
-        if old.kind == FieldKind::Enum && new.kind == FieldKind::Enum {
-            let numbers: HashMap<&str, i32> = before.declarations.enums[old.target as usize].values().collect();
-            let mut values = after.declarations.enums[new.target as usize].values();
-            let (value, _) = values.find(|(value, number)| numbers.get(value).is_some_and(|former| former != number))?;
-            return Some(format!("the value `{value}` of field `{name}` gets another number"));
-        }
-        if !old.is_message() || !new.is_message() {
-            return None;
-        }
-        (old_message, new_message) = (old.target, new.target);
-    }
-    None
 }
 
 impl Filter {

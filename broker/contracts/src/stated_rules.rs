@@ -51,11 +51,13 @@ pub(crate) enum Value {
     Bytes(Vec<u8>),
 }
 
-/// The rules in the options of a field, a message or a oneof. `kind` is `FieldRules`, `MessageRules` or `OneofRules`.
+/// The rules in the options of a field or a message. `kind` is `FieldRules` or `MessageRules`. Early versions of
+/// validate.proto say `Constraints` for `Rules`.
 pub(crate) fn stated(schema: &LinkedFiles, kind: &str, options: &[u8]) -> Vec<Stated> {
     let (rules, mut found) = (parts(options, RULES_OPTION).concat(), Vec::new());
     if !rules.is_empty()
-        && let Some(message) = schema.find_message(&format!("buf.validate.{kind}"))
+        && let Some(message) =
+            [kind, &kind.replace("Rules", "Constraints")].iter().find_map(|kind| schema.find_message(&format!("buf.validate.{kind}")))
     {
         read(schema, message, &rules, &[], &mut found);
     }

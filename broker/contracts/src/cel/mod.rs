@@ -1,16 +1,19 @@
 //! CEL, the language of filters and of custom value rules (docs/expressions.md, docs/adr/0051).
 //!
 //! `lexer` and `parser` make a tree of the text. `check` gives it types from the contract, and makes a `Program`. `evaluate` runs that on
-//! wire bytes, with `arithmetic`, `functions`, `strings`, `time` and `format`. This module knows nothing of rules and queues.
+//! wire bytes, with `arithmetic`, `functions`, `strings`, `time` and `format`. `guards` finds reads that can fail, `cost` loops in loops,
+//! and `meaning` compares two programs. `print` makes text of a tree. This module knows nothing of rules and queues.
 
 mod arithmetic;
 pub(crate) mod check;
+pub(crate) mod cost;
 pub(crate) mod error;
 mod evaluate;
 pub(crate) mod format;
 pub(crate) mod functions;
 mod guards;
 mod lexer;
+pub(crate) mod meaning;
 mod parser;
 pub(crate) mod print;
 pub(crate) mod program;

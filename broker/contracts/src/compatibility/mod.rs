@@ -20,6 +20,8 @@ mod stricter;
 mod verdict;
 mod walk;
 
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 
 pub use self::{
@@ -31,6 +33,7 @@ pub use self::{
 };
 use crate::SchemaError;
 use crate::descriptors::{find::find_message, link, schema::LinkedFiles, split};
+use crate::value_rules::stricter::RulesOfVersion;
 
 /// One version of a contract, ready to be compared with another.
 #[derive(Debug)]
@@ -39,6 +42,8 @@ pub struct Version {
     schema: LinkedFiles,
     message: u32,
     reply: Option<u32>,
+    /// They are compiled when a comparison needs them.
+    rules: OnceLock<RulesOfVersion>,
 }
 
 impl Version {
@@ -58,7 +63,12 @@ impl Version {
         let schema = link::link(&raw_files)?;
         let message = find_message(&schema, message_type)?;
         let reply = reply_type.map(|name| find_message(&schema, name)).transpose()?;
-        Ok(Version { raw_files, schema, message, reply })
+        Ok(Version { raw_files, schema, message, reply, rules: OnceLock::new() })
+    }
+
+    fn rules(&self) -> &RulesOfVersion {
+        let roots: Vec<u32> = [Some(self.message), self.reply].into_iter().flatten().collect();
+        self.rules.get_or_init(|| RulesOfVersion::of(&self.schema, &self.raw_files, &roots))
     }
 
     /// The lines of this version's definitions in its authors' files.

@@ -1,9 +1,10 @@
 //! Finds the value rules of a new version that can refuse a payload which the old version's rules accept.
 //!
-//! Bounds, lengths, constants and lists are compared by the values that they let pass. A pattern or an expression counts as stricter
-//! whenever its text is new. `stated_rules.rs` reads the rules, and the broker decides whether a finding refuses the version.
+//! Bounds, lengths, constants and lists are compared by the values that they let pass. A pattern counts as stricter whenever its text is
+//! new. `stated_rules.rs` reads these rules. `value_rules/stricter.rs` compares the rest as it is compiled: expressions, oneofs, and what
+//! each rule reads. The broker decides whether a finding refuses the version.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use qwerq_proto::excerpt;
 
@@ -11,8 +12,10 @@ use super::change::Breaks;
 use super::field;
 use super::rule::Rule;
 use super::walk::Walk;
-use crate::descriptors::schema::{Field, LinkedFiles, Message};
+use crate::cel::error::printable;
+use crate::descriptors::schema::{Field, Message};
 use crate::stated_rules::{Stated, Value, stated};
+use crate::value_rules::stricter::{Stricter, StricterGroup};
 
 const FALSE: Value = Value::Number(0);
 
@@ -34,30 +37,33 @@ const KEPT_BY_ZERO: [&str; 7] = ["ignore", "unique", "finite", "defined_only", "
 
 /// Compares the rules of two messages, of their oneofs and of their fields.
 pub(super) fn compare(walk: &mut Walk<'_>, old: &Message, new: &Message) {
-    if walk.new.find_message("buf.validate.FieldRules").is_none() {
-        return;
-    }
+    let (Some(compiled), names) = (&mut walk.rules, [&*old.full_name, &*new.full_name]) else { return };
+    let (own, groups, mut fields) = (compiled.own(names), compiled.groups(names), compiled.fields(names));
+    let skips = [compiled.old.skips_unset(names[0]), compiled.new.skips_unset(names[1])];
     let of_message = |schema, message: &Message| in_force(stated(schema, "MessageRules", &message.options));
-    for texts in stricter(&of_message(walk.old, old), &of_message(walk.new, new)) {
-        walk.add(Rule::ValueRuleStricter, &old.full_name, texts, Breaks::NOTHING, (&old.full_name, &new.full_name));
-    }
-    let required = required_oneofs(walk.old, old);
-    for (name, members) in required_oneofs(walk.new, new) {
-        if !required.values().any(|before| before.is_subset(&members)) {
-            let (path, texts) = (format!("{}.{name}", new.full_name), (String::new(), "required = true".to_owned()));
-            walk.add(Rule::ValueRuleStricter, &path, texts, Breaks::NOTHING, (&old.full_name, &new.full_name));
-        }
+    let (before, after) = (of_message(walk.old, old), of_message(walk.new, new));
+    let of_group = |StricterGroup { oneof, why }| match oneof {
+        Some(name) => (format!("{}.{name}", new.full_name), (String::new(), with_reason("required = true".to_owned(), why))),
+        None => (old.full_name.clone(), texts(&before, &after, |rule| rule.name == "oneof", why)),
+    };
+    let own = own.map(|found| (old.full_name.clone(), worded(found, &before, &after, is_expression)));
+    for (path, texts) in own.into_iter().chain(groups.into_iter().map(of_group)) {
+        walk.add(Rule::ValueRuleStricter, &path, texts, Breaks::NOTHING, (&old.full_name, &new.full_name));
     }
     let by_number: BTreeMap<u32, &Field> = old.all_fields().map(|field| (field.number, field)).collect();
     for after in new.all_fields() {
-        let rules = in_force(stated(walk.new, "FieldRules", &after.options));
-        if rules.is_empty() {
+        let (rules, compiled) = (in_force(stated(walk.new, "FieldRules", &after.options)), fields.remove(&after.number));
+        if rules.is_empty() && compiled.is_none() {
             continue;
         }
+        let skips = |side: usize, field: &Field| skips[side].get(&field.number).copied().unwrap_or_else(|| field::has_presence(field));
         let (before, new_symbol) = (by_number.get(&after.number), field::path(walk.new, new, after));
         let found = match before {
-            Some(before) => of_changed_field((before, &in_force(stated(walk.old, "FieldRules", &before.options))), (after, &rules)),
-            None => of_added_field(after, &rules),
+            Some(before) => {
+                let old_rules = in_force(stated(walk.old, "FieldRules", &before.options));
+                of_changed_field((skips(0, before), &old_rules), (skips(1, after), &rules), compiled)
+            }
+            None => of_added_field(skips(1, after), &rules),
         };
         let path = before.map_or_else(|| new_symbol.clone(), |before| field::path(walk.old, old, before));
         for texts in found {
@@ -67,17 +73,30 @@ pub(super) fn compare(walk: &mut Walk<'_>, old: &Message, new: &Message) {
     }
 }
 
-/// The field numbers of each oneof that needs a member, by its name.
-fn required_oneofs<'a>(schema: &LinkedFiles, message: &'a Message) -> BTreeMap<&'a str, BTreeSet<u32>> {
-    let is_required = |options: &[u8]| !in_force(stated(schema, "OneofRules", options)).is_empty();
-    let names: Vec<Option<&str>> = message.oneofs.iter().map(|oneof| is_required(&oneof.options).then_some(&*oneof.name)).collect();
-    let mut required: BTreeMap<&str, BTreeSet<u32>> = BTreeMap::new();
-    for field in &message.fields {
-        if let Some(name) = field.oneof.and_then(|oneof| names[oneof as usize]) {
-            required.entry(name).or_default().insert(field.number);
-        }
+/// Whether a rule is written in CEL: a custom one, or a predefined one.
+fn is_expression(rule: &Stated) -> bool {
+    matches!(&*rule.name, "cel" | "cel_expression") || rule.name.starts_with('(')
+}
+
+/// The old and the new text of a finding in the compiled rules. `can_read` chooses the rules whose reading may have changed.
+fn worded(found: Stricter, old: &[Stated], new: &[Stated], can_read: fn(&Stated) -> bool) -> (String, String) {
+    match found {
+        Stricter::Expression => texts(old, new, is_expression, None),
+        Stricter::Reading(why) => texts(old, new, can_read, Some(why)),
     }
-    required
+}
+
+fn texts(old: &[Stated], new: &[Stated], is_shown: fn(&Stated) -> bool, why: Option<String>) -> (String, String) {
+    let [before, after] = [old, new].map(|rules| text(&rules.iter().filter(|rule| is_shown(rule)).collect::<Vec<_>>()));
+    (before, with_reason(after, why))
+}
+
+fn with_reason(rules: String, why: Option<String>) -> String {
+    match why.map(|why| printable(&why, 300)) {
+        Some(why) if rules.is_empty() => why,
+        Some(why) => format!("{rules}, and {why}"),
+        None => rules,
+    }
 }
 
 /// Leaves out examples, rules that are switched off, and all that `ignore` always skips.
@@ -95,13 +114,19 @@ fn is(rule: &Stated, name: &str, value: &Value) -> bool {
     rule.name == name && rule.values.contains_key(value)
 }
 
-/// Whether the rules of a scope skip what a payload leaves out.
-fn skips_unset(field: &Field, rules: &[Stated], scope: &str) -> bool {
-    (scope.is_empty() && field::has_presence(field)) || rules.iter().any(|rule| rule.scope == scope && is(rule, "ignore", &IF_ZERO_VALUE))
+/// Whether the rules of a scope skip what a payload leaves out. `own` says that of the field itself.
+fn skips_unset(own: bool, rules: &[Stated], scope: &str) -> bool {
+    if scope.is_empty() { own } else { rules.iter().any(|rule| rule.scope == scope && is(rule, "ignore", &IF_ZERO_VALUE)) }
 }
 
-fn of_changed_field((before, old): (&Field, &[Stated]), (after, new): (&Field, &[Stated])) -> Vec<(String, String)> {
+/// Each side has whether its rules skip the field when it is not set.
+fn of_changed_field(
+    (before, old): (bool, &[Stated]),
+    (after, new): (bool, &[Stated]),
+    compiled: Option<Stricter>,
+) -> Vec<(String, String)> {
     let mut found = stricter(old, new);
+    found.extend(compiled.map(|compiled| worded(compiled, old, new, |_| true)));
     let is_exposed =
         |rule: &&Stated| skips_unset(before, old, &rule.scope) && !skips_unset(after, new, &rule.scope) && refuses_zero(rule, new);
     let exposed: Vec<&Stated> = new.iter().filter(is_exposed).collect();
@@ -111,9 +136,8 @@ fn of_changed_field((before, old): (&Field, &[Stated]), (after, new): (&Field, &
     found
 }
 
-/// Publishers of the old version never set the field.
-fn of_added_field(field: &Field, rules: &[Stated]) -> Vec<(String, String)> {
-    let is_skipped = skips_unset(field, rules, "");
+/// Publishers of the old version never set the field. With `is_skipped`, only `required` judges it then.
+fn of_added_field(is_skipped: bool, rules: &[Stated]) -> Vec<(String, String)> {
     let refuses = |rule: &&Stated| rule.scope.is_empty() && (rule.name == "required" || (!is_skipped && refuses_zero(rule, rules)));
     let refusing: Vec<&Stated> = rules.iter().filter(refuses).collect();
     Vec::from_iter((!refusing.is_empty()).then(|| (String::new(), text(&refusing))))
@@ -131,12 +155,12 @@ fn refuses_zero(rule: &Stated, all: &[Stated]) -> bool {
 fn stricter(old: &[Stated], new: &[Stated]) -> Vec<(String, String)> {
     let mut subjects: BTreeMap<(&str, &str), [Vec<&Stated>; 2]> = BTreeMap::new();
     for (side, rules) in [old, new].into_iter().enumerate() {
-        rules.iter().for_each(|rule| subjects.entry(subject(rule)).or_default()[side].push(rule));
+        rules.iter().filter(|rule| !is_expression(rule)).for_each(|rule| subjects.entry(subject(rule)).or_default()[side].push(rule));
     }
     let has = |rules: &[Stated], scope: &str, name: &str| rules.iter().any(|rule| rule.scope == scope && rule.name == name);
     let is_lax = |rules: &[&Stated]| rules.iter().any(|rule| is(rule, "strict", &FALSE));
     let stricter = subjects.into_iter().filter(|((scope, about), [before, after])| match *about {
-        "ignore" => false,
+        "ignore" | "ignore_empty" | "skipped" => false,
         "strict" => is_lax(before) && !is_lax(after) && has(new, scope, "well_known_regex"),
         _ if after.is_empty() => false,
         _ if measure(&after[0].name).is_some() => narrows(before, after),
@@ -148,8 +172,7 @@ fn stricter(old: &[Stated], new: &[Stated]) -> Vec<(String, String)> {
 
 /// Rules with the same subject are compared together. The type is no part of it, so `int32.gt` is compared with `int64.gt`.
 fn subject(rule: &Stated) -> (&str, &str) {
-    let name = if rule.name == "cel_expression" { "cel" } else { rule.name.as_str() };
-    (&rule.scope, measure(name).unwrap_or(name))
+    (&rule.scope, measure(&rule.name).unwrap_or(&rule.name))
 }
 
 /// The quantity that a rule limits, if it limits one.
@@ -205,13 +228,9 @@ fn follows_from(rule: &Stated, old: &[&Stated]) -> bool {
         ("suffix", Some(Value::Bytes(old)), Value::Bytes(new)) => old.ends_with(new),
         ("contains", Some(Value::Bytes(old)), Value::Bytes(new)) if str::from_utf8(new).is_ok() => contains(old, new),
         ("not_contains", Some(Value::Bytes(old)), Value::Bytes(new)) => contains(new, old),
-        // The broker does not know what a predefined rule does with its values.
-        _ if rule.name.starts_with('(') => before.expressions == rule.expressions && before.values.keys().eq(rule.values.keys()),
         _ => before.values.contains_key(new),
     };
-    // A predefined rule compares all its values at once.
-    let count = if rule.name.starts_with('(') { 1 } else { usize::MAX };
-    rule.values.keys().take(count).all(|new| old.iter().any(|before| follows(new, before)))
+    rule.values.keys().all(|new| old.iter().any(|before| follows(new, before)))
 }
 
 /// Rules as people write them. Long lists lose their middle.

@@ -9,6 +9,7 @@ use super::rule::Rule;
 use super::{Version, enumeration, message};
 use crate::SchemaError;
 use crate::descriptors::schema::{Enum, LinkedFiles, Message};
+use crate::value_rules::{field_rules, stricter::RuleComparison};
 
 /// Two types that stand in the same place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -37,6 +38,8 @@ struct Node {
 pub(super) struct Walk<'a> {
     pub(super) old: &'a LinkedFiles,
     pub(super) new: &'a LinkedFiles,
+    /// `None`: the new version does not import protovalidate.
+    pub(super) rules: Option<RuleComparison<'a>>,
     pairs: Vec<Pair>,
     numbers: HashMap<Pair, usize>,
     nodes: Vec<Node>,
@@ -49,8 +52,16 @@ pub(super) struct Walk<'a> {
 const COMPARED_MAX: usize = 5_000_000;
 
 pub(super) fn walk(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaError> {
-    let mut walk =
-        Walk { old: &old.schema, new: &new.schema, pairs: Vec::new(), numbers: HashMap::new(), nodes: vec![Node::default()], current: 0 };
+    let rules = field_rules(&new.schema).map(|_| RuleComparison::new(old.rules(), new.rules()));
+    let mut walk = Walk {
+        old: &old.schema,
+        new: &new.schema,
+        rules,
+        pairs: Vec::new(),
+        numbers: HashMap::new(),
+        nodes: vec![Node::default()],
+        current: 0,
+    };
     walk.root(old.message, new.message);
     match (old.reply, new.reply) {
         (Some(old), Some(new)) => walk.root(old, new),

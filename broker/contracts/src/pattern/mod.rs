@@ -15,6 +15,8 @@ const PATTERN_BYTES_MAX: usize = 4_096;
 
 #[derive(Debug)]
 pub(crate) struct Pattern {
+    /// Empty in a pattern for one use.
+    text: Box<str>,
     nfa: Nfa,
     dfa: Option<Dfa>,
 }
@@ -24,7 +26,7 @@ impl Pattern {
     pub(crate) fn compile(text: &str, steps: &mut Steps) -> Result<Pattern, String> {
         let pattern = Pattern::for_one_use(text, steps)?;
         let dfa = Dfa::of(&pattern.nfa, steps).map_err(|_| too_costly())?;
-        Ok(Pattern { dfa, ..pattern })
+        Ok(Pattern { text: text.into(), dfa, ..pattern })
     }
 
     /// Compiles a pattern without the table.
@@ -32,7 +34,11 @@ impl Pattern {
         if text.len() > PATTERN_BYTES_MAX {
             return Err(format!("it has {} bytes, and the limit is {PATTERN_BYTES_MAX}", text.len()));
         }
-        Ok(Pattern { nfa: Nfa::of(&syntax::parse(text, steps)?, steps)?, dfa: None })
+        Ok(Pattern { text: Box::default(), nfa: Nfa::of(&syntax::parse(text, steps)?, steps)?, dfa: None })
+    }
+
+    pub(crate) fn text(&self) -> &str {
+        &self.text
     }
 
     /// Whether the pattern matches anywhere in the text.

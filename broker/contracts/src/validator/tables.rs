@@ -228,6 +228,11 @@ impl Tables {
         &self.fields[index as usize]
     }
 
+    /// The message that has a field.
+    pub(crate) fn message_of(&self, field: u32) -> u32 {
+        to_u32(self.infos.partition_point(|info| info.fields_start + info.fields_len <= field))
+    }
+
     /// The index of a message's field by number.
     pub(crate) fn find_field(&self, message: u32, number: u32) -> Option<u32> {
         let range = self.field_range(message);

@@ -2,7 +2,8 @@
 //!
 //! `compile` reads the options into the `model`, whose standard rules are those of `standard`. `fast` checks the wire format and the rules
 //! in one walk, and only says yes. On any doubt the validator checks the wire format, and `exact` merges the message and lists what it
-//! breaks. This module does not know whether a queue enforces its rules.
+//! breaks. `stricter` compares two versions, and `warnings` has what an author must know. This module does
+//! not know whether a queue enforces its rules.
 
 mod compile;
 mod exact;
@@ -11,6 +12,8 @@ mod model;
 mod plan;
 mod report;
 mod standard;
+pub(crate) mod stricter;
+mod warnings;
 
 use std::{
     fmt,
@@ -19,6 +22,7 @@ use std::{
 
 use bytes::Bytes;
 
+pub(crate) use self::compile::field_rules;
 use self::{exact::Judge, model::MessageRules, plan::Plan};
 use crate::descriptors::schema::LinkedFiles;
 use crate::validator::{Unknown, check, tables::Tables, violation::Violation};
@@ -34,6 +38,7 @@ pub struct ValueRules {
     compiled: Option<Compiled>,
     count: usize,
     senseless: Vec<SenselessRule>,
+    warnings: Vec<String>,
     depends_on_files: bool,
 }
 
@@ -72,7 +77,13 @@ impl ValueRules {
     /// Compiles the rules of what `roots` reach. It never fails: what makes no sense is left out.
     pub(crate) fn of(schema: &LinkedFiles, raw_files: &[Bytes], roots: &[u32], tables: &Arc<Tables>) -> Arc<ValueRules> {
         static NONE: LazyLock<Arc<ValueRules>> = LazyLock::new(Arc::default);
-        compile::compile(schema, raw_files, roots, tables).map_or_else(|| Arc::clone(&NONE), Arc::new)
+        let (rules, older) = (compile::compile(schema, raw_files, roots, tables), warnings::of_older_rules(schema, roots));
+        if rules.is_none() && older.is_none() {
+            return Arc::clone(&NONE);
+        }
+        let rules = rules.unwrap_or_default();
+        let warnings = older.into_iter().chain(rules.compiled.iter().flat_map(warnings::of_nested_loops)).collect();
+        Arc::new(ValueRules { warnings, ..rules })
     }
 
     /// How many rules are evaluated. Each option that can refuse a value counts once, wherever its type is used.
@@ -85,6 +96,13 @@ impl ValueRules {
     #[must_use]
     pub fn senseless(&self) -> &[SenselessRule] {
         &self.senseless
+    }
+
+    /// Sentences about rules of protoc-gen-validate, which are not evaluated, and about rules that can run out of steps on a valid payload.
+    /// They have no control characters.
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
     }
 
     /// Whether other files with the same fingerprint can give other rules: the fingerprint lacks the expressions of predefined rules,

@@ -1,11 +1,12 @@
 //! The values in a payload, read from its wire bytes when somebody asks for them.
 //!
 //! `reader` finds a field and merges its occurrences as protobuf does. `value` has the values of expressions, and `convert` makes them of
-//! fields. `declarations` has what the validator's tables lack for this. All work is counted in `steps`. This module knows no expression
-//! and no rule.
+//! fields. `declarations` has what the validator's tables lack for this. `difference` compares how two versions read a field. All work is
+//! counted in `steps`. This module knows no expression and no rule.
 
 pub(crate) mod convert;
 pub(crate) mod declarations;
+pub(crate) mod difference;
 pub(crate) mod reader;
 mod sorted;
 pub(crate) mod steps;

@@ -5,7 +5,7 @@
 use super::{Evaluated, EvaluationError};
 
 /// Steps that every payload gets.
-const STEPS_BASE: u64 = 20_000;
+pub(crate) const STEPS_BASE: u64 = 20_000;
 
 /// Further steps for each byte of the payload.
 const STEPS_PER_BYTE: u64 = 100;

@@ -10,7 +10,7 @@ const CASES: &[(&str, &str, [bool; 2])] = &[
     ("int64 # = 1 [deprecated = true]", "int64 # = 1 [@.int64.gt = 0]", [true, false]),
     ("int64 # = 1 [@.int64.gt = -1]", "int64 # = 1 [@.int64.gt = 0]", [true, false]),
     ("sint32 # = 1 [@.sint32.gt = -2]", "sint32 # = 1 [@.sint32.gte = -1]", [false, false]),
-    ("int32 # = 1 [@.int32.gt = 0]", "int64 # = 1 [@.int64.gt = 0]", [false, false]),
+    ("int32 # = 1 [@.int32.gt = 0]", "int64 # = 1 [@.int64.gt = 0]", [false, true]),
     ("uint32 # = 1 [@.uint32.example = 1]", "uint32 # = 1 [@.uint32.gte = 0]", [false, false]),
     ("double # = 1 [@.double.lte = -0.5]", "double # = 1 [@.double.lt = -0.5]", [true, false]),
     ("float # = 1 [@.float.gte = -1]", "float # = 1 [@.float.gte = 0]", [true, false]),
@@ -34,6 +34,76 @@ const CASES: &[(&str, &str, [bool; 2])] = &[
     ("repeated int32 # = 1 [@.repeated.items.int32.lt = 5]", "repeated int32 # = 1 [@.repeated.items.int32.lt = 4]", [true, false]),
     ("map<string, string> # = 1 [@.map.keys.string.len = 1]", "map<string, string> # = 1 [@.map.values.string.len = 1]", [true, true]),
     ("Duration # = 1 [@.duration.lt = { seconds: 1 }]", "Duration # = 1 [@.duration.lt = { nanos: 5 }]", [true, false]),
+    // An expression counts by its meaning.
+    ("string # = 1 [@.cel_expression = 'this!=\"a\"']", "string # = 1 [@.cel_expression = \"( this != 'a' ) // why\"]", [false, false]),
+    ("int32 # = 1 [@.cel_expression = 'this > 0']", "int32 # = 1 [@.cel_expression = 'this < 9 && this > 0']", [true, false]),
+    (
+        "int32 # = 1 [@.cel_expression = 'this > 0 ? \"\" : \"a\"']",
+        "int32 # = 1 [@.cel_expression = 'this > 0 ? \"\" : \"b\"']",
+        [false, false],
+    ),
+    ("string # = 1 [@.cel_expression = 'this.matches(\"a\")']", "string # = 1 [@.cel_expression = 'this.matches(\"b\")']", [true, true]),
+    (
+        "option (buf.validate.message).cel_expression = 'this.a > 0'; int32 a = 1",
+        "option (buf.validate.message).cel_expression = 'this.b > 0'; int32 b = 1",
+        [false, false],
+    ),
+    // The rule stays, and what it reads or reaches changes.
+    ("int32 # = 1 [@.cel_expression = 'this < 9']", "int64 # = 1 [@.cel_expression = 'this < 9']", [false, true]),
+    ("int64 # = 1 [@.int64.lt = 9]", "uint64 # = 1 [@.uint64.lt = 9]", [true, false]),
+    ("int64 # = 1 [@.int64 = { gt: 0, lt: 9 }]", "uint32 # = 1 [@.uint32 = { gt: 0, lt: 9 }]", [false, false]),
+    ("string # = 1 [@.string.max_len = 3]", "bytes # = 1 [@.bytes.max_len = 3]", [true, true]),
+    ("optional int32 # = 1 [@.required = true]", "int32 # = 1 [@.required = true]", [true, false]),
+    (
+        "option (buf.validate.message).cel_expression = 'has(this.#)'; optional int32 # = 1",
+        "option (buf.validate.message).cel_expression = 'has(this.#)'; int32 # = 1",
+        [true, true],
+    ),
+    (
+        "option (buf.validate.message).cel_expression = 'this.# > 0'; optional int32 # = 1",
+        "option (buf.validate.message).cel_expression = 'this.# > 0'; int32 # = 1",
+        [false, false],
+    ),
+    (
+        "enum E { A = 0; B = 1; } E # = 1 [@.enum.defined_only = true]",
+        "enum E { A = 0; } E # = 1 [@.enum.defined_only = true]",
+        [true, false],
+    ),
+    (
+        "enum E { A = 0; B = 1; } map<string, E> # = 1 [@.map.values.enum.defined_only = true]",
+        "enum E { A = 0; } map<string, E> # = 1 [@.map.values.enum.defined_only = true]",
+        [true, false],
+    ),
+    (
+        "enum E { A = 0; B = 1; } E # = 1 [@.cel_expression = 'this == B']",
+        "enum E { A = 0; B = 2; } E # = 1 [@.cel_expression = 'this == B']",
+        [true, true],
+    ),
+    (
+        "message N { int32 i = 1 [@.int32.gt = 0]; } N # = 1 [@.ignore = IGNORE_ALWAYS]",
+        "message N { int32 i = 1 [@.int32.gt = 0]; } N # = 1",
+        [true, false],
+    ),
+    (
+        "message N { int32 i = 1 [@.int32.gt = 0]; } repeated N # = 1 [@.repeated.items.ignore = IGNORE_ALWAYS]",
+        "message N { int32 i = 1 [@.int32.gt = 0]; } repeated N # = 1",
+        [true, false],
+    ),
+    (
+        "option (buf.validate.message).oneof = { fields: ['#'] }; string # = 1 [@.string.email = true]",
+        "string # = 1 [@.string.email = true]",
+        [true, false],
+    ),
+    (
+        "option (buf.validate.message).oneof = { fields: ['#'], required: true }; optional int32 # = 1",
+        "option (buf.validate.message).oneof = { fields: ['#'], required: true }; int32 # = 1",
+        [true, false],
+    ),
+    (
+        "option (buf.validate.message).oneof = { fields: ['#'] }; int32 # = 1; int32 c = 2",
+        "option (buf.validate.message).oneof = { fields: ['#', 'c'] }; int32 # = 1; int32 c = 2",
+        [true, false],
+    ),
     // Publishers leave out a field that they do not know.
     ("reserved 2", "string # = 1 [@.string.min_len = 1]", [true, false]),
     ("reserved 2", "string # = 1 [@.string.max_len = 1]", [false, false]),

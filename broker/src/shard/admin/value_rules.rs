@@ -74,6 +74,7 @@ pub(super) fn with_rules(mut response: wire::SchemaResponse, contract: &Contract
     response.value_rules = u32::try_from(contract.value_rules().count()).unwrap_or(u32::MAX);
     response.rules = rules.to_string();
     response.rule_warnings.extend(senseless(contract, "; the broker leaves this rule out"));
+    response.rule_warnings.extend_from_slice(contract.value_rules().warnings());
     response
 }
 

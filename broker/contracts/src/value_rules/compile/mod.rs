@@ -79,11 +79,12 @@ pub(super) fn compile(schema: &LinkedFiles, raw_files: &[Bytes], roots: &[u32], 
     };
     let senseless: Vec<_> = compiler.senseless.iter().enumerate().map(placed).collect();
     let compiled = (compiler.count > 0).then(|| Compiled { plans: plans(tables, &messages), tables: Arc::clone(tables), messages });
-    Some(ValueRules { compiled, count: compiler.count, depends_on_files: compiler.has_predefined || !senseless.is_empty(), senseless })
+    let depends_on_files = compiler.has_predefined || !senseless.is_empty();
+    Some(ValueRules { compiled, count: compiler.count, depends_on_files, senseless, warnings: Vec::new() })
 }
 
 /// The type of the option `buf.validate.field`. Early versions of validate.proto have another name for it.
-fn field_rules(schema: &LinkedFiles) -> Option<u32> {
+pub(crate) fn field_rules(schema: &LinkedFiles) -> Option<u32> {
     ["buf.validate.FieldRules", "buf.validate.FieldConstraints"].into_iter().find_map(|name| schema.find_message(name))
 }
 
