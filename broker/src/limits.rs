@@ -222,7 +222,7 @@ pub const BUDGET_BYTES: RangeInclusive<u64> = 32 << 20..=256 << 20;
 pub const ALLOWANCE_BYTES: u64 = 64 << 10;
 
 /// Memory of an item of a PUBLISH besides its bytes.
-pub(crate) const ITEM_MEMORY_BYTES: u64 = 256;
+pub(crate) const ITEM_MEMORY_BYTES: u64 = 288;
 
 /// Memory of a header, or of an entry of another list, besides its bytes.
 pub const ENTRY_MEMORY_BYTES: u64 = 112;

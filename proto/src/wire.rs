@@ -118,6 +118,9 @@ pub struct PublishItem {
     /// Names a delayed message, and replaces the one that has this name. At most 256 bytes. Empty: none. Needs `flow-control`.
     #[prost(string, tag = "11")]
     pub delay_key: ::prost::alloc::string::String,
+    /// The `annex` of a `StoredMessage`, at most 3 MiB. The publish then needs the right `manage` too. Needs `0.1.1`.
+    #[prost(bytes = "bytes", tag = "12")]
+    pub annex: ::prost::bytes::Bytes,
 }
 /// PUBLISH_ACK: the reply to PUBLISH.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -917,7 +920,7 @@ pub struct QueueCreate {
     pub options: ::core::option::Option<QueueOptions>,
 }
 /// QUEUE_UPDATE: changes options of a queue. Stored messages keep their time to live, their delay and the time of their next attempt.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueUpdate {
     /// The name of the queue.
     #[prost(string, tag = "1")]
@@ -925,6 +928,12 @@ pub struct QueueUpdate {
     /// The options to change.
     #[prost(message, optional, tag = "2")]
     pub options: ::core::option::Option<QueueOptions>,
+    /// The labels to set. A label is a text that the broker stores for a front end, such as an attribute of SQS. Needs `0.1.1`.
+    #[prost(message, repeated, tag = "3")]
+    pub labels: ::prost::alloc::vec::Vec<Header>,
+    /// The names of the labels to remove. Needs `0.1.1`.
+    #[prost(string, repeated, tag = "4")]
+    pub removed_labels: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// QUEUE_INFO, QUEUE_PURGE, QUEUE_DELETE, CONTROLS_GET, REFUSALS_GET, SCHEMA_DELETE and SCHEMA_CLIENTS: names a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -948,6 +957,9 @@ pub struct QueueList {
     /// Only queues of this mode: `queue` or `stream`.
     #[prost(string, tag = "4")]
     pub mode: ::prost::alloc::string::String,
+    /// The reply also has `labels` and `defaults`. Needs `0.1.1`.
+    #[prost(bool, tag = "5")]
+    pub with_setup: bool,
 }
 /// QUEUE_LIST_RESPONSE: the reply to QUEUE_LIST.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -961,6 +973,22 @@ pub struct QueueListResponse {
     /// The controls of those of these queues that have any, in the same order.
     #[prost(message, repeated, tag = "3")]
     pub controls: ::prost::alloc::vec::Vec<Controls>,
+    /// With `with_setup`: the labels of those of these queues that have any.
+    #[prost(message, repeated, tag = "4")]
+    pub labels: ::prost::alloc::vec::Vec<QueueLabels>,
+    /// With `with_setup`: the options that a new queue gets.
+    #[prost(message, optional, tag = "5")]
+    pub defaults: ::core::option::Option<QueueOptions>,
+}
+/// The labels of a queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueLabels {
+    /// The name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Its labels, in the order of their names.
+    #[prost(message, repeated, tag = "2")]
+    pub labels: ::prost::alloc::vec::Vec<Header>,
 }
 /// QUEUE_INFO_RESPONSE: a queue with its options and numbers.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1315,6 +1343,9 @@ pub struct StoredMessage {
     /// When it expires. Absent: never.
     #[prost(uint64, optional, tag = "3")]
     pub expires_at_ms: ::core::option::Option<u64>,
+    /// What the SQS port keeps beside the message, such as binary attributes. Only that port reads it. Needs `0.1.1`.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub annex: ::prost::bytes::Bytes,
 }
 /// CANCEL_DELAYED: removes a message that is not due yet. Set one of `delay_key` and `id`. It must be correlated.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1580,6 +1611,9 @@ pub struct ScheduleInfo {
     /// The same in a sentence, with what to do.
     #[prost(string, tag = "18")]
     pub cause_text: ::prost::alloc::string::String,
+    /// A sentence for people, if other schedulers read its cron expression differently. Needs `0.1.1`.
+    #[prost(string, tag = "19")]
+    pub warning: ::prost::alloc::string::String,
 }
 /// A time of a schedule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -18,7 +18,7 @@ const PYTHON_MESSAGES: &str = "Hello HelloAck Header Error PublishItem Publish P
     Redriven ClusterMember ClusterStatusResponse";
 
 /// The last field that the Python client reads of these messages. It skips the others.
-const PYTHON_LAST_FIELDS: [(&str, u32); 3] = [("QueueInfo", 10), ("ClusterMember", 3), ("ClusterStatusResponse", 12)];
+const PYTHON_LAST_FIELDS: [(&str, u32); 4] = [("PublishItem", 11), ("QueueInfo", 10), ("ClusterMember", 3), ("ClusterStatusResponse", 12)];
 
 #[test]
 fn the_typescript_runtimes_opcodes_and_codes_are_current() {

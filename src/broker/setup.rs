@@ -8,6 +8,7 @@ use std::future::Future;
 
 use futures_util::{StreamExt, stream};
 use qwerq::Client;
+use qwerq_core::options::Labels;
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::failure::Failure;
@@ -18,12 +19,26 @@ pub(crate) const HOLDING_GROUP: &str = "qwer-q.apply";
 /// So many requests wait for their replies at once.
 const AT_ONCE: usize = 64;
 
+/// What the token may look at.
+#[derive(Debug, Default)]
+pub(crate) struct Found {
+    /// The wanted queues.
+    pub(crate) queues: BTreeMap<String, Setup>,
+    /// The names of the other queues.
+    pub(crate) others: Vec<String>,
+    /// How many schedules all queues have.
+    pub(crate) schedules: usize,
+    /// The options that a new queue gets. `None`: the broker is too old to give them, and to give labels.
+    pub(crate) defaults: Option<wire::QueueOptions>,
+}
+
 /// One queue.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Setup {
     pub(crate) info: wire::QueueInfo,
     /// The options in force. An option that an older broker lacks is absent.
     pub(crate) options: wire::QueueOptions,
+    pub(crate) labels: Labels,
     pub(crate) groups: BTreeMap<String, Group>,
     pub(crate) schedules: BTreeMap<String, Schedule>,
 }
@@ -50,10 +65,16 @@ pub(crate) async fn pipelined<T>(requests: impl IntoIterator<Item = impl Future<
     stream::iter(requests).buffered(AT_ONCE).collect().await
 }
 
-/// The wanted ones of the queues that the token may look at, and the number of schedules of all that it may look at.
-pub(crate) async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<(BTreeMap<String, Setup>, usize), Failure> {
-    let listed = client.list_queues_with_controls().await?.into_iter().filter(|(info, _)| wants(&info.name));
-    let mut queues: BTreeMap<_, _> = listed.map(|(info, controls)| (info.name.clone(), setup(info, controls))).collect();
+/// Reads the broker. `wants` chooses the queues by their names.
+pub(crate) async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found, Failure> {
+    let wire::QueueListResponse { queues, controls, labels, defaults, .. } = client.list_queues_with_setup().await?;
+    let (listed, others): (Vec<_>, Vec<_>) = qwerq_proto::controls::paired(queues, controls).partition(|(info, _)| wants(&info.name));
+    let mut queues: BTreeMap<_, _> = listed.into_iter().map(|(info, controls)| (info.name.clone(), setup(info, controls))).collect();
+    for wire::QueueLabels { queue, labels } in labels {
+        if let Some(queue) = queues.get_mut(&queue) {
+            queue.labels = labels.into_iter().map(|label| (label.name, label.value)).collect();
+        }
+    }
     let schedules = match client.list_schedules(None).await {
         Err(error) if error.code() == Some(ErrorCode::Unsupported) => Vec::new(),
         listed => listed?,
@@ -69,7 +90,7 @@ pub(crate) async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Resul
             queue.schedules.insert(info.name.clone(), schedule(info));
         }
     }
-    Ok((queues, schedules.len()))
+    Ok(Found { queues, others: others.into_iter().map(|(info, _)| info.name).collect(), schedules: schedules.len(), defaults })
 }
 
 fn setup(info: wire::QueueInfo, controls: wire::Controls) -> Setup {
@@ -77,7 +98,7 @@ fn setup(info: wire::QueueInfo, controls: wire::Controls) -> Setup {
     for own in controls.groups {
         groups.insert(own.name, Group { options: own.options.unwrap_or_default(), filter: own.filter, is_paused: own.pause.is_some() });
     }
-    Setup { options: info.options.clone().unwrap_or_default(), info, groups, schedules: BTreeMap::new() }
+    Setup { options: info.options.clone().unwrap_or_default(), info, groups, ..Setup::default() }
 }
 
 fn schedule(info: wire::ScheduleInfo) -> Schedule {

@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use qwerq_proto::queue_option::{Value as OptionValue, ValueKind, given};
 use qwerq_proto::{PRIORITY_DEFAULT, duration, wire};
+use qwerq_sqs::declared::Declared;
 use toml::Value;
 
 use crate::broker::contract::JsonContract;
@@ -28,6 +29,20 @@ pub(crate) fn of_options(options: &wire::QueueOptions, longest_wait_ms: u64) -> 
         _ => kind.written(value).into(),
     };
     with_flag.map(|(option, of)| (option.key(), value(option.kind, &of))).collect()
+}
+
+/// The attributes and tags of SQS, each as a table if there are any.
+pub(crate) fn of_sqs(sqs: &Declared) -> Keys {
+    let tables = [("sqs_attributes", &sqs.attributes), ("sqs_tags", &sqs.tags)].into_iter().filter(|(_, table)| !table.is_empty());
+    tables.map(|(key, table)| (key.to_owned(), table.clone().into())).collect()
+}
+
+/// The same with a dotted key for each attribute and tag.
+pub(crate) fn of_each_in_sqs(sqs: &Declared) -> Keys {
+    let tables = [("sqs_attributes", &sqs.attributes), ("sqs_tags", &sqs.tags)].into_iter();
+    tables
+        .flat_map(|(key, table)| table.iter().map(move |(name, value)| (format!("{key}.{}", key_of(name)), value.as_str().into())))
+        .collect()
 }
 
 /// All of a schedule but its name. `set` has a value for each field.
@@ -87,8 +102,7 @@ fn message(payload: &[u8], contract: Option<&JsonContract>) -> (&'static str, Va
 
 /// A value as one line of TOML. It has no character that acts on a terminal, and an editor that changes line ends does not change it.
 pub(crate) fn written(value: &Value) -> String {
-    let is_bare = |key: &str| !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'));
-    let field = |(key, value): (&String, &Value)| format!("{} = {}", if is_bare(key) { key.clone() } else { quoted(key) }, written(value));
+    let field = |(key, value): (&String, &Value)| format!("{} = {}", key_of(key), written(value));
     match value {
         Value::String(text) => quoted(text),
         Value::Array(items) => format!("[{}]", items.iter().map(written).collect::<Vec<_>>().join(", ")),
@@ -96,6 +110,11 @@ pub(crate) fn written(value: &Value) -> String {
         Value::Table(table) => format!("{{ {} }}", table.iter().map(field).collect::<Vec<_>>().join(", ")),
         other => other.to_string(),
     }
+}
+
+fn key_of(name: &str) -> String {
+    let is_bare = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'));
+    if is_bare { name.to_owned() } else { quoted(name) }
 }
 
 fn quoted(text: &str) -> String {

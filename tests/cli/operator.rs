@@ -359,6 +359,7 @@ fn queues_are_listed_at_once_or_in_parts() {
         after: after.to_owned(),
         limit,
         mode: mode.to_owned(),
+        with_setup: false,
     };
     for (list, names, next) in [
         // What clients from before there were parts ask for.

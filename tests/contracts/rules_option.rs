@@ -172,7 +172,12 @@ fn a_publish_that_follows_the_update_is_refused_although_its_connection_saw_the_
         done(&broker, &["queue", "update", "orders", "--rules", before]);
         let options = Some(wire::QueueOptions { rules: Some("enforce".to_owned()), ..wire::QueueOptions::default() });
         let mut frames = Vec::new();
-        encode_frame(&mut frames, Opcode::QueueUpdate, None, &wire::QueueUpdate { name: "orders".to_owned(), options });
+        encode_frame(
+            &mut frames,
+            Opcode::QueueUpdate,
+            None,
+            &wire::QueueUpdate { name: "orders".to_owned(), options, ..wire::QueueUpdate::default() },
+        );
         encode_frame(&mut frames, Opcode::Publish, None, &publish("orders", &[order(0), vec![0x12, 0], order(1)]));
         assert!(raw.write(&frames));
         let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);

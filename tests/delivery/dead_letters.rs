@@ -390,7 +390,7 @@ fn a_dead_letter_queue_beyond_its_limits_refuses_nothing_and_a_metric_says_so() 
         raw.settle(Opcode::Reject, &delivered, reject("no"));
         if at == 0 {
             let options = Some(wire::QueueOptions { max_messages: Some(1), ..wire::QueueOptions::default() });
-            let update = wire::QueueUpdate { name: "orders.dlq".to_owned(), options };
+            let update = wire::QueueUpdate { name: "orders.dlq".to_owned(), options, ..wire::QueueUpdate::default() };
             let _: wire::QueueInfo = raw.ask(Opcode::QueueUpdate, &update, Opcode::QueueInfoResponse);
             assert_eq!(over(&broker), 0.0);
         }

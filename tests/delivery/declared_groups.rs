@@ -49,7 +49,7 @@ fn a_consumer_that_waits_behind_the_change_of_the_option_creates_nothing() {
     let mut raw = Raw::hello(broker.address);
     let options = Some(wire::QueueOptions { groups: Some("declared".to_owned()), ..wire::QueueOptions::default() });
     raw.send(Opcode::Consume, None, &wire::Consume { subscription: 1, ..consume("orders", "early") });
-    raw.send(Opcode::QueueUpdate, None, &wire::QueueUpdate { name: "orders".to_owned(), options });
+    raw.send(Opcode::QueueUpdate, None, &wire::QueueUpdate { name: "orders".to_owned(), options, ..wire::QueueUpdate::default() });
     raw.send(Opcode::Consume, None, &consume("orders", "late"));
     let _: wire::ConsumeAck = raw.expect(Opcode::ConsumeAck);
     let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);

@@ -78,7 +78,7 @@ fn the_field_gives_the_lane_from_the_next_publish_on_and_after_a_start() {
     // Nothing waits for an answer, so the connection may read a publish before the shard has the update.
     for path in ["customer.id", "region", "none", "customer.id"] {
         let options = Some(wire::QueueOptions { lane_by: Some(path.to_owned()), ..wire::QueueOptions::default() });
-        raw.send(Opcode::QueueUpdate, None, &wire::QueueUpdate { name: "mails".to_owned(), options });
+        raw.send(Opcode::QueueUpdate, None, &wire::QueueUpdate { name: "mails".to_owned(), options, ..wire::QueueUpdate::default() });
         raw.send(Opcode::Publish, None, &request("mails", [mail("acme", "eu"), mail("", "us")]));
     }
     for _ in 0..4 {

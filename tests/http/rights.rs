@@ -110,7 +110,7 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
             raw.send(opcode, id, &named);
         }
         Opcode::QueueCreate => raw.send(opcode, id, &wire::QueueCreate { name: queue, options: None }),
-        Opcode::QueueUpdate => raw.send(opcode, id, &wire::QueueUpdate { name: queue, options: None }),
+        Opcode::QueueUpdate => raw.send(opcode, id, &wire::QueueUpdate { name: queue, options: None, ..wire::QueueUpdate::default() }),
         Opcode::QueueList => raw.send(opcode, id, &wire::QueueList::default()),
         Opcode::GroupCreate | Opcode::GroupDelete | Opcode::Seek | Opcode::GroupPreview => raw.send(opcode, id, &of_group),
         Opcode::Control => raw.send(opcode, id, &wire::Control { queue, group, ..wire::Control::default() }),

@@ -7,6 +7,7 @@
 
 mod access;
 mod actions;
+pub mod declared;
 mod error;
 mod forward;
 mod message;

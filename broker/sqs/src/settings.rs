@@ -18,22 +18,22 @@ pub(crate) const FIFO_QUEUE: &str = "FifoQueue";
 pub(crate) const POLICY: &str = "Policy";
 pub(crate) const REDRIVE_POLICY: &str = "RedrivePolicy";
 const ALLOW_POLICY: &str = "RedriveAllowPolicy";
-const DELAY: &str = "DelaySeconds";
+pub(crate) const DELAY: &str = "DelaySeconds";
 const KMS_KEY: &str = "KmsMasterKeyId";
 const KMS_REUSE: &str = "KmsDataKeyReusePeriodSeconds";
 const MODIFIED: &str = "LastModifiedTimestamp";
-const RETENTION: &str = "MessageRetentionPeriod";
-const SIZE: &str = "MaximumMessageSize";
+pub(crate) const RETENTION: &str = "MessageRetentionPeriod";
+pub(crate) const SIZE: &str = "MaximumMessageSize";
 const SSE: &str = "SqsManagedSseEnabled";
 const THROUGHPUT: &str = "FifoThroughputLimit";
-const VISIBILITY: &str = "VisibilityTimeout";
+pub(crate) const VISIBILITY: &str = "VisibilityTimeout";
 const WAIT: &str = "ReceiveMessageWaitTimeSeconds";
 
 /// The scope in which each message group has its own deduplication ids.
 pub(crate) const PER_GROUP: &str = "messageGroup";
 
 /// The attributes that are labels, each with the value that it has without its label. An empty value is not shown.
-const STORED: [(&str, &str); 9] = [
+pub(crate) const STORED: [(&str, &str); 9] = [
     (WAIT, "0"),
     (POLICY, ""),
     (ALLOW_POLICY, ""),
@@ -56,7 +56,7 @@ const TEXT_BYTES_MAX: usize = 20 << 10;
 pub(crate) type Attributes = BTreeMap<String, String>;
 
 /// The label that stores an attribute.
-fn label(attribute: &str) -> String {
+pub(crate) fn label(attribute: &str) -> String {
     format!("sqs.{attribute}")
 }
 

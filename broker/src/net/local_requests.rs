@@ -1,4 +1,4 @@
-//! What only a front end can ask for: labels of queues, annexes of messages, receipts, and moves between any two queues.
+//! What only a front end can ask for: labels of a new queue, annexes of deliveries, receipts, and moves between any two queues.
 //!
 //! Each request passes the check of rights, and is answered through the session's outbox, as those of the protocol are. None creates a
 //! queue by the way. `session/local.rs` has their types and rights, and docs/adr/0060 the reasons.
@@ -98,18 +98,18 @@ impl LocalSession {
         self.request(Opcode::QueueUpdate, LocalRequest::Update(Box::new(change))).await
     }
 
-    /// PUBLISH to a queue that exists. `annexes` is empty, or has one for each item.
+    /// PUBLISH to a queue that exists. An item may have an annex without the right `manage`.
     ///
-    /// An annex stays with its message, and only [`LocalSession::receive`] gives it out. It counts toward `max_bytes`, but not toward
-    /// `max_message_bytes`. A redrive with another payload drops it.
+    /// An annex stays with its message, and only [`LocalSession::receive`] and a dump give it out. It counts toward `max_bytes`, but not
+    /// toward `max_message_bytes`. A redrive with another payload drops it.
     ///
     /// # Errors
     /// Those of PUBLISH. If the queue does not exist, the result of each item is `queue-not-found`, and so is the error.
-    pub async fn publish_existing(&mut self, publish: wire::Publish, annexes: Vec<Bytes>) -> Result<wire::PublishAck, wire::Error> {
+    pub async fn publish_existing(&mut self, publish: wire::Publish) -> Result<wire::PublishAck, wire::Error> {
         let asker = self.permit(Opcode::Publish, local::claim(Right::Publish, &publish.queue))?;
-        let (items, bytes) = (publish.items.len(), publish.encoded_len() + annexes.iter().map(Bytes::len).sum::<usize>());
+        let (items, bytes) = (publish.items.len(), publish.encoded_len());
         check_count("messages", items, MESSAGES_PER_ENTRY_MAX)?;
-        if bytes > MESSAGE_BYTES_MAX as usize || annexes.iter().any(|annex| annex.len() > ANNEX_BYTES_MAX) {
+        if bytes > MESSAGE_BYTES_MAX as usize || publish.items.iter().any(|item| item.annex.len() > ANNEX_BYTES_MAX) {
             let text = format!("the messages have {bytes} bytes with their annexes; send fewer or smaller ones");
             return Err(ErrorCode::MessageTooLarge.with(text));
         }
@@ -118,7 +118,7 @@ impl LocalSession {
         // Whoever has read the request into memory has found room for it.
         place.keep(Room::none(&shared.budget.requests), bytes as u64 + items as u64 * ITEM_MEMORY_BYTES);
         let mut command = PublishCommand::new(asker, publish, Some(place), Instant::now());
-        (command.annexes, command.may_create) = (annexes, false);
+        command.may_create = false;
         requests::hand_over(shared, &self.client, command).await;
         let ack: wire::PublishAck = decode_answer(Opcode::Publish, self.answer(Opcode::Publish).await?.payload)?;
         let refusal = ack.results.first().and_then(|result| result.error.as_ref());

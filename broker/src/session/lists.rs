@@ -65,6 +65,7 @@ pub(crate) fn check(opcode: Opcode, request: &[u8]) -> Result<(), wire::Error> {
         Opcode::CallResponse => const { &[List::of("headers", &[3]), List::of("details", &[4, 4])] },
         Opcode::SchemaRegister => const { &[List::of("source files", &[5])] },
         Opcode::ScheduleCreate | Opcode::ScheduleUpdate => const { &[List::of("headers", &[8])] },
+        Opcode::QueueUpdate => const { &[List::of("labels", &[3]), List::of("names of labels", &[4])] },
         Opcode::TokenCreate => const { &[List::of("rights", &[2])] },
         _ => &[],
     };

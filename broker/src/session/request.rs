@@ -169,6 +169,11 @@ pub(super) fn named_or_default(group: &str) -> &str {
     if group.is_empty() { DEFAULT_GROUP } else { group }
 }
 
+/// An annex names the sender and has the body that SQS consumers get, and no contract checks it. So it needs `manage` too.
+fn with_annexes<'a>(publish: &'a wire::Publish, claim: Claim<'a>) -> Claim<'a> {
+    Claim { besides: publish.items.iter().any(|item| !item.annex.is_empty()).then_some((Right::Manage, claim.queue)), ..claim }
+}
+
 /// A schedule publishes, so whoever changes one needs `publish` too.
 fn publishing<'a, M>(_: &'a M, claim: Claim<'a>) -> Claim<'a> {
     Claim { besides: Some((Right::Publish, claim.queue)), ..claim }

@@ -46,8 +46,6 @@ pub struct PublishCommand {
     pub received: Instant,
     /// Items whose publisher records a trace, if traces are on.
     pub traced: Vec<Traced>,
-    /// The annex of each item, if a front end has given any.
-    pub annexes: Vec<Bytes>,
     /// It creates its queue, if the settings allow that.
     pub may_create: bool,
 }
@@ -67,15 +65,8 @@ impl PublishCommand {
             lanes: None,
             received,
             traced: Vec::new(),
-            annexes: Vec::new(),
             may_create: true,
         })
-    }
-
-    /// The annex of the item at a position. Empty: it has none.
-    #[inline]
-    pub(super) fn annex(&self, position: usize) -> &[u8] {
-        self.annexes.get(position).map_or(&[], |annex| annex)
     }
 }
 

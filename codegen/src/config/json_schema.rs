@@ -94,6 +94,7 @@ fn shape(shape: Shape) -> Value {
         Shape::Priority => json!({ "type": "integer", "minimum": 0, "maximum": PRIORITY_MAX }),
         Shape::Body => json!({ "type": ["object", "string"] }),
         Shape::Headers => json!({ "type": "object", "additionalProperties": { "type": "string" } }),
+        Shape::Attributes => json!({ "type": "object", "additionalProperties": { "type": ["string", "integer", "boolean"] } }),
         Shape::Tables(of) => json!({ "type": "array", "items": section(of) }),
     }
 }

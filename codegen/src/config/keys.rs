@@ -19,6 +19,8 @@ pub(super) enum Shape {
     Body,
     /// A table of texts.
     Headers,
+    /// A table of texts, numbers and booleans.
+    Attributes,
     /// A list of tables.
     Tables(Section),
 }
@@ -43,6 +45,13 @@ const QUEUE: &[Key] = &[
     key("reply", Shape::Text, "The full name of the message type of replies to calls.", &[]),
     key("service", Shape::Text, "The full name of a service. Each of its rpcs is a queue.", &[]),
     key("proto", Shape::Text, "The file that defines the message or service, if several files do.", &[]),
+    key(
+        "sqs_attributes",
+        Shape::Attributes,
+        "The attributes of SQS that are no options, such as ContentBasedDeduplication.",
+        &["attributes", "sqs"],
+    ),
+    key("sqs_tags", Shape::Attributes, "The tags of the queue in SQS.", &["tags"]),
     key("group", Shape::Tables(Section::Group), "The consumer groups of the queue.", &[]),
     key("schedule", Shape::Tables(Section::Schedule), "The schedules of the queue.", &["schedules"]),
 ];

@@ -26,6 +26,10 @@ pub struct QueueConfig {
     pub proto: Option<Spanned<String>>,
     /// Its options. Those of a service hold for each of its queues.
     pub options: Options,
+    /// The key `sqs_attributes`, with each value as text.
+    pub sqs_attributes: Option<Spanned<BTreeMap<String, String>>>,
+    /// The key `sqs_tags`.
+    pub sqs_tags: Option<Spanned<BTreeMap<String, String>>>,
     /// Its `[[queue.group]]` tables. A service has none.
     pub groups: Vec<GroupConfig>,
     /// Its `[[queue.schedule]]` tables. A service has none.
@@ -83,7 +87,8 @@ impl QueueConfig {
     /// Whether it says more than which contract the queue has.
     #[must_use]
     pub fn has_settings(&self) -> bool {
-        self.carried.is_none() || !self.options.is_empty() || !self.groups.is_empty() || !self.schedules.is_empty()
+        let has_sqs = self.sqs_attributes.is_some() || self.sqs_tags.is_some();
+        self.carried.is_none() || has_sqs || !self.options.is_empty() || !self.groups.is_empty() || !self.schedules.is_empty()
     }
 }
 
@@ -101,6 +106,7 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
     let [has_name, has_message, has_service] = ["name", "message", "service"].map(|key| table.has(key));
     let [name, message, reply, service, proto] = ["name", "message", "reply", "service", "proto"].map(|key| table.text(key));
     let options = table.options();
+    let [sqs_attributes, sqs_tags] = ["sqs_attributes", "sqs_tags"].map(|key| attributes(table, key));
     let groups = each(table.take("group"), Section::Group, table.mistakes, group);
     let schedules = each(table.take("schedule"), Section::Schedule, table.mistakes, schedule);
     refuse_repeated("group", groups.iter().map(|group| &group.name), table.mistakes);
@@ -119,7 +125,7 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
         _ => {}
     }
     let carried = message.map(|message| Carried::Message { message, reply }).or(service.map(Carried::Service));
-    let queue = QueueConfig { name, carried, proto, options, groups, schedules };
+    let queue = QueueConfig { name, carried, proto, options, sqs_attributes, sqs_tags, groups, schedules };
     if let Some(name) = queue.name.as_ref().filter(|_| queue.has_settings()) {
         check_name(table, "queue", name);
     }
@@ -210,6 +216,22 @@ fn json(value: &DeValue<'_>) -> String {
             format!("{{{}}}", fields.join(","))
         }
     }
+}
+
+fn attributes(table: &mut Table<'_, '_>, key: &str) -> Option<Spanned<BTreeMap<String, String>>> {
+    let value = table.take(key)?;
+    let Some(attributes) = value.get_ref().as_table() else {
+        table.wrong_type(key, &value, "a table", &format!("write `{key} = {{ Name = \"value\" }}`"));
+        return None;
+    };
+    let attribute = |(name, value): (&Spanned<std::borrow::Cow<'_, str>>, &Value<'_>)| {
+        let text = match value.get_ref() {
+            plain @ (DeValue::Boolean(_) | DeValue::Integer(_)) => json(plain),
+            _ => table.text_of(name.get_ref(), value)?.into_inner(),
+        };
+        Some((name.get_ref().to_string(), text))
+    };
+    Some(Spanned::new(value.span(), attributes.iter().filter_map(attribute).collect()))
 }
 
 fn headers(table: &mut Table<'_, '_>) -> Option<Spanned<Vec<(String, String)>>> {

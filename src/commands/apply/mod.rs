@@ -19,7 +19,7 @@ use qwerq_codegen::config::CONFIG;
 use qwerq_proto::{name, size};
 
 use self::mistakes::Mistakes;
-use self::plan::{Action, Kind, Plan, Run};
+use self::plan::{Action, Kind, Plan, Run, Undeclared};
 use self::report::Report;
 use crate::broker::setup::{self, pipelined};
 use crate::broker::{self, BrokerArgs};
@@ -29,7 +29,8 @@ use crate::output::annotation::Where;
 
 /// What `--help` says below the flags.
 pub(super) const EXAMPLES: &str = "\
-It judges the whole file before its first change. It leaves alone what the file does not name, and it deletes nothing.
+It judges the whole file before its first change. It lists what the file does not name, and leaves that alone without --prune. It deletes no \
+queue, group or message.
 
 Exit codes: 0 the broker matches the file, 1 failed or refused, 2 wrong usage or a wrong file, 3 cannot reach the broker, 4 with --dry-run: \
 something differs.
@@ -38,6 +39,7 @@ Examples:
   qwer-q apply
   qwer-q apply --dry-run                        # show what would change
   qwer-q apply --dry-run --annotations github   # in a pull request
+  qwer-q apply --prune                          # also reset what was taken out of the file
   qwer-q apply --force orders                   # an intended break";
 
 /// How often a run makes a plan, if others change the same queues meanwhile.
@@ -51,6 +53,9 @@ pub(crate) struct ApplyArgs {
     /// Change nothing; print the plan, and exit with 4 if something differs
     #[arg(long)]
     dry_run: bool,
+    /// In the declared queues, reset the options and remove the filters and schedules that the file does not name
+    #[arg(long)]
+    prune: bool,
     #[command(flatten)]
     force: ForceArgs,
     /// Also print annotations that mark the lines in a pull request
@@ -89,17 +94,22 @@ fn read(args: &ApplyArgs, report: &mut Report) -> Result<Vec<wanted::Queue>, Fai
 
 async fn apply(args: &ApplyArgs, queues: &[wanted::Queue], report: &mut Report) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
-    let run = Run { client: &client, compiled: plan::Compiled::default(), forced: &args.force.queues, is_dry: args.dry_run };
-    let mut plans = judged(&run, queues, report, "nothing is changed").await?;
-    report.plans(&plans)?;
+    let run =
+        Run { client: &client, compiled: plan::Compiled::default(), forced: &args.force.queues, is_dry: args.dry_run, prunes: args.prune };
+    let (mut plans, others) = judged(&run, queues, report, "nothing is changed").await?;
+    report.plans(&plans, &others)?;
     let changes = match plans.iter().map(|plan| plan.changes.len()).sum() {
-        0 => return report.summary(&format!("the broker matches {}; nothing to change", args.config.display())),
+        0 => return report.summary(&unchanged(args, &plans, &others)),
         1 => "1 change".to_owned(),
         count => format!("{count} changes"),
     };
     if args.dry_run {
         let failure = Failure::differs(format!("the broker differs from {} by {changes}", args.config.display()));
-        return Err(failure.next_step("run `qwer-q apply` without --dry-run"));
+        return Err(failure.next_step(if args.prune {
+            "run `qwer-q apply --prune` without --dry-run"
+        } else {
+            "run `qwer-q apply` without --dry-run"
+        }));
     }
     let mut made = 1;
     while let Some((queue, error)) = first_error(&run, &plans).await {
@@ -107,25 +117,41 @@ async fn apply(args: &ApplyArgs, queues: &[wanted::Queue], report: &mut Report) 
             let failure = broker::failure(error, Some(&queue)).context(format!("queue {queue} is not as the file says yet"));
             return Err(failure.context("the changes that were made stay, and the next `qwer-q apply` makes the rest"));
         }
-        plans = judged(&run, queues, report, "somebody changed the broker during this run").await?;
+        plans = judged(&run, queues, report, "somebody changed the broker during this run").await?.0;
         made += 1;
     }
     report.summary(&format!("made {changes}"))?;
     Ok(client.close().await?)
 }
 
-/// The plans of all queues, unless the broker would refuse a step. `consequence` ends the sentence of that failure.
-async fn judged(run: &Run<'_>, queues: &[wanted::Queue], report: &mut Report, consequence: &str) -> Result<Vec<Plan>, Failure> {
+/// The last line of a run that has nothing to change.
+fn unchanged(args: &ApplyArgs, plans: &[Plan], others: &[String]) -> String {
+    let (file, mut undeclared) = (args.config.display(), plans.iter().flat_map(|plan| &plan.undeclared).peekable());
+    if undeclared.peek().is_none() && others.is_empty() {
+        return format!("the broker matches {file}; nothing to change");
+    }
+    let advice = if undeclared.any(Undeclared::can_be_pruned) { "; --prune resets options, and removes filters and schedules" } else { "" };
+    format!("nothing to change, but the broker has more than {file} names{advice}")
+}
+
+/// The plans of all queues and the names of the other queues, unless the broker would refuse a step. `consequence` ends the sentence of
+/// that failure.
+async fn judged(
+    run: &Run<'_>,
+    queues: &[wanted::Queue],
+    report: &mut Report,
+    consequence: &str,
+) -> Result<(Vec<Plan>, Vec<String>), Failure> {
     let names: BTreeSet<&str> = queues.iter().map(|queue| queue.name.as_str()).collect();
-    let (found, schedules) = setup::read(run.client, |queue| names.contains(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue))).await?;
-    let dead_letters = |queue: &str| found.get(&format!("{queue}{}", name::DLQ_SUFFIX));
-    let plans = pipelined(queues.iter().map(|queue| run.plan(queue, found.get(&queue.name), dead_letters(&queue.name)))).await;
+    let mut found = setup::read(run.client, |queue| names.contains(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue))).await?;
+    let plans = pipelined(queues.iter().map(|queue| run.plan(queue, &found))).await;
     let mut plans = plans.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let mut mistakes = check_room(&plans, schedules);
+    let mut mistakes = check_room(&plans, found.schedules);
     mistakes.append(dead_letter_queues::check(run, queues, &plans).await?);
     plans.iter_mut().for_each(|plan| mistakes.append(std::mem::take(&mut plan.mistakes)));
     if mistakes.is_empty() {
-        return Ok(plans);
+        found.others.retain(|queue| !name::is_dlq(queue));
+        return Ok((plans, found.others));
     }
     report.breaks(&plans)?;
     Err(report.mistakes(&mistakes.sorted(), Failure::failed(format!("the broker would refuse this; {consequence}"))))
@@ -136,7 +162,8 @@ fn check_room(plans: &[Plan], stored: usize) -> Mistakes {
     let mut mistakes = Mistakes::default();
     let changes = plans.iter().flat_map(|plan| &plan.changes).filter(|change| change.kind == Kind::Schedule);
     let Some(last) = changes.clone().next_back() else { return mistakes };
-    if stored + changes.filter(|change| change.action == Action::Create).count() > SCHEDULES_MAX {
+    let count = |action| changes.clone().filter(|change| change.action == action).count();
+    if stored + count(Action::Create) > SCHEDULES_MAX + count(Action::Delete) {
         mistakes.note(&last.place, format!("a broker has at most {SCHEDULES_MAX} schedules"), "let one message start several jobs");
     }
     if plans.iter().map(|plan| plan.schedule_bytes).sum::<usize>() > SCHEDULES_BYTES_MAX {

@@ -6,6 +6,8 @@ mod contract;
 mod groups;
 mod options;
 mod schedules;
+mod sqs;
+mod undeclared;
 
 use std::rc::Rc;
 
@@ -15,15 +17,17 @@ use qwerq_contracts::Unknown;
 use qwerq_core::QueueOptions;
 use qwerq_core::options::SchemaMode;
 use qwerq_proto::ErrorCode;
+use qwerq_proto::name::DLQ_SUFFIX;
 use toml::Value;
 
 pub(super) use self::contract::Compiled;
 use self::contract::Typed;
+pub(super) use self::undeclared::Undeclared;
 use super::dead_letter_queues::Link;
 use super::mistakes::Mistakes;
 use super::steps::{self, Phase, Step};
 use super::wanted;
-use crate::broker::setup::Setup;
+use crate::broker::setup::{Found, Setup};
 use crate::failure::Failure;
 
 /// What a change is about.
@@ -33,15 +37,19 @@ pub(super) enum Kind {
     Contract,
     Group,
     Schedule,
-    /// The filter of a group. It is listed only if the file does not name it.
+    /// The filter of a group. It is listed only if the file does not name it, and so are the next two.
     Filter,
+    /// An option of the queue or of a group, or an attribute or tag of SQS.
+    Option,
+    /// A key of a schedule.
+    ScheduleKey,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
     Create,
     Update,
-    /// Only the group that an interrupted run has left.
+    /// A schedule that `--prune` removes, or the group that an interrupted run has left.
     Delete,
 }
 
@@ -91,8 +99,8 @@ pub(super) struct Plan {
     pub(super) changes: Vec<Change>,
     /// In their order.
     pub(super) steps: Vec<(Phase, Step)>,
-    /// The groups, schedules and filters that the file does not name. A filter has the name of its group.
-    pub(super) undeclared: Vec<(Kind, String)>,
+    /// What the file does not name, and stays.
+    pub(super) undeclared: Vec<Undeclared>,
     /// What it is afterwards, as far as dead letter queues depend on it.
     pub(super) link: Link,
     /// How many bytes the messages of its schedules have afterwards.
@@ -107,6 +115,8 @@ pub(super) struct Run<'a> {
     pub(super) forced: &'a [String],
     /// A dry run needs only the right to look.
     pub(super) is_dry: bool,
+    /// It resets or removes what the file does not name.
+    pub(super) prunes: bool,
 }
 
 /// One queue while it is planned.
@@ -123,23 +133,27 @@ struct Planner<'a> {
     contract_before: Option<Rc<Typed>>,
     contract: Option<Rc<Typed>>,
     has_new_contract: bool,
+    prunes: bool,
     plan: Plan,
 }
 
 impl Run<'_> {
-    pub(super) async fn plan(&self, wanted: &wanted::Queue, found: Option<&Setup>, dead_letters: Option<&Setup>) -> Result<Plan, Failure> {
+    pub(super) async fn plan(&self, wanted: &wanted::Queue, broker: &Found) -> Result<Plan, Failure> {
+        let (found, mut wanted) = (broker.queues.get(&wanted.name), wanted.clone());
+        let undeclared = found.map(|found| undeclared::find(&mut wanted, found, broker.defaults.as_ref(), self.prunes)).unwrap_or_default();
         let mut planner = Planner {
-            wanted,
+            wanted: &wanted,
             found,
-            dead_letters,
+            dead_letters: broker.queues.get(&format!("{}{DLQ_SUFFIX}", wanted.name)),
             options_before: QueueOptions::default(),
             options: QueueOptions::default(),
             contract_before: None,
             contract: None,
             has_new_contract: false,
-            plan: Plan { queue: wanted.name.clone(), ..Plan::default() },
+            prunes: self.prunes,
+            plan: Plan { queue: wanted.name.clone(), undeclared, ..Plan::default() },
         };
-        if let Err(error) = self.fill(&mut planner).await {
+        if let Err(error) = self.fill(&mut planner, broker).await {
             let help = match error.code() {
                 Some(ErrorCode::Forbidden) => {
                     "use a token with that right: `apply` needs look, manage and contract, and publish for schedules"
@@ -156,7 +170,7 @@ impl Run<'_> {
         Ok(planner.plan)
     }
 
-    async fn fill(&self, planner: &mut Planner<'_>) -> Result<(), qwerq::Error> {
+    async fn fill(&self, planner: &mut Planner<'_>, broker: &Found) -> Result<(), qwerq::Error> {
         let queue = &planner.wanted.name;
         // The list of queues leaves out those that the token may not look at.
         if planner.found.is_none()
@@ -169,6 +183,7 @@ impl Run<'_> {
         planner.plan.link = Link::of(planner.wanted, planner.found.map(|found| &found.info), &planner.options);
         planner.plan_contract(self).await?;
         planner.plan_options(given);
+        planner.plan_sqs(broker.defaults.is_some());
         planner.plan_groups();
         planner.plan_schedules();
         planner.plan.steps.sort_by_key(|(phase, _)| *phase);

@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 
 use qwerq_codegen::diagnostic::{Diagnostics, Place};
 use qwerq_contracts::compatibility::{describe, is_break};
+use qwerq_proto::controls::named;
 use qwerq_proto::{Excerpt, printable};
 use serde_json::{Value, json};
 
 use super::ApplyArgs;
-use super::plan::{Action, Change, Kind, Plan};
+use super::plan::{Action, Change, Kind, Plan, Undeclared};
 use crate::commands::schema::{findings_json, print_findings, repository_top};
 use crate::failure::Failure;
 use crate::output::annotation::{Annotator, Spot};
@@ -16,6 +17,9 @@ use crate::output::{Output, keys};
 
 /// The most mistakes that an error lists.
 const MISTAKES_MAX: usize = 50;
+
+/// The most queues that a plan names of those that the file lacks.
+const OTHERS_MAX: usize = 20;
 
 pub(super) struct Report {
     output: Output,
@@ -34,6 +38,8 @@ impl Kind {
             Kind::Group => "group",
             Kind::Schedule => "schedule",
             Kind::Filter => "filter",
+            Kind::Option => "option",
+            Kind::ScheduleKey => "schedule-key",
         }
     }
 
@@ -44,6 +50,8 @@ impl Kind {
             Kind::Contract => format!("contract of {queue}"),
             Kind::Group | Kind::Schedule => format!("{} {name} of {queue}", self.word()),
             Kind::Filter => format!("filter of group {name} of {queue}"),
+            Kind::Option => named(queue, name, None),
+            Kind::ScheduleKey => Kind::Schedule.subject(name, queue),
         }
     }
 }
@@ -65,17 +73,40 @@ impl Report {
         Report { output: Output::stdout(), is_json: args.json, annotator, folders: Vec::new(), config: args.config.display().to_string() }
     }
 
-    pub(super) fn plans(&mut self, plans: &[Plan]) -> Result<(), Failure> {
+    /// `others` are the queues that the file does not name.
+    pub(super) fn plans(&mut self, plans: &[Plan], others: &[String]) -> Result<(), Failure> {
         for plan in plans {
             plan.changes.iter().try_for_each(|change| self.change(&plan.queue, change))?;
         }
-        for (queue, (kind, name)) in plans.iter().flat_map(|plan| plan.undeclared.iter().map(move |one| (&plan.queue, one))) {
-            match self.is_json {
-                true => self.output.json(&json!({"action": "undeclared", "kind": kind.word(), "queue": queue, "name": name}))?,
-                false => self.output.line(format!("? {} is not in {}, and stays", kind.subject(name, queue), self.config))?,
-            }
+        for plan in plans {
+            plan.undeclared.iter().try_for_each(|undeclared| self.undeclared(&plan.queue, undeclared))?;
+        }
+        let shown = if self.is_json { others.len() } else { OTHERS_MAX };
+        for queue in others.iter().take(shown) {
+            self.undeclared(queue, &Undeclared { kind: Kind::Queue, name: String::new(), key: None, guards_messages: false })?;
+        }
+        if others.len() > shown {
+            self.output.line(format!("? {} more queues are not in {}, and stay", others.len() - shown, self.config))?;
         }
         self.output.flush()
+    }
+
+    fn undeclared(&mut self, queue: &str, Undeclared { kind, name, key, guards_messages }: &Undeclared) -> Result<(), Failure> {
+        if self.is_json {
+            let mut object =
+                json!({"action": "undeclared", "kind": kind.word(), "queue": queue, "name": (!name.is_empty()).then_some(name)});
+            if let Some((key, value)) = key {
+                (object["key"], object["value"]) = (json!(key), json!(value));
+            }
+            return self.output.json(&object);
+        }
+        let key = match key {
+            Some((key, Some(value))) => format!("{key} = {} of ", Excerpt::<1_024>::from(keys::written(value))),
+            Some((key, None)) => format!("{key} of "),
+            None => String::new(),
+        };
+        let why = if *guards_messages { "; its default could delete messages, so only the file can reset it" } else { "" };
+        self.output.line(format!("? {key}{} is not in {}, and stays{why}", kind.subject(name, queue), self.config))
     }
 
     /// Prints only the contracts that have a break, for a run that is refused.

@@ -22,7 +22,7 @@ pub(super) enum Phase {
     /// Changes or removes what the new contract would break.
     Clear,
     Contract,
-    /// The field of the lanes.
+    /// The field of the lanes, and the labels.
     Lanes,
     /// They come before new filters, so that a message which a filter drops is there for them.
     NewGroups,
@@ -38,6 +38,8 @@ pub(super) enum Phase {
 pub(super) enum Step {
     CreateQueue(Box<wire::QueueOptions>),
     UpdateQueue(Box<wire::QueueOptions>),
+    /// The labels to set, and the names of those to remove.
+    UpdateLabels(Vec<wire::Header>, Vec<String>),
     Register(NewSchema),
     /// Creates the group that keeps all messages.
     Hold,
@@ -100,6 +102,7 @@ impl Step {
         match self {
             Step::CreateQueue(options) => client.create_queue(queue, (**options).clone()).await.map(drop),
             Step::UpdateQueue(options) => client.update_queue(queue, (**options).clone()).await.map(drop),
+            Step::UpdateLabels(set, removed) => client.update_labels(queue, set.clone(), removed.clone()).await.map(drop),
             Step::Register(schema) => client.register_schema(schema.clone()).await.map(drop),
             Step::Hold => client.create_group(queue, HOLDING_GROUP, StartAt::Beginning).await,
             Step::Release => client.delete_group(queue, HOLDING_GROUP).await,

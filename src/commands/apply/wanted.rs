@@ -12,6 +12,7 @@ use qwerq_contracts::Fingerprint;
 use qwerq_proto::controls::{INHERIT, NO_FILTER};
 use qwerq_proto::queue_option::QueueOption;
 use qwerq_proto::{duration, excerpt, name, wire};
+use qwerq_sqs::declared::Declared;
 use toml::Spanned;
 
 use super::mistakes::Mistakes;
@@ -33,17 +34,19 @@ pub(super) struct Given<T> {
 /// One option. The value has only its fields. `None`: a group inherits it.
 pub(super) type GivenOption = (&'static QueueOption, Given<Option<wire::QueueOptions>>);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Queue {
     pub(super) name: String,
     pub(super) place: Place,
     pub(super) contract: Option<Given<(NewSchema, Fingerprint)>>,
     pub(super) options: Vec<GivenOption>,
+    /// `None`: the file names no attribute or tag of SQS.
+    pub(super) sqs: Option<Given<Declared>>,
     pub(super) groups: Vec<Group>,
     pub(super) schedules: Vec<Schedule>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Group {
     pub(super) name: String,
     pub(super) place: Place,
@@ -53,7 +56,7 @@ pub(super) struct Group {
     pub(super) options: Vec<GivenOption>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Schedule {
     pub(super) name: String,
     pub(super) place: Place,
@@ -84,7 +87,7 @@ impl Queue {
     }
 
     fn has_settings(&self) -> bool {
-        !self.options.is_empty() || !self.groups.is_empty() || !self.schedules.is_empty()
+        !self.options.is_empty() || self.sqs.is_some() || !self.groups.is_empty() || !self.schedules.is_empty()
     }
 }
 
@@ -135,6 +138,11 @@ impl Reader<'_> {
             (None, name) => name.iter().map(|name| (name.get_ref().clone(), None)).collect(),
         };
         let options = self.options(&table.options, false);
+        let sqs = table.sqs_attributes.as_ref().or(table.sqs_tags.as_ref()).map(|first| {
+            let [attributes, tags] =
+                [&table.sqs_attributes, &table.sqs_tags].map(|table| table.clone().map(Spanned::into_inner).unwrap_or_default());
+            Given { value: Declared { attributes, tags }, place: self.config.place(first) }
+        });
         let mut queues = Vec::new();
         for (name, contract) in named {
             if let Err(rule) = valid_name(&name) {
@@ -145,7 +153,7 @@ impl Reader<'_> {
             }
             let groups = table.groups.iter().map(|group| self.group(group)).collect();
             let schedules = table.schedules.iter().map(|schedule| self.schedule(schedule)).collect();
-            queues.push(Queue { name, place: place.clone(), contract, options: options.clone(), groups, schedules });
+            queues.push(Queue { name, place: place.clone(), contract, options: options.clone(), sqs: sqs.clone(), groups, schedules });
         }
         queues
     }

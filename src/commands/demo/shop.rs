@@ -47,7 +47,10 @@ impl Shop {
             storefront.ask(Opcode::QueueCreate, &wire::QueueCreate { name: queue.name.to_owned(), options: Some(options) })?;
             storefront.ask(Opcode::SchemaRegister, &for_queue(&contract, queue))?;
             if lanes.lane_by.is_some() {
-                storefront.ask(Opcode::QueueUpdate, &wire::QueueUpdate { name: queue.name.to_owned(), options: Some(lanes) })?;
+                storefront.ask(
+                    Opcode::QueueUpdate,
+                    &wire::QueueUpdate { name: queue.name.to_owned(), options: Some(lanes), ..wire::QueueUpdate::default() },
+                )?;
             }
         }
         let (queue, name, cron) = ("reminders".to_owned(), "open-carts".to_owned(), Some("*/10 * * * *".to_owned()));

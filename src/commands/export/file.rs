@@ -8,6 +8,7 @@ use qwerq_core::QueueOptions;
 use qwerq_core::options::SchemaMode;
 use qwerq_proto::controls::{NO_FILTER, named};
 use qwerq_proto::{name, wire};
+use qwerq_sqs::declared::Declared;
 use toml::Value;
 
 use super::PROTO;
@@ -75,6 +76,7 @@ impl File {
     fn queue(&mut self, name: &str, queue: &Setup, contract: Option<&Schema>, proto: Option<&String>) {
         let mut keys = contract.map(|schema| contract_keys(schema, proto)).unwrap_or_default();
         keys.extend(self.options(name, &queue.options, contract.is_some()));
+        keys.extend(keys::of_sqs(&Declared::of(&queue.labels, &queue.options)));
         self.add("queue", name, keys);
         for (group, own) in queue.groups.iter().filter(|(group, _)| *group != HOLDING_GROUP) {
             // A field can be called `none`, too.

@@ -21,8 +21,8 @@ use crate::output::{Output, note};
 
 /// What `--help` says below the flags.
 pub(super) const EXAMPLES: &str = "\
-It writes options, active contracts, groups and schedules. It leaves out tokens, old versions, positions, pauses, the limits of single \
-lanes, and dead letter queues.
+It writes options, active contracts, groups, schedules, and the attributes and tags of SQS. It leaves out tokens, old versions, \
+positions, pauses, the limits of single lanes, and dead letter queues.
 
 Examples:
   qwer-q export                    # qwerq.toml and proto/ in this folder
@@ -83,13 +83,21 @@ pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
 async fn read(args: &ExportArgs) -> Result<(BTreeMap<String, Setup>, BTreeMap<String, Schema>), Failure> {
     let client = args.broker.connect().await?;
     let is_wanted = |queue: &str| args.queues.is_empty() || args.queues.iter().any(|pattern| matches(pattern, queue));
-    let (queues, _) = setup::read(&client, |queue| is_wanted(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue))).await?;
+    let setup::Found { queues, defaults, .. } =
+        setup::read(&client, |queue| is_wanted(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue))).await?;
     let names = || queues.keys().filter(|queue| !name::is_dlq(queue));
     let unknown = args.queues.iter().find(|pattern| !names().any(|queue| matches(pattern, queue)));
     if unknown.is_some() || names().next().is_none() {
         let what = unknown.map_or_else(|| "there is no queue".to_owned(), |pattern| format!("there is no queue `{pattern}`"));
         return Err(Failure::failed(format!("{what}; nothing is written"))
             .next_step("`qwer-q queue list` shows the queues that the token may look at"));
+    }
+    // CreateQueue of SQS gives a queue no backoff.
+    let is_of_sqs = |queue: &Setup| queue.info.name.ends_with(".fifo") || queue.options.retry_backoff_max_ms == Some(0);
+    if defaults.is_none() && queues.values().any(is_of_sqs) {
+        note(
+            "warning: the broker is too old to give the attributes and tags of SQS, so the file lacks them; update the broker to get them",
+        );
     }
     let active = queues.values().filter_map(|queue| queue.info.contract.as_ref());
     let mut contracts = BTreeMap::new();

@@ -70,7 +70,12 @@ impl DumpFile {
     async fn copy(&mut self, client: &Client, queue: &str, group: Option<&str>, mut page: StoredPage) -> Result<Vec<String>, Failure> {
         write_line(&Head::new(queue, Vec::new())).await?;
         loop {
-            self.add(page.messages.into_iter().map(|stored| Entry::new(stored.message, stored.due_at, stored.expires_at))).await?;
+            self.add(
+                page.messages
+                    .into_iter()
+                    .map(|stored| Entry::new(stored.message, stored.due_at, stored.expires_at).with_annex(&stored.annex)),
+            )
+            .await?;
             let Some(next) = page.next else { break };
             page = client.dump(queue, group, Some(&next)).await.map_err(|error| cut(error, queue))?;
         }

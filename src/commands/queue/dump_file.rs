@@ -19,6 +19,9 @@ use crate::input::time;
 /// The version of the format.
 const VERSION: u64 = 1;
 
+/// The header that has a message's annex in base64. An older version leaves out such a header with a warning, and would refuse a new key.
+const ANNEX_HEADER: &str = "qwerq-sqs";
+
 /// The first line.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -74,6 +77,8 @@ pub(super) struct Entry {
 pub(super) struct Dumped {
     pub(super) message: Message,
     pub(super) expires_at: Option<SystemTime>,
+    /// What the SQS port keeps beside the message.
+    pub(super) annex: Option<Vec<u8>>,
 }
 
 impl Entry {
@@ -92,8 +97,15 @@ impl Entry {
         }
     }
 
+    pub(super) fn with_annex(mut self, annex: &[u8]) -> Entry {
+        self.headers.extend((!annex.is_empty()).then(|| (ANNEX_HEADER.to_owned(), BASE64.encode(annex))));
+        self
+    }
+
     /// `keeps` chooses the headers by their names.
-    fn read(self, keeps: &mut dyn FnMut(&str) -> bool) -> Result<Dumped, String> {
+    fn read(mut self, keeps: &mut dyn FnMut(&str) -> bool) -> Result<Dumped, String> {
+        let annex = self.headers.iter().position(|(name, _)| name == ANNEX_HEADER).map(|at| BASE64.decode(self.headers.remove(at).1));
+        let annex = annex.transpose().map_err(|error| format!("{ANNEX_HEADER}: {error}"))?;
         let at = |text: Option<String>| text.map(|text| time::parse(&text)).transpose();
         let mut options = PublishOptions {
             id: Some(self.id.parse().map_err(|error| format!("id: {error}"))?),
@@ -112,7 +124,7 @@ impl Entry {
             options = options.delay_key(key);
         }
         let payload = BASE64.decode(&self.payload_base64).map_err(|error| format!("payload_base64: {error}"))?;
-        Ok(Dumped { message: Message::new(payload).with(options), expires_at: at(self.expires_at)? })
+        Ok(Dumped { message: Message::new(payload).with(options), expires_at: at(self.expires_at)?, annex })
     }
 }
 

@@ -84,6 +84,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
         // Other publishers need the rest of the queue's keys.
         keyed_through: args.skip.saturating_add(keys_max / 2),
         may_have_delayed,
+        takes_annexes: None,
         counts: Counts::default(),
         broker_headers: BTreeSet::new(),
         progress: progress::counter("{spinner} {human_pos} messages, {per_sec}", true),
@@ -166,6 +167,8 @@ struct Load {
     keyed_through: u64,
     /// Whether the queue had delayed messages before the load, as far as the token can tell.
     may_have_delayed: bool,
+    /// Whether the broker takes annexes from this token. `None`: no message has had one yet.
+    takes_annexes: Option<bool>,
     counts: Counts,
     /// The `qwerq-` headers that were left out.
     broker_headers: BTreeSet<String>,
@@ -210,6 +213,11 @@ impl Load {
                     if self.may_have_delayed && options.deliver_at.is_none() && options.get_delay_key().is_some() {
                         *options = std::mem::take(options).delay_key("");
                     }
+                    if let Some(annex) = dumped.annex.take()
+                        && self.takes_annexes().await.map_err(|failure| self.stopped(failure))?
+                    {
+                        *options = std::mem::take(options).annex(annex.into());
+                    }
                     number += 1;
                     if number > skip {
                         bytes += length;
@@ -228,6 +236,25 @@ impl Load {
                 .next_step("check that it is the same dump")),
             false => Ok(()),
         }
+    }
+
+    /// Asks the broker once, and warns if the annexes are lost.
+    async fn takes_annexes(&mut self) -> Result<bool, Failure> {
+        if let Some(known) = self.takes_annexes {
+            return Ok(known);
+        }
+        let queue = self.publisher.queue();
+        let advice = match self.publisher.client().check_may_publish_annexes(queue).await {
+            Ok(()) => return Ok(*self.takes_annexes.insert(true)),
+            Err(error) if error.code() == Some(ErrorCode::Unsupported) => "update the broker",
+            Err(error) if error.code() == Some(ErrorCode::Forbidden) => "use a token with the right `manage`",
+            Err(error) => return Err(broker::failure(error, Some(queue))),
+        };
+        output::note(format!(
+            "warning: the loaded messages lose what only SQS consumers get, such as binary attributes and the types of attributes; \
+             to keep it, {advice}"
+        ));
+        Ok(*self.takes_annexes.insert(false))
     }
 
     /// Publishes the batch. After a refusal it tries smaller parts, until it has found the message that is refused.
@@ -312,7 +339,7 @@ fn id_of(message: &Message) -> qwerq::MessageId {
 }
 
 /// The message with the delay and the time to live that keep its times, whatever the queue's defaults are. `None`: it has expired.
-fn timed(Dumped { mut message, expires_at }: Dumped, knows_ttl: bool, now: SystemTime) -> Option<Message> {
+fn timed(Dumped { mut message, expires_at, .. }: Dumped, knows_ttl: bool, now: SystemTime) -> Option<Message> {
     let options = &mut message.options;
     options.delay = options.deliver_at.is_none().then_some(Duration::ZERO);
     options.ttl = match expires_at {

@@ -95,7 +95,11 @@ fn pauses_positions_times_and_what_the_file_does_not_name_stay() {
         &said,
         &["? group biling of orders is not in qwerq.toml", "? schedule old of orders is not in qwerq.toml", "made 4 changes"],
     );
-    assert!(!said.contains("theirs") && !said.contains("close-the-day"), "{said}");
+    contains_all(
+        &said,
+        &["? queue theirs is", "? max_messages = 7 of queue", "? max_deliveries = 2 of group", "? priority = 9 of schedule"],
+    );
+    assert!(!said.contains("close-the-day"), "{said}");
     let all = setup(&broker);
     contains_all(&all["queue orders"], &["max_messages: Some(7)", "max_deliveries: Some(11)"]);
     contains_all(&all["group billing of orders"], &["max_deliveries: Some(2)", "5/s"]);
@@ -242,4 +246,21 @@ fn the_plan_names_an_expiry_and_a_filter_that_make_a_group_miss_messages() {
     contains_all(&apply(&broker, &project, &[]), &["? filter of group large of orders is not in qwerq.toml, and stays"]);
     project.write("qwerq.toml", &format!("{file}where = \"none\"\n"));
     assert_eq!(apply(&broker, &project, &[]), "~ group large of orders\n-   where = \"total_cents > 100\"\nmade 1 change\n");
+}
+
+#[test]
+fn prune_resets_what_was_taken_out_of_the_file_and_deletes_no_message() {
+    let bare = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n[[queue.group]]\nname = \"billing\"\n";
+    let file = FILE.replace("rate =", "where = \"id != ''\"\nrate =").replace("lane_by", "on_expiry = \"dlq\"\nlane_by");
+    let (broker, fresh, project) = (Broker::start(&[]), Broker::start(&[]), shop(&file));
+    apply(&broker, &project, &[]);
+    done(&broker, &["publish", "orders", r#"{"id":"o-1"}"#]);
+    project.write("qwerq.toml", bare);
+    contains_all(&apply(&broker, &project, &[]), &["? lane_by = ", "? rate = ", "? filter of", "? schedule nightly", "--prune"]);
+    ends(4, &broker, &project, &["apply", "--prune", "--dry-run"]);
+    contains_all(&apply(&broker, &project, &["--prune"]), &["- schedule nightly", "? on_expiry = ", "could delete messages"]);
+    done(&broker, &["consume", "orders", "-g", "billing", "-n", "1"]);
+    apply(&broker, &project, &["--prune"]);
+    apply(&fresh, &project, &[]);
+    assert_eq!(setup(&broker), setup(&fresh));
 }

@@ -131,7 +131,7 @@ pub(crate) async fn list(Session(mut session): Session, Query(query): Query<List
         search: query.search.unwrap_or_default(),
         after: query.after.unwrap_or_default(),
         limit: u32::try_from(limit).expect("a page's size is small"),
-        mode: String::new(),
+        ..wire::QueueList::default()
     };
     let listed: wire::QueueListResponse = session.ask(Opcode::QueueList, &list).await?;
     let next = Some(listed.next).filter(|next| !next.is_empty());
@@ -180,7 +180,9 @@ pub(crate) async fn update(
     JsonBody(options): JsonBody<QueueOptions>,
 ) -> Result<Json<Queue>, Problem> {
     let changes = wire::QueueOptions::from(options);
-    let queue: wire::QueueInfo = session.ask(Opcode::QueueUpdate, &wire::QueueUpdate { name, options: Some(changes.clone()) }).await?;
+    let queue: wire::QueueInfo = session
+        .ask(Opcode::QueueUpdate, &wire::QueueUpdate { name, options: Some(changes.clone()), ..wire::QueueUpdate::default() })
+        .await?;
     let notes = queue_update::notes(&changes, &queue);
     Ok(Json(Queue { notes, ..Queue::of(&mut session, queue).await? }))
 }

@@ -12,7 +12,7 @@ mod queues;
 mod receive;
 mod send;
 mod settle;
-mod tags;
+pub(crate) mod tags;
 
 use std::sync::Arc;
 

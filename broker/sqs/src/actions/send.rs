@@ -101,11 +101,10 @@ async fn publish(
 ) -> Result<Vec<Result<Sent, Error>>, Error> {
     let typed = call.endpoint.contracts.active(&mut call.session, Opcode::Publish, &name.queue).await?;
     let target = Target { call, name: &name, settings, typed: typed.as_ref() };
-    let (mut items, mut annexes, mut results) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut items, mut results) = (Vec::new(), Vec::new());
     for message in messages {
         results.push(target.prepare(message).map(|(item, annex, sent)| {
-            items.push(item);
-            annexes.push(Bytes::from(annex.encode_to_vec()));
+            items.push(wire::PublishItem { annex: Bytes::from(annex.encode_to_vec()), ..item });
             sent
         }));
     }
@@ -114,7 +113,7 @@ async fn publish(
     }
     let is_fifo = name.is_fifo();
     let contract = typed.as_ref().map(Typed::fingerprint).unwrap_or_default();
-    let ack = call.session.publish_existing(wire::Publish { queue: name.queue, items, atomic: false, contract }, annexes).await?;
+    let ack = call.session.publish_existing(wire::Publish { queue: name.queue, items, atomic: false, contract }).await?;
     let mut stored = ack.results.into_iter();
     let complete = |sent: Sent, result: Option<wire::PublishResult>| match result.ok_or_else(batch::unanswered)? {
         wire::PublishResult { error: Some(error), dead_lettered: false, .. } => Err(error.into()),

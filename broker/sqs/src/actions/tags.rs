@@ -14,7 +14,7 @@ const KEY_CHARS_MAX: usize = 128;
 const VALUE_CHARS_MAX: usize = 256;
 
 /// The label of a tag is this and its key.
-const PREFIX: &str = "sqs.tag.";
+pub(crate) const PREFIX: &str = "sqs.tag.";
 
 type Tags = BTreeMap<String, String>;
 
@@ -57,7 +57,7 @@ fn tags_of(view: &QueueView) -> Tags {
 }
 
 /// Checks tags for a queue, or for a new one. Returns the labels to set.
-pub(super) fn labels(tags: Tags, queue: Option<&QueueView>) -> Result<Vec<(String, Option<String>)>, Error> {
+pub(crate) fn labels(tags: Tags, queue: Option<&QueueView>) -> Result<Vec<(String, Option<String>)>, Error> {
     let count = tags.len() + queue.map_or(0, |queue| tags_of(queue).keys().filter(|key| !tags.contains_key(*key)).count());
     if count > COUNT_MAX {
         return Err(Kind::InvalidParameterValue.with(format!("Too many tags: the queue would have {count}. Keep at most {COUNT_MAX}.")));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use qwerq_core::options::Labels;
 use qwerq_core::{Body, Queue, QueueOptions};
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX};
 use crate::policies::QueueView;
@@ -34,7 +34,7 @@ impl Admin<'_> {
             let options = merged(&self.parts().config.queue_defaults, &change.options, true)?;
             self.check_dead_letter_queue(&change.name, &options.dead_letter_queue)?;
             // The first fetch with receipts would need a commit for the key.
-            let options = self.with_labels(QueueOptions { receipt_key: Some(rand::random()), ..options }, change)?;
+            let options = self.with_labels(QueueOptions { receipt_key: Some(rand::random()), ..options }, &change.labels)?;
             Ok(self.state().create_queue(&change.name, options))
         });
         self.commit_and_answer(asker, planned)?;
@@ -44,7 +44,7 @@ impl Admin<'_> {
 
     pub(in crate::shard) fn update_with_labels(&mut self, asker: Asker, change: &QueueChange) -> Result<(), Fault> {
         let planned = queue_of(self.state(), &change.name).and_then(|queue| {
-            let options = self.with_labels(self.plan_update(queue, &change.options)?, change)?;
+            let options = self.with_labels(self.plan_update(queue, &change.options)?, &change.labels)?;
             Ok(Body::QueueUpdated { queue: queue.id, options })
         });
         self.commit_and_answer(asker, planned)?;
@@ -52,8 +52,9 @@ impl Admin<'_> {
         Ok(())
     }
 
-    fn with_labels(&self, mut options: QueueOptions, change: &QueueChange) -> Result<QueueOptions, wire::Error> {
-        for (name, value) in &change.labels {
+    /// `options` with each of these labels set or removed.
+    pub(super) fn with_labels(&self, mut options: QueueOptions, labels: &[(String, Option<String>)]) -> Result<QueueOptions, wire::Error> {
+        for (name, value) in labels {
             match value {
                 Some(value) => options.labels.insert(name.clone(), value.clone()),
                 None => options.labels.remove(name),
@@ -89,6 +90,24 @@ impl Admin<'_> {
         };
         queues.filter(|queue| *queue.name > **after).take(NAMES_AT_ONCE).map(|queue| Arc::clone(&queue.name)).collect()
     }
+}
+
+/// The labels that a QUEUE_UPDATE sets and removes. A front end writes them into its answers, so they must be text that XML can carry.
+pub(super) fn changed_labels(update: &wire::QueueUpdate) -> Result<Vec<(String, Option<String>)>, wire::Error> {
+    let is_odd = |character| matches!(character, '\0'..='\x08' | '\x0b' | '\x0c' | '\x0e'..='\x1f' | '\u{fffe}' | '\u{ffff}');
+    if let Some(label) = update.labels.iter().find(|label| label.name.contains(is_odd) || label.value.contains(is_odd)) {
+        let text = format!("the label `{}` has a control character; remove it", excerpt(&label.name));
+        return Err(ErrorCode::InvalidArgument.with(text).detail("field", "labels"));
+    }
+    let removed = update.removed_labels.iter().map(|name| (name.clone(), None));
+    Ok(removed.chain(update.labels.iter().map(|label| (label.name.clone(), Some(label.value.clone())))).collect())
+}
+
+/// `None`: the queue has no label.
+pub(super) fn labels_on_wire(queue: &Queue) -> Option<wire::QueueLabels> {
+    let labels: Vec<_> =
+        queue.options.labels.iter().map(|(name, value)| wire::Header { name: name.clone(), value: value.clone() }).collect();
+    (!labels.is_empty()).then(|| wire::QueueLabels { queue: queue.name.to_string(), labels })
 }
 
 fn check_labels(labels: &Labels) -> Result<(), wire::Error> {

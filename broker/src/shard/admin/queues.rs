@@ -12,6 +12,7 @@ use crate::session::{Asker, Operation};
 use crate::token::{Right, Who};
 
 use super::Admin;
+use super::labels::{changed_labels, labels_on_wire};
 use super::schemas;
 use crate::shard::Fault;
 use crate::shard::command::Command;
@@ -70,8 +71,10 @@ impl Admin<'_> {
 
     pub(in crate::shard) fn queue_update(&mut self, asker: Asker, update: &wire::QueueUpdate) -> Result<(), Fault> {
         let given = update.options.clone().unwrap_or_default();
-        let planned = queue_of(self.state(), &update.name)
-            .and_then(|queue| Ok(Body::QueueUpdated { queue: queue.id, options: self.plan_update(queue, &given)? }));
+        let planned = queue_of(self.state(), &update.name).and_then(|queue| {
+            let options = self.with_labels(self.plan_update(queue, &given)?, &changed_labels(update)?)?;
+            Ok(Body::QueueUpdated { queue: queue.id, options })
+        });
         match planned {
             Ok(body) => {
                 self.commit_alone(body)?;
@@ -183,7 +186,9 @@ impl Admin<'_> {
             .queues_after(&list.after)
             .filter(|queue| queue.name.contains(&list.search) && mode.is_none_or(|mode| queue.options.mode == mode))
             .filter(|queue| who.may(Right::Look, &queue.name));
-        let (mut queues, mut controls, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let (mut queues, mut controls, mut labels, mut bytes) = (Vec::new(), Vec::new(), Vec::new(), 0);
+        let config = &self.parts().config;
+        let defaults = list.with_setup.then(|| options_on_wire(&config.queue_defaults, config.schema_mode));
         let bytes_max = if list.limit == 0 && list.after.is_empty() { LISTED_WHOLE_BYTES_MAX } else { LISTED_BYTES_MAX };
         // The answer ends before it outgrows a frame. The first queue fits whatever it has.
         while queues.len() < limit
@@ -192,16 +197,19 @@ impl Admin<'_> {
             let info = self.info(queue);
             let set = Some(self.controls_of(queue)).filter(|set| set.pause.is_some() || !set.groups.is_empty());
             bytes += info.encoded_len() + QUEUE_TAGS_BYTES + set.as_ref().map_or(0, |set| set.encoded_len() + QUEUE_TAGS_BYTES);
+            let own_labels = list.with_setup.then(|| labels_on_wire(queue)).flatten();
+            bytes += own_labels.as_ref().map_or(0, |labels| labels.encoded_len() + QUEUE_TAGS_BYTES);
             if bytes > bytes_max && !queues.is_empty() {
                 let next = queues.last().map_or_else(String::new, |queue: &wire::QueueInfo| queue.name.clone());
-                return Ok(wire::QueueListResponse { queues, next, controls });
+                return Ok(wire::QueueListResponse { queues, next, controls, labels, defaults });
             }
             queues.push(info);
             controls.extend(set);
+            labels.extend(own_labels);
         }
         let is_more = found.next().is_some();
         let next = queues.last().filter(|_| is_more).map_or_else(String::new, |queue| queue.name.clone());
-        Ok(wire::QueueListResponse { queues, next, controls })
+        Ok(wire::QueueListResponse { queues, next, controls, labels, defaults })
     }
 
     fn info(&self, queue: &Queue) -> wire::QueueInfo {

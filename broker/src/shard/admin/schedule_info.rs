@@ -117,6 +117,7 @@ impl Admin<'_> {
             waiting,
             cause: cause.to_owned(),
             cause_text,
+            warning: String::new(),
         }
     }
 }

@@ -103,7 +103,17 @@ impl Client {
     /// `queue-not-found`, `invalid-argument`; see [`Error`].
     pub async fn update_queue(&self, queue: &str, options: QueueOptions) -> Result<QueueInfo, Error> {
         let needs = feature::needed_by(&options);
-        let request = wire::QueueUpdate { name: queue.to_owned(), options: Some(options) };
+        let request = wire::QueueUpdate { name: queue.to_owned(), options: Some(options), ..wire::QueueUpdate::default() };
+        self.ask_needing(needs, Opcode::QueueUpdate, &request, Repeat::Safe).await?.decode(Opcode::QueueInfoResponse)
+    }
+
+    /// Sets and removes labels of a queue. The SQS port keeps attributes and tags in them.
+    ///
+    /// # Errors
+    /// `queue-not-found`, `invalid-argument`, `unsupported` before version 0.1.1; see [`Error`].
+    pub async fn update_labels(&self, queue: &str, labels: Vec<wire::Header>, removed_labels: Vec<String>) -> Result<QueueInfo, Error> {
+        let request = wire::QueueUpdate { name: queue.to_owned(), options: None, labels, removed_labels };
+        let needs = feature::Feature::V0_1_1.needed_for("the attributes and tags of SQS");
         self.ask_needing(needs, Opcode::QueueUpdate, &request, Repeat::Safe).await?.decode(Opcode::QueueInfoResponse)
     }
 

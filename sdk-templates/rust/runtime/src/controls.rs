@@ -117,14 +117,30 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn list_queues_with_controls(&self) -> Result<Vec<(wire::QueueInfo, wire::Controls)>, Error> {
-        // In parts: a frame does not hold any number of queues, and the broker does nothing else while it makes one.
-        let mut list = wire::QueueList { limit: QUEUES_AT_ONCE, ..wire::QueueList::default() };
-        let mut queues = Vec::new();
+        let all = self.list_in_parts(false).await?;
+        Ok(qwerq_proto::controls::paired(all.queues, all.controls).collect())
+    }
+
+    /// All queues by name with their controls and labels, and the options that a new queue gets. A broker before 0.1.1 gives neither
+    /// labels nor those options.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn list_queues_with_setup(&self) -> Result<wire::QueueListResponse, Error> {
+        self.list_in_parts(true).await
+    }
+
+    /// A frame does not hold any number of queues, and the broker does nothing else while it makes one.
+    async fn list_in_parts(&self, with_setup: bool) -> Result<wire::QueueListResponse, Error> {
+        let mut list = wire::QueueList { limit: QUEUES_AT_ONCE, with_setup, ..wire::QueueList::default() };
+        let mut all = wire::QueueListResponse::default();
         loop {
             let listed: wire::QueueListResponse = self.request(Opcode::QueueList, &list, Opcode::QueueListResponse, Repeat::Safe).await?;
-            queues.extend(qwerq_proto::controls::paired(listed.queues, listed.controls));
+            all.queues.extend(listed.queues);
+            all.controls.extend(listed.controls);
+            all.labels.extend(listed.labels);
             if listed.next.is_empty() {
-                return Ok(queues);
+                return Ok(wire::QueueListResponse { defaults: listed.defaults, ..all });
             }
             list.after = listed.next;
         }

@@ -1,5 +1,6 @@
 //! The lane, priority and delay key of a publish. They need the feature `flow-control`; `feature.rs` says how it is checked.
 
+use bytes::Bytes;
 use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, PRIORITY_DEFAULT, PRIORITY_MAX};
 
 use crate::error::Error;
@@ -10,6 +11,8 @@ pub(crate) struct FlowOptions {
     pub(crate) lane: Option<String>,
     pub(crate) priority: Option<u8>,
     pub(crate) delay_key: Option<String>,
+    /// Empty: none.
+    pub(crate) annex: Bytes,
 }
 
 impl FlowOptions {

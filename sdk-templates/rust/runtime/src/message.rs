@@ -169,6 +169,14 @@ impl PublishOptions {
         self
     }
 
+    /// Sets the [annex](crate::StoredMessage::annex) of a message that is copied. An older broker ignores it, so call
+    /// [`Client::check_may_publish_annexes`](crate::Client::check_may_publish_annexes) first.
+    #[must_use]
+    pub fn annex(mut self, annex: Bytes) -> PublishOptions {
+        self.flow_mut().annex = annex;
+        self
+    }
+
     /// What [`PublishOptions::lane`] has set.
     #[must_use]
     pub fn get_lane(&self) -> Option<&str> {

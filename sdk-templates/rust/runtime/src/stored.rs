@@ -24,6 +24,8 @@ pub struct StoredMessage {
     pub due_at: Option<SystemTime>,
     /// When it expires; none: never.
     pub expires_at: Option<SystemTime>,
+    /// What the SQS port keeps beside the message, such as binary attributes. A broker before 0.1.1 gives none.
+    pub annex: Bytes,
 }
 
 /// A page of stored messages.
@@ -89,15 +91,16 @@ impl Client {
 
 /// Reads a `wire::StoredMessage` that is a part of `frame`.
 fn decode(frame: &Bytes, message: &[u8]) -> Result<StoredMessage, Error> {
-    let (mut arrival, mut due_at, mut expires_at) = (Arrival::default(), None, None);
+    let (mut arrival, mut due_at, mut expires_at, mut annex) = (Arrival::default(), None, None, Bytes::new());
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
             (1, Value::Bytes(delivered)) => arrival = Arrival::decode(frame, delivered)?,
             (2, Value::Varint(ms)) => due_at = Some(from_epoch_millis(ms)),
             (3, Value::Varint(ms)) => expires_at = Some(from_epoch_millis(ms)),
+            (4, Value::Bytes(bytes)) => annex = frame.slice_ref(bytes),
             _ => {}
         }
     }
-    Ok(StoredMessage { message: Peeked::new(arrival), due_at, expires_at })
+    Ok(StoredMessage { message: Peeked::new(arrival), due_at, expires_at, annex })
 }

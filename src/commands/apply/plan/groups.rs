@@ -32,7 +32,6 @@ impl Planner<'_> {
         let undeclared = found.iter().filter(|(name, _)| !declared.contains(name.as_str()) && *name != HOLDING_GROUP);
         let mut filters: Vec<&str> = undeclared.clone().map(|(_, group)| group.filter.as_str()).collect();
         for (name, group) in undeclared {
-            self.plan.undeclared.push((Kind::Group, name.clone()));
             self.check_kept_filter(&wanted.name, name, group, "declare the group with another `where`");
         }
         for (queue, (name, group)) in self.dead_letters.into_iter().flat_map(|of| of.groups.iter().map(|group| (&of.info.name, group))) {
@@ -65,10 +64,7 @@ impl Planner<'_> {
                 }
             }
             None if before.filter.is_empty() => {}
-            None => {
-                self.plan.undeclared.push((Kind::Filter, wanted.name.clone()));
-                self.check_kept_filter(&self.wanted.name, &wanted.name, &before, "give the group another `where`");
-            }
+            None => self.check_kept_filter(&self.wanted.name, &wanted.name, &before, "give the group another `where`"),
         }
         if found.is_none() && self.options.group_expiry_ms > 0 {
             notes.push(format!(

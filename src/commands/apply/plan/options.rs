@@ -29,7 +29,7 @@ pub(super) fn overlay(to: &mut wire::QueueOptions, from: &wire::QueueOptions) {
     }
 }
 
-fn on_wire(options: &QueueOptions) -> wire::QueueOptions {
+pub(super) fn on_wire(options: &QueueOptions) -> wire::QueueOptions {
     options_on_wire(options, SchemaMode::Permissive)
 }
 

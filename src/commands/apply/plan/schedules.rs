@@ -9,7 +9,7 @@ use qwerq_proto::{PRIORITY_DEFAULT, size, wire};
 use toml::Value;
 
 use super::contract::Typed;
-use super::{Change, Kind, Planner, differences};
+use super::{Action, Change, Kind, Planner, differences};
 use crate::broker::setup::Schedule;
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::apply::wanted::{self, Given, ScheduleKey};
@@ -24,7 +24,12 @@ impl Planner<'_> {
         }
         let begins_to_enforce = self.options.rules == Rules::Enforce && self.options_before.rules != Rules::Enforce;
         for (name, schedule) in found {
-            self.plan.undeclared.push((Kind::Schedule, name.clone()));
+            if self.prunes {
+                let change = Change::new(false, Kind::Schedule, name, &wanted.place, Vec::new());
+                self.plan.changes.push(Change { action: Action::Delete, ..change });
+                self.step(Phase::Clear, Step::DeleteSchedule(name.clone()));
+                continue;
+            }
             self.plan.schedule_bytes += schedule.set.payload().len();
             let typed = self.contract.as_deref().filter(|_| self.has_new_contract || begins_to_enforce);
             if let Some(why) = typed.and_then(|typed| self.violation(typed, schedule.set.payload(), self.options.rules)) {
@@ -42,7 +47,11 @@ impl Planner<'_> {
     fn plan_schedule(&mut self, wanted: &wanted::Schedule, found: Option<&Schedule>) {
         let new = || wire::ScheduleSet { queue: self.wanted.name.clone(), name: wanted.name.clone(), ..wire::ScheduleSet::default() };
         let before = found.map_or_else(new, |found| found.set.clone());
-        let judged = self.with_keys(&before, &wanted.keys).and_then(|after| self.check_message(wanted, &after).map(|()| after));
+        // The payload that is there stays if the file's body says the same.
+        let has_body = wanted.keys.iter().any(|key| matches!(key.value, ScheduleKey::Body(_)));
+        let base =
+            if self.prunes { wire::ScheduleSet { payload: before.payload.clone().filter(|_| has_body), ..new() } } else { before.clone() };
+        let judged = self.with_keys(&base, &wanted.keys).and_then(|after| self.check_message(wanted, &after).map(|()| after));
         let after = match judged {
             Ok(after) => after,
             Err((place, sentence)) => return self.plan.mistakes.note_sentence(&place, &sentence, "correct the value"),
@@ -77,11 +86,14 @@ impl Planner<'_> {
             Some(typed) => self.violation(typed, set.payload(), rules).is_none(),
             None => !self.is_strict(),
         };
-        match (is_in_the_way, is_accepted_now) {
-            (false, _) => self.step(Phase::Members, Step::UpdateSchedule(set)),
-            (true, true) => self.step(Phase::Clear, Step::UpdateSchedule(set)),
-            (true, false) => {
-                change.notes.push("neither message fits both contracts, so the schedule is deleted and created again".to_owned());
+        let why_anew = match is_in_the_way && !is_accepted_now {
+            true => Some("neither message fits both contracts"),
+            false => (before.ttl_ms.is_some() && set.ttl_ms.is_none()).then_some("an update cannot remove `ttl`"),
+        };
+        match why_anew {
+            None => self.step(if is_in_the_way { Phase::Clear } else { Phase::Members }, Step::UpdateSchedule(set)),
+            Some(why) => {
+                change.notes.push(format!("{why}, so the schedule is deleted and created again"));
                 self.step(Phase::Clear, Step::DeleteSchedule(wanted.name.clone()));
                 self.step(Phase::Members, Step::CreateSchedule(set));
                 if found.is_paused {

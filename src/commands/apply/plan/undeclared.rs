@@ -1,0 +1,171 @@
+//! What a declared queue has on the broker and not in the file. The plan lists it, or `--prune` adds its default to what the file says.
+//!
+//! It plans no step. `schedules.rs` and `sqs.rs` prune their subjects themselves.
+
+use qwerq_broker::queue_options::merged;
+use qwerq_core::QueueOptions;
+use qwerq_proto::queue_option::{QueueOption, ValueKind, given};
+use qwerq_proto::wire;
+use qwerq_sqs::declared::Declared;
+use toml::Value;
+
+use super::Kind;
+use super::options::{on_wire, overlay};
+use crate::broker::setup::{Group, HOLDING_GROUP, Setup};
+use crate::commands::apply::wanted::{self, Given, GivenOption, ScheduleKey};
+use crate::output::keys;
+
+/// One thing that stays.
+#[derive(Debug, Clone)]
+pub(in crate::commands::apply) struct Undeclared {
+    pub(in crate::commands::apply) kind: Kind,
+    /// The name of its group or schedule; else empty.
+    pub(in crate::commands::apply) name: String,
+    /// Its key, and its value unless that may be a secret.
+    pub(in crate::commands::apply) key: Option<(String, Option<Value>)>,
+    /// `--prune` leaves it, because its default could delete messages.
+    pub(in crate::commands::apply) guards_messages: bool,
+}
+
+impl Undeclared {
+    fn new(kind: Kind, name: &str) -> Undeclared {
+        Undeclared { kind, name: name.to_owned(), key: None, guards_messages: false }
+    }
+
+    fn option(group: &str, (key, value): (String, Value)) -> Undeclared {
+        Undeclared { key: Some((key, Some(value))), ..Undeclared::new(Kind::Option, group) }
+    }
+
+    /// Whether `--prune` would reset or remove it.
+    pub(in crate::commands::apply) fn can_be_pruned(&self) -> bool {
+        !matches!(self.kind, Kind::Contract | Kind::Group) && !self.guards_messages
+    }
+}
+
+/// Lists what stays. If it `prunes`, `wanted` gets the defaults of the rest. `defaults` are those of the broker, if it has given them.
+pub(super) fn find(wanted: &mut wanted::Queue, found: &Setup, defaults: Option<&wire::QueueOptions>, prunes: bool) -> Vec<Undeclared> {
+    let mut stay = options(wanted, found, defaults, prunes);
+    if wanted.contract.is_none() && found.info.contract.is_some() {
+        stay.push(Undeclared::new(Kind::Contract, ""));
+    }
+    for (name, group) in found.groups.iter().filter(|(name, _)| *name != HOLDING_GROUP) {
+        match wanted.groups.iter_mut().find(|declared| declared.name == *name) {
+            Some(declared) if prunes => prune_group(declared, group),
+            Some(declared) => stay.extend(of_group(declared, group, found.options.retry_backoff_max_ms())),
+            // Its consumers may be those of another repository, so it keeps its filter and its options.
+            None => stay.push(Undeclared::new(Kind::Group, name)),
+        }
+    }
+    if !prunes {
+        stay.extend(of_sqs(wanted, found));
+        for (name, schedule) in &found.schedules {
+            match wanted.schedules.iter().find(|declared| declared.name == *name) {
+                Some(declared) => stay.extend(of_schedule(declared, &schedule.set)),
+                None => stay.push(Undeclared::new(Kind::Schedule, name)),
+            }
+        }
+    }
+    stay
+}
+
+/// The options that `all` has and the file does not name, each with its fields of `all`.
+fn unnamed(named: &[GivenOption], all: &wire::QueueOptions) -> Vec<(&'static QueueOption, wire::QueueOptions)> {
+    let is_unnamed = |option: &&QueueOption| option.flag.is_some() && named.iter().all(|(other, _)| other.name != option.name);
+    given(all).into_iter().map(|(option, _)| option).filter(is_unnamed).map(|option| (option, fields(option, all))).collect()
+}
+
+/// The fields of `all` that the key of an option sets.
+fn fields(option: &QueueOption, all: &wire::QueueOptions) -> wire::QueueOptions {
+    let retry_backoff_max_ms = all.retry_backoff_max_ms.filter(|_| option.kind == ValueKind::Backoff);
+    let mut fields = wire::QueueOptions { retry_backoff_max_ms, ..wire::QueueOptions::default() };
+    option.transfer(&mut all.clone(), &mut fields);
+    fields
+}
+
+fn options(wanted: &mut wanted::Queue, found: &Setup, defaults: Option<&wire::QueueOptions>, prunes: bool) -> Vec<Undeclared> {
+    let defaults = defaults_for(found, defaults);
+    let mut differing = unnamed(&wanted.options, &found.options);
+    differing.retain(|(option, value)| *value != fields(option, &defaults));
+    let mut pruned = found.options.clone();
+    differing.iter().for_each(|(option, _)| overlay(&mut pruned, &fields(option, &defaults)));
+    wanted.options.iter().filter_map(|(_, given)| given.value.as_ref()).for_each(|value| overlay(&mut pruned, value));
+    let mut stay = Vec::new();
+    for (option, value) in differing {
+        let guards_messages = could_delete(option, &pruned, &found.info);
+        if prunes && !guards_messages {
+            wanted.options.push((option, Given { value: Some(fields(option, &defaults)), place: wanted.place.clone() }));
+        } else {
+            let keys = keys::of_options(&value, defaults.retry_backoff_max_ms());
+            stay.extend(keys.into_iter().map(|key| Undeclared { guards_messages, ..Undeclared::option("", key) }));
+        }
+    }
+    stay
+}
+
+/// The options of a new queue of the same mode.
+fn defaults_for(found: &Setup, of_broker: Option<&wire::QueueOptions>) -> wire::QueueOptions {
+    // The schema mode has no built-in default.
+    let built_in = wire::QueueOptions { schema_mode: found.options.schema_mode.clone(), ..wire::QueueOptions::default() };
+    let mode = wire::QueueOptions { mode: found.options.mode.clone(), ..wire::QueueOptions::default() };
+    let of_queues = merged(&QueueOptions::default(), of_broker.unwrap_or(&built_in), false);
+    on_wire(&of_queues.and_then(|defaults| merged(&defaults, &mode, true)).unwrap_or_default())
+}
+
+/// Whether an option could delete messages that the queue has now, if it had its value of `pruned`.
+fn could_delete(option: &QueueOption, pruned: &wire::QueueOptions, info: &wire::QueueInfo) -> bool {
+    let is_stream = pruned.mode() == "stream";
+    let messages = if is_stream { info.next_seq - info.first_seq } else { info.depth };
+    let drops_oldest = is_stream || pruned.on_full() == "drop-oldest";
+    let (has_too_many, is_too_large) = ((1..messages).contains(&pruned.max_messages()), (1..info.bytes).contains(&pruned.max_bytes()));
+    match option.name {
+        _ if messages == 0 => false,
+        "max_messages" => drops_oldest && has_too_many,
+        "max_bytes" => drops_oldest && is_too_large,
+        "on_full" => pruned.on_full() == "drop-oldest" && (has_too_many || is_too_large),
+        "max_age_ms" => is_stream && pruned.max_age_ms() > 0,
+        "group_expiry_ms" => pruned.group_expiry_ms() > 0,
+        "on_expiry" => pruned.on_expiry() == "drop",
+        "on_failure" => pruned.on_failure() == "drop",
+        _ => false,
+    }
+}
+
+fn of_group(wanted: &wanted::Group, found: &Group, longest_wait_ms: u64) -> Vec<Undeclared> {
+    let filter = (wanted.filter.is_none() && !found.filter.is_empty()).then(|| Undeclared::new(Kind::Filter, &wanted.name));
+    let keys = unnamed(&wanted.options, &found.options).into_iter().flat_map(|(_, value)| keys::of_options(&value, longest_wait_ms));
+    filter.into_iter().chain(keys.map(|key| Undeclared::option(&wanted.name, key))).collect()
+}
+
+fn prune_group(wanted: &mut wanted::Group, found: &Group) {
+    for (option, _) in unnamed(&wanted.options, &found.options) {
+        wanted.options.push((option, Given { value: None, place: wanted.place.clone() }));
+    }
+    wanted.filter.get_or_insert_with(|| Given { value: String::new(), place: wanted.place.clone() });
+}
+
+fn of_sqs(wanted: &wanted::Queue, found: &Setup) -> impl Iterator<Item = Undeclared> {
+    let named = wanted.sqs.as_ref().map(|sqs| keys::of_each_in_sqs(&sqs.value)).unwrap_or_default();
+    let keys = keys::of_each_in_sqs(&Declared::of(&found.labels, &found.options)).into_iter();
+    keys.filter(move |(key, _)| named.iter().all(|(other, _)| other != key)).map(|key| Undeclared::option("", key))
+}
+
+fn of_schedule(wanted: &wanted::Schedule, found: &wire::ScheduleSet) -> Vec<Undeclared> {
+    let names = |given: &Given<ScheduleKey>, key: &str| match given.value {
+        ScheduleKey::Cron(_) | ScheduleKey::Every(_) => matches!(key, "cron" | "every"),
+        ScheduleKey::Body(_) | ScheduleKey::Payload(_) => matches!(key, "body" | "hex"),
+        ScheduleKey::Tz(_) => key == "tz",
+        ScheduleKey::Missed(_) => key == "missed",
+        ScheduleKey::Headers(_) => key == "headers",
+        ScheduleKey::Key(_) => key == "key",
+        ScheduleKey::Lane(_) => key == "lane",
+        ScheduleKey::Priority(_) => key == "priority",
+        ScheduleKey::Ttl(_) => key == "ttl",
+    };
+    let unnamed = keys::of_new_schedule(found, None).into_iter().filter(|(key, _)| !wanted.keys.iter().any(|given| names(given, key)));
+    let shown = |(key, value): (String, Value)| match key.as_str() {
+        "body" | "hex" => ("body".to_owned(), None),
+        "headers" => (key, None),
+        _ => (key, Some(value)),
+    };
+    unnamed.map(|key| Undeclared { key: Some(shown(key)), ..Undeclared::new(Kind::ScheduleKey, &wanted.name) }).collect()
+}
