@@ -48,6 +48,7 @@ fn large_messages_outlive_a_kill_in_the_journal_and_one_that_is_damaged_there_co
     }
     let report = doctor(broker.data(), &[], 1);
     let [finding] = findings(&report) else { panic!("one is damaged: {report}") };
+    assert_eq!(report["messages"], MESSAGES, "the damaged one cannot be read: {report}");
     assert_eq!((&finding["queue"], &finding["message"]), (&Value::from("files"), &Value::from(7)), "{finding}");
     assert!(finding["file"].as_str().is_some_and(|file| file.ends_with(".seg")), "{finding}");
     broker.restart();

@@ -137,8 +137,7 @@ impl Examination {
 
     fn worth(&self) -> Worth {
         let losses = self.report.findings.iter().filter(|finding| finding.lost.is_some()).count();
-        let sound_messages = self.report.messages.saturating_sub(self.damages.len() as u64);
-        Worth { is_ruin: self.is_ruin, losses: (self.progress.lost_records, losses), sound_messages }
+        Worth { is_ruin: self.is_ruin, losses: (self.progress.lost_records, losses), sound_messages: self.report.messages }
     }
 
     /// The journal stands in for the whole store.

@@ -28,8 +28,9 @@ impl Examination {
         self.check_filters();
         self.check_tokens(data_dir, stored)?;
         self.report.queues = self.state.queue_count();
-        self.report.messages = self.state.queues().map(|queue| queue.messages().count() + queue.delayed().count()).sum();
-        self.is_ruin |= stored.lost().any(|about| *about == About::Messages) && 2 * self.damages.len() as u64 > self.report.messages;
+        let known: u64 = self.state.queues().map(|queue| queue.messages().count() + queue.delayed().count()).sum();
+        self.is_ruin |= stored.lost().any(|about| *about == About::Messages) && 2 * self.damages.len() as u64 > known;
+        self.report.messages = known.saturating_sub(self.damages.len() as u64);
         Ok(())
     }
 
