@@ -68,3 +68,18 @@ fn rules_add_no_code_unless_a_file_extends_them() {
         assert_eq!(has_rules(extending.path()), !matches!(language, Language::Rust), "{language:?}");
     }
 }
+
+#[test]
+fn go_gets_the_predefined_rules_of_an_import_with_the_types_of_protovalidate() {
+    let rules = r#"syntax = "proto2"; package house; import "buf/validate/validate.proto";
+        extend buf.validate.StringRules { optional bool sku = 1801 [(buf.validate.predefined).cel = { expression: "this != 'HOUSE'" }]; }"#;
+    let item = r#"syntax = "proto3"; package own; import "buf/validate/validate.proto"; import "house.proto";
+        message M { string id = 1 [(buf.validate.field).string.(house.sku) = true]; }"#;
+    let folder = folder(&[("own", item)]);
+    std::fs::write(folder.path().join("house.proto"), rules).expect("the folder takes files");
+    let go = languages().into_iter().find(|language| matches!(language, Language::Go(_))).expect("Go is a language");
+    let files = emitted(&request_in(go, folder.path()));
+    let text = |name: &str| files.iter().find(|(path, _)| path.ends_with(name)).map(|(_, text)| text.as_str()).unwrap_or_default();
+    assert!(text("house.pb.go").contains("HOUSE") && text("house.pb.go").contains("buf.build/gen/go/bufbuild/protovalidate"));
+    assert!(text("own.pb.go").contains("/house\"") && text("validate.pb.go").is_empty());
+}

@@ -1,7 +1,7 @@
 //! Whole files, for languages whose output embeds each file's descriptor: there a type cannot be left out of its file.
 //!
 //! They are the files that the merged schema takes types from, and whatever those refer to. An import that only brings options is not
-//! followed. Where contracts hold different texts of a file, the one counts that `merge` chose the types from.
+//! followed, unless these are predefined rules, which protovalidate looks up at run time. Where contracts hold different texts of a file, the one counts that `merge` chose the types from.
 //!
 //! [`super::linked`] has whole files as well, by other rules, which is why they are two: there every import is followed, since the
 //! runtime looks it up, one name may stand for files of several packages, and descriptors are left as they are; here a name is one file in
@@ -36,6 +36,8 @@ pub(crate) struct WholeFile {
     pub(crate) edition: bool,
     /// It is a well-known file, which the language's protobuf library brings.
     pub(crate) built_in: bool,
+    /// It is there only for predefined rules.
+    pub(crate) is_for_rules: bool,
 }
 
 /// The files, sorted by name. What contradicts itself goes to `diagnostics`.
@@ -62,18 +64,43 @@ pub(crate) fn files(request: &Request, schema: &Model, diagnostics: &mut Diagnos
             files.insert(name, file);
         }
     }
-    let mut open: Vec<String> = files.keys().cloned().collect();
-    while let Some(name) = open.pop() {
-        for needed in needs(&files[&name].proto, &defines) {
-            if !files.contains_key(&needed)
-                && let Some(file) = known.get(&needed).and_then(|(_, raw)| read(raw, diagnostics))
-            {
-                files.insert(needed.clone(), file);
-                open.push(needed);
+    let rule_files = rule_files(&known);
+    for is_for_rules in [false, true] {
+        let mut open: Vec<String> = files.keys().cloned().collect();
+        while let Some(name) = open.pop() {
+            let file = &files[&name].proto;
+            let rules: Vec<String> = file.dependency.iter().filter(|import| is_for_rules && rule_files.contains(import)).cloned().collect();
+            for needed in needs(file, &defines).into_iter().chain(rules) {
+                if !files.contains_key(&needed)
+                    && let Some(file) = known.get(&needed).and_then(|(_, raw)| read(raw, diagnostics))
+                {
+                    files.insert(needed.clone(), WholeFile { is_for_rules, ..file });
+                    open.push(needed);
+                }
             }
         }
     }
     files.into_values().collect()
+}
+
+/// The files that declare predefined rules, or pass such a file on by a public import.
+fn rule_files(known: &BTreeMap<String, (FileDescriptorProto, Bytes)>) -> BTreeSet<&String> {
+    fn extends_rules(extensions: &[FieldDescriptorProto], messages: &[DescriptorProto]) -> bool {
+        extensions.iter().any(|extension| extension.extendee().starts_with(".buf.validate."))
+            || messages.iter().any(|message| extends_rules(&message.extension, &message.nested_type))
+    }
+    let mut found: BTreeSet<_> =
+        known.iter().filter(|(_, (file, _))| extends_rules(&file.extension, &file.message_type)).map(|(name, _)| name).collect();
+    let mut open: Vec<&String> = found.iter().copied().collect();
+    while let Some(rules) = open.pop() {
+        let passers = known.iter().filter(|(_, (file, _))| public_imports(file).any(|import| import == rules));
+        open.extend(passers.map(|(name, _)| name).filter(|name| found.insert(*name)));
+    }
+    found
+}
+
+fn public_imports(file: &FileDescriptorProto) -> impl Iterator<Item = &String> {
+    file.public_dependency.iter().filter_map(|at| usize::try_from(*at).ok()).filter_map(|at| file.dependency.get(at))
 }
 
 /// Every file of every source, the first of a name; what does not decode was reported when the schema was resolved.
@@ -127,15 +154,14 @@ pub(crate) fn read(raw: &Bytes, diagnostics: &mut Diagnostics) -> Option<WholeFi
         diagnostics.push(Diagnostic::error(what).at(proto.name(), None));
         return None;
     }
-    Some(WholeFile { descriptor: retention::strip(&without_locations(raw)), proto, edition, built_in })
+    Some(WholeFile { descriptor: retention::strip(&without_locations(raw)), proto, edition, built_in, is_for_rules: false })
 }
 
 /// The files of all types that `file` refers to, and its public imports.
 fn needs(file: &FileDescriptorProto, defines: &HashMap<String, &str>) -> BTreeSet<String> {
     let mut needed = BTreeSet::new();
     for_each_reference_of(file, |name| needed.extend(defines.get(name.trim_start_matches('.')).map(|file| (*file).to_owned())));
-    let public = file.public_dependency.iter().filter_map(|at| usize::try_from(*at).ok()).filter_map(|at| file.dependency.get(at));
-    needed.extend(public.cloned());
+    needed.extend(public_imports(file).cloned());
     needed
 }
 

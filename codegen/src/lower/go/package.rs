@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use qwerq_contracts::bundled;
 use qwerq_sdk_templates::go::RUNTIME_MODULE;
 
 use super::names;
@@ -20,6 +21,9 @@ use crate::{
 
 /// The folder of the runtime in the output.
 pub(super) const RUNTIME: &str = "qwerq";
+
+/// The package of `buf/validate/validate.proto` that protovalidate-go uses.
+const VALIDATE: &str = "buf.build/gen/go/bufbuild/protovalidate/protocolbuffers/go/buf/validate";
 
 /// Where the well-known files are.
 const WELL_KNOWN: [(&str, &str); 13] = [
@@ -145,6 +149,10 @@ fn wish(file: &WholeFile, module: &str, is_split: bool) -> Package {
     if let Some((_, path)) = WELL_KNOWN.iter().find(|(well_known, _)| file.built_in && *well_known == name) {
         let base = path.rsplit('/').next().unwrap_or(path);
         return Package { folder: String::new(), import_path: format!("google.golang.org/protobuf/{path}"), name: base.to_owned() };
+    }
+    // A second copy of that file would make a program with protovalidate-go panic when it starts.
+    if file.is_for_rules && name == bundled::VALIDATE {
+        return Package { folder: String::new(), import_path: VALIDATE.to_owned(), name: "validate".to_owned() };
     }
     let (path, stated) = go_package(file);
     let below = path.strip_prefix(module).and_then(|rest| rest.strip_prefix('/'));
