@@ -17,6 +17,11 @@ pub(crate) struct JsonContract {
 }
 
 impl JsonContract {
+    /// Whether a JSON array is one message of its type.
+    pub(crate) fn takes_arrays(&self) -> bool {
+        matches!(self.message.full_name(), "google.protobuf.ListValue" | "google.protobuf.Value")
+    }
+
     /// Fetches a version, the active one if `version` is none. A queue that has no contract, or does not exist yet, has none.
     pub(crate) async fn fetch(client: &Client, queue: &str, version: Option<u32>) -> Result<Option<JsonContract>, Failure> {
         // Dead letters keep the contract of the queue that they came from.

@@ -21,6 +21,7 @@ use tokio::sync::mpsc;
 use crate::broker::contract::JsonContract;
 use crate::broker::{self, BrokerArgs, ReconnectArgs};
 use crate::failure::Failure;
+use crate::input::json_texts::Form;
 use crate::input::message_option::{parse_delay_key, parse_lane, parse_priority};
 use crate::input::payload::{Bytes, parse_header, parse_hex, read_raw};
 use crate::input::queue_arg::QueueAndBodyArgs;
@@ -164,7 +165,7 @@ async fn publish_lines(client: &Client, args: &PublishArgs) -> Result<(), Failur
     if io::stdin().is_terminal() {
         output::note("note: each line is a message; Ctrl-D ends the input");
     }
-    let lines = reading::lines(io::stdin(), encoder.bytes_max());
+    let lines = reading::texts(io::stdin(), encoder.form(), encoder.bytes_max());
     let sending = send_lines(lines, attempt_sender, &encoder, &publisher, args);
     let mut reporting = std::pin::pin!(report_attempts(attempts, args));
     // A report that ends early does not wait for the next line to come.
@@ -306,7 +307,7 @@ impl Unknown {
 /// Nothing is sent before the last line is read, and nothing at all when one of them does not fit the contract.
 async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), Failure> {
     let encoder = Encoder::fetch(client, &args.target.queue).await?;
-    let mut lines = reading::lines(io::stdin(), encoder.bytes_max());
+    let mut lines = reading::texts(io::stdin(), encoder.form(), encoder.bytes_max());
     let (mut places, mut messages, mut refusals) = (Vec::new(), Vec::new(), Refusals::new(1));
     let mut bytes = 0;
     while let Some(Line { number, text, .. }) = lines.recv().await {
@@ -392,6 +393,14 @@ impl Encoder {
         Ok(Encoder(JsonContract::fetch(client, queue, None).await?))
     }
 
+    fn form(&self) -> Form {
+        match self.0.as_ref().map(JsonContract::takes_arrays) {
+            None => Form::LinesOrJson,
+            Some(false) => Form::Json,
+            Some(true) => Form::JsonWithArrays,
+        }
+    }
+
     /// The most bytes that a text for one message can have.
     fn bytes_max(&self) -> usize {
         if self.0.is_some() { text::JSON_BYTES_MAX } else { text::MESSAGE_BYTES_MAX }
@@ -404,15 +413,7 @@ impl Encoder {
             _ => Failure::failed(format!("cannot read it: {error}")),
         })?;
         envelopes::warn_once(&text);
-        self.payload(&text).map_err(|why| {
-            let failure = Failure::failed(why);
-            match text.trim_start().as_bytes() {
-                [b'[', ..] => failure.next_step("each line is a message; `jq -c '.[]'` writes each element of a list on a line of its own"),
-                // JSON that was laid out for people.
-                [b'{'] => failure.next_step("each line is a message; `jq -c .` writes each object on one line"),
-                _ => failure,
-            }
-        })
+        self.payload(&text).map_err(Failure::failed)
     }
 
     fn payload(&self, text: &str) -> Result<Vec<u8>, String> {
@@ -469,9 +470,5 @@ mod tests {
         let encoder = Encoder(Some(contract));
         assert_eq!(encoder.payload(r#"{"b": true}"#), Ok(vec![0x08, 0x01]));
         assert!(encoder.payload("{not json").is_err());
-        for (line, hint) in [("[{\"b\": true}]", "jq -c '.[]'"), ("{", "jq -c ."), ("{not json", "")] {
-            let report = encoder.line(Ok(line.to_owned())).expect_err("no message").report();
-            assert!(report.contains(hint) && report.contains("next: ") != hint.is_empty(), "{report}");
-        }
     }
 }

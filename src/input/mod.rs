@@ -5,6 +5,7 @@
 pub(crate) mod confirmation;
 pub(crate) mod filter;
 pub(crate) mod interruption;
+pub(crate) mod json_texts;
 pub(crate) mod message_option;
 pub(crate) mod own_options;
 pub(crate) mod payload;

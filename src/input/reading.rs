@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
+use super::json_texts::{Form, JsonTexts};
 use super::text;
 
 /// Lines that are read ahead of the publisher.
@@ -14,7 +15,7 @@ pub(crate) const LINES_AHEAD: usize = 1024;
 /// Bytes of lines that are read and not yet done with. One line may have as many.
 const BYTES_AHEAD: u32 = 64 << 20;
 
-/// A line that is not blank.
+/// A line that is not blank, or a JSON value that begins on it.
 pub(crate) struct Line {
     /// Its number, from 1.
     pub(crate) number: u64,
@@ -29,19 +30,21 @@ pub(crate) struct Room {
 
 /// Reads until the input ends or nobody listens.
 pub(crate) fn lines(input: impl Read + Send + 'static, bytes_max: usize) -> mpsc::Receiver<Line> {
-    lines_within(BYTES_AHEAD, input, bytes_max)
+    texts(input, Form::Lines, bytes_max)
 }
 
-fn lines_within(bytes_ahead: u32, input: impl Read + Send + 'static, bytes_max: usize) -> mpsc::Receiver<Line> {
+/// The same for input of any form.
+pub(crate) fn texts(input: impl Read + Send + 'static, form: Form, bytes_max: usize) -> mpsc::Receiver<Line> {
+    lines_within(BYTES_AHEAD, input, form, bytes_max)
+}
+
+fn lines_within(bytes_ahead: u32, input: impl Read + Send + 'static, form: Form, bytes_max: usize) -> mpsc::Receiver<Line> {
     let (sender, lines) = mpsc::channel(LINES_AHEAD);
     let runtime = Handle::current();
     std::thread::spawn(move || {
         let room = Arc::new(Semaphore::new(bytes_ahead as usize));
-        for (number, text) in (1..).zip(text::Lines::new(input, bytes_max)) {
+        for (number, text) in JsonTexts::new((1..).zip(text::Lines::new(input, bytes_max)), form, bytes_max) {
             let is_broken = text.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::InvalidData);
-            if text.as_ref().is_ok_and(|text| text.trim().is_empty()) {
-                continue;
-            }
             let bytes = text.as_ref().map_or(0, String::len);
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(bytes_ahead);
             let room = Room { _bytes: runtime.block_on(Arc::clone(&room).acquire_many_owned(bytes)).ok() };
@@ -73,7 +76,7 @@ mod tests {
 
     #[tokio::test]
     async fn no_more_is_read_than_there_is_room_for() {
-        let mut lines = lines_within(10, &b"12345\n12345\n1\n123456789012345\nlast"[..], 100);
+        let mut lines = lines_within(10, &b"12345\n12345\n1\n123456789012345\nlast"[..], Form::Lines, 100);
         let first = lines.recv().await.expect("there is room");
         let second = lines.recv().await.expect("there is room");
         assert!(timeout(Duration::from_millis(100), lines.recv()).await.is_err(), "two lines take all of it");

@@ -22,7 +22,7 @@ import "google/protobuf/struct.proto";
 
 message Order {
   optional string id = 1;
-  optional int64 total_cents = 2 [json_name = "total_cents"];
+  optional int32 total_cents = 2 [json_name = "total_cents"];
   optional string paid_at = 3;
   repeated Lines lines = 4;
   optional string note = 5;
@@ -65,7 +65,7 @@ fn the_messages_of_a_queue_give_a_contract_and_stay_where_they_are() {
     for queue in [&["-q", "orders"][..], &["orders"]] {
         let output = infer(&broker, queue);
         assert_eq!(stdout(&output), PROTO);
-        let parts = ["takes all 3 samples", "come back as text", "): total_cents\n", "null is left out: note\n", "left out: lines, tags\n"];
+        let parts = ["takes all 3 samples", "write int64 for a field", "null is left out: note\n", "left out: lines, tags\n"];
         contains_all(&stderr(&output), &parts);
     }
     contains_all(&fails(&broker, 1, &["schema", "get", "orders"]), &["schema-not-found"]);
@@ -87,8 +87,13 @@ fn a_file_gives_the_same_contract_however_it_was_saved() {
         ORDERS.replace('\n', "").into_bytes(),
         format!("[\n{}\n]", lines().collect::<Vec<_>>().join(",\n")).into_bytes(),
     ];
-    for form in forms {
+    for (at, form) in forms.into_iter().enumerate() {
         assert_eq!(stdout(&infer(&broker, &[&file(&broker, "orders.jsonl", &form)])), PROTO, "{}", String::from_utf8_lossy(&form));
+        // `publish` reads the same forms.
+        if let Ok(form) = String::from_utf8(form) {
+            let ids: Vec<_> = tried(&broker, &format!("q{at}"), &form).1.iter().map(|body| body["id"].clone()).collect();
+            assert_eq!(ids, ["17", "18", "19"], "{form}");
+        }
     }
     assert_eq!(stdout(&with_stdin(&broker, &["schema", "infer", "-m", "shop.v1.Order"], ORDERS)), PROTO);
 }
@@ -110,6 +115,7 @@ fn any_key_and_any_shape_comes_back_as_it_was() {
             "repeated google.protobuf.ListValue grid",
         ),
         (json!({"few": by_id(12), "many": by_id(3000)}), "map<string, Few> few = 1;\n  map<string, Many> many = 2;"),
+        (json!({"count": 7, "debt": -2_147_483_648_i64, "at": 1_767_225_600, "sizes": [0, 1]}), "optional uint32 at"),
         (deep, "In in = 1;"),
         (json!(by_id(3000)), "Their type is google.protobuf.Struct"),
         (json!(["a", ["b"]]), "Their type is google.protobuf.ListValue"),

@@ -26,10 +26,8 @@ pub(super) struct Shape {
 /// The range of numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Numbers {
-    /// Integers from 0 to 2^63-1.
-    Natural,
-    Signed,
-    Unsigned,
+    /// Integers from the first to the second.
+    Whole(i128, i128),
     Real,
 }
 
@@ -100,18 +98,12 @@ impl FromIterator<Shape> for Shape {
 
 impl Numbers {
     fn of(number: &Number) -> Numbers {
-        match (number.is_i64(), number.is_u64()) {
-            (true, true) => Numbers::Natural,
-            (true, false) => Numbers::Signed,
-            (false, true) => Numbers::Unsigned,
-            (false, false) => Numbers::Real,
-        }
+        number.as_i128().map_or(Numbers::Real, |number| Numbers::Whole(number, number))
     }
 
     fn with(self, other: Numbers) -> Numbers {
         match (self, other) {
-            (Numbers::Natural, wider) | (wider, Numbers::Natural) => wider,
-            _ if self == other => self,
+            (Numbers::Whole(min, max), Numbers::Whole(other_min, other_max)) => Numbers::Whole(min.min(other_min), max.max(other_max)),
             _ => Numbers::Real,
         }
     }

@@ -1,6 +1,7 @@
-//! Shapes to the text of a .proto. Where samples leave a doubt, the type takes more.
+//! Shapes to the text of a .proto. Where samples leave a doubt, the type takes more, unless JSON would then come back changed.
 
 use std::fmt::Write as _;
+use std::ops::Range;
 
 use qwerq_contracts::default_json_name;
 use qwerq_proto::printable;
@@ -21,6 +22,15 @@ const ODD_KEYS: usize = 10;
 /// From so many keys on, it is a map if its objects have on average less than one in [`RARE`] of them.
 const MANY_KEYS: usize = 100;
 const RARE: usize = 10;
+
+/// The types of integers, the best first. JSON has those of 64 bits as text. An `int32` would leave the seconds since 1970 too little room.
+const INTEGERS: [(&str, Range<i128>); 5] = [
+    ("int32", -(1 << 30)..1 << 30),
+    ("uint32", 0..1 << 32),
+    ("int32", -(1 << 31)..1 << 31),
+    ("int64", -(1 << 63)..1 << 63),
+    ("uint64", 0..1 << 64),
+];
 
 /// The text of the file, and the full name of the type that takes the samples.
 pub(super) fn file(shape: &Shape, full_name: &str) -> (String, String) {
@@ -133,9 +143,9 @@ fn is_in_other_letters(key: &str) -> bool {
 
 fn scalar(shape: &Shape) -> &'static str {
     match shape.numbers {
-        // Samples do not show how large a number can become.
-        Some(Numbers::Natural | Numbers::Signed) => "int64",
-        Some(Numbers::Unsigned) => "uint64",
+        Some(Numbers::Whole(min, max)) => {
+            INTEGERS.iter().find(|(_, range)| range.contains(&min) && range.contains(&max)).map_or("double", |(name, _)| name)
+        }
         Some(Numbers::Real) => "double",
         None if shape.bool => "bool",
         None => "string",

@@ -106,6 +106,9 @@ fn explain(inferred: &Inferred, samples: &Samples, taken: usize, queue: Option<&
     }
     let all = if taken == 1 { "the sample".to_owned() } else { format!("all {taken} samples") };
     output::note(format!("checked: {message_type} takes {all}; nothing is registered"));
+    if inferred.text.contains("int32") {
+        output::note("note: int32 ends at 2,147,483,647 and uint32 at twice that; write int64 for a field that can grow beyond it");
+    }
     if !inferred.differences.is_empty() {
         output::note("JSON readers will see these differences:");
     }
