@@ -5,6 +5,7 @@
 pub(crate) mod address;
 pub(crate) mod contract;
 pub(crate) mod http;
+pub(crate) mod predefined;
 pub(crate) mod setup;
 pub(crate) mod suggestion;
 

@@ -423,3 +423,14 @@ fn contracts_of_an_older_version_load_as_before_and_only_enforce_needs_a_new_for
     done(&broker, &["queue", "update", "reserved", "--rules", "warn"]);
     assert_eq!((format(&mut broker), rules_of(&broker, "reserved")), (json!(4), "warn".to_owned()));
 }
+
+#[test]
+fn registration_warns_of_a_loop_in_a_loop_unless_the_list_is_short() {
+    let broker = Broker::start(&[]);
+    contains_all(
+        &register(&broker, "slow", SLOW, &["--rules", "enforce"]),
+        &["warning: Order.numbers: the rule `sums` has a loop in a loop"],
+    );
+    let short = SLOW.replace("}]", "}, (buf.validate.field).repeated.max_items = 20]");
+    assert!(!register(&broker, "short", &short, &["--rules", "enforce"]).contains("warning"));
+}

@@ -77,6 +77,16 @@ impl StoredFiles {
         Ok(canonical::fingerprint(&self.0, message, reply))
     }
 
+    /// What the fingerprint lacks: the name of each predefined rule that these types use, with a hash of its expressions. Contracts with
+    /// the same fingerprint list them in the same order.
+    ///
+    /// # Errors
+    /// When the files do not define the types.
+    pub fn predefined_rules(&self, message_type: &str, reply_type: Option<&str>) -> Result<Vec<(String, [u8; 32])>, SchemaError> {
+        let roots = [Some(message_type), reply_type].into_iter().flatten().map(|name| find_message(&self.0, name));
+        Ok(stated_rules::predefined(&self.0, &roots.collect::<Result<Vec<_>, _>>()?))
+    }
+
     /// The contract of that fingerprint, only there to validate: without its files.
     ///
     /// # Errors
@@ -213,13 +223,6 @@ impl Contract {
     pub fn predefined_rule_changed_since(&self, earlier: &Contract) -> Option<&str> {
         let mut pairs = self.predefined.iter().zip(&earlier.predefined);
         pairs.find(|((_, now), (_, before))| now != before).map(|((name, _), _)| name.as_str())
-    }
-
-    /// What the fingerprint lacks: a hash of the expressions of each predefined rule. Contracts with the same fingerprint and the same
-    /// hashes accept the same payloads.
-    #[must_use]
-    pub fn predefined_hashes(&self) -> Vec<[u8; 32]> {
-        self.predefined.iter().map(|(_, hash)| *hash).collect()
     }
 
     /// Checks a payload as `validate` does, and against the value rules. `now_ms` is their `now`, in milliseconds since 1970.

@@ -1,7 +1,7 @@
 //! The contracts of many queues as one folder. Queues may have different files of one name, or different messages of one name.
 //!
 //! A contract shares the folder where it can, and else gets a folder of its own. The result is compiled, and must give the fingerprints
-//! that the broker has. A contract whose text does not give its fingerprint is written from its descriptors, or at last as descriptors.
+//! and predefined rules that the broker has. A contract whose text does not give its fingerprint is written from its descriptors, or at last as descriptors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};
@@ -11,6 +11,7 @@ use qwerq_codegen::config::{CONFIG, Config};
 use qwerq_contracts::{message_descriptor, proto_text};
 
 use super::file::{contract_keys, table};
+use crate::broker::predefined::{Predefined, Rules};
 use crate::commands::r#gen::repository;
 use crate::failure::Failure;
 
@@ -37,6 +38,7 @@ enum Form {
 /// One contract, with the queues that have it.
 struct Entry<'a> {
     schemas: Vec<&'a Schema>,
+    rules: Rules,
     form: Form,
     /// Its files as they lie in the folder.
     files: Vec<(String, Vec<u8>)>,
@@ -46,10 +48,12 @@ struct Entry<'a> {
 
 /// `present` has the names of the files that the folder has already.
 pub(super) fn of(contracts: &BTreeMap<String, Schema>, present: &[String]) -> Result<Tree, Failure> {
-    let mut by_content: BTreeMap<&[u8], Vec<&Schema>> = BTreeMap::new();
-    contracts.values().for_each(|schema| by_content.entry(&schema.version.fingerprint).or_default().push(schema));
-    let entry = |schemas| Entry { schemas, form: Form::Registered, files: Vec::new(), prefix: String::new() };
-    let mut entries: Vec<Entry<'_>> = by_content.into_values().map(entry).collect();
+    let (predefined, mut by_content) = (Predefined::default(), BTreeMap::<_, Vec<&Schema>>::new());
+    for schema in contracts.values() {
+        by_content.entry((&schema.version.fingerprint, predefined.of_stored(schema))).or_default().push(schema);
+    }
+    let entry = |((_, rules), schemas)| Entry { schemas, rules, form: Form::Registered, files: Vec::new(), prefix: String::new() };
+    let mut entries: Vec<Entry<'_>> = by_content.into_iter().map(entry).collect();
     entries.sort_by_key(|entry| &entry.schemas[0].version.queue);
     loop {
         lay_out(&mut entries);
@@ -186,9 +190,10 @@ fn check(tree: &Tree, entries: &[Entry<'_>]) -> Result<(), String> {
     let schemas = || entries.iter().map(|entry| entry.schemas[0]);
     let queue = |schema: &Schema| table("queue", &schema.version.queue, contract_keys(schema, tree.chosen.get(&schema.version.queue)));
     let config = Config::of(Path::new(CONFIG), Ok(schemas().map(queue).collect())).map_err(|found| found.to_string())?;
-    let fingerprints = repository::fingerprints(folder.path(), &config.unwrap_or_default())?;
-    match schemas().zip(fingerprints).find(|(schema, fingerprint)| schema.version.fingerprint != fingerprint[..]) {
-        Some((schema, _)) => Err(format!("the files of {} give another contract than the broker has", schema.version.queue)),
+    let written = repository::identities(folder.path(), &config.unwrap_or_default())?;
+    let mut pairs = entries.iter().zip(written);
+    match pairs.find(|(entry, (fingerprint, rules))| entry.schemas[0].version.fingerprint != fingerprint[..] || entry.rules != *rules) {
+        Some((entry, _)) => Err(format!("the files of {} give another contract than the broker has", entry.schemas[0].version.queue)),
         None => Ok(()),
     }
 }

@@ -10,6 +10,7 @@ use qwerq_codegen::lock::Lock;
 use qwerq_contracts::Fingerprint;
 
 use super::{contracts, plan};
+use crate::broker::predefined::{Predefined, Rules};
 use crate::failure::Failure;
 use crate::input::text;
 
@@ -52,8 +53,11 @@ impl Repository {
     }
 }
 
-/// The fingerprints of the contracts that `config` names in `dir`, in its order. It prints nothing.
-pub(crate) fn fingerprints(dir: &Path, config: &Config) -> Result<Vec<Fingerprint>, String> {
+/// The fingerprint and the predefined rules of each contract that `config` names in `dir`, in its order. It prints nothing.
+pub(crate) fn identities(dir: &Path, config: &Config) -> Result<Vec<(Fingerprint, Rules)>, String> {
     let compiled = folder::read_queues(dir, &[], config).map_err(|found| found.to_string())?;
-    contracts::fingerprints(&compiled.contracts).map_err(|failure| failure.sentence())
+    let fingerprints = contracts::fingerprints(&compiled.contracts).map_err(|failure| failure.sentence())?;
+    let predefined = Predefined::default();
+    let rules = compiled.contracts.iter().map(|of| predefined.of(&of.descriptor_set, &of.message_type, of.reply_type.as_deref()));
+    Ok(fingerprints.into_iter().zip(rules).collect())
 }

@@ -121,3 +121,28 @@ fn a_file_of_an_earlier_export_does_not_hide_the_active_contract() {
     contains_all(&project.read("copy/qwerq.toml"), &["proto = \"order.proto\""]);
     ends(0, &broker, &project, &["apply", "--dry-run", "--config", "copy/qwerq.toml"]);
 }
+
+#[test]
+fn export_and_apply_see_the_expression_of_a_predefined_rule() {
+    let item = |expression: &str| {
+        format!(
+            "syntax = \"proto2\"; import \"buf/validate/validate.proto\";
+            extend buf.validate.StringRules {{ optional bool ours = 1801 [(buf.validate.predefined).cel = {{ expression: \"{expression}\" }}]; }}
+            message Item {{ optional string code = 1 [(buf.validate.field).string.(ours) = true]; }}"
+        )
+    };
+    let broker = Broker::start(&[]);
+    for (queue, rules) in [("a", "enforce"), ("b", "warn")] {
+        let project = Project::new(&format!("[[queue]]\nname = \"{queue}\"\nmessage = \"Item\"\nrules = \"{rules}\"\n"));
+        project.write("item.proto", &item(&format!("this == '{queue}'")));
+        ends(0, &broker, &project, &["apply"]);
+        project.write("item.proto", &item(&format!("this=='{queue}'")));
+        ends(0, &broker, &project, &["apply", "--dry-run"]);
+        project.write("item.proto", &item("this == 'other'"));
+        contains_all(&ends(1, &broker, &project, &["apply"]), &["(ours) has another expression", "another field number"]);
+    }
+    let export = Project { folder: tempfile::tempdir().expect("a temporary directory") };
+    ends(0, &broker, &export, &["export"]);
+    contains_all(&export.read("proto/item.proto"), &["this == 'a'"]);
+    contains_all(&export.read("proto/b/item.proto"), &["this == 'b'"]);
+}

@@ -74,3 +74,24 @@ fn compiling_ends_when_a_contract_has_too_many_rules() {
     assert_eq!((count + senseless.len(), count / 10), (200, 12));
     assert!(senseless.last().unwrap().why.contains("more rules than the broker compiles"), "{senseless:?}");
 }
+
+#[test]
+fn a_rule_has_a_warning_if_it_goes_through_one_list_for_each_element_of_another() {
+    for (expression, is_nested) in [
+        ("this.lines.all(a, this.lines.exists_one(b, a.id == b.id))", true),
+        ("this.lines.all(a, a.id in this.ids)", true),
+        ("this.lines.all(a, a.tags.all(b, a.tags.exists_one(c, b == c)))", true),
+        ("this.lines.all(a, a.tags.all(b, b != a.id))", false),
+        ("this.lines.all(a, a.id in this.stock && [1, 2].exists(b, b == a.id))", false),
+        ("this.lines.map(a, a.id).unique()", false),
+        ("this.few.all(a, this.few.exists_one(b, a == b))", false),
+    ] {
+        let definitions = format!(
+            "message L {{ int32 id = 1; repeated int32 tags = 2; }} message M {{ option (buf.validate.message).cel_expression = '{expression}';
+            repeated L lines = 1; repeated int32 ids = 2; map<int32, bool> stock = 3;
+            repeated int32 few = 4 [(buf.validate.field).repeated.max_items = 30]; }}"
+        );
+        let contract = super::contract("proto3", &definitions);
+        assert_eq!((contract.value_rules().count(), contract.value_rules().warnings().len()), (2, is_nested.into()), "{expression}");
+    }
+}

@@ -98,3 +98,16 @@ fn a_contract_loads_whatever_its_options_hold() {
     }
     assert!(loaded > 1_000 && senseless > 100, "{loaded} rules, {senseless} without sense");
 }
+
+#[test]
+fn a_warning_names_the_fields_with_rules_of_protoc_gen_validate() {
+    let older = "syntax = 'proto2'; package validate; import 'google/protobuf/descriptor.proto';
+        extend google.protobuf.FieldOptions { optional FieldRules rules = 1071; } message FieldRules { optional bool on = 1; }
+        extend google.protobuf.OneofOptions { optional bool required = 1071; }";
+    let text = "syntax = 'proto3'; import 'validate/validate.proto'; message N { string id = 1 [(validate.rules).on = true]; }
+        message M { oneof by { option (validate.required) = true; N n = 1; } }";
+    let set = super::set_of(&[("validate/validate.proto", older), ("m.proto", text)]);
+    let contract = qwerq_contracts::Contract::restore(&set, "M", None).expect("it links");
+    let [warning] = contract.value_rules().warnings() else { panic!("{:?}", contract.value_rules().warnings()) };
+    assert!(warning.contains("protoc-gen-validate on M.by, N.id;"), "{warning}");
+}

@@ -14,6 +14,7 @@ use toml::Value;
 
 use super::{Change, Kind, Planner, Run, differences};
 use crate::broker::contract::JsonContract;
+use crate::broker::predefined::{self, Predefined};
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::schema::file_diffs;
 
@@ -39,18 +40,25 @@ impl Typed {
     }
 }
 
-/// The contracts of a run by their fingerprints. Many queues may have the same one.
+/// The contracts of a run. Many queues may have the same one.
 #[derive(Default)]
-pub(in crate::commands::apply) struct Compiled(RefCell<BTreeMap<Vec<u8>, Rc<Typed>>>);
+pub(in crate::commands::apply) struct Compiled {
+    contracts: RefCell<BTreeMap<Identity, Rc<Typed>>>,
+    predefined: Predefined,
+}
+
+/// A fingerprint, and the predefined rules that it lacks.
+type Identity = (Vec<u8>, predefined::Rules);
 
 impl Compiled {
     fn get(&self, fingerprint: &[u8], set: &Bytes, message_type: &str, reply_type: Option<&str>) -> Result<Rc<Typed>, String> {
-        if let Some(known) = self.0.borrow().get(fingerprint) {
+        let identity = (fingerprint.to_vec(), self.predefined.of(set, message_type, reply_type));
+        if let Some(known) = self.contracts.borrow().get(&identity) {
             return Ok(Rc::clone(known));
         }
         let contract = Contract::restore(set, message_type, reply_type).map_err(|error| error.to_string())?;
         let typed = Rc::new(Typed { contract, descriptor_set: set.clone(), json: OnceCell::new() });
-        self.0.borrow_mut().insert(fingerprint.to_vec(), Rc::clone(&typed));
+        self.contracts.borrow_mut().insert(identity, Rc::clone(&typed));
         Ok(typed)
     }
 
@@ -89,10 +97,26 @@ impl Planner<'_> {
         let (of_file, of_broker) = (self.readable(of_file), self.readable(of_broker));
         self.contract = of_file.or_else(|| of_broker.clone());
         self.contract_before = if self.has_new_contract { of_broker } else { self.contract.clone() };
-        match new.filter(|_| self.has_new_contract) {
-            Some((schema, fingerprint)) => self.plan_version(run, schema, fingerprint, stored.as_ref()).await,
-            None => Ok(()),
+        match (new, active) {
+            (Some((schema, fingerprint)), _) if self.has_new_contract => self.plan_version(run, schema, fingerprint, stored.as_ref()).await,
+            (Some((schema, _)), Some(active)) => self.changes_predefined_rule(run, schema, active.version).await.map(drop),
+            _ => Ok(()),
         }
+    }
+
+    /// Notes a mistake if the file gives a predefined rule another expression than the version with the same fingerprint has.
+    async fn changes_predefined_rule(&mut self, run: &Run<'_>, new: &NewSchema, version: u32) -> Result<bool, qwerq::Error> {
+        let (queue, predefined) = (&self.wanted.name, &run.compiled.predefined);
+        let rules = predefined.of(&new.descriptor_set, &new.message_type, new.reply_type.as_deref());
+        if rules.is_empty() {
+            return Ok(false);
+        }
+        let stored = predefined.of_stored(&run.client.schema(queue, Some(version)).await?);
+        let Some(((rule, _), _)) = rules.iter().zip(&stored).find(|((_, now), (_, before))| now != before) else { return Ok(false) };
+        let what = format!("the predefined rule {rule} has another expression than in version {version} of `{queue}`, which cannot change");
+        let place = self.place_of_contract();
+        self.plan.mistakes.note(&place, what, "to make a new version, give that rule another field number");
+        Ok(true)
     }
 
     fn readable<T>(&mut self, outcome: Option<Result<T, String>>) -> Option<T> {
@@ -107,6 +131,11 @@ impl Planner<'_> {
         // An old broker may list the versions of all queues.
         versions.retain(|version| version.queue == *queue);
         let known = versions.iter().find(|version| version.fingerprint == fingerprint).map(|version| version.version);
+        if let Some(known) = known
+            && self.changes_predefined_rule(run, new, known).await?
+        {
+            return Ok(());
+        }
         let number = known.unwrap_or_else(|| versions.iter().map(|version| version.version).max().unwrap_or(0) + 1);
         let rules = (self.options.rules != self.options_before.rules).then(|| self.options.rules.to_string());
         let asked = run.client.register_schema_with_rules(NewSchema { dry_run: true, ..new.clone() }, rules.as_deref(), false).await;
