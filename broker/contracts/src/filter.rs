@@ -11,8 +11,8 @@ use crate::cel::{
 use crate::validator::tables::Tables;
 use crate::values::{
     EvaluationError,
-    difference::{Use, Versions},
-    reader::{Message, Reader},
+    difference::{Alike, Use, Versions},
+    reader::{Message, Reader, entry_fields},
     steps::Steps,
     value::Value,
 };
@@ -51,13 +51,37 @@ impl Contract {
             Ok(filter) => filter,
             Err(error) => return Some(error),
         };
-        let before = active?.filter(expression).ok()?;
-        let mut versions = Versions::new(&before.0.tables, &filter.0.tables);
-        let used = before.0.program.means_the_same(&filter.0.program, &mut versions);
-        let change = used.and_then(|used| if used > Use::Selects { versions.message([0, 0], used) } else { Ok(()) }).err()?;
+        let active = active?;
+        let mut versions = Versions::new(active.tables(), self.tables());
+        let alike = match active.filter(expression) {
+            Ok(before) => {
+                let used = before.0.program.means_the_same(&filter.0.program, &mut versions);
+                used.and_then(|used| if used > Use::Selects { versions.message([0, 0], used) } else { Ok(()) })
+            }
+            // The filter needs the new version, but it may read old fields too.
+            Err(_) => filter.fields().iter().try_for_each(|path| compare_path(&mut versions, path)),
+        };
+        let change = alike.err()?;
         let message = format!("{}, so the filter would misread the messages of the active version", printable(&change, 300));
         Some(ExpressionError { message, line: 1, column: 1, suggestion: None })
     }
+}
+
+/// Compares the fields on a path, as far as both versions have them.
+fn compare_path(versions: &mut Versions<'_>, path: &str) -> Alike {
+    let (before, after) = (versions.old, versions.new);
+    let element = |tables: &Tables, index: u32| if tables.field(index).map { entry_fields(tables, index).1 } else { index };
+    let (mut old_message, mut new_message) = (0, 0);
+    for name in path.split('.') {
+        let (Some(old), Some(new)) = (before.field_named(old_message, name), after.field_named(new_message, name)) else { break };
+        versions.field([old, new], Use::Selects)?;
+        let (old, new) = (before.field(element(before, old)), after.field(element(after, new)));
+        if !old.is_message() || !new.is_message() {
+            break;
+        }
+        (old_message, new_message) = (old.target, new.target);
+    }
+    Ok(())
 }
 
 impl Filter {

@@ -78,6 +78,8 @@ fn a_filter_goes_on_only_if_all_that_it_reads_means_the_same() {
             "message N {} repeated N a = 1; N b = 2;",
             Some("`j`"),
         ),
+        ("a > 0 || b > 0", "int32 a = 1;", "int32 a = 1; int32 b = 2;", None),
+        ("a > 0 || b > 0", "int32 a = 1;", "int32 a = 3; int32 b = 2;", Some("the number of field `a`")),
         ("has(this.a)", "int32 a = 1;", "int32 a = 1; M this = 2;", Some("means something else")),
     ] {
         let error = contract(new).filter_error_after(Some(&contract(old)), filter).map(|error| error.message);
