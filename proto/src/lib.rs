@@ -75,6 +75,10 @@ pub const GROUPS: &str = "groups";
 /// The feature of HELLO that brings the queue option `dead_letter_queue`. A broker without it ignores the option.
 pub const DEAD_LETTER_QUEUE: &str = "dead-letter-queue";
 
+/// Where the positions of `QUEUE.dlq` begin if `QUEUE` also has a named dead letter queue. A request for the dead letters of `QUEUE` reads
+/// the named queue first, and adds this to each `seq` of `QUEUE.dlq`. JavaScript holds such numbers exactly.
+pub const OWN_DLQ_BASE: u64 = 1_000_000_000_000_000;
+
 /// The feature of HELLO that brings all that version 0.1.1 adds. A broker without it ignores the new fields.
 pub const V0_1_1: &str = "0.1.1";
 

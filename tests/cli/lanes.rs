@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::controls::words;
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, done, fails, json_lines};
+use crate::support::project::register;
 use crate::support::raw::Raw;
 
 fn publish(raw: &mut Raw, lanes: impl IntoIterator<Item = impl ToString>) {
@@ -120,4 +121,31 @@ fn streams_dead_letters_long_names_and_too_many_exceptions_are_refused() {
     for line in ["lane resume new -q mails", "lane update 5 -q mails --rate 1/s", "lane resume 6 -q mails", "lane pause new -q mails"] {
         done(&broker, &words(line));
     }
+}
+
+#[test]
+fn a_lane_from_an_enum_or_an_integer_is_found_by_what_people_write() {
+    let broker = Broker::start(&["--visibility-timeout", "1h"]);
+    let (mut raw, run) = (Raw::hello(broker.address), |line: &str| done(&broker, &words(line)));
+    register(&broker, "mails", "  enum Plan { NONE = 0; FREE = 1; PAID = 2; }\n  Plan plan = 2;\n  int32 shop = 3;\n", &[]);
+    run("lane pause PAID -q mails");
+    run("queue update mails --lane-by plan");
+    run("lane resume PAID -q mails");
+    assert_eq!(listed(&broker, "lane list mails --json"), json!([]));
+
+    raw.publish_payloads("mails", &[b"\x10\x01", b"\x10\x01", b"\x10\x02", b""]);
+    let mut lanes = || fetch(&mut raw, "sender", 9).into_iter().map(|message| message.lane).collect::<Vec<_>>();
+    contains_all(&run("lane pause FREE -q mails"), &["`FREE` is lane 1"]);
+    contains_all(&run("lane pause NONE -q mails"), &["unnamed lane"]);
+    contains_all(&run("lane pause paid -q mails"), &["no new message has the lane `paid`", "NONE, FREE, PAID"]);
+    assert_eq!(lanes(), ["2"]);
+    run("lane update FREE -q mails -g sender --max-in-flight 1");
+    run("lane resume FREE -q mails");
+    assert_eq!(lanes(), ["1"]);
+    run("lane resume 0 -q mails");
+    assert_eq!(lanes(), [""]);
+
+    run("queue update mails --lane-by shop");
+    contains_all(&run("lane pause 007 -q mails"), &["is lane 7"]);
+    contains_all(&run("lane pause acme -q mails"), &["give a number"]);
 }

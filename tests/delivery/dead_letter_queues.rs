@@ -1,7 +1,7 @@
 //! `--dead-letter-queue`: which queue may be named, what arrives there, and how `qwer-q dlq` finds it.
 
 use qwerq_proto::{Opcode, wire};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout};
@@ -70,6 +70,7 @@ fn a_shared_queue_takes_dead_letters_and_publishes_and_each_source_sees_only_its
     assert!(source.contains("o2") && !source.contains("No dead letters"), "{source}");
     contains_all(&target, &["No dead letters of its own", "href=\"/queues/mails/dead-letters\""]);
 
+    contains_all(&stderr(&broker.run(&["dlq", "redrive", "failed"])), &["qwer-q dlq redrive orders"]);
     run(&broker, "dlq redrive orders");
     run(&broker, "dlq purge mails");
     assert_eq!(payloads(raw.stored("failed")), ["direct"]);
@@ -111,6 +112,62 @@ fn a_full_queue_still_takes_dead_letters_and_its_time_to_live_ends_with_a_redriv
     assert_eq!(expire("failed"), [true, true]);
     run(&broker, "dlq redrive orders");
     assert_eq!(expire("orders"), [false, false]);
+}
+
+/// A broker whose queue `orders` has the dead letters `a`, `b` and `c` in `orders.dlq`, and `named` in `failed`.
+fn in_both_places(named: &[&[u8]]) -> (Broker, Raw) {
+    let (broker, mut raw) = sharing("");
+    run(&broker, "queue update orders --dead-letter-queue none");
+    give_up(&mut raw, "orders", &[b"a", b"b", b"c"]);
+    run(&broker, "queue update orders --dead-letter-queue failed");
+    give_up(&mut raw, "mails", &[b"other"]);
+    if !named.is_empty() {
+        give_up(&mut raw, "orders", named);
+    }
+    (broker, raw)
+}
+
+#[test]
+fn lists_show_the_dead_letters_of_both_places() {
+    let (broker, mut raw) = in_both_places(&[]);
+    assert_eq!(payloads(raw.letters("orders")), ["a", "b", "c"]);
+    give_up(&mut raw, "orders", &[b"x"]);
+    let listed = json_lines(&broker, &["dlq", "list", "orders", "--json"]);
+    assert_eq!(
+        listed.iter().map(|letter| json!([letter["seq"], letter["source_seq"]])).collect::<Value>(),
+        json!([[1, 3], [0, 0], [1, 1], [2, 2]])
+    );
+    assert_eq!(json_lines(&broker, &["dlq", "peek", "orders", "-n", "2"]).len(), 2);
+    assert_eq!(json_lines(&broker, &["dlq", "list", "orders", "--by-error", "--json"])[0]["count"], 4);
+    contains_all(&run(&broker, "explain orders --seq 1"), &["orders.dlq"]);
+    contains_all(&broker.get("/queues/orders/dead-letters").1, &[">x</textarea>", ">c</textarea>"]);
+    let page = |query: &str| http::ask(broker.http, "GET", &format!("/api/v1/queues/orders/dlq?{query}"), &[], b"").ok();
+    let places = |page: &Value| -> Value {
+        page["letters"].as_array().expect("a list").iter().map(|letter| json!([letter["queue"], letter["seq"]])).collect()
+    };
+    let first = page("limit=2");
+    assert_eq!(places(&first), json!([["failed", 1], ["orders.dlq", 0]]));
+    let rest = page(&format!("from_seq={}", first["next"]));
+    assert_eq!((places(&rest), &rest["next"]), (json!([["orders.dlq", 1], ["orders.dlq", 2]]), &Value::Null));
+}
+
+#[test]
+fn a_redrive_and_a_purge_take_the_dead_letters_of_both_places() {
+    for (command, back, own) in [
+        ("redrive orders", &["x", "y", "a", "b", "c"][..], 0),
+        ("redrive orders --rate 20/s", &["x", "y", "a", "b", "c"], 0),
+        ("redrive orders -n 3", &["x", "y", "a"], 2),
+        ("purge orders -n 2", &[], 3),
+        ("purge orders", &[], 0),
+    ] {
+        let (broker, mut raw) = in_both_places(&[b"x", b"y"]);
+        run(&broker, &format!("dlq {command}"));
+        assert_eq!(payloads(raw.stored("orders")), back, "{command}");
+        assert_eq!((raw.info("orders.dlq").depth, payloads(raw.stored("failed"))), (own, vec!["other".into()]), "{command}");
+    }
+    let (broker, _) = in_both_places(&[b"x"]);
+    let json = [("Content-Type", "application/json")];
+    assert_eq!(http::ask(broker.http, "POST", "/api/v1/queues/orders/dlq/redrive", &json, br#"{"rate": "20/s"}"#).ok()["redriven"], 4);
 }
 
 #[test]

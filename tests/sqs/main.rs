@@ -10,6 +10,8 @@ mod dead_letters;
 mod fifo;
 // Bodies, attributes and batches.
 mod messages;
+// What `export`, `apply`, `queue dump` and `queue load` carry.
+mod moving;
 // Queues that SQS clients share with typed clients, with REST and with other groups.
 mod native;
 // Who may ask: tokens, Origin, TLS; and the limits of the port.

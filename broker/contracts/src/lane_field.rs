@@ -90,10 +90,24 @@ impl LaneField<'_> {
             let text = std::str::from_utf8(bytes).unwrap_or_default();
             return text[..text.floor_char_boundary(LANE_BYTES_MAX)].to_owned();
         }
-        match number(field.kind, value) {
-            0 => String::new(),
-            number => number.to_string(),
+        lane_of_number(number(field.kind, value))
+    }
+
+    /// The lane that a person means by `name`: an enum's value by its name, a number however it is written, or a text. `None`: no payload
+    /// has such a lane.
+    #[must_use]
+    pub fn lane_named(&self, name: &str) -> Option<String> {
+        if name.is_empty() || self.steps.last().is_some_and(|(_, field)| field.kind == FieldKind::String) {
+            return Some(name.to_owned());
         }
+        let value = self.values().find(|(value, _)| *value == name).map(|(_, number)| i128::from(number));
+        value.or_else(|| name.parse().ok()).map(lane_of_number)
+    }
+
+    /// The names and numbers of the field's values. A field that is no enum has none.
+    pub fn values(&self) -> impl Iterator<Item = (&str, i32)> {
+        let field = self.steps.last().map(|(_, field)| field).filter(|field| field.kind == FieldKind::Enum);
+        field.into_iter().flat_map(|field| self.tables.declarations.enums[field.target as usize].values())
     }
 
     /// Merges one part of a message into `value`. The last value wins, and another member of a oneof clears what came before it.
@@ -114,6 +128,10 @@ impl LaneField<'_> {
             }
         }
     }
+}
+
+fn lane_of_number(number: i128) -> String {
+    if number == 0 { String::new() } else { number.to_string() }
 }
 
 /// To a decoder, a value of another wire type is an unknown field.

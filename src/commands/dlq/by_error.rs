@@ -20,6 +20,9 @@ pub(super) async fn run(client: &Client, choice: &ChoiceArgs, broker_args: &Brok
     let counted = choice.select(client, choice.filter()).watch(&watcher).by_error().await;
     let DeadLetterKinds { kinds, others, .. } = counted.map_err(|error| broker::failure(error, Some(choice.queue())))?;
     report.end();
+    if kinds.is_empty() && !json {
+        choice.note_source(client, "list").await;
+    }
     let mut output = Output::stdout();
     let (shown, rest) = kinds.split_at(if json { kinds.len() } else { kinds.len().min(SHOWN_MAX) });
     for kind in shown {

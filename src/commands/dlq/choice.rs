@@ -6,15 +6,15 @@ use clap::Args;
 use qwerq::{Client, DeadLetterFilter, DeadLetterKind, DeadLetterSelection, MessageId, Peeked};
 use qwerq_broker::troubles::shell_word;
 use qwerq_proto::name::DLQ_SUFFIX;
-use qwerq_proto::queue_option;
+use qwerq_proto::{OWN_DLQ_BASE, queue_option};
 use serde_json::Value;
 
 use crate::broker::{self, valid_name};
 use crate::failure::Failure;
 use crate::input::queue_arg::QueueArg;
 use crate::input::{filter, setting, time};
-use crate::output::Output;
 use crate::output::search::SearchReport;
+use crate::output::{self, Output};
 
 /// Dead letters of one request.
 const PAGE: u64 = 256;
@@ -120,6 +120,15 @@ impl ChoiceArgs {
         std::iter::once(self.meant().to_owned()).chain(given).collect()
     }
 
+    /// Tells a user who has found nothing, and has named a dead letter queue, how to reach what it holds.
+    pub(super) async fn note_source(&self, client: &Client, verb: &str) {
+        let queue = self.queue();
+        let first = client.peek(queue, 0, 1).await.unwrap_or_default();
+        if let Some(source) = first.first().and_then(|first| first.headers.get("qwerq-source-queue")) {
+            output::note(format!("{queue} holds dead letters of other queues; name their source, as in `qwer-q dlq {verb} {source}`"));
+        }
+    }
+
     /// What is meant, for a question.
     pub(super) fn words(&self) -> &'static str {
         let all = DeadLetterFilter::default();
@@ -157,11 +166,12 @@ impl<'a> DeadLetters<'a> {
         };
         let filter = DeadLetterFilter { max: Some(self.left.min(PAGE)), ..self.choice.filter() };
         let page = self.choice.select(client, filter).watch(&|step| self.report.step(step)).page(from_seq).await;
-        let page = page.map_err(|error| broker::failure(error, Some(self.choice.queue())))?;
+        let mut page = page.map_err(|error| broker::failure(error, Some(self.choice.queue())))?;
         self.left = self.left.saturating_sub(u64::try_from(page.letters.len()).expect("a page is small"));
         // A search has read beyond its last match, and must not count those dead letters twice.
         let after_last = page.letters.last().filter(|_| self.choice.expression.is_none()).map(|last| last.seq + 1);
         self.from_seq = page.next_seq.or(after_last);
+        page.letters.iter_mut().for_each(|dead_letter| dead_letter.seq %= OWN_DLQ_BASE);
         Ok(Some(page.letters))
     }
 }

@@ -1,13 +1,12 @@
 //! `qwer-q dlq list`.
 
 use clap::Args;
-use qwerq::Client;
 
 use super::choice::{ChoiceArgs, DeadLetters};
 use super::{by_error, dead_letter};
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
-use crate::output::{self, Output};
+use crate::output::Output;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -43,17 +42,9 @@ pub(super) async fn run(mut args: ListArgs) -> Result<(), Failure> {
     drop(dead_letters);
     if !args.json {
         if rows.is_empty() {
-            note_source(&client, args.choice.queue()).await;
+            args.choice.note_source(&client, "list").await;
         }
         dead_letter::table(rows).print(&mut output)?;
     }
     output.flush()
-}
-
-/// Tells a user who has named a dead letter queue how to list what it holds.
-async fn note_source(client: &Client, queue: &str) {
-    let first = client.peek(queue, 0, 1).await.unwrap_or_default();
-    if let Some(source) = first.first().and_then(|first| first.headers.get("qwerq-source-queue")) {
-        output::note(format!("{queue} holds dead letters of other queues; name their source, as in `qwer-q dlq list {source}`"));
-    }
 }

@@ -33,6 +33,9 @@ pub(super) async fn run(mut args: PurgeArgs) -> Result<(), Failure> {
     let selection = args.choice.select(&client, args.choice.filter()).watch(&watcher);
     let purged = selection.purge().await.map_err(|error| broker::failure(error, Some(queue)))?;
     let unevaluated = report.end();
+    if purged == 0 && !args.json {
+        args.choice.note_source(&client, "purge").await;
+    }
     let noun = if purged == 1 { "dead letter" } else { "dead letters" };
     let mut output = Output::stdout();
     match args.json {

@@ -49,6 +49,9 @@ pub(super) async fn run(mut args: RedriveArgs) -> Result<(), Failure> {
     };
     let done = done.map_err(|error| broker::failure(error, Some(queue)))?;
     let unevaluated = report.end();
+    if done.redriven + done.refused == 0 && !args.json {
+        args.choice.note_source(&client, "redrive").await;
+    }
     let mut output = Output::stdout();
     match args.json {
         true => {

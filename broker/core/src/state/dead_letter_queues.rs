@@ -17,12 +17,6 @@ impl State {
         self.queue_named(&source.options.dead_letter_queue).filter(|target| target.options.mode == Mode::Queue)
     }
 
-    /// The queue that takes the dead letters of `source` now. `None`: it is `<source>.dlq`, and has had none yet.
-    #[must_use]
-    pub fn dead_letter_queue(&self, source: &Queue) -> Option<&Queue> {
-        self.named_dead_letter_queue(source).or_else(|| self.queue_named(&source.dlq_name()))
-    }
-
     /// The queues that name `target` for their dead letters, in the order of their names.
     pub fn dead_letter_sources<'a>(&'a self, target: &'a str) -> impl Iterator<Item = &'a Queue> {
         let listed = (!self.dead_letter_sources.is_empty()).then(|| self.dead_letter_sources.range((Arc::from(target), Arc::from(""))..));

@@ -11,7 +11,7 @@ use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::timestamp;
 use qwerq_proto::error_kind::Tally;
 use qwerq_proto::rate::Pace;
-use qwerq_proto::{ErrorCode, Opcode, name, queue_option, wire};
+use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, Opcode, name, queue_option, wire};
 use qwerq_web::contracts::Typed;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -180,15 +180,20 @@ pub(crate) async fn list(
         bytes += step.messages.iter().map(|message| message.payload.len()).sum::<usize>();
         page.messages.extend(step.messages);
         page.next_seq = step.next_seq;
-        // Only a search goes on by itself, because its steps may be very short.
-        let Some(next) = step.next_seq.filter(|_| searched.is_some() && page.messages.len() < limit && bytes < SEARCHED_BYTES) else {
+        // A search goes on by itself, because its steps may be very short. So does a list that has reached `QUEUE.dlq`.
+        let goes_on = searched.is_some() || step.next_seq == Some(OWN_DLQ_BASE);
+        let Some(next) = step.next_seq.filter(|_| goes_on && page.messages.len() < limit && bytes < SEARCHED_BYTES) else {
             break;
         };
         (letters.from_seq, letters.max) = (next, u32::try_from(limit - page.messages.len()).expect("1,000 at most"));
     }
     let messages = Message::all(&mut session, &state.contracts, &queue, &page.messages).await;
     let holder = holder(&session, &queue).await;
-    let messages = messages.into_iter().map(|message| message.stored_in(&holder));
+    let own = format!("{queue}{}", name::DLQ_SUFFIX);
+    let messages = messages.into_iter().zip(&page.messages).map(|(message, delivered)| match delivered.seq.checked_sub(OWN_DLQ_BASE) {
+        Some(seq) => message.stored_at(&own, seq),
+        None => message.stored_at(&holder, delivered.seq),
+    });
     let full = page.messages.len() >= limit;
     let after_last = page.messages.last().filter(|_| full).map(|last| last.seq + 1);
     let letters = messages.zip(&page.messages).map(|(message, delivered)| Letter::new(message, &delivered.headers)).collect();
@@ -504,7 +509,7 @@ async fn meant(session: &LocalSession, queue: String) -> String {
     if view.is_some_and(|view| queue_option::dead_letter_queue(&view.options).is_some()) { queue } else { source.to_owned() }
 }
 
-/// The queue that has the dead letters which the broker finds by this name.
+/// The queue in which the broker looks first for the dead letters of this name.
 async fn holder(session: &LocalSession, queue: &str) -> String {
     let view = session.broker().queue(queue).await;
     if let Some(named) = view.as_ref().and_then(|view| queue_option::dead_letter_queue(&view.options))

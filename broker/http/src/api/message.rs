@@ -127,8 +127,8 @@ impl Message {
     }
 
     /// The same message in another queue than the one whose contract it has.
-    pub(crate) fn stored_in(self, queue: &str) -> Message {
-        Message { queue: queue.to_owned(), ..self }
+    pub(crate) fn stored_at(self, queue: &str, seq: u64) -> Message {
+        Message { queue: queue.to_owned(), seq, ..self }
     }
 }
 

@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use qwerq_broker::front_end::QueueNames;
 use qwerq_broker::quantity::count;
-use qwerq_proto::{Opcode, queue_option, wire};
+use qwerq_proto::{OWN_DLQ_BASE, Opcode, queue_option, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -60,6 +60,8 @@ pub(super) struct Shown {
 
 struct DeadLetterView {
     message: MessageView,
+    /// Unlike the message's `seq`, it is unique on the page.
+    position: u64,
     reason: String,
     error: String,
     /// The field that breaks the contract, for a dead letter that does.
@@ -221,6 +223,7 @@ fn view(message: MessageView, payload: &[u8]) -> DeadLetterView {
         _ => String::new(),
     };
     DeadLetterView {
+        position: message.seq,
         reason: header("qwerq-reason"),
         error: header("qwerq-error"),
         path,
@@ -232,6 +235,6 @@ fn view(message: MessageView, payload: &[u8]) -> DeadLetterView {
         payload_label,
         payload,
         form,
-        message,
+        message: MessageView { seq: message.seq % OWN_DLQ_BASE, ..message },
     }
 }

@@ -62,8 +62,10 @@ impl Admin<'_> {
     pub(in crate::shard) fn control(&mut self, asker: Asker, request: &wire::Control) -> Result<(), Fault> {
         // A new group begins behind what was published before.
         self.commit()?;
-        let reply = match self.plan_control(request) {
-            Ok(Plan { creation, change, reply }) => {
+        let (request, note) = self.with_stored_lane(request);
+        let reply = match self.plan_control(&request) {
+            Ok(Plan { creation, change, mut reply }) => {
+                reply.notes.extend(note);
                 if let Some(body) = creation {
                     self.push_change(body);
                 }

@@ -167,9 +167,11 @@ impl Admin<'_> {
 
     fn look_at_dead_letter(&mut self, source: QueueId, from: Seq, search: &mut Explaining) -> Result<Place, Fault> {
         let source = self.state().queue(source).expect("just looked up");
-        let Some(dlq) = self.state().dead_letter_queue(source) else { return Ok(Place::Done) };
+        let Some((dlq, base)) = self.holder(&source.name, from).filter(|_| !source.is_dlq()) else { return Ok(Place::Done) };
         let (source, queue) = (source.name.to_string(), dlq.name.to_string());
-        let Some(seq) = dlq.messages().next_at(from) else { return Ok(Place::Done) };
+        let Some(seq) = dlq.messages().next_at(from - base) else {
+            return Ok(self.next_holder_at(&source, from).map_or(Place::Done, Place::DeadLetters));
+        };
         let decode = |stored: &[u8]| {
             let may_be_meant = search.is_meant(stored) || search.seq.is_some();
             may_be_meant.then(|| wire::Delivered::decode(stored).expect("what is stored was encoded by us"))
@@ -182,7 +184,7 @@ impl Admin<'_> {
                 search.dead_letters.push(DeadLetter { queue, seq, source_seq, group, reason, error: header(ERROR).unwrap_or_default() });
             }
         }
-        Ok(Place::DeadLetters(seq + 1))
+        Ok(Place::DeadLetters(base + seq + 1))
     }
 
     /// What is in the way in each group that is asked about, by the group's name.

@@ -23,6 +23,7 @@ mod interventions;
 mod known_clients;
 mod labels;
 mod lane_by;
+mod lane_names;
 mod lanes;
 mod messages;
 mod moves;

@@ -1,5 +1,7 @@
 //! Lists, counts, purges and redrives dead letters, selected by group, id, reason, error, time and a filter. Each request reads a bounded
 //! number of them and says where to continue, so that a large dead letter queue does not block the shard.
+//!
+//! A queue may have dead letters in a named queue and in its `.dlq`. A request reads one of them, and [`OWN_DLQ_BASE`] joins their positions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +15,7 @@ use qwerq_core::stored::{self, Content, key_hash, split_annex};
 use qwerq_core::{Body, GroupId, MessageId, NewMessage, Properties, Queue, QueueId, Seq, Space};
 use qwerq_proto::error_kind::{ErrorKind, Tally};
 use qwerq_proto::wire;
-use qwerq_proto::{ErrorCode, Opcode, name, secret};
+use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, Opcode, name, secret};
 
 use crate::cluster::runtime;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
@@ -48,6 +50,10 @@ pub(super) type Admitted = (Option<GroupId>, MovedMessage);
 /// Dead letters that were chosen, and where to go on.
 struct Chosen {
     queue: QueueId,
+    /// What makes a position of a `seq` in that queue. `end`, `next` and `next_page` are positions.
+    base: Seq,
+    /// Where the pass ends.
+    end: Seq,
     dead_letters: Vec<(Seq, Properties, wire::Delivered)>,
     /// None when the request has as many as it wants.
     next: Option<Seq>,
@@ -104,8 +110,8 @@ impl Admin<'_> {
         let reply = match self.choose(&wanted, Seq::MAX)? {
             Ok(chosen) => {
                 let next_seq = chosen.next_page;
-                let messages =
-                    chosen.dead_letters.into_iter().map(|(seq, _, dead_letter)| wire::Delivered { seq, ..dead_letter }).collect();
+                let placed = |(seq, _, dead_letter): (Seq, _, _)| wire::Delivered { seq: chosen.base + seq, ..dead_letter };
+                let messages = chosen.dead_letters.into_iter().map(placed).collect();
                 reply::frame(asker, Opcode::Fetched, &wire::Fetched { messages, next_seq, searched: chosen.searched })
             }
             Err(error) => reply::error(asker, &error),
@@ -191,8 +197,7 @@ impl Admin<'_> {
         self.commit()?;
         let wanted = redrive.letters.clone().unwrap_or_default();
         // A redrive in steps may take hours and many connections, so its client keeps its end.
-        let end_now = || self.holder(&wanted.queue).map_or(0, Queue::next_seq);
-        let end_seq = redrive.end_seq.map(|end| end.min(end_now()));
+        let end_seq = redrive.end_seq;
         let (end, pass) = end_seq.map_or_else(|| self.resume_pass(asker, &wanted), |end| (end, None));
         let chosen = match (
             check_payload(redrive, &wanted)
@@ -205,9 +210,10 @@ impl Admin<'_> {
         };
         let reply = match chosen {
             Ok((to, chosen)) => {
+                let end = chosen.end;
                 let outcome = self.redrive_all(redrive, to, chosen)?;
                 self.pause_pass(pass, outcome.next_seq, end);
-                reply::frame(asker, Opcode::Redriven, &wire::Redriven { end_seq, ..outcome })
+                reply::frame(asker, Opcode::Redriven, &wire::Redriven { end_seq: end_seq.map(|_| end), ..outcome })
             }
             Err(error) => reply::error(asker, &error),
         };
@@ -215,11 +221,21 @@ impl Admin<'_> {
         Ok(())
     }
 
-    /// The queue that has the dead letters which a request means by this name. `None`: there were none yet.
-    fn holder(&self, given: &str) -> Option<&Queue> {
+    /// The queue that has a position of the dead letters which a request means by this name, and the position of its `seq` 0. `None`: it
+    /// has had no dead letters yet.
+    pub(super) fn holder(&self, given: &str, position: Seq) -> Option<(&Queue, Seq)> {
         let state = self.state();
-        let named = state.queue_named(given).and_then(|source| state.named_dead_letter_queue(source));
-        named.or_else(|| state.queue_named(&format!("{}{}", source_name(given), name::DLQ_SUFFIX)))
+        let own = state.queue_named(&format!("{}{}", source_name(given), name::DLQ_SUFFIX));
+        match state.queue_named(given).and_then(|source| state.named_dead_letter_queue(source)) {
+            Some(_) if position >= OWN_DLQ_BASE => own.map(|own| (own, OWN_DLQ_BASE)),
+            named => named.or(own).map(|holder| (holder, 0)),
+        }
+    }
+
+    /// Where the dead letters go on behind the queue that has this position, if they do.
+    pub(super) fn next_holder_at(&self, given: &str, position: Seq) -> Option<Seq> {
+        let (own, base) = self.holder(given, OWN_DLQ_BASE)?;
+        (position < base && own.stored_messages() > 0).then_some(base)
     }
 
     /// The queue that dead letters go to.
@@ -235,7 +251,7 @@ impl Admin<'_> {
     fn redrive_all(&mut self, redrive: &wire::Redrive, to: QueueId, mut chosen: Chosen) -> Result<wire::Redriven, Fault> {
         // Many dead letters may have one id, and each gets the new payload. One request moves only as many as fit a batch.
         let fitting = redrive.payload.as_ref().map_or(usize::MAX, |payload| (LISTED_BYTES_MAX / payload.len().max(1)).max(1));
-        chosen.next = chosen.dead_letters.get(fitting).map(|(seq, ..)| *seq).or(chosen.next);
+        chosen.next = chosen.dead_letters.get(fitting).map(|(seq, ..)| chosen.base + seq).or(chosen.next);
         chosen.dead_letters.truncate(fitting);
         let mut outcome = wire::Redriven { next_seq: chosen.next, searched: chosen.searched, ..wire::Redriven::default() };
         let contract = self.state().queue(to).and_then(|queue| self.parts().registry.get(&queue.name));
@@ -244,7 +260,7 @@ impl Admin<'_> {
         let anew = redrive.all_groups || !redrive.to.is_empty();
         for (seq, properties, mut dead_letter) in chosen.dead_letters {
             if outcome.redriven + outcome.refused > 0 && began.is_some_and(|began| runtime::since(began) >= RULES_TIME) {
-                outcome.next_seq = Some(seq);
+                outcome.next_seq = Some(chosen.base + seq);
                 break;
             }
             let admitted = match &redrive.payload {
@@ -393,15 +409,17 @@ impl Admin<'_> {
     fn choose_in_pass(&mut self, asker: Asker, wanted: &wire::DeadLetters) -> Result<Result<Chosen, wire::Error>, Fault> {
         let (end, pass) = self.resume_pass(asker, wanted);
         let chosen = self.choose(wanted, end)?;
-        self.pause_pass(pass, chosen.as_ref().ok().and_then(|chosen| chosen.next), end);
+        if let Ok(chosen) = &chosen {
+            self.pause_pass(pass, chosen.next, chosen.end);
+        }
         Ok(chosen)
     }
 
     /// Where the pass of a request ends, and the request. A queue without dead letters has no pass.
     fn resume_pass(&mut self, asker: Asker, wanted: &wire::DeadLetters) -> (Seq, Option<Continuation>) {
-        let Some(dlq) = self.holder(&wanted.queue) else { return (0, None) };
-        let (request, end) = (Continuation { session: asker.session, dlq: dlq.id, from_seq: wanted.from_seq }, dlq.next_seq());
-        (self.own_mut().passes.resume(request).unwrap_or(end), Some(request))
+        let Some((dlq, _)) = self.holder(&wanted.queue, 0) else { return (0, None) };
+        let request = Continuation { session: asker.session, dlq: dlq.id, from_seq: wanted.from_seq };
+        (self.own_mut().passes.resume(request).unwrap_or(Seq::MAX), Some(request))
     }
 
     /// Remembers the end of a pass if a request from `next` on is to follow.
@@ -421,7 +439,7 @@ impl Admin<'_> {
             return Ok(Err(ErrorCode::InvalidArgument.with(format!("name the queue that the letters come from: `{source}`"))));
         }
         // A queue without dead letters has none to choose from.
-        let dlq = self.holder(&wanted.queue);
+        let (dlq, base) = self.holder(&wanted.queue, wanted.from_seq).map_or((None, 0), |(dlq, base)| (Some(dlq), base));
         let begun = dlq.map_or_else(|| queue_of(self.state(), source), Ok).and_then(|queue| {
             let search = (!wanted.filter.is_empty()).then(|| self.begin_search(source, &wanted.filter));
             Ok((queue.id, search.transpose()?))
@@ -430,8 +448,10 @@ impl Admin<'_> {
             Ok(begun) => begun,
             Err(error) => return Ok(Err(error)),
         };
-        let (end, is_shared) = (dlq.map_or(0, Queue::next_seq).min(end), dlq.is_some_and(|dlq| !dlq.is_dlq()));
-        let mut next = dlq.and_then(|dlq| dlq.messages().next_at(wanted.from_seq)).filter(|seq| *seq < end);
+        // A pass that comes from the named queue gets a new end here.
+        let end = dlq.map_or(0, Queue::next_seq).min(end.checked_sub(base).unwrap_or(Seq::MAX));
+        let is_shared = dlq.is_some_and(|dlq| !dlq.is_dlq());
+        let mut next = dlq.and_then(|dlq| dlq.messages().next_at(wanted.from_seq - base)).filter(|seq| *seq < end);
         let max = if wanted.max == 0 { usize::MAX } else { wanted.max as usize };
         let kind = wanted.error.as_deref().map(ErrorKind::of);
         let (mut dead_letters, mut looked_at, mut bytes) = (Vec::<(_, _, wire::Delivered)>::new(), 0, 0);
@@ -462,7 +482,12 @@ impl Admin<'_> {
         if let Some((holder, source)) = typed.zip(self.state().queue_named(source)) {
             dead_letters.iter_mut().for_each(|(.., message)| message.schema_version = version_in(source, holder, message.schema_version));
         }
-        let (next_page, searched) = (next, search.map(|search| self.end_search(search, next.map_or(0, |next| end - next))));
-        Ok(Ok(Chosen { queue: id, next: next.filter(|_| dead_letters.len() < max), dead_letters, next_page, searched }))
+        let searched = search.map(|search| self.end_search(search, next.map_or(0, |next| end - next)));
+        let next_page = next.map(|seq| base + seq).or_else(|| self.next_holder_at(&wanted.queue, wanted.from_seq));
+        if let Some(from_seq) = next_page.filter(|_| next.is_none() && dead_letters.is_empty() && searched.is_none()) {
+            return self.choose(&wire::DeadLetters { from_seq, ..wanted.clone() }, Seq::MAX);
+        }
+        let next = next_page.filter(|_| dead_letters.len() < max);
+        Ok(Ok(Chosen { queue: id, base, end: base + end, next, dead_letters, next_page, searched }))
     }
 }

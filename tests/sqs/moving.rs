@@ -1,0 +1,76 @@
+//! A queue and its messages move to another broker with all that SQS clients see.
+
+use serde_json::{Value, json};
+
+use crate::client::{Queue, start, text};
+use crate::support::broker::Broker;
+use crate::support::child::Finish;
+use crate::support::cli::{contains_all, stderr, stdout};
+use crate::support::project::Project;
+
+fn empty_project() -> Project {
+    Project { folder: tempfile::tempdir().expect("a temporary directory") }
+}
+
+/// Runs a command in the project, which must end with this code. Returns all that it says.
+#[track_caller]
+fn ends(exit: i32, broker: &Broker, project: &Project, args: &[&str]) -> String {
+    let output = broker.command(args).current_dir(project.folder.path()).finish();
+    assert_eq!(output.status.code(), Some(exit), "{args:?}: {output:?}");
+    stdout(&output) + &stderr(&output)
+}
+
+/// The attributes and tags of a queue, without its times.
+fn settings(queue: &Queue<'_>) -> (Value, Value) {
+    let mut attributes = queue.attributes();
+    attributes.as_object_mut().expect("an object").retain(|name, _| !name.ends_with("Timestamp"));
+    (attributes, queue.ok("ListQueueTags", json!({})))
+}
+
+#[test]
+fn export_and_apply_carry_attributes_and_tags() {
+    let ((old, from), (new, to), project) = (start(&[]), start(&[]), empty_project());
+    let failed = from.create_fifo("failed.fifo", json!({}));
+    let orders = from.create_fifo("orders.fifo", failed.as_target(3));
+    orders.ok("TagQueue", json!({"Tags": {"team": "a \"shop\"\n", "cost center": ""}}));
+    from.create("plain", json!({"VisibilityTimeout": "0", "ReceiveMessageWaitTimeSeconds": "5", "DelaySeconds": "2"}));
+    ends(0, &old, &project, &["export"]);
+    ends(0, &new, &project, &["apply"]);
+    for name in ["failed.fifo", "orders.fifo", "plain"] {
+        assert_eq!(settings(&to.queue(name)), settings(&from.queue(name)), "{}", project.read("qwerq.toml"));
+    }
+    to.queue("orders.fifo").send_with("one", json!({"MessageGroupId": "g"}));
+    ends(0, &old, &project, &["apply", "--dry-run"]);
+    ends(0, &new, &project, &["apply", "--dry-run", "--prune"]);
+}
+
+#[test]
+fn a_file_declares_attributes_and_tags_and_prune_removes_them() {
+    let ((broker, sqs), project, bare) = (start(&[]), empty_project(), "[[queue]]\nname = \"jobs\"\n");
+    let wait = || sqs.queue("jobs").attributes()["ReceiveMessageWaitTimeSeconds"].take();
+    project.write("qwerq.toml", &format!("{bare}sqs_attributes = {{ DelaySeconds = 5 }}\n"));
+    contains_all(&ends(1, &broker, &project, &["apply"]), &["set `delay` instead"]);
+    project.write(
+        "qwerq.toml",
+        &format!("{bare}sqs_attributes = {{ ReceiveMessageWaitTimeSeconds = 5 }}\nsqs_tags = {{ team = \"shop\" }}\n"),
+    );
+    ends(0, &broker, &project, &["apply"]);
+    project.write("qwerq.toml", bare);
+    contains_all(&ends(0, &broker, &project, &["apply"]), &["ReceiveMessageWaitTimeSeconds", "team"]);
+    assert_eq!((wait(), &settings(&sqs.queue("jobs")).1["Tags"]["team"]), (json!("5"), &json!("shop")));
+    ends(0, &broker, &project, &["apply", "--prune"]);
+    assert_eq!((wait(), &settings(&sqs.queue("jobs")).1["Tags"]["team"]), (json!("0"), &Value::Null));
+}
+
+#[test]
+fn dump_and_load_carry_the_attributes_of_a_message() {
+    let ((old, from), (new, to), project) = (start(&[]), start(&[]), empty_project());
+    let attributes = json!({"count": text("Number", "7"), "logo": {"DataType": "Binary.png", "BinaryValue": "AAEC/w=="}});
+    from.create("jobs", json!({})).send_with("one", json!({"MessageAttributes": attributes}));
+    let copy = to.create("jobs", json!({}));
+    project.write("jobs.jsonl", &stdout(&old.run(&["queue", "dump", "jobs"])));
+    let file = std::fs::File::open(project.path("jobs.jsonl")).expect("it was just written");
+    assert!(new.command(&["queue", "load", "jobs"]).stdin(file).status().expect("the binary starts").success());
+    let message = copy.one_with(json!({"MessageAttributeNames": ["All"]}));
+    assert_eq!((&message["Body"], &message["MessageAttributes"]), (&json!("one"), &attributes));
+}
