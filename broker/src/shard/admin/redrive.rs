@@ -1,7 +1,7 @@
 //! Lists, counts, purges and redrives dead letters, selected by group, id, reason, error, time and a filter. Each request reads a bounded
 //! number of them and says where to continue, so that a large dead letter queue does not block the shard.
 //!
-//! A queue may have dead letters in a named queue and in its `.dlq`. A request reads one of them, and [`OWN_DLQ_BASE`] joins their positions.
+//! A queue may have dead letters in a named queue and in its `.dlq`. A request reads one of the two; [`OWN_DLQ_BASE`] joins them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
