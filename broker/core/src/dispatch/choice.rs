@@ -1,5 +1,6 @@
 //! Which of the messages that can go goes next: the highest priority; then the lane with the fewest messages in flight; then the lane that
-//! has waited longest; then the oldest message, where retries and new messages alternate.
+//! has waited longest; then the oldest message, where retries and new messages alternate. While the group's rate is the
+//! [bottleneck](super::limits::Bottleneck), messages in flight do not count, so lanes take turns by deliveries.
 //!
 //! `eligibility.rs` has put those messages into their lanes. A suspect skips these turns (`isolation.rs`).
 
@@ -14,6 +15,15 @@ use crate::messages::Facts;
 
 /// The turn of a lane. The lowest goes first.
 pub(super) type Rank = u128;
+
+/// What lanes share.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Share {
+    /// The time of the consumers.
+    Consumers,
+    /// The deliveries that the group's rate allows.
+    Deliveries,
+}
 
 /// A moment in the order of a queue's arrivals and a group's deliveries. A clock is too coarse: a millisecond has hundreds of them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +52,18 @@ pub(super) struct Next {
     is_again: bool,
     /// The oldest message of that priority. The lane has had work since it came.
     oldest: Place,
-    pub(super) rank: Rank,
+    rank: Rank,
+}
+
+impl Next {
+    #[inline]
+    pub(super) fn rank(&self, share: Share) -> Rank {
+        const IN_FLIGHT: Rank = ((1 << 28) - 1) << 96;
+        match share {
+            Share::Consumers => self.rank,
+            Share::Deliveries => self.rank & !IN_FLIGHT,
+        }
+    }
 }
 
 /// The next message of a lane, of whose new messages only those below `horizon` can go.
@@ -120,8 +141,9 @@ impl GroupRun {
     pub(super) fn pick(&mut self, context: Context<'_>, is_ready: IsReady<'_>) -> Result<Option<Picked>, Interrupted> {
         while !self.lanes.are_idle() {
             self.sort_next_plain(context)?;
-            let Some((slot, rank)) = self.lanes.turns.first() else { return Ok(None) };
-            let Some((next, facts)) = self.confirm(context, slot, rank) else {
+            let share = self.lanes.share(context);
+            let Some((slot, rank)) = self.lanes.first(share) else { return Ok(None) };
+            let Some((next, facts)) = self.confirm(context, slot, rank, share) else {
                 self.step.look()?;
                 continue;
             };
@@ -143,8 +165,8 @@ impl GroupRun {
     }
 
     /// The next message of the first lane, if the lane deserves its rank. Otherwise the lane gets another rank.
-    fn confirm(&mut self, context: Context<'_>, slot: Slot, rank: Rank) -> Option<(Next, Facts)> {
-        if let Some(next) = self.lanes.next_of(slot).filter(|next| next.rank == rank) {
+    fn confirm(&mut self, context: Context<'_>, slot: Slot, rank: Rank, share: Share) -> Option<(Next, Facts)> {
+        if let Some(next) = self.lanes.next_of(slot).filter(|next| next.rank(share) == rank) {
             let may_be_settled = self.lanes.may_hold_settled;
             let alive = |place: Place| {
                 let facts = context.queue.messages().get(place.seq()).filter(|facts| !facts.is_expired(context.now));
@@ -195,9 +217,12 @@ impl GroupRun {
                 None
             }
         };
+        let in_flight = self.lanes.get(picked.lane).in_flight;
         self.lanes.delivered(picked.lane, is_again, context);
         if let Some(rate) = context.rules().limits().rate {
             self.meter.count(rate, &self.lanes.start, context.now);
+            let allows_at = self.meter.allows_at(rate, &self.lanes.start);
+            self.lanes.bottleneck.count(rate, allows_at, picked.at, in_flight, context.now);
         }
     }
 }

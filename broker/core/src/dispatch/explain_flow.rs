@@ -60,9 +60,10 @@ impl GroupRun {
             return Some(Obstacle::LowerPriority { priority, ahead });
         }
         let slot = self.lanes.find(lane)?;
-        let own = self.lanes.next_of(slot)?;
+        let share = self.lanes.share(context);
+        let own = self.lanes.next_of(slot)?.rank(share);
         let others = self.lanes.turns.slots().iter().filter_map(|other| self.lanes.next_of(*other));
-        let ahead = others.filter(|next| next.rank < own.rank && !is_spent(context, next.place.seq())).count() as u64;
+        let ahead = others.filter(|next| next.rank(share) < own && !is_spent(context, next.place.seq())).count() as u64;
         (ahead > 0).then(|| Obstacle::OtherLanes { ahead, in_flight: self.lanes.get(slot).in_flight.into() })
     }
 
@@ -81,7 +82,7 @@ impl GroupRun {
     /// The message in a lane that goes next, or else the oldest one that a lane holds back.
     pub(super) fn next_in_lanes(&self, context: Context<'_>) -> Option<Seq> {
         let is_alive = |seq: &Seq| !is_spent(context, *seq);
-        let first = self.lanes.turns.first().and_then(|(slot, _)| self.lanes.next_of(slot)).map(|next| next.place.seq());
+        let first = self.lanes.first(self.lanes.share(context)).and_then(|(slot, _)| self.lanes.next_of(slot)).map(|next| next.place.seq());
         let heads = self.lanes.iter().flat_map(|lane| lane.new.first_below(Seq::MAX).into_iter().chain(lane.again.first().copied()));
         first.filter(is_alive).or_else(|| heads.map(Place::seq).filter(is_alive).min())
     }

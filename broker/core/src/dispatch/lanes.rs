@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 use rustc_hash::FxHashMap;
 
-use super::choice::{self, Moment, Next};
+use super::choice::{self, Moment, Next, Rank, Share};
 use super::group_run::Context;
-use super::limits::{self, Meter, NEVER, Start};
+use super::limits::{self, Bottleneck, Meter, NEVER, Start};
 use super::line::{Line, Place};
 use super::turns::Turns;
 use crate::ids::{Millis, Seq};
@@ -83,6 +83,9 @@ pub(super) struct Lanes {
     free: Vec<Slot>,
     /// A rank in it may be too good, because the message that it is based on cannot go any more. It is never too bad.
     pub(super) turns: Turns,
+    /// The same lanes in the order of [`Share::Deliveries`], if the group has a rate.
+    turns_by_deliveries: Option<Turns>,
+    pub(super) bottleneck: Bottleneck,
     timers: BTreeSet<(Millis, Slot)>,
     pub(super) start: Start,
     /// New messages from here on are held back by `max_unsettled`.
@@ -110,6 +113,8 @@ impl Default for Lanes {
             slots: FxHashMap::default(),
             free: Vec::new(),
             turns: Turns::default(),
+            turns_by_deliveries: None,
+            bottleneck: Bottleneck::default(),
             timers: BTreeSet::new(),
             start: Start::default(),
             horizon: Seq::MAX,
@@ -152,6 +157,22 @@ impl Lanes {
     #[inline]
     pub(super) fn are_idle(&self) -> bool {
         self.turns.is_empty() && self.first_awaited.is_none()
+    }
+
+    /// What the lanes share at present.
+    #[inline]
+    pub(super) fn share(&self, context: Context<'_>) -> Share {
+        let is_rate = self.turns_by_deliveries.is_some() && self.bottleneck.is_rate(context.rules().limits().rate, context.now);
+        if is_rate { Share::Deliveries } else { Share::Consumers }
+    }
+
+    /// The lane whose turn it is, and its rank.
+    #[inline]
+    pub(super) fn first(&self, share: Share) -> Option<(Slot, Rank)> {
+        match share {
+            Share::Consumers => self.turns.first(),
+            Share::Deliveries => self.turns_by_deliveries.as_ref()?.first(),
+        }
     }
 
     /// When a lane may open by itself.
@@ -255,14 +276,22 @@ impl Lanes {
 
     fn arrange_among_others(&mut self, slot: Slot) {
         match self.get(slot).is_open().then(|| self.next_of(slot)).flatten() {
-            Some(next) => self.turns.set(slot, next.rank),
-            None => self.turns.remove(slot),
+            Some(next) => {
+                self.turns.set(slot, next.rank(Share::Consumers));
+                self.turns_by_deliveries.iter_mut().for_each(|turns| turns.set(slot, next.rank(Share::Deliveries)));
+            }
+            None => self.end_turn(slot),
         }
         let lane = &mut self.all[slot.index()];
         if lane.name != 0 && !lane.is_needed() {
             self.slots.remove(&std::mem::take(lane).name);
             self.free.push(slot);
         }
+    }
+
+    fn end_turn(&mut self, slot: Slot) {
+        self.turns.remove(slot);
+        self.turns_by_deliveries.iter_mut().for_each(|turns| turns.remove(slot));
     }
 
     /// A lane leaves its turn until [`Lanes::end_waits_for_disk`], or until it changes. Says whether one more may do so.
@@ -274,7 +303,7 @@ impl Lanes {
             self.awaited.push(slot);
         }
         self.first_awaited = Some(self.first_awaited.map_or(place, |first| first.min(place)));
-        self.turns.remove(slot);
+        self.end_turn(slot);
         true
     }
 
@@ -305,7 +334,7 @@ impl Lanes {
         if self.free.len() > WASTE_KEPT && self.slots.is_empty() {
             self.all.truncate(1);
             self.all.shrink_to_fit();
-            (self.slots, self.free, self.turns) = Default::default();
+            (self.slots, self.free, self.turns, self.turns_by_deliveries) = Default::default();
             self.review_all();
         }
     }
@@ -318,6 +347,10 @@ impl Lanes {
 
     /// Reviews one lane. Says at how many messages it has looked.
     pub(super) fn review_next(&mut self, context: Context<'_>) -> usize {
+        // A new rate begins a review of all lanes, which gives each its second rank.
+        if context.rules().limits().rate.is_some() != self.turns_by_deliveries.is_some() {
+            self.turns_by_deliveries = self.turns_by_deliveries.is_none().then(Turns::default);
+        }
         let mut looked_at = 0;
         let slot = if self.unreviewed == 0 {
             let (_, slot) = self.timers.pop_first().expect("the caller has seen it");
@@ -363,7 +396,7 @@ impl Lanes {
         for lane in &mut self.all {
             *lane = Lane { name: lane.name, meter: std::mem::take(&mut lane.meter), timer: lane.timer, ..Lane::default() };
         }
-        (self.turns, self.waiting) = (Turns::default(), 0);
+        (self.turns, self.turns_by_deliveries, self.waiting) = (Turns::default(), None, 0);
         self.review_all();
     }
 

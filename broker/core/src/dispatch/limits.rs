@@ -14,6 +14,12 @@ use crate::rate::Rate;
 /// A time that never comes.
 pub(super) const NEVER: Millis = Millis::MAX;
 
+/// When a rate has lain unused for want of consumers, they count as scarce for so many times as long.
+const SCARCE_TIMES: Millis = 4;
+
+/// But for this long at most.
+const SCARCE_MS_MAX: Millis = 600_000;
+
 /// How far the deliveries under a rate are ahead of the clock.
 #[derive(Debug, Clone, Copy)]
 struct Pace {
@@ -113,5 +119,44 @@ impl Meter {
     /// From when on the deliveries that it has counted make no difference.
     pub(super) fn recovers_at(&self) -> Millis {
         self.0.as_deref().map_or(0, |pace| pace.after(pace.due))
+    }
+}
+
+/// Whether the rate of a group holds its messages back, or a lack of consumers. Lanes share what is scarce (`choice.rs`).
+///
+/// A group cannot see how many workers are free. It sees whether they take what the rate allows.
+#[derive(Debug, Default)]
+pub(super) struct Bottleneck {
+    /// The rate of the last delivery that had one.
+    rate: Option<Rate>,
+    /// From when on the consumers have let a whole delivery of that rate go unused.
+    unused_from: Millis,
+    /// Since they last did so, a delivery has used the rate up.
+    is_used_up: bool,
+    /// The last delivery went by the rate to a lane that had messages in flight, so that lane may have got the last consumer.
+    was_further: bool,
+    consumers_scarce_until: Millis,
+}
+
+impl Bottleneck {
+    /// Whether it is this rate.
+    #[inline]
+    pub(super) fn is_rate(&self, rate: Option<Rate>, now: Millis) -> bool {
+        self.is_used_up && self.rate == rate && (self.consumers_scarce_until..self.unused_from).contains(&now)
+    }
+
+    /// Takes note of a delivery, after which the rate allows the next one at `allows_at`. Its message came at `arrived`, and its lane
+    /// had `in_flight` others.
+    pub(super) fn count(&mut self, rate: Rate, allows_at: Millis, arrived: Millis, in_flight: u32, now: Millis) {
+        if self.rate != Some(rate) {
+            *self = Bottleneck { rate: Some(rate), ..Bottleneck::default() };
+        }
+        let is_further = in_flight > 0 && self.is_rate(Some(rate), now);
+        if std::mem::replace(&mut self.was_further, is_further) {
+            let unused_ms = now.saturating_sub(self.unused_from.max(arrived));
+            self.consumers_scarce_until = now + unused_ms.saturating_mul(SCARCE_TIMES).min(SCARCE_MS_MAX);
+        }
+        self.is_used_up = allows_at > now || (self.is_used_up && now < self.unused_from);
+        self.unused_from = allows_at.saturating_add(rate.span_ms.div_ceil(rate.count.into())).saturating_add(rate.span_ms / 100);
     }
 }

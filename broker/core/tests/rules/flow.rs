@@ -91,6 +91,23 @@ fn a_rate_spreads_deliveries_and_counts_repeated_ones() {
 }
 
 #[test]
+fn lanes_take_turns_by_deliveries_while_the_rate_is_the_limit() {
+    // Lane A keeps its messages, and lane B settles each at once.
+    let backlog = "publish a:A b:A c:A d:A x:B y:B z:B w:B";
+    let steps = format!("{backlog}; lease 30s; +496ms; ack x; +505ms; +505ms; ack y; +505ms");
+    check_with(rate(2, 1_000), &steps, "a; x; b; y; c");
+    // A rate that the consumers do not reach changes nothing.
+    let steps = format!("{backlog}; lease 30s x2; +5ms; ack x; +5ms; ack y; +5ms; ack z");
+    check_with(rate(1_000, 1_000), &steps, "a; x; y; z; w");
+}
+
+#[test]
+fn lanes_share_the_consumers_again_when_a_slow_lane_has_taken_the_last_one() {
+    let taken = "publish a:A b:A c:A x:B y:B z:B w:B; lease 90s x2; +496ms; ack x; +505ms; +10s; ack b";
+    check_with(rate(2, 1_000), &format!("{taken}; ack y; +496ms; ack z; +505ms"), "a; x; b; y; z; w");
+}
+
+#[test]
 fn a_rate_far_above_one_a_millisecond_is_reached_and_not_exceeded() {
     let mut scenario = Scenario::new(rate(5_000, 1_000));
     let names: Vec<_> = (0..6_000).map(|number| format!("m{number}")).collect();

@@ -78,12 +78,13 @@ impl Model {
         let group = self.group(key).unwrap();
         let priority = heads.iter().map(|head| head.stored.priority).max()?;
         let lanes: BTreeSet<_> = heads.iter().map(|head| head.stored.lane).collect();
+        let is_rate_scarce = self.is_rate_scarce(key, now);
         let turns = lanes.into_iter().filter_map(|lane| {
             let mine = || heads.iter().filter(move |head| head.stored.lane == lane && head.stored.priority == priority);
             let since = mine().next()?.stored.copy.max(group.served.get(&lane).copied().unwrap_or(0));
             let last = group.last.get(&lane).copied().unwrap_or(Class::Fresh);
             let next = mine().min_by_key(|head| (Reverse(group.class(head.seq) != last), head.seq))?;
-            Some((self.in_flight(key, Some(lane)), since, next.seq))
+            Some((if is_rate_scarce { 0 } else { self.in_flight(key, Some(lane)) }, since, next.seq))
         });
         // A lane whose message is on the disk lets the others of its priority go ahead.
         turns.filter(|(.., seq)| self.is_on_disk.is_none_or(|is_on_disk| !is_on_disk(*seq, now))).min().map(|(.., seq)| seq)

@@ -82,7 +82,7 @@ impl Model {
             alone: suspect,
             acked: false,
         });
-        self.count_delivery(key, lane, now);
+        self.count_delivery(key, lane, self.queues[&queue].stored[&seq].at, now);
         self.next_copy += 1;
         let group = self.queues.get_mut(&queue).unwrap().groups.get_mut(&key.group).unwrap();
         group.delivered.insert(seq);

@@ -17,6 +17,19 @@ pub(crate) struct Rates {
     since_start: BTreeMap<Option<u64>, (Rate, Vec<Millis>)>,
     /// The rate in force, and the times of all deliveries under it, on a clock that no crash sets back.
     ever: BTreeMap<Option<u64>, (Rate, Vec<Millis>)>,
+    /// The deliveries of `since_start` for the whole group.
+    paced: Vec<Paced>,
+}
+
+/// A delivery under the rate of its group.
+struct Paced {
+    at: Millis,
+    /// When its message came.
+    arrived: Millis,
+    /// The rate was scarce, and its lane had other messages in flight.
+    is_further: bool,
+    /// When the rate allowed the next one.
+    next_at: Millis,
 }
 
 impl Queue {
@@ -38,7 +51,7 @@ impl Model {
             let queue = self.queues.get_mut(&key.queue).unwrap();
             let at_start = queue.all_limits(&queue.groups[&key.group]).iter().filter_map(|limits| limits.rate).collect();
             let rates = &mut queue.groups.get_mut(&key.group).unwrap().rates;
-            (rates.at_start, rates.since_start) = (at_start, BTreeMap::new());
+            (rates.at_start, rates.since_start, rates.paced) = (at_start, BTreeMap::new(), Vec::new());
         }
         // The state may forget lanes and priorities whose messages are gone.
         for (id, queue) in &mut self.queues {
@@ -74,8 +87,38 @@ impl Model {
         due.checked_sub(tolerance).map_or(0, |earliest| earliest / ms + 1)
     }
 
+    /// Whether lanes take turns by deliveries: the consumers have kept up with the group's rate since they used it up. If they fell
+    /// behind after a lane had got a further message that way, they are scarce for four times as long.
+    pub(super) fn is_rate_scarce(&self, key: GroupKey, now: Millis) -> bool {
+        let group = self.group(key).unwrap();
+        let rate = self.queues[&key.queue].limits(group, None).rate;
+        let Some((rate, _)) = group.rates.since_start.get(&None).filter(|(of, _)| Some(*of) == rate) else { return false };
+        let unused_from = |paced: &Paced| paced.next_at + rate.span_ms.div_ceil(rate.count.into()) + rate.span_ms / 100;
+        let paced = &group.rates.paced;
+        let following = paced.iter().skip(1).map(|next| next.at).chain([now]).collect::<Vec<_>>();
+        let mut kept_up = paced.iter().zip(following).rev().take_while(|(paced, next)| *next < unused_from(paced));
+        let lacks_consumers = |pair: &[Paced]| {
+            let unused_ms = pair[1].at.saturating_sub(unused_from(&pair[0]).max(pair[1].arrived));
+            pair[0].is_further && now < pair[1].at + (4 * unused_ms).min(600_000)
+        };
+        kept_up.any(|(paced, _)| paced.next_at > paced.at) && !paced.windows(2).any(lacks_consumers)
+    }
+
+    /// Counts a delivery, whose lease is noted, of a message that came at `arrived`.
+    pub(super) fn count_delivery(&mut self, key: GroupKey, lane: u64, arrived: Millis, now: Millis) {
+        let is_further = self.is_rate_scarce(key, now) && self.in_flight(key, Some(lane)) > 1;
+        self.check_promises(key, lane, now);
+        if self.queues[&key.queue].limits(self.group(key).unwrap(), None).rate.is_some() {
+            let next_at = self.rate_allows_at(key, None);
+            let rates = &mut self.queues.get_mut(&key.queue).unwrap().groups.get_mut(&key.group).unwrap().rates;
+            // Another rate begins anew.
+            rates.paced.truncate(rates.since_start[&None].1.len() - 1);
+            rates.paced.push(Paced { at: now, arrived, is_further, next_at });
+        }
+    }
+
     /// Holds a delivery, whose lease is noted, against what limits and pauses promise. This knows nothing of the algorithm above.
-    pub(super) fn count_delivery(&mut self, key: GroupKey, lane: u64, now: Millis) {
+    fn check_promises(&mut self, key: GroupKey, lane: u64, now: Millis) {
         for lane in [None, Some(lane)] {
             let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
             let (limits, in_flight) = (queue.limits(group, lane), self.in_flight(key, lane));
