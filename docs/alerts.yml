@@ -87,7 +87,7 @@ groups:
           severity: warning
         annotations:
           summary: "A schedule cannot publish"
-          description: "A schedule of {{ $labels.queue }} on {{ $labels.instance }} is due and waits. `qwer-q status` says why."
+          description: "A schedule of {{ $labels.queue }} on {{ $labels.instance }} waits. `qwer-q status` says why."
       # Older brokers have only the second metric.
       - alert: QwerqQueueNearFull
         expr: >-

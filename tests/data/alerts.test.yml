@@ -45,7 +45,7 @@ tests:
           - exp_labels: { severity: warning, instance: b, queue: reports }
             exp_annotations:
               summary: "A schedule cannot publish"
-              description: "A schedule of reports on b is due and waits. `qwer-q status` says why."
+              description: "A schedule of reports on b waits. `qwer-q status` says why."
 
   - name: no room
     interval: 1m

@@ -128,6 +128,8 @@ pub struct QueueStats {
     pub awaits_responder: bool,
     /// For how long the schedule has waited that is most overdue.
     pub schedule_overdue_ms: u64,
+    /// How far the wall clock is behind the last time of a schedule, at most.
+    pub schedule_ahead_ms: u64,
     /// Deliveries that its groups have settled, failed ones included.
     pub settlements: u64,
     /// The sum of their times from delivery to settlement.
@@ -160,7 +162,7 @@ pub struct QueueStats {
     pub activity: Activity,
     /// How many schedules it has.
     pub schedules: u64,
-    /// Those of them that are due and cannot publish.
+    /// Those of them that are due and cannot publish, or that wait for a clock that was set back.
     pub schedules_waiting: u64,
     /// How many groups it has.
     pub group_count: u64,

@@ -67,6 +67,7 @@ pub(crate) fn troubles(queue: &QueueStats, dlq: Option<&QueueStats>, surrounding
         // A dead letter queue without its source queue waits for an operator, not for consumers.
         (queue.unclaimed > 0 && !queue.holds_dead_letters()).then_some(Trouble::NeverConsumed(queue.unclaimed)),
         (queue.schedule_overdue_ms >= LATE_MS).then_some(Trouble::ScheduleWaits(queue.schedule_overdue_ms)),
+        (queue.schedule_ahead_ms >= LATE_MS).then_some(Trouble::ClockSetBack(queue.schedule_ahead_ms)),
     ];
     let of_groups = queue.symptoms.iter().map(|(group, symptom)| Trouble::Group(*group, *symptom));
     let mut troubles: Vec<Trouble> = found.into_iter().flatten().chain(of_groups).chain(surroundings.of_publishers(queue)).collect();
@@ -120,6 +121,7 @@ mod tests {
             (QueueStats { fill: 0.8, ..queue() }, Trouble::NearFull(80)),
             (QueueStats { unclaimed: 50, ..queue() }, Trouble::NeverConsumed(50)),
             (QueueStats { schedule_overdue_ms: LATE_MS, ..queue() }, Trouble::ScheduleWaits(LATE_MS)),
+            (QueueStats { schedule_ahead_ms: LATE_MS, ..queue() }, Trouble::ClockSetBack(LATE_MS)),
         ] {
             assert_eq!(found(&queue), [trouble]);
         }

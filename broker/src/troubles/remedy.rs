@@ -114,6 +114,11 @@ pub(crate) fn schedule(queue: &str, name: &str) -> wire::Remedy {
     Line::new("schedule-info", "Show the schedule").with("", "schedule", name).with("-q", "queue", queue).0
 }
 
+/// Lets all schedules begin anew that wait for a clock that was set back.
+pub(crate) fn update_schedules() -> wire::Remedy {
+    Line::new("schedule-update", "Begin anew").flag("--all").0
+}
+
 /// What helps against the obstacle of the message `seq`, which is in `lane`. `None`: nothing needs to be done.
 pub(crate) fn of_obstacle(obstacle: &Obstacle, queue: &str, group: &str, seq: Seq, lane: &str) -> Option<wire::Remedy> {
     // A terminal shows a control character in another form, and a word with a dash in front is a flag.

@@ -41,6 +41,8 @@ pub enum Trouble {
     NeverConsumed(u64),
     /// A schedule is overdue by so many milliseconds.
     ScheduleWaits(u64),
+    /// Schedules rest, because the wall clock is so many milliseconds behind their last time.
+    ClockSetBack(u64),
 }
 
 impl Trouble {
@@ -65,6 +67,7 @@ impl Trouble {
             Trouble::NearFull(_) => "near-full",
             Trouble::NeverConsumed(_) => "never-consumed",
             Trouble::ScheduleWaits(_) => "schedule-waits",
+            Trouble::ClockSetBack(_) => "clock-set-back",
         }
     }
 
@@ -99,6 +102,7 @@ impl Trouble {
             Trouble::NearFull(percent) => format!("{percent}% full"),
             Trouble::NeverConsumed(waiting) => format!("never consumed, {} waiting", count(waiting)),
             Trouble::ScheduleWaits(ms) => format!("schedule waits for {}", age(ms)),
+            Trouble::ClockSetBack(ms) => format!("schedule rests for {}", age(ms)),
         }
     }
 
@@ -117,12 +121,13 @@ impl Trouble {
             },
             Trouble::NoResponder => (12, 0),
             Trouble::NearFull(percent) if percent >= 100 => (BAD_LEVEL, percent),
+            Trouble::ClockSetBack(ms) if ms >= FAR_BEHIND_MS => (BAD_LEVEL, ms),
             // The first of the warnings, because it may be the cause of the others.
             Trouble::Paused(_) => (8, 0),
             Trouble::NearFull(percent) => (5, percent),
             Trouble::InvalidMessages(messages) => (4, messages),
             Trouble::UnregisteredContract(messages) => (3, messages),
-            Trouble::ScheduleWaits(ms) => (2, ms),
+            Trouble::ScheduleWaits(ms) | Trouble::ClockSetBack(ms) => (2, ms),
             Trouble::NeverConsumed(waiting) => (1, waiting),
             Trouble::DeadLetters { stored, .. } => (0, stored),
         }

@@ -18,17 +18,17 @@ pub(super) struct DeleteArgs {
 
 pub(super) async fn pause(args: &NameArgs) -> Result<(), Failure> {
     let info = args.broker.connect().await?.pause_schedule(&args.queue, &args.name).await.map_err(|error| args.failure(error))?;
-    view::report(args, &info, "is paused")
+    view::report(args.json, &info, "is paused")
 }
 
 pub(super) async fn resume(args: &NameArgs) -> Result<(), Failure> {
     let info = args.broker.connect().await?.resume_schedule(&args.queue, &args.name).await.map_err(|error| args.failure(error))?;
-    view::report(args, &info, "is resumed")
+    view::report(args.json, &info, "is resumed")
 }
 
 pub(super) async fn run(args: &NameArgs) -> Result<(), Failure> {
     let info = args.broker.connect().await?.run_schedule(&args.queue, &args.name).await.map_err(|error| args.failure(error))?;
-    view::report(args, &info, &format!("has published its message as seq {}", info.last_run.as_ref().map_or(0, |run| run.seq)))
+    view::report(args.json, &info, &format!("has published its message as seq {}", info.last_run.as_ref().map_or(0, |run| run.seq)))
 }
 
 pub(super) async fn delete(DeleteArgs { confirmation, schedule: args }: DeleteArgs) -> Result<(), Failure> {

@@ -45,6 +45,7 @@ fn facts(info: &ScheduleInfo) -> Vec<(&'static str, String)> {
         ("name", info.name.clone()),
         ("queue", info.queue.clone()),
         ("times", view::times(info)),
+        ("warning", info.warning.clone()),
         ("tz", info.tz.clone()),
         ("missed", info.missed.clone()),
         ("state", view::state(info).to_owned()),

@@ -31,7 +31,8 @@ Examples:
 const UPDATE_EXAMPLES: &str = "\
 Examples:
   qwer-q schedule update nightly -q reports --cron '0 4 * * MON-FRI'
-  qwer-q schedule update poll -q feeds --body '{\"full\": true}'";
+  qwer-q schedule update poll -q feeds --body '{\"full\": true}'
+  qwer-q schedule update --all";
 
 #[derive(Debug, Args)]
 pub(crate) struct ScheduleArgs {
@@ -45,10 +46,10 @@ enum ScheduleCommand {
     #[command(after_help = CREATE_EXAMPLES)]
     #[command(group(ArgGroup::new("needs_times").args(["cron", "every"]).required(true)))]
     #[command(group(ArgGroup::new("needs_message").args(["body", "hex", "raw"]).required(true)))]
-    Create(Box<set::SetArgs>),
+    Create(Box<set::CreateArgs>),
     /// Change a schedule; what you leave out stays. It begins anew if its times change, or if the broker's clock was set back
     #[command(after_help = UPDATE_EXAMPLES)]
-    Update(Box<set::SetArgs>),
+    Update(Box<set::UpdateArgs>),
     /// List the schedules of a queue, or of all queues
     #[command(after_help = "Examples:\n  qwer-q schedule list\n  qwer-q schedule list reports --json | jq -r .name")]
     List(list::ListArgs),
@@ -74,8 +75,8 @@ enum ScheduleCommand {
 pub(crate) fn run(args: ScheduleArgs) -> Result<(), Failure> {
     broker::block_on(async {
         match args.command {
-            ScheduleCommand::Create(args) => set::create(&args).await,
-            ScheduleCommand::Update(args) => set::update(&args).await,
+            ScheduleCommand::Create(args) => set::create(*args).await,
+            ScheduleCommand::Update(args) => set::update(*args).await,
             ScheduleCommand::List(args) => list::run(args).await,
             ScheduleCommand::Info(args) => info::run(&args).await,
             ScheduleCommand::Pause(args) => control::pause(&args).await,

@@ -8,13 +8,43 @@ use qwerq_proto::{duration, wire};
 
 use super::{NameArgs, view};
 use crate::broker::contract::JsonContract;
+use crate::broker::{self, BrokerArgs, valid_name};
 use crate::failure::Failure;
 use crate::input::message_option::{parse_lane, parse_priority};
 use crate::input::payload::{Bytes, parse_header, parse_hex, read_raw};
 use crate::input::text;
+use crate::output;
 
 #[derive(Debug, Args)]
-pub(super) struct SetArgs {
+pub(super) struct CreateArgs {
+    #[command(flatten)]
+    settings: Settings,
+    #[command(flatten)]
+    schedule: NameArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct UpdateArgs {
+    #[command(flatten)]
+    settings: Settings,
+    /// Name of the schedule
+    #[arg(value_name = "SCHEDULE", value_parser = valid_name, required_unless_present = "all")]
+    name: Option<String>,
+    /// Queue or stream
+    #[arg(short, long, value_name = "QUEUE", value_parser = valid_name, required_unless_present = "all")]
+    queue: Option<String>,
+    /// Let each schedule begin anew that waits for a clock that was set back; with -q only those of one queue
+    #[arg(long, conflicts_with_all = ["name", "Settings"])]
+    all: bool,
+    /// Print one JSON object for each schedule
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    broker: BrokerArgs,
+}
+
+#[derive(Debug, Args)]
+struct Settings {
     /// When it runs: minute, hour, day of the month, month and day of the week, such as '0 3 * * MON-FRI'; or a name such as @daily
     #[arg(long, value_name = "EXPRESSION", conflicts_with = "every")]
     cron: Option<String>,
@@ -55,25 +85,62 @@ pub(super) struct SetArgs {
     /// Time after which the message expires if nobody has consumed it; it starts at the scheduled time [default: the queue's message_ttl]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_ms)]
     ttl: Option<u64>,
-    #[command(flatten)]
-    schedule: NameArgs,
 }
 
-pub(super) async fn create(args: &SetArgs) -> Result<(), Failure> {
-    let client = args.schedule.broker.connect().await?;
-    let info = client.create_schedule(&request(&client, args).await?).await.map_err(|error| args.schedule.failure(error))?;
-    view::report(&args.schedule, &info, "is ready")
+pub(super) async fn create(CreateArgs { settings, schedule }: CreateArgs) -> Result<(), Failure> {
+    let client = schedule.broker.connect().await?;
+    let info = client.create_schedule(&request(&client, &settings, &schedule).await?).await.map_err(|error| schedule.failure(error))?;
+    warn(&info);
+    view::report(schedule.json, &info, "is ready")
 }
 
-pub(super) async fn update(args: &SetArgs) -> Result<(), Failure> {
-    let client = args.schedule.broker.connect().await?;
-    let info = client.update_schedule(&request(&client, args).await?).await.map_err(|error| args.schedule.failure(error))?;
-    view::report(&args.schedule, &info, "is updated")
+pub(super) async fn update(UpdateArgs { settings, name, queue, all, json, broker }: UpdateArgs) -> Result<(), Failure> {
+    let client = broker.connect().await?;
+    if all {
+        return begin_anew(&client, queue.as_deref(), json).await;
+    }
+    let (name, queue) = name.zip(queue).expect("both are required without --all");
+    let schedule = NameArgs { name, queue, json, broker };
+    let info = client.update_schedule(&request(&client, &settings, &schedule).await?).await.map_err(|error| schedule.failure(error))?;
+    warn(&info);
+    view::report(json, &info, "is updated")
 }
 
-async fn request(client: &Client, args: &SetArgs) -> Result<wire::ScheduleSet, Failure> {
+/// Updates each schedule that waits for the clock. One that the broker refuses does not stop the others.
+async fn begin_anew(client: &Client, queue: Option<&str>, json: bool) -> Result<(), Failure> {
+    let mut waiting = client.list_schedules(queue).await.map_err(|error| broker::failure(error, queue))?;
+    waiting.retain(|info| info.cause == "clock-set-back");
+    if waiting.is_empty() {
+        output::note("no schedule waits for a clock that was set back, so nothing is changed");
+    }
+    let mut refused = 0;
+    for wire::ScheduleInfo { queue, name, .. } in &waiting {
+        let set = wire::ScheduleSet { queue: queue.clone(), name: name.clone(), ..wire::ScheduleSet::default() };
+        match client.update_schedule(&set).await {
+            Ok(info) => view::report(json, &info, "begins anew")?,
+            Err(error @ qwerq::Error::Refused(_)) => {
+                output::note(format!("schedule {name} of {queue} still waits: {}", broker::failure(error, Some(queue)).sentence()));
+                refused += 1;
+            }
+            Err(error) => return Err(broker::failure(error, Some(queue))),
+        }
+    }
+    match refused {
+        0 => Ok(()),
+        _ => Err(Failure::failed(format!("the broker has refused {refused} of {} updates", waiting.len()))
+            .next_step("remove the causes above, and run the command again")),
+    }
+}
+
+fn warn(info: &wire::ScheduleInfo) {
+    if !info.warning.is_empty() {
+        output::note(format!("warning: {}", info.warning));
+    }
+}
+
+async fn request(client: &Client, args: &Settings, schedule: &NameArgs) -> Result<wire::ScheduleSet, Failure> {
     let payload = match (&args.body, &args.hex, &args.raw) {
-        (Some(text), ..) => Some(match JsonContract::fetch(client, &args.schedule.queue, None).await? {
+        (Some(text), ..) => Some(match JsonContract::fetch(client, &schedule.queue, None).await? {
             Some(contract) => contract.encode(text).map_err(Failure::failed)?,
             None => text.as_bytes().to_vec(),
         }),
@@ -81,8 +148,8 @@ async fn request(client: &Client, args: &SetArgs) -> Result<wire::ScheduleSet, F
         (.., path) => path.as_deref().map(read_raw).transpose()?,
     };
     Ok(wire::ScheduleSet {
-        queue: args.schedule.queue.clone(),
-        name: args.schedule.name.clone(),
+        queue: schedule.queue.clone(),
+        name: schedule.name.clone(),
         cron: args.cron.clone(),
         every_ms: args.every,
         tz: args.tz.clone(),

@@ -4,20 +4,19 @@ use qwerq_proto::duration;
 use qwerq_proto::wire::{ScheduleInfo, ScheduleTime};
 use serde_json::{Value, json};
 
-use super::NameArgs;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::output::table::{Table, Way};
 
 /// Says what a command has done to a schedule, such as `is paused`, and when the schedule runs next.
-pub(super) fn report(args: &NameArgs, info: &ScheduleInfo, done: &str) -> Result<(), Failure> {
+pub(super) fn report(as_json: bool, info: &ScheduleInfo, done: &str) -> Result<(), Failure> {
     let next = match info.next.first() {
         Some(time) => format!("; its next time is {}", time.local),
         None if info.paused => format!("; it has no next time until `qwer-q schedule resume {} -q {}`", info.name, info.queue),
         None => String::new(),
     };
     let mut output = Output::stdout();
-    match args.json {
+    match as_json {
         true => output.json(&json(info))?,
         false => output.line(format!("schedule {} of {} {done}{next}", info.name, info.queue))?,
     }
@@ -95,5 +94,6 @@ pub(super) fn json(info: &ScheduleInfo) -> Value {
         "waiting": info.waiting,
         "cause": text(&info.cause),
         "cause_text": text(&info.cause_text),
+        "warning": text(&info.warning),
     })
 }

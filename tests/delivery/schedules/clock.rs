@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::{info, stored, tick};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, done};
+use crate::support::cli::{contains_all, done, fails, json_lines, stderr, stdout};
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
 
@@ -163,6 +163,66 @@ fn a_schedule_waits_for_a_clock_that_was_set_back_until_an_update() {
     contains_all(&done(&broker, &tick("update", &[])), &["2027-01-04T02:30"]);
     clock.set("2027-01-04");
     assert_eq!(runs(&broker, 2), ["2027-01-09T01:30 7", "2027-01-04T01:30 -"]);
+}
+
+#[test]
+fn status_and_the_metrics_show_a_clock_that_was_set_back_and_one_command_mends_all_schedules() {
+    let (broker, clock) = nightly("2027-01-01", &["--mode", "stream"], &[]);
+    let waiting = |queue| broker.metric(&format!("qwerq_schedules_waiting{{queue=\"{queue}\"}}")).to_string();
+    clock.set("2027-01-25");
+    runs(&broker, 1);
+    for name in ["new", "paused"] {
+        done(&broker, &["schedule", "create", name, "-q", "other", "--every", "7d", "--body", "{}"]);
+    }
+    done(&broker, &["schedule", "pause", "paused", "-q", "other"]);
+    clock.set("2027-01-01");
+    until_cause(&broker, "clock-set-back");
+    done(&broker, &["schedule", "create", "sound", "-q", "other", "--every", "7d", "--body", "{}"]);
+    until("the metrics show it", || [waiting("jobs"), waiting("other")] == ["1", "1"]);
+    let status = || stdout(&broker.run(&["status", "--json"]));
+    contains_all(&status(), &["clock-set-back", "tick", "qwer-q schedule update --all"]);
+
+    contains_all(&fails(&broker, 2, &["schedule", "update", "--all", "--every", "1h"]), &["--all", "--every"]);
+    contains_all(&fails(&broker, 2, &["schedule", "update", "tick"]), &["--queue"]);
+    let mended = json_lines(&broker, &["schedule", "update", "--all", "--json"]);
+    let mended: Vec<_> = mended.iter().map(|info| json!([info["name"], info["paused"], info["cause"]])).collect();
+    assert_eq!(json!(mended), json!([["tick", false, null], ["new", false, null], ["paused", true, null]]));
+    until("all is mended", || [waiting("jobs"), waiting("other")] == ["0", "0"] && !status().contains("clock-set-back"));
+    contains_all(&stderr(&broker.run(&["schedule", "update", "--all"])), &["nothing is changed"]);
+    clock.set("2027-01-02");
+    assert_eq!(runs(&broker, 2)[1], "2027-01-02T01:30 -");
+}
+
+#[test]
+fn the_verdict_of_a_filter_is_no_finished_run() {
+    let (mut broker, clock) = nightly("2027-01-01", &[], &[]);
+    let proto = clock.0.path().join("job.proto");
+    fs::write(&proto, "syntax = \"proto3\"; message Job { string region = 1; }").expect("writable");
+    done(&broker, &tick("update", &["--hex", ""]));
+    assert!(broker.run(&["schema", "register", "jobs", "-p", &proto.display().to_string(), "-m", "Job"]).status.success());
+    done(&broker, &tick("update", &["--body", r#"{"region": "EU"}"#]));
+    for group in [&["asleep"][..], &["eu", "--where", "region == 'EU'"], &["us", "--where", "region == 'US'"]] {
+        assert!(broker.run(&[&["group", "create", "-q", "jobs"], group].concat()).status.success());
+    }
+    clock.set("2027-01-02");
+    runs(&broker, 1);
+    until("the filter has judged", || json_lines(&broker, &["group", "info", "us", "-q", "jobs", "--json"])[0]["filtered"] == 1);
+    clock.set("2027-01-04");
+    until_cause(&broker, "unsettled");
+    assert!(broker.run(&["consume", "jobs", "-g", "eu", "-n", "1"]).status.success());
+    assert_eq!(runs(&broker, 2), ["2027-01-02T01:30 -", "2027-01-04T01:30 1"]);
+
+    // A new start also tells a consumer's ack from a filter's verdict.
+    assert!(broker.run(&["consume", "jobs", "-g", "eu", "-n", "1"]).status.success());
+    for day in ["2027-01-05", "2027-01-06"] {
+        broker.kill();
+        clock.set(day);
+        broker.restart();
+        runs(&broker, 3);
+        until("the filter has judged", || json_lines(&broker, &["group", "info", "us", "-q", "jobs", "--json"])[0]["filtered"] == 3);
+    }
+    until_cause(&broker, "unsettled");
+    assert_eq!(info(&broker)["runs"], 3);
 }
 
 #[test]

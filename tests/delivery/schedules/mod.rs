@@ -109,6 +109,34 @@ fn a_wrong_schedule_is_refused_with_the_reason_and_creates_no_queue() {
 }
 
 #[test]
+fn an_expression_that_other_schedulers_read_differently_gets_a_warning_with_the_other_form() {
+    let broker = Broker::start(&[]);
+    let created = broker.run(&tick("create", &["--cron", "0 9 */1 * MON", "--body", "{}"]));
+    assert!(created.status.success());
+    contains_all(&stderr(&created), &["warning", "Debian", "`0 9 */1 * +MON`"]);
+    contains_all(&done(&broker, &tick("info", &[])), &["`0 9 */1 * +MON`"]);
+    for (days, is_warned) in [
+        ("*/2 * MON-FRI", true),
+        ("1 * */2", true),
+        ("*/2 * */3", true),
+        ("*/1 * +MON", false),
+        ("1 * +*/2", false),
+        ("*,1 * MON", false),
+        ("1,* * MON", true),
+        ("*/2 * *", false),
+        ("* * */2", false),
+        ("? * */2", false),
+        ("*/1 * */1", false),
+        ("1-31/2 * MON", false),
+        ("13 * FRI", false),
+    ] {
+        let updated = broker.run(&tick("update", &["--cron", &format!("0 9 {days}")]));
+        assert!(updated.status.success(), "{updated:?}");
+        assert_eq!([stderr(&updated).contains("warning"), info(&broker)["warning"].is_string()], [is_warned; 2], "{days}");
+    }
+}
+
+#[test]
 fn the_contract_checks_the_message_and_a_new_version_must_accept_it() {
     let (broker, folder) = (Broker::start(&[]), tempfile::tempdir().expect("a folder"));
     let [loose, strict] = [("loose", "optional"), ("strict", "required")].map(|(name, label)| {

@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 
 use super::{CATCH_UP_MAX, Key, Missed, Reason, Run, Times, of_queue};
 use crate::entry::{Applied, Origin};
+use crate::group::Group;
 use crate::ids::{Millis, QueueId, Seq};
 use crate::options::Mode;
 use crate::state::State;
@@ -128,14 +129,23 @@ impl Agenda {
     }
 
     /// The runs of a schedule that are due, at most `max`. The schedule then waits for what follows them. If one of them is not proposed,
-    /// call [`Agenda::refuse`] or [`Agenda::look_at`], and leave out the others.
-    pub fn plan(&mut self, state: &State, key: &Key, times: &impl Times, wall: Millis, max: usize) -> Vec<Run> {
+    /// call [`Agenda::refuse`] or [`Agenda::look_at`], and leave out the others. `takes` says whether the filter of a group takes the
+    /// schedule's message.
+    pub fn plan(
+        &mut self,
+        state: &State,
+        key: &Key,
+        times: &impl Times,
+        wall: Millis,
+        max: usize,
+        takes: impl FnMut(&Group) -> bool,
+    ) -> Vec<Run> {
         let mut runs = Vec::new();
         let Some(schedule) = state.schedules().get(key).filter(|schedule| !schedule.is_paused) else { return runs };
         let (mut after, missed) = (schedule.progress.through, schedule.definition.missed);
         let due = times.count(after, wall);
         let previous = schedule.progress.last_run.map(|run| run.seq).filter(|_| due > 0 && missed == Missed::Last);
-        if let Some(seq) = previous.filter(|seq| is_unsettled(state, key.0, *seq)) {
+        if let Some(seq) = previous.filter(|seq| is_unsettled(state, key.0, *seq, takes)) {
             self.put(key, Place::Unsettled(seq)).waiting = Some(Waiting::Unsettled(seq));
             return runs;
         }
@@ -198,14 +208,13 @@ impl Agenda {
                 _ => {}
             },
             Applied::Floored { queue, to, .. } => self.wake(state, *queue, 0..=*to),
-            Applied::Sought(queue, _) | Applied::Group(queue, _) => self.wake(state, *queue, 0..=Seq::MAX),
+            Applied::Sought(queue, _) | Applied::Group(queue, _) | Applied::FilterSet(queue, _) => self.wake(state, *queue, 0..=Seq::MAX),
             // Only streams have offsets, and they wait for no group.
             Applied::SettledThrough(..) => {}
             Applied::Published { .. }
             | Applied::AttemptEnded(_)
             | Applied::Queue(_)
             | Applied::Controlled(..)
-            | Applied::FilterSet(..)
             | Applied::Schema(_)
             | Applied::Cancelled { .. }
             | Applied::Token
@@ -232,10 +241,11 @@ impl Agenda {
         }
     }
 
-    /// Makes the schedules due that have waited for one of these messages, if it has ended.
+    /// Makes the schedules due that have waited for one of these messages, if it may have ended.
     fn wake(&mut self, state: &State, queue: QueueId, seqs: RangeInclusive<Seq>) {
         let waiting = self.unsettled.range((queue, *seqs.start())..=(queue, *seqs.end()));
-        let keys: Vec<_> = waiting.filter(|((_, seq), _)| !is_unsettled(state, queue, *seq)).map(|(_, key)| key.clone()).collect();
+        let keys: Vec<_> =
+            waiting.filter(|((_, seq), _)| !is_unsettled(state, queue, *seq, |_| true)).map(|(_, key)| key.clone()).collect();
         keys.iter().for_each(|key| self.look_at(key));
     }
 
@@ -263,11 +273,12 @@ impl Agenda {
     }
 }
 
-/// Whether a message is stored, and no group has settled it. A stream waits for no group.
-fn is_unsettled(state: &State, queue: QueueId, seq: Seq) -> bool {
+/// Whether a message is stored, and no group that takes it has settled it: the verdict of a filter is no finished run. A stream waits
+/// for no group.
+fn is_unsettled(state: &State, queue: QueueId, seq: Seq, mut takes: impl FnMut(&Group) -> bool) -> bool {
     state.queue(queue).is_some_and(|queue| {
         queue.options.mode == Mode::Queue
             && queue.messages().get(seq).is_some()
-            && !queue.groups().values().any(|group| group.is_settled(seq))
+            && !queue.groups().values().any(|group| group.is_settled(seq) && (group.filter().is_none() || takes(group)))
     })
 }

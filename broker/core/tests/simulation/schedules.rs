@@ -155,7 +155,7 @@ impl World {
         {
             was_due = true;
             let schedule = self.state.schedules().get(&key).expect("only what exists is due").clone();
-            let runs = self.agenda.plan(&self.state, &key, &Grid::of(&schedule), self.wall, left);
+            let runs = self.agenda.plan(&self.state, &key, &Grid::of(&schedule), self.wall, left, |_| true);
             left -= runs.len().max(1);
             for run in runs {
                 self.check_plan(&schedule, &run);

@@ -112,6 +112,8 @@ pub(crate) struct Schedule {
     cause: Option<String>,
     /// The same in a sentence.
     cause_text: Option<String>,
+    /// Other schedulers read its cron expression differently. The sentence says how.
+    warning: Option<String>,
     /// Only when one schedule is read.
     #[serde(skip_serializing_if = "Option::is_none")]
     message: Option<ScheduleMessage>,
@@ -177,6 +179,7 @@ impl Schedule {
             waiting: info.waiting,
             cause: text(info.cause),
             cause_text: text(info.cause_text),
+            warning: text(info.warning),
             message: info.message.map(|message| ScheduleMessage {
                 headers: headers(&message.headers),
                 ordering_key: text(message.ordering_key),

@@ -42,6 +42,8 @@ struct ScheduleView {
     missed: String,
     /// Why it does not publish; empty: nothing holds it up.
     trouble: String,
+    /// What other schedulers make of its expression; empty: the same.
+    warning: String,
 }
 
 /// What only the page of one schedule prints.
@@ -143,5 +145,6 @@ fn view(info: wire::ScheduleInfo) -> ScheduleView {
         tz: info.tz,
         is_paused: info.paused,
         trouble: info.cause_text,
+        warning: info.warning,
     }
 }

@@ -130,7 +130,12 @@ fn schedules(page: &mut Page, stats: &Stats, apart: bool) {
         }
     };
     family("qwerq_schedules", "gauge", "Schedules, paused ones included.", |queue| queue.schedules);
-    family("qwerq_schedules_waiting", "gauge", "Schedules that are due and cannot publish.", |queue| queue.schedules_waiting);
+    family(
+        "qwerq_schedules_waiting",
+        "gauge",
+        "Schedules that are due and cannot publish, or that wait for a clock that was set back.",
+        |queue| queue.schedules_waiting,
+    );
     family("qwerq_schedule_runs_total", "counter", "Messages that schedules have published.", |queue| queue.activity.schedule_runs);
     family("qwerq_schedule_missed_total", "counter", "Times of schedules that got no message.", |queue| queue.activity.schedule_missed);
 }

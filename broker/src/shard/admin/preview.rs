@@ -9,6 +9,7 @@ use super::schedule_definition::definition_of;
 use crate::limits;
 use crate::metrics::now_ms;
 use crate::shard::publish::scheduled::{item_of, size_of_run};
+use crate::shard::schedules::expression::warning_of;
 
 /// The most bytes that the filters of one queue's groups have together.
 pub const GROUP_FILTERS_BYTES_MAX: usize = limits::GROUP_FILTERS_BYTES_MAX;
@@ -28,6 +29,8 @@ pub struct Schedule {
     pub stored_bytes: usize,
     /// What its message counts toward the queue's `max_message_bytes`.
     pub message_bytes: u64,
+    /// What other schedulers make of its expression, if that differs.
+    pub warning: Option<String>,
 }
 
 /// The schedule that SCHEDULE_CREATE would make of a request.
@@ -42,7 +45,7 @@ pub fn schedule(set: &wire::ScheduleSet) -> Result<Schedule, wire::Error> {
         Timing::Cron(expression) => (Some(expression), None),
         Timing::Every(interval) => (None, Some(interval)),
     };
-    let message_bytes = size_of_run(&item);
+    let (message_bytes, warning) = (size_of_run(&item), cron.as_deref().and_then(warning_of));
     let set = wire::ScheduleSet {
         queue: set.queue.clone(),
         name: set.name.clone(),
@@ -58,5 +61,5 @@ pub fn schedule(set: &wire::ScheduleSet) -> Result<Schedule, wire::Error> {
         priority: Some(definition.message.priority.number().into()),
         ttl_ms: item.ttl_ms,
     };
-    Ok(Schedule { set, stored_bytes: definition.message.bytes(), message_bytes })
+    Ok(Schedule { set, stored_bytes: definition.message.bytes(), message_bytes, warning })
 }

@@ -12,6 +12,7 @@ use crate::shard::connections::reply;
 use crate::shard::lookup::queue_of;
 use crate::shard::publish::scheduled::item_of;
 use crate::shard::schedules::calendar::Calendar;
+use crate::shard::schedules::expression::warning_of;
 use crate::shard::schedules::zone;
 use crate::token::{Right, Who};
 
@@ -80,7 +81,11 @@ impl Admin<'_> {
                 let last = time(progress.through).local;
                 (
                     "clock-set-back",
-                    format!("the clock was set back, so the schedule waits until {last} has passed; {} begins anew", update()),
+                    format!(
+                        "the clock was set back, so the schedule waits until {last} has passed; {} begins anew, \
+                         and `qwer-q schedule update --all` does so for all schedules",
+                        update()
+                    ),
                 )
             }
             (_, Some(Waiting::Unsettled(seq))) => {
@@ -97,6 +102,7 @@ impl Admin<'_> {
         wire::ScheduleInfo {
             queue: queue.to_owned(),
             name: key.1.to_string(),
+            warning: warning_of(&cron).unwrap_or_default(),
             cron,
             every_ms,
             tz: definition.zone.clone(),
@@ -117,7 +123,6 @@ impl Admin<'_> {
             waiting,
             cause: cause.to_owned(),
             cause_text,
-            warning: String::new(),
         }
     }
 }

@@ -41,6 +41,12 @@ impl GroupFilters {
         self.0.get(&key).map_or((0, None), |compiled| (compiled.unevaluated, compiled.matcher.as_ref().err()))
     }
 
+    /// Whether a group with a filter would get a payload that the active version accepts. In doubt it does.
+    pub(in crate::shard) fn takes(&mut self, parts: &Parts, state: &State, queue: &Queue, group: &Group, payload: &[u8]) -> bool {
+        let matcher = self.current(parts, state, queue, group).and_then(|compiled| compiled.matcher.as_ref().ok());
+        matcher.is_none_or(|matcher| !matcher.rejects(payload))
+    }
+
     /// The filter of a group under the active version. `None`: the registry gets that version later in this turn.
     fn current(&mut self, parts: &Parts, state: &State, queue: &Queue, group: &Group) -> Option<&mut Compiled> {
         let key = GroupKey { queue: queue.id, group: group.id };

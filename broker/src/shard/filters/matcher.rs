@@ -37,6 +37,11 @@ impl Matcher {
         Ok(Matcher { version, filter })
     }
 
+    /// Whether the filter of a group surely does not match a payload that its version accepts.
+    pub(super) fn rejects(&self, payload: &[u8]) -> bool {
+        matches!(self.filter.matches(payload, 0), Ok(false))
+    }
+
     pub(in crate::shard) fn uses_now(&self) -> bool {
         self.filter.uses_now()
     }

@@ -7,7 +7,7 @@ use qwerq_core::{Group, Millis, Queue};
 use crate::metrics::{GroupFigures, GroupsOf, QueueStats, Stats};
 
 use crate::shard::Shard;
-use crate::shard::schedules::overdue_schedule;
+use crate::shard::schedules::{overdue_schedule, schedules_ahead};
 use crate::troubles::LATELY_MS;
 
 /// Queues in one reply, so that other commands wait about a millisecond at most.
@@ -116,6 +116,10 @@ impl Shard {
         if schedules_waiting > 0 {
             let due = overdue_schedule(&self.state, &self.agenda, queue.id);
             figures.schedule_overdue_ms = due.map_or(0, |(due, ..)| self.clock.wall_at(now).saturating_sub(due));
+        }
+        for (ahead_ms, key) in schedules_ahead(&self.state, queue.id, self.clock.wall_at(now)) {
+            figures.schedule_ahead_ms = figures.schedule_ahead_ms.max(ahead_ms);
+            figures.schedules_waiting += u64::from(self.agenda.waiting(key).is_none());
         }
         figures
     }

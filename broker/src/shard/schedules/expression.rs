@@ -71,6 +71,21 @@ impl Expression {
     }
 }
 
+/// What to tell the user of a valid expression that other schedulers read differently.
+pub(in crate::shard) fn warning_of(text: &str) -> Option<String> {
+    let [minute, hour, day, month, weekday] = text.split_whitespace().collect::<Vec<_>>()[..] else { return None };
+    // Debian's cron needs both day fields if one begins with `*`. Kubernetes does if one has `*` or `*/1` in its list.
+    let has_star = |field: &str| field.starts_with('*') || field.split(',').any(|part| matches!(part, "*" | "*/1"));
+    let needs_both = [day, weekday].iter().any(|field| matches!(field.split(',').next(), Some("*" | "?"))) || weekday.starts_with('+');
+    let is_daily_anyway = day == "*/1" && weekday == "*/1";
+    (!needs_both && !is_daily_anyway && (has_star(day) || has_star(weekday))).then(|| {
+        format!(
+            "`{text}` runs on each day that matches `{day}` or `{weekday}`, but other schedulers, such as Debian's cron, may need both; \
+             to need both, write `{minute} {hour} {day} {month} +{weekday}`"
+        )
+    })
+}
+
 /// Refuses the dialects of other schedulers, and says what to use instead.
 fn check_fields(fields: &[&str]) -> Result<(), String> {
     let first = fields.first().map(|first| first.to_ascii_lowercase()).unwrap_or_default();

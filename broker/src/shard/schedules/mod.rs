@@ -23,7 +23,7 @@ use crate::metrics::Outcome;
 use super::Shard;
 use calendar::Calendar;
 
-pub(super) use overdue::overdue_schedule;
+pub(super) use overdue::{overdue_schedule, schedules_ahead};
 
 /// The most schedules that one turn looks at, and the most messages that it publishes for them. Clients are served between turns.
 const RUNS_PER_TURN: usize = 256;
@@ -83,7 +83,11 @@ impl Shard {
     fn plan_runs(&mut self, key: &Key, wall: Millis, max: usize) -> Vec<Run> {
         let Some(schedule) = self.state.schedules().get(key) else { return Vec::new() };
         match Calendar::of(&schedule.definition, schedule.start) {
-            Ok(calendar) => self.agenda.plan(&self.state, key, &calendar, wall, max),
+            Ok(calendar) => {
+                let (queue, payload) = (self.state.queue(key.0).expect("a schedule has its queue"), &schedule.definition.message.payload);
+                let takes = |group: &_| self.filters.groups.takes(&self.parts, &self.state, queue, group, payload);
+                self.agenda.plan(&self.state, key, &calendar, wall, max, takes)
+            }
             Err(why) => {
                 self.warn_of_schedule(key, &why);
                 Vec::new()

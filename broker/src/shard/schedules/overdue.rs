@@ -1,4 +1,4 @@
-//! Finds the schedule of a queue that has waited longest, for `status`. It changes nothing.
+//! Finds the schedules of a queue that do not publish, for `status` and the metrics. It changes nothing.
 
 use qwerq_core::schedule::{Agenda, Key, Schedule, Times};
 use qwerq_core::{Millis, QueueId, State};
@@ -13,4 +13,10 @@ pub(in crate::shard) fn overdue_schedule<'a>(state: &'a State, agenda: &Agenda, 
     let waiting = state.schedules().of(queue, "").filter(|(key, schedule)| !schedule.is_paused && agenda.waiting(key).is_some());
     let due = |schedule: &Schedule| Calendar::of(&schedule.definition, schedule.start).ok()?.next(schedule.progress.through, 0);
     waiting.take(LOOKED_AT_MAX).filter_map(|(key, schedule)| Some((due(schedule)?, key, schedule))).min_by_key(|(due, ..)| *due)
+}
+
+/// The schedules that rest because the wall clock was set back, each with the time until the clock reaches its last time.
+pub(in crate::shard) fn schedules_ahead(state: &State, queue: QueueId, wall: Millis) -> impl Iterator<Item = (Millis, &Key)> {
+    let ahead = state.schedules().of(queue, "").filter(move |(_, schedule)| !schedule.is_paused && schedule.is_clock_set_back(wall));
+    ahead.map(move |(key, schedule)| (schedule.progress.through - wall, key))
 }

@@ -57,12 +57,12 @@ impl Planner<'_> {
             Err((place, sentence)) => return self.plan.mistakes.note_sentence(&place, &sentence, "correct the value"),
         };
         self.plan.schedule_bytes += after.stored_bytes;
-        let set = Box::new(after.set);
+        let (set, notes) = (Box::new(after.set), Vec::from_iter(after.warning));
         let contract = self.contract.clone();
         let json = contract.as_ref().and_then(|typed| typed.json().ok());
         let Some(found) = found else {
             let values = differences(&[], &keys::of_new_schedule(&set, json));
-            self.plan.changes.push(Change::new(true, Kind::Schedule, &wanted.name, &wanted.place, values));
+            self.plan.changes.push(Change { notes, ..Change::new(true, Kind::Schedule, &wanted.name, &wanted.place, values) });
             return self.step(Phase::Members, Step::CreateSchedule(set));
         };
         if *set == before {
@@ -77,7 +77,7 @@ impl Planner<'_> {
                 _ => {}
             }
         }
-        let mut change = Change::new(false, Kind::Schedule, &wanted.name, &wanted.place, values);
+        let mut change = Change { notes, ..Change::new(false, Kind::Schedule, &wanted.name, &wanted.place, values) };
         // The contract is registered before the queue begins to enforce its rules.
         let rules = if self.options_before.rules == Rules::Enforce { self.options.rules } else { Rules::Warn };
         let is_in_the_way =

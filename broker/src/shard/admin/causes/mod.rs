@@ -45,6 +45,7 @@ impl Admin<'_> {
             Trouble::NearFull(percent) => self.near_full(&mut report, queue, percent),
             Trouble::NeverConsumed(waiting) => self.never_consumed(&mut report, queue, waiting),
             Trouble::ScheduleWaits(overdue_ms) => self.schedule_waits(&mut report, queue, overdue_ms),
+            Trouble::ClockSetBack(ahead_ms) => self.clock_set_back(&mut report, queue, ahead_ms),
         }
         Ok(Some(report.finish()))
     }

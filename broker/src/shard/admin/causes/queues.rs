@@ -13,7 +13,7 @@ use crate::quantity::{age, bytes, count, counted};
 use crate::shard::Fault;
 use crate::shard::admin::Admin;
 use crate::shard::dead_letters::{ERROR, REASON, SOURCE_QUEUE};
-use crate::shard::schedules::overdue_schedule;
+use crate::shard::schedules::{overdue_schedule, schedules_ahead};
 use crate::troubles::{Report, Trouble, describe_publishers, remedy};
 
 /// How many of the newest dead letters are read to find their most frequent error.
@@ -171,6 +171,20 @@ impl Admin<'_> {
             }
             None => report.text(".").remedy(remedy::of_queue("schedule-list", "Its schedules", &queue.name)),
         };
+    }
+
+    pub(super) fn clock_set_back(&self, report: &mut Report, queue: &Queue, ahead_ms: u64) {
+        let ahead = || schedules_ahead(self.state(), queue.id, self.clock().wall());
+        report.text(" has a schedule that ").figure(format!("rests for {}", age(ahead_ms))).text(", because the clock was set back");
+        if let Some((_, key)) = ahead().max_by_key(|(ahead_ms, _)| *ahead_ms) {
+            report.text(": ").name(&key.1).detail("schedule", &key.1);
+        }
+        report.text(".");
+        if let others @ 1.. = (ahead().count() as u64).saturating_sub(1) {
+            report.text(format!(" {} too.", counted(others, "more schedule rests", "more schedules rest")));
+        }
+        report.text(" If the clock is right now, let the schedules begin anew. They may then publish a time again.");
+        report.remedy(remedy::update_schedules()).remedy(remedy::of_queue("schedule-list", "Its schedules", &queue.name));
     }
 }
 
