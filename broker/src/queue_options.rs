@@ -83,6 +83,7 @@ fields! {
     dedup_max_keys,
     message_ttl_ms,
     on_expiry,
+    on_unmatched,
     delay_ms,
     groups,
     group_expiry_ms,

@@ -65,8 +65,11 @@ fn the_runtimes_wire_messages_are_current() {
 
 /// Fields that the client has no use for. Most need a feature of HELLO that it does not ask for: an older broker would ignore a filter, and
 /// purge all dead letters.
-const UNUSED_FIELDS: [(&str, &[&str]); 16] = [
-    ("QueueOptions", &["groups", "dead_letter_queue"]),
+const UNUSED_FIELDS: [(&str, &[&str]); 19] = [
+    ("PublishItem", &["annex"]),
+    ("QueueOptions", &["groups", "dead_letter_queue", "on_unmatched"]),
+    ("QueueUpdate", &["labels", "removed_labels"]),
+    ("QueueInfo", &["unmatched", "unmatched_dropped"]),
     ("Consume", &["filter"]),
     ("Peek", &["start_at", "filter"]),
     ("Fetched", &["searched"]),
@@ -75,8 +78,8 @@ const UNUSED_FIELDS: [(&str, &[&str]); 16] = [
     ("Redrive", &["end_seq"]),
     ("Redriven", &["searched", "end_seq"]),
     ("Done", &["dropped", "removed", "repeated"]),
-    ("QueueListResponse", &["controls"]),
-    ("QueueList", &["search", "limit", "mode"]),
+    ("QueueListResponse", &["controls", "labels", "defaults"]),
+    ("QueueList", &["search", "limit", "mode", "with_setup"]),
     ("SchemaGet", &["fingerprint"]),
     ("SchemaRegister", &["rules"]),
     ("SchemaResponse", &["value_rules", "rules", "rule_warnings"]),

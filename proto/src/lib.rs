@@ -4,6 +4,7 @@
 //! The crate knows no socket, no clock and no broker. `docs/protocol.md` is the reference in prose, and `tests/vectors.md` has the
 //! test vectors. Read on in [`frame`], then [`opcode`] and [`wire`].
 
+pub mod change_effect;
 pub mod controls;
 pub mod duration;
 pub mod error;

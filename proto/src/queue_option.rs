@@ -295,6 +295,16 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         scope: Scope::Queue,
     },
     QueueOption {
+        number: 31,
+        name: "on_unmatched",
+        flag: Some("on-unmatched"),
+        kind: ValueKind::Word("drop|dlq"),
+        default: "drop",
+        sentence: "What happens to a new message that matches the filter of no group.",
+        field: Field::Text(|options| &mut options.on_unmatched),
+        scope: Scope::Queue,
+    },
+    QueueOption {
         number: 18,
         name: "delay_ms",
         flag: Some("delay"),

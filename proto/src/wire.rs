@@ -908,6 +908,8 @@ pub struct QueueOptions {
     pub groups: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, optional, tag = "30")]
     pub dead_letter_queue: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "31")]
+    pub on_unmatched: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// QUEUE_CREATE: creates a queue. If it exists with the same options, that is no error. With other options the reply is `queue-exists`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1036,6 +1038,12 @@ pub struct QueueInfo {
     /// How long the oldest message has waited that a group, or a first group, has not got. Absent: none waits.
     #[prost(uint64, optional, tag = "14")]
     pub oldest_wait_ms: ::core::option::Option<u64>,
+    /// Messages that have matched the filter of no group, since the broker's start. Needs `0.1.1`.
+    #[prost(uint64, tag = "15")]
+    pub unmatched: u64,
+    /// Those of them that the queue has dropped. The others became dead letters.
+    #[prost(uint64, tag = "16")]
+    pub unmatched_dropped: u64,
 }
 /// A consumer group with its numbers.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1091,7 +1099,7 @@ pub struct GroupRequest {
 }
 /// CONTROL: pauses or resumes a queue, a group or a lane, or changes the own options of a group or a lane. Set one of `pause`, `resume` and
 /// `update`. A request that would change nothing is no error.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Control {
     /// The queue or stream.
     #[prost(string, tag = "1")]
@@ -1105,6 +1113,9 @@ pub struct Control {
     /// Creates `group` in the same step, with this start. If the group exists, the reply is `group-exists`.
     #[prost(message, optional, tag = "7")]
     pub create_at: ::core::option::Option<StartAt>,
+    /// Further groups of the queue that change in the same step. No message is judged in between. Needs `0.1.1`.
+    #[prost(message, repeated, tag = "8")]
+    pub others: ::prost::alloc::vec::Vec<GroupUpdate>,
     #[prost(oneof = "control::Change", tags = "4, 5, 6")]
     pub change: ::core::option::Option<control::Change>,
 }
@@ -1122,6 +1133,68 @@ pub mod control {
         #[prost(message, tag = "6")]
         Update(super::OptionChanges),
     }
+}
+/// The change of one group among several.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupUpdate {
+    /// The name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// As in `Control`.
+    #[prost(message, optional, tag = "2")]
+    pub update: ::core::option::Option<OptionChanges>,
+    /// As in `Control`.
+    #[prost(message, optional, tag = "3")]
+    pub create_at: ::core::option::Option<StartAt>,
+}
+/// CHANGE_PREVIEW: counts the messages that new filters or lower limits would take from groups. It changes nothing, and reads the queue in
+/// steps. Needs `0.1.1`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangePreview {
+    /// The queue or stream.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The groups that change, or are new.
+    #[prost(message, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<GroupUpdate>,
+    /// The options of the queue that change.
+    #[prost(message, optional, tag = "3")]
+    pub options: ::core::option::Option<QueueOptions>,
+    /// The `next` of the step before.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub after: ::prost::bytes::Bytes,
+}
+/// CHANGE_EFFECT: the reply to CHANGE_PREVIEW. Its counts are those of one step, so the client adds them up.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeEffect {
+    /// For each group that loses any: the messages that it has not settled, and would no longer get.
+    #[prost(message, repeated, tag = "1")]
+    pub losses: ::prost::alloc::vec::Vec<GroupLoss>,
+    /// Messages that no group would wait for and none has handled. They would become dead letters.
+    #[prost(uint64, tag = "2")]
+    pub unmatched: u64,
+    /// Messages that the new limits would remove.
+    #[prost(uint64, tag = "3")]
+    pub removed: u64,
+    /// Sentences for people. Only the first step has them.
+    #[prost(string, repeated, tag = "4")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Ask again with this as `after`. Empty: this was the last step.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub next: ::prost::bytes::Bytes,
+}
+/// The messages that a change takes from a group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupLoss {
+    /// The name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Those that its new filter does not match.
+    #[prost(uint64, tag = "2")]
+    pub filtered: u64,
+    /// Those that the new limits remove.
+    #[prost(uint64, tag = "3")]
+    pub removed: u64,
 }
 /// How long a pause lasts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1370,7 +1443,8 @@ pub struct DelayedCancelled {
 /// DEAD_LETTERS, DEAD_LETTERS_BY_ERROR and DEAD_LETTERS_PURGE: selects dead letters of a queue. A field that is not set selects all.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeadLetters {
-    /// The queue that they come from, without `.dlq`. If it has a `dead_letter_queue`, `QUEUE.dlq` selects the dead letters that are there.
+    /// The queue that they come from, without `.dlq`. If it has a `dead_letter_queue`, those in that queue come first, and then those in
+    /// `QUEUE.dlq`, whose positions begin at 10^15. `QUEUE.dlq` selects only the latter.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     /// The group that dead-lettered them.
@@ -1379,7 +1453,7 @@ pub struct DeadLetters {
     /// The id of the message.
     #[prost(bytes = "bytes", tag = "3")]
     pub id: ::prost::bytes::Bytes,
-    /// `max-deliveries`, `rejected`, `invalid`, `expired` or `damaged`.
+    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
     /// Dead-lettered at this time or later.

@@ -10,6 +10,7 @@ use qwerq_broker::timestamp;
 use qwerq_proto::{duration, wire};
 use serde_json::{Value, json};
 
+use super::preview;
 use crate::broker::{self, BrokerArgs, suggestion};
 use crate::failure::Failure;
 use crate::output::say;
@@ -40,6 +41,12 @@ pub(super) async fn run(broker: &BrokerArgs, queue: &str, group: Option<&str>, l
     let target = Target::queue(queue).group(group.unwrap_or_default());
     let target = lane.into_iter().fold(target, Target::lane);
     let client = broker.connect().await?;
+    let counts = match (&change, group) {
+        (Change::Update(changes), Some(group)) if !changes.filter().is_empty() => {
+            preview::counts(&client, preview::of_group(queue, group, (**changes).clone(), None)).await
+        }
+        _ => Vec::new(),
+    };
     let (reply, outcome) = match change {
         Change::Pause(args) => (client.pause(&target, args.length).await, None),
         Change::Resume => (client.resume(&target).await, Some("resumed")),
@@ -51,7 +58,7 @@ pub(super) async fn run(broker: &BrokerArgs, queue: &str, group: Option<&str>, l
     };
     let paused = || format!("paused {}", timestamp::until(reply.pause.as_ref().and_then(|pause| pause.until_ms)));
     say(format!("{target} is {}", outcome.map_or_else(paused, str::to_owned)))?;
-    reply.notes.iter().try_for_each(say)
+    counts.iter().chain(&reply.notes).try_for_each(say)
 }
 
 /// The failure of a request of flow control, with the group that may have been meant.

@@ -27,6 +27,7 @@ mod lane;
 mod man;
 mod message;
 mod peek;
+mod preview;
 mod publish;
 mod queue;
 mod restore;

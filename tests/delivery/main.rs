@@ -45,6 +45,8 @@ mod streams;
 mod tls;
 // Consumers that crash, hang, restart or are slow: what they cost, and whom.
 mod workers;
+// Messages that no group takes, and the counts of a change.
+mod unmatched;
 
 // What all areas share.
 #[path = "../support/mod.rs"]

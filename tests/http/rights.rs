@@ -113,6 +113,7 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         Opcode::QueueUpdate => raw.send(opcode, id, &wire::QueueUpdate { name: queue, options: None, ..wire::QueueUpdate::default() }),
         Opcode::QueueList => raw.send(opcode, id, &wire::QueueList::default()),
         Opcode::GroupCreate | Opcode::GroupDelete | Opcode::Seek | Opcode::GroupPreview => raw.send(opcode, id, &of_group),
+        Opcode::ChangePreview => raw.send(opcode, id, &wire::ChangePreview { queue, ..wire::ChangePreview::default() }),
         Opcode::Control => raw.send(opcode, id, &wire::Control { queue, group, ..wire::Control::default() }),
         Opcode::ControlsGet => raw.send(opcode, id, &named),
         Opcode::RefusalsGet => raw.send(opcode, id, &named),

@@ -7,6 +7,7 @@ mod cancelled;
 mod item;
 mod moved;
 mod passed_over;
+mod rerouted;
 
 use crate::audit::{self, Audited};
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
@@ -23,6 +24,7 @@ use item::items;
 pub use item::{Item, ItemHead, ItemKey, ItemWriter};
 pub use moved::{Moved, Origin};
 use moved::{optional_group, put_optional_group};
+pub use rerouted::Rerouted;
 
 /// Newest format of an entry's payload.
 const VERSION: u8 = 1;
@@ -122,6 +124,8 @@ pub enum Body {
     },
     /// A group is done with messages that do not match its filter.
     FilteredOut(Settle),
+    /// The last group that waited for messages no longer matches them. They stay, and other groups judge them again.
+    Rerouted(Rerouted),
     /// A descriptor file, or the text of a source file, that contracts refer to by content.
     SchemaFile {
         /// SHA-256 of the bytes.
@@ -362,6 +366,10 @@ pub enum Applied {
     },
     /// Messages are settled for a group.
     Settled(Settle),
+    /// Messages are settled for a group, because they do not match its filter.
+    FilteredOut(Settle),
+    /// Messages are settled for one group, and no longer for others.
+    Rerouted(Rerouted),
     /// Attempts are counted.
     AttemptEnded(AttemptEnded),
     /// A queue lost everything below a position.
@@ -424,6 +432,7 @@ impl Body {
             Body::Controlled { .. } => 34,
             Body::FilterSet { .. } => 42,
             Body::FilteredOut(_) => 43,
+            Body::Rerouted(_) => 44,
             Body::Schedule { .. } => 38,
             Body::Moved(_) => MOVED_KIND,
             Body::Removed { .. } => 15,
@@ -483,6 +492,7 @@ impl Entry {
             Body::Skipped { .. } => panic!("a skipped entry is only read: its content is not kept"),
             Body::Epoch { epoch } => put_varint(out, *epoch),
             Body::Settle(settle) | Body::FilteredOut(settle) => settle.encode(out),
+            Body::Rerouted(rerouted) => rerouted.encode(out),
             Body::KeysForgotten { .. } | Body::WallClock { .. } => {
                 self.body.as_settlement().expect("both are written as settlements").encode(out);
             }
@@ -624,6 +634,7 @@ impl Entry {
             38 => schedule::Change::decode(from).map(|(key, change)| Body::Schedule { key, change })?,
             42 => Body::FilterSet { queue: queue(from)?, group: group(from)?, expression: from.text()?.to_owned() },
             43 => Body::FilteredOut(Settle { queue: queue(from)?, group: group(from)?, seqs: seqs(from)? }),
+            44 => Body::Rerouted(Rerouted::decode(from)?),
             MOVED_KIND => Body::Moved(Moved::decode(from)?),
             15 => Body::Removed { queue: queue(from)?, seqs: seqs(from)? },
             35 => Body::Cancelled { queue: queue(from)?, which: Cancelled::decode(from)? },
@@ -730,6 +741,7 @@ mod tests {
             Body::GroupDeleted { queue: QueueId(1), group: GroupId(4) },
             Body::FilterSet { queue: QueueId(1), group: GroupId(4), expression: "total > 5".to_owned() },
             Body::FilteredOut(Settle { queue: QueueId(1), group: GroupId(4), seqs: vec![5, 7] }),
+            Body::Rerouted(Rerouted { from: Settle { queue: QueueId(1), group: GroupId(4), seqs: vec![5, 7] }, to: vec![GroupId(2)] }),
             Body::SchemaFile { hash: [7; 32], bytes: vec![1, 2, 3] },
             Body::SchemaActive { queue: QueueId(1), version: 2 },
             Body::SchemaRetired { queue: QueueId(1), version: 2 },

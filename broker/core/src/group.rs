@@ -165,6 +165,16 @@ impl Group {
         self.settled.count() > before
     }
 
+    /// Takes back the settlement of a stored message; says whether it was settled.
+    pub(crate) fn unsettle(&mut self, seq: Seq) -> bool {
+        if seq >= self.floor {
+            return self.settled.remove(seq);
+        }
+        self.settled.insert(seq + 1..self.floor);
+        self.floor = seq;
+        true
+    }
+
     /// Settles everything below `to`.
     pub(crate) fn raise_floor(&mut self, to: Seq) {
         if to <= self.floor {

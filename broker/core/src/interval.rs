@@ -77,6 +77,21 @@ impl IntervalSet {
         self.intervals.insert(range.start, end);
     }
 
+    /// Takes out one number; says whether it was in the set.
+    pub fn remove(&mut self, seq: Seq) -> bool {
+        let Some(found) = self.find(seq) else { return false };
+        self.intervals.remove(&found.start);
+        let rest = [found.start..seq, seq + 1..found.end];
+        self.intervals.extend(rest.into_iter().filter(|part| !part.is_empty()).map(|part| (part.start, part.end)));
+        self.count -= 1;
+        true
+    }
+
+    /// Adds numbers. Those that follow each other cost one insertion.
+    pub fn insert_all(&mut self, seqs: &[Seq]) {
+        seqs.chunk_by(|seq, next| seq + 1 == *next).for_each(|run| self.insert(run[0]..run[0] + run.len() as u64));
+    }
+
     /// Takes out the interval that starts at `seq`, and says where it ends.
     pub fn take_starting_at(&mut self, seq: Seq) -> Option<Seq> {
         self.intervals.remove(&seq).inspect(|end| self.count -= end - seq)
@@ -122,7 +137,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn agrees_with_a_plain_set(steps in proptest::collection::vec((0u64..60, 0u64..8, 0u8..4), 0..60)) {
+        fn agrees_with_a_plain_set(steps in proptest::collection::vec((0u64..60, 0u64..8, 0u8..5), 0..60)) {
             let (mut set, mut plain) = (IntervalSet::default(), BTreeSet::new());
             for (start, len, what) in steps {
                 match what {
@@ -130,6 +145,7 @@ mod tests {
                     1 => if let Some(end) = set.take_starting_at(start) {
                         for n in start..end { assert!(plain.remove(&n)); }
                     },
+                    2 => assert_eq!(set.remove(start), plain.remove(&start)),
                     _ => { set.insert(start..start + len); plain.extend(start..start + len); }
                 }
                 assert_eq!(set.count(), plain.len() as u64);

@@ -143,6 +143,15 @@ words! {
     }
 }
 words! {
+    /// What happens to a new message that matches the filter of no group.
+    OnUnmatched, "on_unmatched", "drop, dlq" {
+        /// It is removed and counted.
+        Drop = 0, "drop";
+        /// It moves to the dead letter queue.
+        Dlq = 1, "dlq";
+    }
+}
+words! {
     /// How much of a contract a new version must keep.
     Level, "compatibility level", "none, wire, wire-json, source" {
         /// Nothing.
@@ -272,6 +281,8 @@ pub struct QueueOptions {
     pub groups: Groups,
     /// The queue that takes the dead letters. Empty: `<queue>.dlq` does.
     pub dead_letter_queue: String,
+    /// What becomes of a new message that no group takes.
+    pub on_unmatched: OnUnmatched,
     /// No client of the protocol sees them.
     pub labels: Labels,
     /// The random key with which the shell signs [receipts](crate::dispatch::Receipt). No client sees it. `None`: there were none yet.
@@ -311,6 +322,7 @@ impl Default for QueueOptions {
             rules: Rules::Warn,
             groups: Groups::Auto,
             dead_letter_queue: String::new(),
+            on_unmatched: OnUnmatched::Drop,
             labels: Labels::new(),
             receipt_key: None,
         }
@@ -383,6 +395,7 @@ impl QueueOptions {
         // What these count follows the text of `lane_by`.
         let counts = [u64::from(!self.dead_letter_queue.is_empty()), u64::from(self.receipt_key.is_some()), self.labels.len() as u64];
         let later = [rules, groups].into_iter().chain(counts.map(|count| Field::since(Format::RECEIPTS, count)));
+        let later = later.chain([Field::since(Format::V0_1_1, self.on_unmatched.number())]);
         first.into_iter().map(Field::first).chain(flow.map(of_flow)).chain(later).chain([of_flow(self.lane_by.len() as u64)]).collect()
     }
 
@@ -443,6 +456,7 @@ impl QueueOptions {
         }
         let (_names_a_queue, has_key, labels) = (from.varint()?, from.varint()? != 0, from.count("labels")?);
         Ok(QueueOptions {
+            on_unmatched: if format < Format::V0_1_1 { OnUnmatched::Drop } else { OnUnmatched::from_number(from.varint()?)? },
             lane_by: from.text()?.to_owned(),
             dead_letter_queue: from.text()?.to_owned(),
             receipt_key: has_key.then(|| from.array()).transpose()?,
@@ -536,6 +550,18 @@ mod tests {
             assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
             from.finish().unwrap();
         }
+    }
+
+    #[test]
+    fn keeping_unmatched_messages_needs_format_9_and_comes_back() {
+        let (lane_by, dead_letter_queue) = ("customer".to_owned(), "failed".to_owned());
+        let options = QueueOptions { on_unmatched: OnUnmatched::Dlq, lane_by, dead_letter_queue, ..QueueOptions::default() };
+        let mut bytes = Vec::new();
+        options.encode(&mut bytes);
+        assert_eq!((options.format(), bytes[0]), (Format::V0_1_1, 9));
+        let mut from = Decoder::new(&bytes);
+        assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+        from.finish().unwrap();
     }
 
     #[test]

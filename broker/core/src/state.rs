@@ -265,6 +265,7 @@ impl State {
             Body::Controlled { queue, group, control } => self.controlled(now, queue, group, control),
             Body::FilterSet { queue, group, expression } => self.filter_set(queue, group, &expression),
             Body::FilteredOut(settle) => self.filtered_out(settle),
+            Body::Rerouted(rerouted) => self.rerouted(rerouted),
             Body::SchemaFile { hash, bytes } => {
                 self.files.entry(hash).or_insert_with(|| SchemaFile { bytes: bytes.into() });
                 self.dirty.files.insert(hash);

@@ -258,6 +258,7 @@ fn what_it_adds(body: Body, state: &State) -> Option<Body> {
         Body::GroupCreated { queue, group, name, .. } => Some(Body::GroupCreated { queue, group, name, floor: 0 }),
         Body::Settle(_)
         | Body::FilteredOut(_)
+        | Body::Rerouted(_)
         | Body::AttemptEnded(_)
         | Body::Floor { .. }
         | Body::Removed { .. }

@@ -164,6 +164,12 @@ pub struct QueueStats {
     pub schedules: u64,
     /// Those of them that are due and cannot publish, or that wait for a clock that was set back.
     pub schedules_waiting: u64,
+    /// Messages that it has dropped because they matched no group. 0: none in the last ten minutes.
+    pub unmatched_lately: u64,
+    /// Messages that its filters could not evaluate. 0: none in the last ten minutes.
+    pub unevaluated_lately: u64,
+    /// One of its groups has a filter.
+    pub has_filters: bool,
     /// How many groups it has.
     pub group_count: u64,
     /// Messages that they have not settled, each group by itself.
@@ -209,6 +215,39 @@ pub struct Activity {
     pub schedule_runs: u64,
     /// Times for which its schedules have published no message.
     pub schedule_missed: u64,
+    /// Matched the filter of no group, and became dead letters.
+    pub unmatched_kept: u64,
+    /// Matched the filter of no group, and were dropped.
+    pub unmatched_dropped: Occurrences,
+    /// Went to a group because its filter could not evaluate them.
+    pub unevaluated: Occurrences,
+}
+
+/// How often something has happened, and when. The times are those of the shard's logical clock.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Occurrences {
+    /// Since the broker's start.
+    pub count: u64,
+    /// The first time.
+    pub first_at: u64,
+    /// The last time.
+    pub last_at: u64,
+}
+
+impl Occurrences {
+    /// It is a trouble for so long after the last time, in milliseconds.
+    const RECENT_MS: u64 = 10 * 60_000;
+
+    pub(crate) fn add(&mut self, count: u64, now: u64) {
+        if count > 0 {
+            *self = Occurrences { count: self.count + count, first_at: if self.count == 0 { now } else { self.first_at }, last_at: now };
+        }
+    }
+
+    /// The count, or 0 if the last time is long ago.
+    pub(crate) fn if_recent(self, now: u64) -> u64 {
+        if now < self.last_at + Occurrences::RECENT_MS { self.count } else { 0 }
+    }
 }
 
 /// What one group holds.

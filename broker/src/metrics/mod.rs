@@ -24,7 +24,7 @@ use crate::system::past;
 pub use call_outcome::CallOutcome;
 pub use denied::{Denials, Denied, is_denial};
 use error_counts::{ErrorCounts, Violations};
-pub use figures::{Activity, GroupFigures, GroupsOf, QueueStats, Stats};
+pub use figures::{Activity, GroupFigures, GroupsOf, Occurrences, QueueStats, Stats};
 pub use instrument::{Counter, Gauge, Histogram, Tally};
 use refusals::Refusals;
 pub use refusals::{Outcome, Refusal, Sender, Sent, readable_payload, text_of_payload};

@@ -6,22 +6,27 @@
 use std::sync::Arc;
 
 use qwerq_contracts::Contract;
-use qwerq_proto::wire::control::Change;
+use qwerq_proto::wire::{self, control::Change};
 use tokio::sync::oneshot;
 
 use super::Shared;
 use crate::session::Operation;
 use crate::shard::{Command, FilterErrors, version_for};
 
-/// The filter of an operation. Empty: it has none.
-pub(super) fn expression_of(operation: &Operation) -> &str {
-    match operation {
-        Operation::Peek(peek) => &peek.filter,
-        Operation::DeadLetters(wanted) | Operation::DeadLettersByError(wanted) | Operation::DeadLettersPurge(wanted) => &wanted.filter,
-        Operation::Redrive(redrive) => redrive.letters.as_ref().map_or("", |wanted| &wanted.filter),
-        Operation::Control(control) if let Some(Change::Update(changes)) = &control.change => changes.filter(),
-        _ => "",
-    }
+/// The filters of an operation.
+pub(super) fn expressions_of(operation: &Operation) -> Vec<&str> {
+    let (own, groups): (&str, &[wire::GroupUpdate]) = match operation {
+        Operation::Peek(peek) => (&peek.filter, &[]),
+        Operation::DeadLetters(wanted) | Operation::DeadLettersByError(wanted) | Operation::DeadLettersPurge(wanted) => {
+            (&wanted.filter, &[])
+        }
+        Operation::Redrive(redrive) => (redrive.letters.as_ref().map_or("", |wanted| &wanted.filter), &[]),
+        Operation::Control(control) if let Some(Change::Update(changes)) = &control.change => (changes.filter(), &control.others),
+        Operation::ChangePreview(change) => ("", &change.groups),
+        _ => ("", &[]),
+    };
+    let of_groups = groups.iter().filter_map(|group| group.update.as_ref()).map(wire::OptionChanges::filter);
+    std::iter::once(own).chain(of_groups).filter(|expression| !expression.is_empty()).collect()
 }
 
 /// Compiles the filter of a request, if it has one. The registry keeps the result.

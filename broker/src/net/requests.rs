@@ -234,11 +234,15 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
                 return Err(ErrorCode::CorrelationRequired.with(text).into());
             }
             let (asker, operation) = ask.read(request)?;
-            filters::compile(shared, operation.queue(), filters::expression_of(&operation)).await;
+            let expressions = filters::expressions_of(&operation);
+            let has_filter = !expressions.is_empty();
+            for expression in expressions {
+                filters::compile(shared, operation.queue(), expression).await;
+            }
             if operation.has_large_reply() {
                 return wait_for_large_reply(shared, asker, operation).await;
             }
-            if !filters::expression_of(&operation).is_empty() {
+            if has_filter {
                 filters::send_and_wait(shared, Command::Operation(asker, operation)).await;
                 return Ok(());
             }

@@ -61,7 +61,10 @@ pub(crate) fn check(opcode: Opcode, request: &[u8]) -> Result<(), wire::Error> {
         Opcode::Consume => const { &[List::of("fields", &[11, 1])] },
         Opcode::Fetch => const { &[List::of("fields", &[9, 1])] },
         Opcode::Call => const { &[List::of("headers", &[3])] },
-        Opcode::Control => const { &[List::of("names of options", &[6, 2])] },
+        Opcode::Control => {
+            const { &[List::of("names of options", &[6, 2]), List::of("groups", &[8]), List::of("names of options", &[8, 2, 2])] }
+        }
+        Opcode::ChangePreview => const { &[List::of("groups", &[2]), List::of("names of options", &[2, 2, 2])] },
         Opcode::CallResponse => const { &[List::of("headers", &[3]), List::of("details", &[4, 4])] },
         Opcode::SchemaRegister => const { &[List::of("source files", &[5])] },
         Opcode::ScheduleCreate | Opcode::ScheduleUpdate => const { &[List::of("headers", &[8])] },

@@ -30,6 +30,7 @@ impl Shard {
             Operation::GroupDelete(group) => self.admin().group_delete(asker, group)?,
             Operation::Seek(group) => self.admin().seek(asker, group)?,
             Operation::GroupPreview(group) => self.admin().group_preview(asker, group)?,
+            Operation::ChangePreview(change) => self.preview_change(asker, change)?,
             Operation::CommitOffset(commit) => self.admin().commit_offset(asker, commit)?,
             Operation::SchemaGet(get) => self.admin().schema_get(asker, get),
             Operation::SchemaList(list) => self.admin().schema_list(asker, list),

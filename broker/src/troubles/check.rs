@@ -62,6 +62,8 @@ pub(crate) fn troubles(queue: &QueueStats, dlq: Option<&QueueStats>, surrounding
         // A queue with a reply type may also be used as a plain queue, and then it needs no responder.
         (responders == Some(0) && queue.has_no_messages() && !queue.awaits_responder).then_some(Trouble::NoResponder),
         (queue.is_paused || queue.paused_groups > 0).then_some(Trouble::Paused((!queue.is_paused).then_some(queue.paused_groups))),
+        (queue.unmatched_lately > 0).then_some(Trouble::Unmatched(queue.unmatched_lately)),
+        (queue.unevaluated_lately > 0).then_some(Trouble::Unevaluated(queue.unevaluated_lately)),
         // A stream that drops its oldest is meant to be full.
         (queue.refuses && fill_percent >= NEAR_FULL_PERCENT).then_some(Trouble::NearFull(fill_percent)),
         // A dead letter queue without its source queue waits for an operator, not for consumers.

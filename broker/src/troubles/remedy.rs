@@ -99,6 +99,14 @@ pub(crate) fn delete_group(queue: &str, group: &str) -> wire::Remedy {
     Line::of_group("group-delete", "Remove the group", queue, group).flag("--dry-run").0
 }
 
+pub(crate) fn keep_unmatched(queue: &str) -> wire::Remedy {
+    Line::of_queue("queue-update", "Keep them as dead letters", queue).with("--on-unmatched", "on_unmatched", "dlq").0
+}
+
+pub(crate) fn filters(queue: &str) -> wire::Remedy {
+    of_queue("group-list", "Show the filters", queue)
+}
+
 pub(crate) fn resume_group(queue: &str, group: &str) -> wire::Remedy {
     Line::of_group("group-resume", "Resume", queue, group).0
 }

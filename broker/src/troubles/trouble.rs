@@ -29,6 +29,10 @@ pub enum Trouble {
     UnregisteredContract(u64),
     /// It has accepted so many messages that break a value rule, or made dead letters of so many that break its contract.
     InvalidMessages(u64),
+    /// It has dropped so many messages that match no group.
+    Unmatched(u64),
+    /// Its groups got so many messages that their filters could not evaluate.
+    Unevaluated(u64),
     /// Something is wrong with one of its groups.
     Group(GroupId, Symptom),
     /// It is used for calls, and has no responder.
@@ -54,6 +58,8 @@ impl Trouble {
             Trouble::Refused(_) => "refused",
             Trouble::UnregisteredContract(_) => "unregistered-contract",
             Trouble::InvalidMessages(_) => "invalid-messages",
+            Trouble::Unmatched(_) => "unmatched",
+            Trouble::Unevaluated(_) => "unevaluated",
             Trouble::Group(_, symptom) => match symptom.kind {
                 SymptomKind::NoConsumer { .. } => "no-consumer",
                 SymptomKind::Hanging { .. } => "handler-hangs",
@@ -88,6 +94,8 @@ impl Trouble {
             Trouble::Refused(messages) => format!("{} refused in 10 min", count(messages)),
             Trouble::UnregisteredContract(_) => "unregistered contract".to_owned(),
             Trouble::InvalidMessages(messages) => counted(messages, "invalid message", "invalid messages"),
+            Trouble::Unmatched(messages) => format!("{} unmatched and dropped", count(messages)),
+            Trouble::Unevaluated(messages) => format!("{} not evaluated", count(messages)),
             Trouble::Group(_, Symptom { kind, age_ms, .. }) => match kind {
                 SymptomKind::NoConsumer { waiting } => format!("no consumer, {} waiting", count(waiting)),
                 SymptomKind::Hanging { .. } => format!("handler hangs for {}", age(age_ms)),
@@ -125,7 +133,7 @@ impl Trouble {
             // The first of the warnings, because it may be the cause of the others.
             Trouble::Paused(_) => (8, 0),
             Trouble::NearFull(percent) => (5, percent),
-            Trouble::InvalidMessages(messages) => (4, messages),
+            Trouble::InvalidMessages(messages) | Trouble::Unmatched(messages) | Trouble::Unevaluated(messages) => (4, messages),
             Trouble::UnregisteredContract(messages) => (3, messages),
             Trouble::ScheduleWaits(ms) | Trouble::ClockSetBack(ms) => (2, ms),
             Trouble::NeverConsumed(waiting) => (1, waiting),

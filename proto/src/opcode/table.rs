@@ -56,6 +56,7 @@ macro_rules! opcode_table {
                 CommitOffset = 0x51, "COMMIT_OFFSET", client, CommitOffset -> Done
                     { needs: Right(Consume), queue: queue, also: committing };
                 GroupPreview = 0x52, "GROUP_PREVIEW", client, GroupRequest -> Done { needs: Right(Manage), queue: queue };
+                ChangePreview = 0x53, "CHANGE_PREVIEW", client, ChangePreview -> ChangeEffect { needs: Right(Look), queue: queue };
                 QueueCreate = 0x60, "QUEUE_CREATE", client, QueueCreate -> QueueInfoResponse
                     { needs: Right(Manage), queue: name, also: creating, audit: "queue.create" };
                 QueueUpdate = 0x61, "QUEUE_UPDATE", client, QueueUpdate -> QueueInfoResponse
@@ -135,6 +136,7 @@ macro_rules! opcode_table {
                 SchemaListResponse = 0x31, "SCHEMA_LIST_RESPONSE", broker, SchemaListResponse;
                 QueueListResponse = 0x33, "QUEUE_LIST_RESPONSE", broker, QueueListResponse;
                 HelloAck = 0x41, "HELLO_ACK", broker, HelloAck;
+                ChangeEffect = 0x54, "CHANGE_EFFECT", broker, ChangeEffect;
                 Recall = 0x57, "RECALL", broker, Recall;
                 Fetched = 0x5c, "FETCHED", broker, Fetched;
                 SubscriptionEnded = 0x5e, "SUBSCRIPTION_ENDED", broker, SubscriptionEnded;

@@ -34,6 +34,8 @@ const (
 	opSeek                  opcode = 0x50
 	opCommitOffset          opcode = 0x51
 	opGroupPreview          opcode = 0x52
+	opChangePreview         opcode = 0x53
+	opChangeEffect          opcode = 0x54
 	opRecall                opcode = 0x57
 	opCredit                opcode = 0x58
 	opRelease               opcode = 0x59
@@ -144,6 +146,8 @@ var opcodeNames = map[opcode]string{
 	opSeek:                  "SEEK",
 	opCommitOffset:          "COMMIT_OFFSET",
 	opGroupPreview:          "GROUP_PREVIEW",
+	opChangePreview:         "CHANGE_PREVIEW",
+	opChangeEffect:          "CHANGE_EFFECT",
 	opRecall:                "RECALL",
 	opCredit:                "CREDIT",
 	opRelease:               "RELEASE",

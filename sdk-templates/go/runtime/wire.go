@@ -52,6 +52,7 @@ type wirePublishItem struct {
 	Lane           string        `wire:"9,lane"`
 	Priority       *uint32       `wire:"10,priority"`
 	DelayKey       string        `wire:"11,delay_key"`
+	Annex          []byte        `wire:"12,annex"`
 }
 
 type wirePublishAck struct {
@@ -383,6 +384,7 @@ type wireQueueOptions struct {
 	Rules               *string `wire:"28,rules"`
 	Groups              *string `wire:"29,groups"`
 	DeadLetterQueue     *string `wire:"30,dead_letter_queue"`
+	OnUnmatched         *string `wire:"31,on_unmatched"`
 }
 
 type wireQueueCreate struct {
@@ -391,8 +393,10 @@ type wireQueueCreate struct {
 }
 
 type wireQueueUpdate struct {
-	Name    string            `wire:"1,name"`
-	Options *wireQueueOptions `wire:"2,options"`
+	Name          string            `wire:"1,name"`
+	Options       *wireQueueOptions `wire:"2,options"`
+	Labels        []*wireHeader     `wire:"3,labels"`
+	RemovedLabels []string          `wire:"4,removed_labels"`
 }
 
 type wireQueueName struct {
@@ -400,33 +404,43 @@ type wireQueueName struct {
 }
 
 type wireQueueList struct {
-	Search string `wire:"1,search"`
-	After  string `wire:"2,after"`
-	Limit  uint32 `wire:"3,limit"`
-	Mode   string `wire:"4,mode"`
+	Search    string `wire:"1,search"`
+	After     string `wire:"2,after"`
+	Limit     uint32 `wire:"3,limit"`
+	Mode      string `wire:"4,mode"`
+	WithSetup bool   `wire:"5,with_setup"`
 }
 
 type wireQueueListResponse struct {
-	Queues   []*wireQueueInfo `wire:"1,queues"`
-	Next     string           `wire:"2,next"`
-	Controls []*wireControls  `wire:"3,controls"`
+	Queues   []*wireQueueInfo   `wire:"1,queues"`
+	Next     string             `wire:"2,next"`
+	Controls []*wireControls    `wire:"3,controls"`
+	Labels   []*wireQueueLabels `wire:"4,labels"`
+	Defaults *wireQueueOptions  `wire:"5,defaults"`
+}
+
+type wireQueueLabels struct {
+	Queue  string        `wire:"1,queue"`
+	Labels []*wireHeader `wire:"2,labels"`
 }
 
 type wireQueueInfo struct {
-	Name         string             `wire:"1,name"`
-	Options      *wireQueueOptions  `wire:"2,options"`
-	Depth        uint64             `wire:"3,depth"`
-	Bytes        uint64             `wire:"4,bytes"`
-	Ready        uint64             `wire:"5,ready"`
-	Delayed      uint64             `wire:"6,delayed"`
-	BackingOff   uint64             `wire:"7,backing_off"`
-	InFlight     uint64             `wire:"8,in_flight"`
-	NextSeq      uint64             `wire:"9,next_seq"`
-	FirstSeq     uint64             `wire:"10,first_seq"`
-	Groups       []*wireGroupInfo   `wire:"11,groups"`
-	Contract     *wireSchemaVersion `wire:"12,contract"`
-	CreatedAtMS  uint64             `wire:"13,created_at_ms"`
-	OldestWaitMS *uint64            `wire:"14,oldest_wait_ms"`
+	Name             string             `wire:"1,name"`
+	Options          *wireQueueOptions  `wire:"2,options"`
+	Depth            uint64             `wire:"3,depth"`
+	Bytes            uint64             `wire:"4,bytes"`
+	Ready            uint64             `wire:"5,ready"`
+	Delayed          uint64             `wire:"6,delayed"`
+	BackingOff       uint64             `wire:"7,backing_off"`
+	InFlight         uint64             `wire:"8,in_flight"`
+	NextSeq          uint64             `wire:"9,next_seq"`
+	FirstSeq         uint64             `wire:"10,first_seq"`
+	Groups           []*wireGroupInfo   `wire:"11,groups"`
+	Contract         *wireSchemaVersion `wire:"12,contract"`
+	CreatedAtMS      uint64             `wire:"13,created_at_ms"`
+	OldestWaitMS     *uint64            `wire:"14,oldest_wait_ms"`
+	Unmatched        uint64             `wire:"15,unmatched"`
+	UnmatchedDropped uint64             `wire:"16,unmatched_dropped"`
 }
 
 type wireGroupInfo struct {
@@ -459,6 +473,34 @@ type wireControl struct {
 	Resume   *bool              `wire:"5,resume"`
 	Update   *wireOptionChanges `wire:"6,update"`
 	CreateAt *wireStartAt       `wire:"7,create_at"`
+	Others   []*wireGroupUpdate `wire:"8,others"`
+}
+
+type wireGroupUpdate struct {
+	Group    string             `wire:"1,group"`
+	Update   *wireOptionChanges `wire:"2,update"`
+	CreateAt *wireStartAt       `wire:"3,create_at"`
+}
+
+type wireChangePreview struct {
+	Queue   string             `wire:"1,queue"`
+	Groups  []*wireGroupUpdate `wire:"2,groups"`
+	Options *wireQueueOptions  `wire:"3,options"`
+	After   []byte             `wire:"4,after"`
+}
+
+type wireChangeEffect struct {
+	Losses    []*wireGroupLoss `wire:"1,losses"`
+	Unmatched uint64           `wire:"2,unmatched"`
+	Removed   uint64           `wire:"3,removed"`
+	Notes     []string         `wire:"4,notes"`
+	Next      []byte           `wire:"5,next"`
+}
+
+type wireGroupLoss struct {
+	Group    string `wire:"1,group"`
+	Filtered uint64 `wire:"2,filtered"`
+	Removed  uint64 `wire:"3,removed"`
 }
 
 type wirePauseFor struct {
@@ -557,6 +599,7 @@ type wireStoredMessage struct {
 	Message     *wireDelivered `wire:"1,message"`
 	DueAtMS     *uint64        `wire:"2,due_at_ms"`
 	ExpiresAtMS *uint64        `wire:"3,expires_at_ms"`
+	Annex       []byte         `wire:"4,annex"`
 }
 
 type wireCancelDelayed struct {
@@ -664,6 +707,7 @@ type wireScheduleInfo struct {
 	Waiting         uint64              `wire:"16,waiting"`
 	Cause           string              `wire:"17,cause"`
 	CauseText       string              `wire:"18,cause_text"`
+	Warning         string              `wire:"19,warning"`
 }
 
 type wireScheduleTime struct {

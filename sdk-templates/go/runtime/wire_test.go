@@ -15,6 +15,8 @@ var messageOf = map[string]any{
 	"CALL_RESPONSE":           wireCallResponse{},
 	"CANCEL":                  wireCancel{},
 	"CANCEL_DELAYED":          wireCancelDelayed{},
+	"CHANGE_EFFECT":           wireChangeEffect{},
+	"CHANGE_PREVIEW":          wireChangePreview{},
 	"CLUSTER_CHANGE":          wireClusterChange{},
 	"CLUSTER_STATUS":          wireClusterStatus{},
 	"CLUSTER_STATUS_RESPONSE": wireClusterStatusResponse{},

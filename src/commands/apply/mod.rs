@@ -39,7 +39,7 @@ Examples:
   qwer-q apply
   qwer-q apply --dry-run                        # show what would change
   qwer-q apply --dry-run --annotations github   # in a pull request
-  qwer-q apply --prune                          # also reset what was taken out of the file
+  qwer-q apply --prune                          # also reset what the file lacks
   qwer-q apply --force orders                   # an intended break";
 
 /// How often a run makes a plan, if others change the same queues meanwhile.

@@ -3,6 +3,7 @@
 //! It changes nothing. Each part judges its subject against the final options and the final contract, and clears the way for that contract.
 
 mod contract;
+mod filters;
 mod groups;
 mod options;
 mod schedules;
@@ -185,6 +186,11 @@ impl Run<'_> {
         planner.plan_options(given);
         planner.plan_sqs(broker.defaults.is_some());
         planner.plan_groups();
+        planner.count_losses(self.client).await;
+        // Only a broker from version 0.1.1 on gives its defaults.
+        if broker.defaults.is_some() {
+            planner.change_groups_together();
+        }
         planner.plan_schedules();
         planner.plan.steps.sort_by_key(|(phase, _)| *phase);
         planner.plan.changes.sort_by_key(|change| change.kind);

@@ -47,6 +47,8 @@ pub(super) enum Step {
     Release,
     CreateGroup(String, StartAt, Box<wire::OptionChanges>),
     UpdateGroup(String, Box<wire::OptionChanges>),
+    /// Creates and changes groups in one step.
+    UpdateGroups(Vec<wire::GroupUpdate>),
     PauseGroup(String),
     ResumeGroup(String),
     CreateSchedule(Box<wire::ScheduleSet>),
@@ -97,6 +99,16 @@ pub(super) async fn check_rights(client: &Client, queue: &str, steps: &[(Phase, 
 }
 
 impl Step {
+    /// The step as the change of one group among several, if it creates or changes one.
+    pub(super) fn as_group_update(&self) -> Option<wire::GroupUpdate> {
+        let (group, changes, create_at) = match self {
+            Step::CreateGroup(group, from, changes) => (group, changes, Some((*from).into())),
+            Step::UpdateGroup(group, changes) => (group, changes, None),
+            _ => return None,
+        };
+        Some(wire::GroupUpdate { group: group.clone(), update: Some((**changes).clone()), create_at })
+    }
+
     async fn take(&self, client: &Client, queue: &str) -> Result<(), qwerq::Error> {
         let group = |name: &str| Target::queue(queue).group(name);
         match self {
@@ -114,6 +126,7 @@ impl Step {
                 }
             },
             Step::UpdateGroup(name, changes) => client.update_own_options(&group(name), (**changes).clone()).await.map(drop),
+            Step::UpdateGroups(groups) => client.update_groups(queue, groups.clone()).await.map(drop),
             Step::PauseGroup(name) => client.pause(&group(name), Some(PAUSE)).await.map(drop),
             Step::ResumeGroup(name) => client.resume(&group(name)).await.map(drop),
             Step::CreateSchedule(set) => client.create_schedule(set).await.map(drop),

@@ -20,7 +20,7 @@ use crate::output::{self, Output};
 const PAGE: u64 = 256;
 
 /// Why a message becomes a dead letter.
-const REASONS: &[&str] = &["max-deliveries", "rejected", "invalid", "expired", "damaged"];
+const REASONS: &[&str] = &["max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched"];
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Which dead letters")]

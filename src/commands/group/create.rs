@@ -2,10 +2,11 @@
 
 use clap::Args;
 use qwerq::StartAt;
+use qwerq_proto::wire;
 
 use super::NameArgs;
 use crate::broker::BrokerArgs;
-use crate::commands::control;
+use crate::commands::{control, preview};
 use crate::failure::Failure;
 use crate::input::own_options::OwnOptionArgs;
 use crate::input::{filter, start_at};
@@ -30,6 +31,11 @@ pub(super) struct CreateArgs {
 pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
     let (queue, group) = args.name.names();
     let client = args.broker.connect().await?;
+    let mut counts = Vec::new();
+    if args.filter.is_some() {
+        let changes = wire::OptionChanges { filter: args.filter.clone(), ..wire::OptionChanges::default() };
+        counts = preview::counts(&client, preview::of_group(queue, group, changes, Some(args.from.into()))).await;
+    }
     // Brokers of every version create a group without options.
     let created = match (&args.filter, args.options.0.set) {
         (None, None) => client.create_group(queue, group, args.from).await.map(|()| Vec::new()),
@@ -43,6 +49,6 @@ pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
         Err(error) => return Err(control::failure(&client, error, queue, None).await),
     };
     say(format!("group {group} of {queue} is ready"))?;
-    notes.iter().for_each(note);
+    counts.iter().chain(&notes).for_each(note);
     Ok(())
 }

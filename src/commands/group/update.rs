@@ -1,10 +1,12 @@
 //! `qwer-q group update`.
 
 use clap::Args;
+use qwerq_proto::controls::named;
 
 use super::NameArgs;
 use crate::broker::BrokerArgs;
 use crate::commands::control::{self, Change};
+use crate::commands::preview;
 use crate::failure::Failure;
 use crate::input::filter;
 use crate::input::own_options::OwnOptionArgs;
@@ -18,6 +20,9 @@ pub(super) struct UpdateArgs {
     filter: Option<String>,
     #[command(flatten)]
     options: OwnOptionArgs<false>,
+    /// Say how many messages this takes from groups, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     broker: BrokerArgs,
 }
@@ -25,5 +30,10 @@ pub(super) struct UpdateArgs {
 pub(super) async fn run(mut args: UpdateArgs) -> Result<(), Failure> {
     args.options.0.filter = args.filter;
     let (queue, group) = args.name.names();
-    control::run(&args.broker, queue, Some(group), None, Change::Update(Box::new(args.options.required()?))).await
+    let changes = args.options.required()?;
+    if args.dry_run {
+        let change = preview::of_group(queue, group, changes, None);
+        return preview::dry_run(&args.broker.connect().await?, &named(queue, group, None), change).await;
+    }
+    control::run(&args.broker, queue, Some(group), None, Change::Update(Box::new(changes))).await
 }

@@ -2,9 +2,10 @@
 
 use clap::Args;
 use qwerq::QueueOptions;
-use qwerq_proto::queue_update;
+use qwerq_proto::{change_effect, queue_update, wire};
 
 use crate::broker::BrokerArgs;
+use crate::commands::preview;
 use crate::failure::Failure;
 use crate::input::queue_arg::QueueArg;
 use crate::input::queue_option::QueueChangeArgs;
@@ -16,6 +17,9 @@ pub(super) struct UpdateArgs {
     queue: QueueArg,
     #[command(flatten)]
     changes: QueueChangeArgs,
+    /// Say how many messages this takes from groups, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     broker: BrokerArgs,
 }
@@ -29,8 +33,13 @@ pub(super) async fn run(args: UpdateArgs) -> Result<(), Failure> {
     }
     let is_aged = changes.max_age_ms.is_some_and(|age| age > 0);
     let client = args.broker.connect().await?;
+    let change = wire::ChangePreview { queue: args.queue.to_string(), options: Some(changes.clone()), ..wire::ChangePreview::default() };
+    if args.dry_run {
+        return preview::dry_run(&client, &format!("queue {}", change.queue), change).await;
+    }
+    let counts = if change_effect::may_remove(&changes) { preview::counts(&client, change).await } else { Vec::new() };
     let queue = client.update_queue(&args.queue, changes.clone()).await?;
     super::warn_of_age(&queue, is_aged);
     say(format!("queue {} is updated", queue.name))?;
-    queue_update::notes(&changes, &queue).into_iter().try_for_each(say)
+    counts.into_iter().chain(queue_update::notes(&changes, &queue)).try_for_each(say)
 }

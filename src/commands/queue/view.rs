@@ -69,7 +69,8 @@ pub(crate) fn print(queue: &QueueInfo, controls: &Controls, output: &mut Output)
         ("next_seq", queue.next_seq.to_string()),
     ];
     let mut table = Table::new(&["FACT", "VALUE"]);
-    for (name, value) in facts {
+    let unmatched = (queue.unmatched > 0).then(|| ("unmatched", format!("{} ({} dropped)", queue.unmatched, queue.unmatched_dropped)));
+    for (name, value) in facts.into_iter().chain(unmatched) {
         table.row(vec![name.to_owned(), value]);
     }
     for (name, value) in queue.options.as_ref().map(queue_option::shown).unwrap_or_default() {
@@ -105,6 +106,8 @@ pub(crate) fn json(queue: &QueueInfo, controls: &Controls) -> Value {
         "in_flight": queue.in_flight,
         "consumers": consumers(queue),
         "oldest_wait_ms": queue.oldest_wait_ms,
+        "unmatched": queue.unmatched,
+        "unmatched_dropped": queue.unmatched_dropped,
         "first_seq": queue.first_seq,
         "next_seq": queue.next_seq,
         "created_at": timestamp::format_ms(queue.created_at_ms),

@@ -42,8 +42,9 @@ fn ending_after(changes: usize, broker: SocketAddr) -> (String, thread::JoinHand
     (address, thread::spawn(move || drop(pass())))
 }
 
-/// Interrupts a run after each number of requests, each time on a new queue that `prepare` makes, and lets another run finish.
-fn interrupt_everywhere(broker: &Broker, prepare: impl Fn(&str) -> Project, check: impl Fn(&str)) {
+/// Interrupts a run after each number of requests, each time on a new queue that `prepare` makes, and lets another run finish. A
+/// whole run has `at_least` requests.
+fn interrupt_everywhere(broker: &Broker, at_least: usize, prepare: impl Fn(&str) -> Project, check: impl Fn(&str)) {
     for requests in 0.. {
         let queue = format!("q{requests}");
         let project = prepare(&queue);
@@ -53,7 +54,7 @@ fn interrupt_everywhere(broker: &Broker, prepare: impl Fn(&str) -> Project, chec
         apply(broker, &project, &["--force", &queue]);
         check(&queue);
         if first.status.success() {
-            return assert!(requests > 5, "only {requests} requests");
+            return assert!(requests >= at_least, "only {requests} requests");
         }
     }
 }
@@ -90,7 +91,7 @@ fn the_old_lane_field_filter_and_body_make_way_for_a_contract_that_the_new_ones_
             assert_eq!(all[&format!("{kind} {queue}")], all[&format!("{kind} fresh")]);
         }
     };
-    interrupt_everywhere(&broker, prepare, check);
+    interrupt_everywhere(&broker, 6, prepare, check);
 
     let project = prepare("kept");
     done(&broker, &["schedule", "pause", "s", "-q", "kept"]);
@@ -139,7 +140,8 @@ fn the_first_groups_of_a_queue_miss_no_message_that_waits() {
         until("the filter of eu has settled the message", || lags()[0] == Some(0));
         assert_eq!(lags(), [Some(0), Some(0), Some(1)], "{queue}");
     };
-    interrupt_everywhere(&broker, prepare, check);
+    // The preview, the check of the rights, and one request for all groups.
+    interrupt_everywhere(&broker, 3, prepare, check);
 }
 
 #[test]

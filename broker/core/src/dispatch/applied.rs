@@ -4,7 +4,7 @@ use super::group_run::Context;
 use super::isolation::Isolation;
 use super::limits::Start;
 use super::{Dispatch, GroupKey, adaptive};
-use crate::entry::{Applied, AttemptEnded, Origin};
+use crate::entry::{Applied, AttemptEnded, Origin, Rerouted};
 use crate::group::Group;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::state::State;
@@ -13,11 +13,17 @@ impl Dispatch {
     /// Takes note of a durable change.
     pub fn applied(&mut self, state: &State, now: Millis, applied: &Applied) {
         self.leases.applied_at = now;
+        self.routing.applied(state, applied);
         match applied {
             Applied::Published { queue, expiry, .. } => self.arrived(state, *queue, *expiry),
-            Applied::Settled(settle) => {
+            Applied::Settled(settle) | Applied::FilteredOut(settle) => {
                 let key = GroupKey { queue: settle.queue, group: settle.group };
                 self.settled(state, key, settle.seqs.iter().copied());
+            }
+            Applied::Rerouted(Rerouted { from, to }) => {
+                self.settled(state, GroupKey { queue: from.queue, group: from.group }, from.seqs.iter().copied());
+                to.iter().for_each(|group| self.reopen(state, now, GroupKey { queue: from.queue, group: *group }, &from.seqs));
+                self.end_handover(state, from.queue);
             }
             Applied::AttemptEnded(attempt) => self.attempt_ended(state, now, attempt),
             Applied::Moved { origin, to, expiry, .. } => {
@@ -37,7 +43,7 @@ impl Dispatch {
                 self.sought(state, key);
                 self.filter_changed(state, now, key);
             }
-            Applied::FilterSet(queue, group) => self.filter_changed(state, now, GroupKey { queue: *queue, group: *group }),
+            Applied::FilterSet(queue, group) => self.filter_replaced(state, now, GroupKey { queue: *queue, group: *group }),
             // A filter may mean something else under another version.
             Applied::Schema(queue) => self.keys_of(*queue).into_iter().for_each(|key| self.filter_changed(state, now, key)),
             Applied::SettledThrough(queue, group) => {
@@ -59,6 +65,7 @@ impl Dispatch {
                     Some(_) => {}
                 }
                 self.sweeps.again(*queue);
+                self.end_handover(state, *queue);
             }
             Applied::Cancelled { .. } | Applied::Schedule(_) | Applied::Token | Applied::Nothing => {}
         }

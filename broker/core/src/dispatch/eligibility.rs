@@ -40,6 +40,11 @@ impl GroupRun {
             self.returned.pop();
             self.sort_returned(context, seq);
         }
+        while let Some(&seq) = self.reopened.first() {
+            self.step.look()?;
+            self.reopened.pop_first();
+            self.sort_reopened(context, seq);
+        }
         while self.cursor < messages.plain_from()
             && let Some((seq, facts)) = self.next_free(context, messages.plain_from())?
         {

@@ -22,6 +22,8 @@ pub enum Reason {
     Expired,
     /// The disk has damaged it.
     Damaged,
+    /// It matches the filter of no group.
+    Unmatched,
 }
 
 impl Reason {
@@ -34,6 +36,7 @@ impl Reason {
             Reason::Invalid => "invalid",
             Reason::Expired => "expired",
             Reason::Damaged => "damaged",
+            Reason::Unmatched => "unmatched",
         }
     }
 }
@@ -43,7 +46,7 @@ impl Reason {
 pub struct DeadLetter {
     /// From which queue.
     pub queue: QueueId,
-    /// Whose; none: the queue has no group.
+    /// Whose; none: the queue has no group, or no group takes it.
     pub group: Option<GroupId>,
     /// Which message.
     pub seq: Seq,

@@ -63,7 +63,7 @@ impl GroupRun {
 
     /// The oldest message that no consumer has and that waits for no retry.
     pub(super) fn oldest_waiting(&self, queue: &Queue, group: &Group) -> Option<Facts> {
-        let is_any_aside = self.lanes.waiting() > 0 || self.keys.waiting() > 0;
+        let is_any_aside = self.lanes.waiting() > 0 || self.keys.waiting() > 0 || !self.reopened.is_empty();
         let from = self.delivered_below.get().max(if is_any_aside { 0 } else { self.cursor });
         let new = unsettled(queue, group, from).find(|seq| !self.was_delivered(*seq));
         self.delivered_below.set(new.unwrap_or(queue.next_seq()));

@@ -2,9 +2,11 @@
 //!
 //! A filter runs ahead of the group's cursor, and needs no consumer. The cursor takes only what has passed it, so any other message never
 //! meets a lane, an ordering key or a limit. This file knows no payload and no expression: the shell gives each [`Verdict`], and decides
-//! how many it gives in one turn. Only settlements are durable, so each start judges the messages again that wait.
+//! how many it gives in one turn. Only settlements are durable, so each start judges the messages again that wait. `unmatched.rs` decides
+//! about a message that no group takes.
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use super::explain::Obstacle;
@@ -43,25 +45,43 @@ pub(super) struct Filtering {
     begun_below: Seq,
     /// Messages below had a lane or a priority when this filter began. The group must know them all to choose the first.
     unsorted_below: Seq,
-    /// Messages that do not match, until their settlement is durable.
-    leaving: BTreeSet<Seq>,
+    /// Messages that do not match, until their settlement is durable; and whether it is proposed.
+    leaving: BTreeMap<Seq, bool>,
     /// Those of them that the next tick proposes.
     unproposed: Vec<Seq>,
     /// Messages that do not match, but were leased before. Their consumers may finish them.
     leased: BTreeSet<Seq>,
+    /// Another group may hand it older messages. It waits for them, so that ordering keys keep their order.
+    pub(super) awaits_handover: bool,
 }
 
 impl Filtering {
+    /// That of a group without a filter.
+    pub(super) fn removed() -> Filtering {
+        Filtering { next: Seq::MAX, ..Filtering::default() }
+    }
+
     /// Whether the group may get a message that is not settled.
     #[inline]
     pub(super) fn has_passed(&self, seq: Seq) -> bool {
-        seq < self.next && !self.leaving.contains(&seq)
+        seq < self.next && !self.leaving.contains_key(&seq)
+    }
+
+    /// Whether the settlement of a message is proposed, and not durable yet.
+    pub(super) fn has_proposed(&self, seq: Seq) -> bool {
+        self.leaving.get(&seq) == Some(&true)
+    }
+
+    /// Whether it has judged the messages below `end` as far as it can, and has proposed their settlements.
+    pub(super) fn is_through(&self, context: Context<'_>, end: Seq) -> bool {
+        self.unproposed.is_empty() && (context.group.next_unsettled(self.next) >= end || self.limit_reached(context).is_some())
     }
 
     /// Whether the group must deliver nothing for now.
     pub(super) fn holds_group(&self, context: Context<'_>) -> bool {
-        self.next < self.begun_below
-            || self.leaving.first().is_some_and(|first| *first < self.begun_below)
+        self.awaits_handover
+            || self.next < self.begun_below
+            || self.leaving.first_key_value().is_some_and(|(first, _)| *first < self.begun_below)
             || (self.next < self.unsorted_below && self.limit_reached(context).is_none())
     }
 
@@ -80,7 +100,8 @@ impl Filtering {
     }
 
     fn settle(&mut self, seq: Seq) {
-        if self.leaving.insert(seq) {
+        if let Entry::Vacant(vacant) = self.leaving.entry(seq) {
+            vacant.insert(false);
             self.unproposed.push(seq);
         }
     }
@@ -150,7 +171,7 @@ impl Dispatch {
             }
             self.filters.waiting.remove(&key);
             if let Some(run) = self.groups.get_mut(&key) {
-                run.filter.take_if(|removed| removed.leaving.is_empty());
+                run.filter.take_if(|removed| removed.leaving.is_empty() && !removed.awaits_handover);
             }
         }
         None
@@ -184,6 +205,7 @@ impl Dispatch {
         if !goes_on {
             self.filters.waiting.remove(&key);
         }
+        self.end_handover(state, key.queue);
     }
 
     /// Whether a consumer or pull has credit, and its group's filter must go on before anybody knows if there is a message for it among
@@ -210,7 +232,7 @@ impl Dispatch {
         let filter = run.filter.get_or_insert_default();
         filter.leased.clear();
         // If a crash undid one of those settlements, the new filter might let that message come after a later one of its key.
-        let last_begun = group.attempts().keys().next_back().max(filter.leaving.last());
+        let last_begun = group.attempts().keys().next_back().max(filter.leaving.keys().next_back());
         filter.begun_below = last_begun.map_or(0, |seq| seq + 1).max(run.cursor);
         filter.unsorted_below = queue.messages().plain_from().min(queue.next_seq());
         filter.next = if group.filter().is_some() { group.ack_floor() } else { Seq::MAX };
@@ -221,11 +243,27 @@ impl Dispatch {
         self.make_runnable(key);
     }
 
-    pub(super) fn propose_filtered(&mut self, proposals: &mut Vec<Proposal>) {
+    /// Lets a group's filter go back to a message that is no longer settled.
+    pub(super) fn rewind_filter(&mut self, Context { queue, group, .. }: Context<'_>, to: Seq) {
+        let key = GroupKey { queue: queue.id, group: group.id };
+        let Some(run) = self.groups.get_mut(&key) else { return };
+        match run.filter.as_mut().filter(|_| group.filter().is_some()) {
+            Some(filter) => (filter.next, filter.begun_below) = (filter.next.min(to), filter.begun_below.max(run.cursor)),
+            None => self.sweeps.again(queue.id),
+        }
+        self.make_runnable(key);
+    }
+
+    pub(super) fn propose_filtered(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
         while let Some(key) = self.filters.proposing.pop_first() {
             let Some(filter) = self.groups.get_mut(&key).and_then(|run| run.filter.as_mut()) else { continue };
-            let seqs = std::mem::take(&mut filter.unproposed);
-            proposals.extend(seqs.chunks(MESSAGES_PER_ENTRY_MAX).map(|seqs| Proposal::FilterOut { group: key, seqs: seqs.to_vec() }));
+            let mut seqs = std::mem::take(&mut filter.unproposed);
+            seqs.retain(|seq| filter.leaving.get_mut(seq).is_some_and(|is_proposed| !std::mem::replace(is_proposed, true)));
+            seqs.sort_unstable();
+            if let Some(context) = Context::of(state, key, now) {
+                seqs.chunks(MESSAGES_PER_ENTRY_MAX).for_each(|seqs| self.propose_for_rejected(context, seqs, proposals));
+            }
+            self.end_handover(state, key.queue);
         }
     }
 
@@ -234,7 +272,7 @@ impl Dispatch {
             let (run, context) = (&self.groups[key], Context::of(state, *key, 0).expect("a listed group exists"));
             assert!(run.filter.is_some() || context.group.filter().is_none(), "the filter of {key:?} runs");
             let Some(filter) = &run.filter else { continue };
-            for seq in &filter.leaving {
+            for seq in filter.leaving.keys() {
                 assert!(!run.leased.contains_key(seq) && !context.group.is_settled(*seq), "{seq} leaves {key:?}, and is leased or settled");
             }
             assert!(filter.leased.iter().all(|seq| run.leased.contains_key(seq)), "the filter of {key:?} waits only for leases that run");

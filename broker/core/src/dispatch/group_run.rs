@@ -61,6 +61,12 @@ pub(crate) struct GroupRun {
     pub(super) sought_after: (u64, u64),
     /// How far its filter is, if it has one.
     pub(super) filter: Option<Box<Filtering>>,
+    /// It has skipped the messages below: it began behind them.
+    pub(super) skipped_below: Seq,
+    /// Its former filters have judged only messages below.
+    pub(super) formerly_judged_below: Seq,
+    /// Messages behind the cursor that are no longer settled, until they are sorted.
+    pub(super) reopened: BTreeSet<Seq>,
     /// Messages that were delivered before, and wait for a consumer again.
     pub(super) ready: BTreeSet<Seq>,
     /// Those of them that are not sorted yet.
@@ -103,7 +109,7 @@ pub(crate) struct GroupRun {
 
 impl GroupRun {
     pub(crate) fn new(floor: Seq) -> GroupRun {
-        GroupRun { cursor: floor, ..GroupRun::default() }
+        GroupRun { cursor: floor, skipped_below: floor, ..GroupRun::default() }
     }
 
     pub(crate) fn offer(&mut self, key: SubscriptionKey, subscription: &Subscription) {
@@ -222,6 +228,7 @@ impl GroupRun {
         self.cursor = self.cursor.max(to);
         self.lanes.may_hold_settled = true;
         self.ready = self.ready.split_off(&to);
+        self.reopened = self.reopened.split_off(&to);
         self.suspects = self.suspects.split_off(&to);
         self.leaving.retain(|seq| *seq >= to);
         self.runs.forget_below(to);

@@ -92,6 +92,15 @@ impl Keys {
         self.waiting += 1;
     }
 
+    /// The same for a message that may be older than others that wait. Says whether it did not wait already.
+    pub(super) fn wait_in_order(&mut self, key: u64, place: Place, lane: Slot) -> bool {
+        let waiting = &mut self.runs.get_mut(&key).expect("the caller has found its holder").waiting;
+        let Err(at) = waiting.binary_search_by_key(&place.seq(), |&Waiting(place, _)| place.seq()) else { return false };
+        waiting.insert(at, Waiting(place, lane));
+        self.waiting += 1;
+        true
+    }
+
     /// Takes its key from a message, and gives it to the next one, if there is one.
     pub(super) fn pass_on(&mut self, seq: Seq) -> Option<(Place, Slot)> {
         let key = self.held.remove(&seq)?;

@@ -86,6 +86,10 @@ impl Line {
         Some(first)
     }
 
+    pub(super) fn contains(&self, place: Place) -> bool {
+        self.others.contains(&place) || self.rising.binary_search(&place).is_ok()
+    }
+
     /// Takes out a place that it has.
     pub(super) fn remove(&mut self, place: Place) {
         if self.first_rising() == Some(&place) {

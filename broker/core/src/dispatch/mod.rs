@@ -34,6 +34,7 @@ mod pull;
 mod reader;
 mod recall;
 mod receipts;
+mod reopening;
 mod retention;
 mod runs;
 mod seq_map;
@@ -41,12 +42,13 @@ mod steps;
 mod subscription;
 mod symptoms;
 mod turns;
+mod unmatched;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rustc_hash::FxHashMap;
 
-use crate::entry::{Cause, Ended};
+use crate::entry::{Cause, Ended, Rerouted};
 use crate::group::Group;
 use crate::ids::{GroupId, Millis, QueueId, Seq, SessionId, SubscriptionKey};
 use crate::queue::Queue;
@@ -71,12 +73,14 @@ pub use pace::Settlements;
 use reader::Readers;
 pub use reader::Reading;
 pub use receipts::{Receipt, Redeemed, Redemption, Standing};
+pub use retention::Held;
 use retention::Retention;
 pub use runs::RUN_MAX;
 use steps::Steps;
 use subscription::Subscription;
 pub use subscription::{Bounds, DELIVERY_OVERHEAD_BYTES, Subscribe};
 pub use symptoms::{GRACE_MS, LATE_MS, Symptom, SymptomKind};
+use unmatched::Routing;
 
 /// Says whether the payload of a message can be read at once. If not, the message gets no lease yet, and its lane or reader waits for
 /// [`Dispatch::payloads_ready`]. Others go on meanwhile, also the lanes of the same priority, so one pass may ask for many messages.
@@ -130,7 +134,11 @@ pub enum Proposal {
         group: GroupKey,
         /// Which.
         seqs: Vec<Seq>,
+        /// How many of them the queue drops by that, because no group has taken them.
+        unmatched: u64,
     },
+    /// The group is done with such messages, and they stay for other groups.
+    Reroute(Box<Rerouted>),
     /// A delivery ended and counts.
     AttemptEnded {
         /// Whose.
@@ -221,6 +229,7 @@ pub struct Dispatch {
     ended: Vec<SubscriptionKey>,
     steps: Steps,
     filters: Filters,
+    routing: Routing,
     sweeps: Sweeps,
     retention: Retention,
     readers: Readers,
@@ -253,6 +262,7 @@ impl Dispatch {
             ended: Vec::new(),
             steps: Steps::default(),
             filters: Filters::default(),
+            routing: Routing::beginning_with(state),
             sweeps: Sweeps::default(),
             retention: Retention::default(),
             readers: Readers::default(),
@@ -409,7 +419,7 @@ impl Dispatch {
                 self.unreserve_consumer(key);
             }
         }
-        self.propose_filtered(&mut proposals);
+        self.propose_filtered(state, now, &mut proposals);
         self.expire(state, now, &mut proposals);
         self.let_go(state, now, &mut proposals);
         proposals

@@ -13,7 +13,7 @@ use super::{Dispatch, Ending, GroupKey, Proposal};
 use crate::entry::MESSAGES_PER_ENTRY_MAX;
 use crate::ids::{Millis, QueueId, Seq};
 use crate::messages::Facts;
-use crate::options::{Mode, OnFull};
+use crate::options::{Mode, OnFull, QueueOptions};
 use crate::queue::Queue;
 use crate::state::State;
 
@@ -42,7 +42,7 @@ impl Retention {
     pub(super) fn grew(&mut self, queue: &Queue) {
         // Where leased messages are kept, their age may be all that is watched.
         let is_watched = self.age_of.contains_key(&queue.id) && !self.holding.contains(&queue.id);
-        if is_crowded(queue) || (max_age(queue).is_some() && !is_watched) {
+        if is_crowded(queue) || (max_age(&queue.options).is_some() && !is_watched) {
             self.due.insert(queue.id);
         }
     }
@@ -112,39 +112,50 @@ fn is_used(run: &GroupRun) -> bool {
     run.consumers > 0 || !run.leased.is_empty()
 }
 
-fn makes_room(queue: &Queue) -> bool {
-    queue.options.on_full == OnFull::DropOldest
+fn makes_room(options: &QueueOptions) -> bool {
+    options.on_full == OnFull::DropOldest
 }
 
 fn is_crowded(queue: &Queue) -> bool {
-    makes_room(queue) && queue.is_over_limits()
+    makes_room(&queue.options) && queue.is_over_limits()
 }
 
-fn max_age(queue: &Queue) -> Option<u64> {
-    Some(queue.options.max_age_ms).filter(|age| *age != 0 && queue.options.mode == Mode::Stream)
+fn max_age(options: &QueueOptions) -> Option<u64> {
+    Some(options.max_age_ms).filter(|age| *age != 0 && options.mode == Mode::Stream)
 }
 
 /// How much a queue holds, as limits count it.
 #[derive(Debug, Clone, Copy)]
-struct Held {
-    messages: u64,
-    bytes: u64,
+pub struct Held {
+    /// Delayed ones included.
+    pub messages: u64,
+    /// Payloads and headers.
+    pub bytes: u64,
 }
 
 impl Held {
-    fn by(queue: &Queue) -> Held {
+    /// All that a queue holds.
+    #[must_use]
+    pub fn by(queue: &Queue) -> Held {
         Held { messages: queue.stored_messages(), bytes: queue.stored_bytes() }
     }
 
-    fn lose(&mut self, facts: Facts) {
-        self.messages -= 1;
-        self.bytes -= u64::from(facts.size);
+    /// Takes one message off.
+    pub fn lose(&mut self, facts: Facts) {
+        self.messages = self.messages.saturating_sub(1);
+        self.bytes = self.bytes.saturating_sub(u64::from(facts.size));
+    }
+
+    /// Whether a queue with these options that holds so much removes its oldest message, once that is not leased.
+    #[must_use]
+    pub fn lets_go(self, options: &QueueOptions, oldest: Facts, now: Millis) -> bool {
+        (self.messages > 1 && self.exceeds(options, 1)) || max_age(options).is_some_and(|age| oldest.at.saturating_add(age) <= now)
     }
 
     /// Whether it is more than so many times the limits of a queue that makes room.
-    fn exceeds(self, queue: &Queue, times: u64) -> bool {
+    fn exceeds(self, options: &QueueOptions, times: u64) -> bool {
         let over = |held: u64, max: u64| max != 0 && held > max.saturating_mul(times);
-        makes_room(queue) && (over(self.messages, queue.options.max_messages) || over(self.bytes, queue.options.max_bytes))
+        makes_room(options) && (over(self.messages, options.max_messages) || over(self.bytes, options.max_bytes))
     }
 }
 
@@ -199,7 +210,7 @@ impl Dispatch {
     }
 
     fn surplus(&self, queue: &Queue, now: Millis) -> Surplus {
-        let age = max_age(queue);
+        let age = max_age(&queue.options);
         let outlives = |facts: Facts, times: u64| Some(facts.at.saturating_add(age?.saturating_mul(times)));
         let is_older = |facts: Facts, times: u64| outlives(facts, times).is_some_and(|until| until <= now);
         let mut surplus = Surplus::default();
@@ -212,7 +223,7 @@ impl Dispatch {
             }
             let facts = queue.messages().get(seq).expect("it is listed");
             next = queue.messages().next_at(seq + 1);
-            let is_crowded_out = next.is_some() && newer.exceeds(queue, 1);
+            let is_crowded_out = next.is_some() && newer.exceeds(&queue.options, 1);
             if !is_crowded_out && !is_older(facts, 1) {
                 surplus.next = outlives(facts, 1);
                 break;
@@ -225,7 +236,7 @@ impl Dispatch {
                 surplus.gone.push(seq);
             }
         }
-        while all.exceeds(queue, 2)
+        while all.exceeds(&queue.options, 2)
             && let Some((seq, facts)) = surplus.leased.pop_front()
         {
             all.lose(facts);

@@ -198,7 +198,7 @@ impl Agenda {
                 let keys: Vec<_> = of_queue(&self.slots, *queue, "").map(|(key, _)| key.clone()).collect();
                 keys.iter().for_each(|key| self.forget(key));
             }
-            Applied::Settled(settle) => self.wake_among(state, settle.queue, &settle.seqs),
+            Applied::Settled(settle) | Applied::FilteredOut(settle) => self.wake_among(state, settle.queue, &settle.seqs),
             Applied::Removed { queue, seqs, .. } => self.wake_among(state, *queue, seqs),
             Applied::Moved { origin, .. } => match origin {
                 Origin::Scheduled(run) if run.after.is_some() => self.ran(&run.key),
@@ -215,6 +215,7 @@ impl Agenda {
             | Applied::AttemptEnded(_)
             | Applied::Queue(_)
             | Applied::Controlled(..)
+            | Applied::Rerouted(_)
             | Applied::Schema(_)
             | Applied::Cancelled { .. }
             | Applied::Token

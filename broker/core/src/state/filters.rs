@@ -6,10 +6,10 @@
 use std::ops::Bound;
 
 use super::State;
-use crate::entry::{Applied, Settle};
+use crate::entry::{Applied, Rerouted, Settle};
 use crate::format::Format;
 use crate::group::GroupFilter;
-use crate::ids::{GroupId, QueueId};
+use crate::ids::{GroupId, QueueId, Seq};
 
 impl State {
     pub(super) fn filter_set(&mut self, id: QueueId, group: GroupId, expression: &str) -> Applied {
@@ -23,19 +23,40 @@ impl State {
 
     /// Unlike an ack, this does not show that a consumer has heard of the messages that retention took.
     pub(super) fn filtered_out(&mut self, settle: Settle) -> Applied {
-        let Some(queue) = self.queues.get_mut(&settle.queue) else { return Applied::Nothing };
-        let Some(group) = queue.groups.get_mut(&settle.group) else { return Applied::Nothing };
+        let Some(mut settled) = self.settle_by_filter(&settle) else { return Applied::Nothing };
+        let queue = &self.queues[&settle.queue];
+        // Filters run in the order of their groups. So the next group mostly shows that the messages stay, and the others need no look.
+        if let Some((_, next)) = queue.groups.range((Bound::Excluded(settle.group), Bound::Unbounded)).next() {
+            settled.retain(|seq| next.is_settled(*seq));
+        }
+        self.remove_settled(settle.queue, settled.into_iter());
+        Applied::FilteredOut(settle)
+    }
+
+    /// The messages stay, even if all groups have settled them afterwards. One that an earlier entry has taken away stays away.
+    pub(super) fn rerouted(&mut self, Rerouted { from, mut to }: Rerouted) -> Applied {
+        self.uses(Format::V0_1_1);
+        let seqs = self.settle_by_filter(&from).unwrap_or_default();
+        let Some(queue) = self.queues.get_mut(&from.queue) else { return Applied::Nothing };
+        to.retain(|id| queue.groups.contains_key(id));
+        for id in &to {
+            let group = queue.groups.get_mut(id).expect("just found");
+            let reopened = seqs.iter().filter(|seq| group.unsettle(**seq)).count() as u64;
+            group.filter.iter_mut().for_each(|filter| filter.filtered = filter.filtered.saturating_sub(reopened));
+            self.dirty.groups.insert((from.queue, *id));
+        }
+        Applied::Rerouted(Rerouted { from: Settle { seqs, ..from }, to })
+    }
+
+    /// Gives the messages that the group had not settled before. `None`: the group is gone.
+    fn settle_by_filter(&mut self, settle: &Settle) -> Option<Vec<Seq>> {
+        let group = self.queues.get_mut(&settle.queue)?.groups.get_mut(&settle.group)?;
         let mut settled = settle.seqs.clone();
         settled.retain(|seq| group.settle(*seq));
         if let Some(filter) = &mut group.filter {
             filter.filtered += settled.len() as u64;
         }
         self.dirty.groups.insert((settle.queue, settle.group));
-        // Filters run in the order of their groups. So the next group mostly shows that the messages stay, and the others need no look.
-        if let Some((_, next)) = queue.groups.range((Bound::Excluded(settle.group), Bound::Unbounded)).next() {
-            settled.retain(|seq| next.is_settled(*seq));
-        }
-        self.remove_settled(settle.queue, settled.into_iter());
-        Applied::Settled(settle)
+        Some(settled)
     }
 }

@@ -23,7 +23,7 @@ fn what_does_not_match_is_settled_without_a_consumer_and_leaves_when_all_groups_
     check("filter g ac; publish a b c d; filtered; depth; lease 30s", "2 filtered, lag 2; depth 2; a; c");
     check("group h; filter g a; publish a b; depth; lease 30s h; ack b; depth", "depth 2; a; b; depth 1");
     check("group h; filter h b; filter g a; publish a b c; depth", "depth 2");
-    check("stop g; publish a b c; filter g b; filtered; crash; filtered", "2 filtered, lag 1; 2 filtered, lag 1");
+    check("stop g; filter g b; publish a b c; filtered; crash; filtered", "2 filtered, lag 1; 2 filtered, lag 1");
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn nothing_is_delivered_before_the_filter_has_judged_it() {
     check("filter g b; disk a; publish a b; lease 30s; mark; disk", "mark; b");
     check("filter g b; verdicts 0; publish a b; crash; lease 30s; mark; verdicts 9", "mark; b");
     check("filter g b; publish a+5s b+5s; lease 30s; +5s", "b");
-    check("publish a; lease 30s; reject a; filter g b; redrive a; filtered", "a; 1 filtered, lag 0");
+    check("publish a; lease 30s; reject a; filter g b; redrive a; letters", "a; a unmatched of nobody after 0");
 }
 
 #[test]
@@ -50,8 +50,8 @@ fn a_backlog_goes_by_priority_although_it_is_judged_in_steps() {
 
 #[test]
 fn a_new_filter_applies_to_messages_that_wait_and_a_consumer_may_finish_what_it_holds() {
-    check("publish a:A b:A c:A; lease 30s x1; filter g c; ack a; filtered", "a; c; 1 filtered, lag 1");
-    check("publish a/k b/k; lease 30s; filter g b; mark; nack a 0s; filtered", "a; mark; b; 1 filtered, lag 1");
+    check("publish a:A b:A c:A; lease 30s x1; filter g c; ack a; filtered", "a; c; 0 filtered, lag 1");
+    check("publish a/k b/k; lease 30s; filter g b; mark; nack a 0s; filtered", "a; mark; b; 0 filtered, lag 1");
     check("publish a/k b/k; lease 30s; nack a 5s; filter g b; +5s", "a; b");
     check("publish a; lease 30s; filter g b; filter g a; release a", "a; a");
     check("publish a; lease 30s; filter g b; verdicts 0; crash; lease 30s; verdicts 9; depth", "a; depth 0");

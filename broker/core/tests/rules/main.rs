@@ -36,6 +36,7 @@ mod receipts;
 mod rows;
 mod scenario;
 mod symptoms;
+mod unmatched;
 
 use qwerq_core::QueueOptions;
 use qwerq_core::options::{Mode, OnExpiry, OnFailure, OnFull};

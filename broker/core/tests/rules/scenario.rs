@@ -41,6 +41,8 @@ pub(crate) struct Scenario {
     verdicts: u64,
     /// Whether dispatch is told that time passes.
     has_ticks: bool,
+    /// Messages that were counted as unmatched and dropped.
+    dropped: u64,
 }
 
 /// A lease that was granted, whatever became of it.
@@ -48,7 +50,7 @@ pub(crate) struct Scenario {
 pub(crate) struct Lease {
     pub(crate) name: String,
     pub(crate) attempt: u32,
-    session: SessionId,
+    pub(crate) session: SessionId,
     id: LeaseId,
     /// As if the group `g` had got it.
     receipt: Receipt,
@@ -83,6 +85,7 @@ impl Scenario {
             on_disk: Vec::new(),
             verdicts: u64::MAX,
             has_ticks: true,
+            dropped: 0,
         };
         scenario.commit(Body::Epoch { epoch: 1 });
         scenario.dispatch = Dispatch::new(&scenario.state, 1);
@@ -215,6 +218,10 @@ impl Scenario {
             }
             ["redrive", name, how @ ..] => self.redrive(name, how),
             ["filter", group, letters @ ..] => self.set_filter(group, &letters.concat()),
+            ["filters", filters @ ..] => filters.iter().for_each(|filter| self.set_filter(&filter[..1], &filter[2..])),
+            ["version"] => self.commit(Body::SchemaActive { queue: QUEUE, version: 0 }),
+            ["dropped"] => self.seen.push(format!("dropped {}", self.dropped)),
+            ["old", "nodes"] => self.dispatch.allow_rerouting(false),
             ["verdicts", count] => self.verdicts = count.parse().expect("a number"),
             ["no", "ticks"] | ["ticks"] => self.has_ticks = words == ["ticks"],
             ["filtered"] => self.show_filtered(),
@@ -539,6 +546,9 @@ impl Scenario {
     }
 
     fn propose(&mut self, proposal: Proposal) {
+        if let Proposal::FilterOut { unmatched, .. } = proposal {
+            self.dropped += unmatched;
+        }
         self.commit(match proposal {
             Proposal::Settle { group, seq, .. } => Body::Settle(Settle { queue: group.queue, group: group.group, seqs: vec![seq] }),
             Proposal::AttemptEnded { group, ended } => {
@@ -546,7 +556,8 @@ impl Scenario {
             }
             Proposal::DeadLetter(dead_letter) => return self.dead_letter(&dead_letter),
             Proposal::Remove { queue, seqs, .. } => Body::Removed { queue, seqs },
-            Proposal::FilterOut { group, seqs } => Body::FilteredOut(Settle { queue: group.queue, group: group.group, seqs }),
+            Proposal::FilterOut { group, seqs, .. } => Body::FilteredOut(Settle { queue: group.queue, group: group.group, seqs }),
+            Proposal::Reroute(rerouted) => Body::Rerouted(*rerouted),
             Proposal::Floor { queue, to } => Body::Floor { queue, to },
             Proposal::DeleteGroup { group } => Body::GroupDeleted { queue: group.queue, group: group.group },
         });

@@ -49,7 +49,7 @@ pub(crate) struct LettersQuery {
     group: Option<String>,
     /// Only the message of this id.
     id: Option<String>,
-    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired` or `damaged`.
+    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
     reason: Option<String>,
     /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or id.
     error: Option<String>,
@@ -78,7 +78,7 @@ pub(crate) struct LetterChoice {
     group: Option<String>,
     /// Only the messages of these ids.
     ids: Option<Vec<String>>,
-    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired` or `damaged`.
+    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
     #[schema(example = "max-deliveries")]
     reason: Option<String>,
     /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or id.
@@ -110,7 +110,7 @@ pub(crate) struct LetterPage {
 /// A dead letter: the message, and what its headers say of its end.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Letter {
-    /// `max-deliveries`, `rejected`, `invalid`, `expired` or `damaged`.
+    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
     reason: Option<String>,
     /// In words; for a payload that breaks the contract with its field path, offset and version.
     error: Option<String>,
@@ -207,7 +207,7 @@ pub(crate) async fn list(
 pub(crate) struct KindsQuery {
     /// Only of this group.
     group: Option<String>,
-    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired` or `damaged`.
+    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
     reason: Option<String>,
     /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or id.
     error: Option<String>,
@@ -297,7 +297,7 @@ pub(crate) struct RedriveRequest {
     group: Option<String>,
     /// Only the messages of these ids.
     ids: Option<Vec<String>>,
-    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired` or `damaged`.
+    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
     #[schema(example = "max-deliveries")]
     reason: Option<String>,
     /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or id.

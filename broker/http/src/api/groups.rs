@@ -8,7 +8,7 @@ use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
 use qwerq_proto::controls::{InForce, filtered_group};
 use qwerq_proto::wire::control::Change;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, Opcode, change_effect, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -58,6 +58,10 @@ pub(crate) struct Group {
     unevaluated: u64,
     /// Why its filter does not compile. The group then gets all messages.
     where_error: Option<String>,
+    /// Only after a change of its filter: what its author may not expect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    notes: Vec<String>,
     /// Only after a seek: what it has done to messages.
     #[serde(skip_serializing_if = "Option::is_none")]
     effect: Option<GroupEffect>,
@@ -104,6 +108,7 @@ impl Group {
                 filtered: set.filtered,
                 unevaluated: set.unevaluated,
                 where_error: Some(set.filter_error).filter(|error| !error.is_empty()),
+                notes: Vec::new(),
                 effect: None,
             }
         };
@@ -203,15 +208,17 @@ pub(crate) async fn create(
     if new.filter.is_some() && changes.get_or_insert_default().filter.replace(searched::filter(new.filter)?).is_some() {
         return Err(Problem::new(ErrorCode::InvalidArgument, "`where` is there twice; remove it from `options`"));
     }
+    let mut notes = Vec::new();
     if let Some(changes) = changes {
         let (change, create_at) = (Some(Change::Update(changes)), Some(start_at.unwrap_or_default()));
-        let request = wire::Control { queue: queue.clone(), group: group.clone(), lane: None, change, create_at };
-        let _: wire::Controlled = session.ask(Opcode::Control, &request).await?;
+        let request = wire::Control { queue: queue.clone(), group: group.clone(), change, create_at, ..wire::Control::default() };
+        let reply: wire::Controlled = session.ask(Opcode::Control, &request).await?;
+        notes = reply.notes;
     } else {
         let request = wire::GroupRequest { queue: queue.clone(), group: group.clone(), start_at };
         let _: wire::Done = session.ask(Opcode::GroupCreate, &request).await?;
     }
-    group_of(&mut session, queue, &group).await
+    group_of(&mut session, queue, &group).await.map(|Json(group)| Json(Group { notes, ..group }))
 }
 
 /// Change the own options or the filter of a group
@@ -228,8 +235,8 @@ pub(crate) async fn update(
     Path((queue, group)): Path<(String, String)>,
     JsonBody(options): JsonBody<GroupOptions>,
 ) -> Result<Json<Group>, Problem> {
-    let Json(_) = control(&mut session, (queue.clone(), one_group(group.clone())?, None), Change::Update(options.0)).await?;
-    group_of(&mut session, queue, &group).await
+    let Json(reply) = control(&mut session, (queue.clone(), one_group(group.clone())?, None), Change::Update(options.0)).await?;
+    group_of(&mut session, queue, &group).await.map(|Json(group)| Json(Group { notes: reply.notes, ..group }))
 }
 
 /// Delete a group
@@ -268,9 +275,13 @@ pub(crate) struct PreviewQuery {
     /// A seek to `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`. Without it: the deletion of the group.
     #[param(example = "end")]
     from: Option<String>,
+    /// A new filter, instead of a seek. `dropped` counts the group's messages that it does not match, and `removed` those that would
+    /// become dead letters.
+    #[serde(rename = "where")]
+    filter: Option<String>,
 }
 
-/// Count what a seek or the deletion of a group would do
+/// Count what a seek, a new filter or the deletion of a group would do
 ///
 /// It changes nothing.
 #[utoipa::path(
@@ -284,6 +295,18 @@ pub(crate) async fn preview(
     Query(query): Query<PreviewQuery>,
 ) -> Result<Json<GroupEffect>, Problem> {
     let start_at = query.from.as_deref().map(start_at::parse).transpose()?;
+    if query.filter.is_some() {
+        if start_at.is_some() {
+            return Err(Problem::new(ErrorCode::InvalidArgument, "`from` and `where` are two changes; preview one at a time"));
+        }
+        let update = Some(wire::OptionChanges { filter: Some(searched::filter(query.filter)?), ..wire::OptionChanges::default() });
+        let mut request =
+            wire::ChangePreview { queue, groups: vec![wire::GroupUpdate { group, update, create_at: None }], ..Default::default() };
+        let mut effect = wire::ChangeEffect::default();
+        while change_effect::add_step(&mut effect, session.ask(Opcode::ChangePreview, &request).await?, &mut request) {}
+        let dropped = effect.losses.iter().map(|loss| loss.filtered).sum();
+        return Ok(Json(wire::Done { dropped: Some(dropped), removed: Some(effect.unmatched), repeated: Some(0) }.into()));
+    }
     let done: wire::Done = session.ask(Opcode::GroupPreview, &wire::GroupRequest { queue, group, start_at }).await?;
     Ok(Json(done.into()))
 }

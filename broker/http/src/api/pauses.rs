@@ -50,7 +50,7 @@ pub(crate) struct Controlled {
     /// Its own pause; null: it has none.
     pause: Option<Pause>,
     /// Sentences for people. After a resume they name other pauses that still stop its deliveries.
-    notes: Vec<String>,
+    pub(super) notes: Vec<String>,
 }
 
 /// Sends a CONTROL. An empty `group` stands for all groups.
@@ -59,7 +59,7 @@ pub(super) async fn control(
     (queue, group, lane): (String, String, Option<String>),
     change: Change,
 ) -> Result<Json<Controlled>, Problem> {
-    let request = wire::Control { queue, group, lane, change: Some(change), create_at: None };
+    let request = wire::Control { queue, group, lane, change: Some(change), ..wire::Control::default() };
     let reply: wire::Controlled = session.ask(Opcode::Control, &request).await?;
     Ok(Json(Controlled { pause: reply.pause.map(Pause::from), notes: reply.notes }))
 }

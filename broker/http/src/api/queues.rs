@@ -46,6 +46,10 @@ pub(crate) struct Queue {
     consumers: u64,
     /// How long the oldest message has waited for a consumer. Null: none waits.
     oldest_wait_ms: Option<u64>,
+    /// Messages that have matched the filter of no group, since the broker's start.
+    unmatched: u64,
+    /// Those of them that it has dropped. The others became dead letters.
+    unmatched_dropped: u64,
     /// Position of the oldest message that is still there.
     first_seq: u64,
     /// Position that the next message gets.
@@ -79,6 +83,8 @@ impl Queue {
             groups: Group::all(&queue, &controls),
             consumers: queue.groups.iter().map(|group| u64::from(group.consumers)).sum(),
             oldest_wait_ms: queue.oldest_wait_ms,
+            unmatched: queue.unmatched,
+            unmatched_dropped: queue.unmatched_dropped,
             paused: controls.pause.is_some(),
             pauses: controls.pause.into_iter().map(Pause::from).collect(),
             name: queue.name,

@@ -42,7 +42,7 @@ const EDITOR_ROWS_MAX: usize = 24;
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Shown {
-    /// `max-deliveries`, `rejected`, `invalid`, `expired` or `damaged`.
+    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
     reason: String,
     /// The group that they are of.
     group: String,
@@ -159,7 +159,7 @@ pub(super) async fn dead_letters(mut visit: Visit, QueueName(name): QueueName, A
         next_text: "Later",
         ..Pager::default()
     };
-    let reasons = ["", "max-deliveries", "rejected", "invalid", "expired", "damaged"]
+    let reasons = ["", "max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched"]
         .map(|reason| (reason, if reason.is_empty() { "any" } else { reason }));
     Ok(page(&DeadLettersPage {
         frame: visit.frame(format!("Dead letters of {name}"), if head.is_stream { Section::Streams } else { Section::Queues }),

@@ -32,6 +32,7 @@ pub(crate) fn render(metrics: &Metrics, stats: &Stats, one_by_one: Option<bool>)
     groups(&mut page, stats, groups_apart);
     super::controls::families(&mut page, stats, groups_apart);
     schedules(&mut page, stats, queues_apart);
+    unmatched(&mut page, stats, queues_apart);
     refusals(&mut page, metrics, stats, queues_apart);
     warnings(&mut page, metrics, stats, queues_apart);
     calls(&mut page, metrics);
@@ -114,6 +115,21 @@ fn warnings(page: &mut Page, metrics: &Metrics, stats: &Stats, apart: bool) {
         }
         for (queue, count) in counts {
             page.sample(name, &[("queue", &queue)], count);
+        }
+    }
+}
+
+/// Only queues that have filters, or have had unmatched messages, are shown.
+fn unmatched(page: &mut Page, stats: &Stats, apart: bool) {
+    const NAME: &str = "qwerq_messages_unmatched_total";
+    page.family(NAME, "counter", "Messages that matched the filter of no group, by what became of them.");
+    let counts = |queue: &QueueStats| [queue.activity.unmatched_dropped.count, queue.activity.unmatched_kept];
+    for (at, outcome) in ["dropped", "dead-letter"].into_iter().enumerate() {
+        let queues = stats.queues.iter().filter(|queue| queue.has_filters || counts(queue) != [0, 0]);
+        if apart {
+            queues.for_each(|queue| page.sample(NAME, &[("queue", &queue.name), ("outcome", outcome)], counts(queue)[at]));
+        } else {
+            page.sample(NAME, &[("queue", ALL), ("outcome", outcome)], queues.map(|queue| counts(queue)[at]).sum::<u64>());
         }
     }
 }

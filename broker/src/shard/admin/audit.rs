@@ -233,6 +233,7 @@ impl Admin<'_> {
             | Body::Publish(_)
             | Body::Settle(_)
             | Body::FilteredOut(_)
+            | Body::Rerouted(_)
             | Body::AttemptEnded(_)
             | Body::Floor { .. }
             | Body::SchemaFile { .. }

@@ -3,17 +3,19 @@
 //! It stores settings and knows no deliveries: dispatch obeys them. `own_options.rs` reads the options, and `controls_view.rs` shows the
 //! result.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use qwerq_core::controls::{Control, Controls, GroupOptions, LANE_EXCEPTIONS_MAX, LaneException, OwnLimits, Pause};
 use qwerq_core::options::Mode;
 use qwerq_core::stored::key_hash;
-use qwerq_core::{Body, GroupId, Millis, Queue};
+use qwerq_core::{Body, GroupId, Millis, Queue, QueueOptions};
 use qwerq_proto::controls::{lane_name, named};
 use qwerq_proto::queue_option::Scope;
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, LANE_BYTES_MAX, Opcode, secret, wire};
 
 use super::audit::value;
-use super::group_filter::{expression_of, note_on_filter};
+use super::group_filter::{check_filters_together, expression_of};
 use super::lanes::check_has_lanes;
 use super::{Admin, own_options};
 use crate::session::{Asker, action_of_control};
@@ -48,7 +50,7 @@ impl Own {
     }
 }
 
-/// What a valid request does.
+/// What a valid request does to one queue, group or lane.
 struct Plan {
     /// The entry that creates its group.
     creation: Option<Body>,
@@ -57,24 +59,32 @@ struct Plan {
     reply: wire::Controlled,
 }
 
+/// The request for one group among several.
+fn request_for(queue: &str, update: &wire::GroupUpdate) -> Result<wire::Control, wire::Error> {
+    check_name("group", &update.group)?;
+    let (change, create_at) = (Some(Change::Update(update.update.clone().unwrap_or_default())), update.create_at);
+    Ok(wire::Control { queue: queue.to_owned(), group: update.group.clone(), change, create_at, ..wire::Control::default() })
+}
+
 impl Admin<'_> {
     /// CONTROL.
     pub(in crate::shard) fn control(&mut self, asker: Asker, request: &wire::Control) -> Result<(), Fault> {
         // A new group begins behind what was published before.
         self.commit()?;
         let (request, note) = self.with_stored_lane(request);
-        let reply = match self.plan_control(&request) {
-            Ok(Plan { creation, change, mut reply }) => {
-                reply.notes.extend(note);
-                if let Some(body) = creation {
-                    self.push_change(body);
-                }
-                if let Some((bodies, record)) = change {
-                    bodies.into_iter().for_each(|body| self.push(body));
-                    self.push_record(record);
+        let reply = match self.plan_controls(&request.queue, Some(&request), &request.others) {
+            Ok((mut plans, mut notes)) => {
+                notes.extend(note);
+                let pause = plans[0].reply.pause.take();
+                for Plan { creation, change, .. } in plans {
+                    creation.into_iter().for_each(|body| self.push_change(body));
+                    if let Some((bodies, record)) = change {
+                        bodies.into_iter().for_each(|body| self.push(body));
+                        self.push_record(record);
+                    }
                 }
                 self.commit()?;
-                reply::frame(asker, Opcode::Controlled, &reply)
+                reply::frame(asker, Opcode::Controlled, &wire::Controlled { pause, notes })
             }
             Err(error) => reply::error(asker, &error),
         };
@@ -82,17 +92,56 @@ impl Admin<'_> {
         Ok(())
     }
 
-    fn plan_control(&self, request: &wire::Control) -> Result<Plan, wire::Error> {
-        let (queue, lane, now) = (queue_of(self.state(), &request.queue)?, request.lane.as_deref(), self.clock().now());
+    /// Checks the changes of a preview. Gives the options that the queue would have, if they change, and the notes.
+    pub(in crate::shard) fn check_change(&self, request: &wire::ChangePreview) -> Result<(Option<QueueOptions>, Vec<String>), wire::Error> {
+        let queue = queue_of(self.state(), &request.queue)?;
+        let options = request.options.as_ref().map(|given| self.plan_update(queue, given)).transpose()?;
+        Ok((options, self.plan_controls(&request.queue, None, &request.groups)?.1))
+    }
+
+    /// The plans of a request and of the groups that change with it, and the notes of them all.
+    fn plan_controls(
+        &self,
+        queue: &str,
+        first: Option<&wire::Control>,
+        others: &[wire::GroupUpdate],
+    ) -> Result<(Vec<Plan>, Vec<String>), wire::Error> {
+        let others = others.iter().map(|update| request_for(queue, update)).collect::<Result<Vec<_>, _>>()?;
+        let queue = queue_of(self.state(), queue)?;
+        let (mut plans, mut notes, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
+        // The filter that each changed or new group has afterwards.
+        let (mut filters, mut created) = (BTreeMap::new(), 0);
+        for request in first.into_iter().chain(&others) {
+            if !names.insert(&request.group) {
+                return Err(ErrorCode::InvalidArgument.with(format!("the request names the group `{}` twice; name it once", request.group)));
+            }
+            let (group, creation) = self.group_for(queue, request, created)?;
+            let filter = self.changed_filter(queue, group, request)?;
+            created += u32::from(creation.is_some());
+            filters.extend(group.zip(filter.or(creation.as_ref().map(|_| ""))));
+            let mut plan = Plan { creation, ..self.plan_control(queue, group, filter, request)? };
+            notes.append(&mut plan.reply.notes);
+            plans.push(plan);
+        }
+        notes.extend(check_filters_together(queue, &filters)?);
+        Ok((plans, notes))
+    }
+
+    fn plan_control(
+        &self,
+        queue: &Queue,
+        group: Option<GroupId>,
+        filter: Option<&str>,
+        request: &wire::Control,
+    ) -> Result<Plan, wire::Error> {
+        let (lane, now) = (request.lane.as_deref(), self.clock().now());
         if let Some(lane) = lane {
             check_lane(queue, lane)?;
         }
-        let (group, creation) = self.group_for(queue, request)?;
         let none = Controls::default();
         let controls = queue.controls(group).unwrap_or(&none);
         let before = Own::of(controls, lane, now);
         let after = changed(queue, request, before, now)?;
-        let filter = self.changed_filter(queue, group, request)?;
         let mut notes = self.notes(queue, request, before);
         let (mut bodies, mut record) = (Vec::new(), self.record_of_control(request, before, after));
         if after != before {
@@ -101,10 +150,10 @@ impl Admin<'_> {
         if let (Some(expression), Some(id)) = (filter, group) {
             bodies.push(Body::FilterSet { queue: queue.id, group: id, expression: expression.to_owned() });
             record.values.push(value("where", secret::hidden(expression_of(queue.groups().get(&id))), secret::hidden(expression)));
-            notes.extend(note_on_filter(queue, group).filter(|_| !expression.is_empty()));
+            notes.extend(self.warnings_of_filter(queue, expression));
         }
         let reply = wire::Controlled { pause: self.pause_on_wire(&request.group, after.pause), notes };
-        Ok(Plan { creation, change: (!bodies.is_empty()).then_some((bodies, record)), reply })
+        Ok(Plan { creation: None, change: (!bodies.is_empty()).then_some((bodies, record)), reply })
     }
 
     /// The change of the controls that a request makes.
@@ -122,8 +171,8 @@ impl Admin<'_> {
         })
     }
 
-    /// The group that a request names, and the entry that creates it if the request says so.
-    fn group_for(&self, queue: &Queue, request: &wire::Control) -> Result<(Option<GroupId>, Option<Body>), wire::Error> {
+    /// The group that a request names, and the entry that creates it if the request says so. The batch creates `earlier` groups before it.
+    fn group_for(&self, queue: &Queue, request: &wire::Control, earlier: u32) -> Result<(Option<GroupId>, Option<Body>), wire::Error> {
         let (name, of) = (&request.group, &queue.name);
         if name.is_empty() && request.create_at.is_none() {
             return Ok((None, None));
@@ -139,9 +188,10 @@ impl Admin<'_> {
                 ))
                 .detail("queue", of)),
             (None, Some(start)) => {
-                let body = self.state().create_group(queue.id, name, start_of(queue, self.clock(), Some(start)));
-                let Body::GroupCreated { group, .. } = body else { unreachable!("it creates a group") };
-                Ok((Some(group), Some(body)))
+                let mut body = self.state().create_group(queue.id, name, start_of(queue, self.clock(), Some(start)));
+                let Body::GroupCreated { group, .. } = &mut body else { unreachable!("it creates a group") };
+                group.0 += earlier;
+                Ok((Some(*group), Some(body)))
             }
         }
     }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq_core::dispatch::GroupKey;
-use qwerq_core::entry::{Cause, Origin};
+use qwerq_core::entry::{Cause, Origin, Rerouted};
 use qwerq_core::{Applied, Group, GroupId, Proposal, QueueId, Seq, State};
 use qwerq_proto::{Excerpt, wire};
 
@@ -104,7 +104,9 @@ impl FailedAttempts {
         let group_of = |queue, group| state.queue(queue).and_then(|queue| queue.groups().get(&group));
         let is_settled = |queue| move |seq, group| group_of(queue, group).is_none_or(|group| group.is_settled(seq));
         let (id, seqs) = match applied {
-            Applied::Settled(settle) => (settle.queue, &settle.seqs),
+            Applied::Settled(settle) | Applied::FilteredOut(settle) | Applied::Rerouted(Rerouted { from: settle, .. }) => {
+                (settle.queue, &settle.seqs)
+            }
             Applied::Removed { queue, seqs, .. }
             | Applied::Moved { origin: Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. }, .. } => {
                 (*queue, seqs)

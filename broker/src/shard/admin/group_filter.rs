@@ -1,11 +1,14 @@
 //! Keeps the filters of a queue's groups and its contract in agreement: each compiles under the active version, whichever of the two
 //! changes. `force` does not override this, because a group whose filter does not compile gets all messages.
 //!
-//! It reads no payload: `filters/groups.rs` does.
+//! It judges no stored message: `filters/groups.rs` does.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use qwerq_contracts::Contract;
+use qwerq_core::dispatch::Reason;
+use qwerq_core::options::{Mode, OnUnmatched};
 use qwerq_core::{Group, GroupId, Queue};
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, FILTER_RULE, printable, wire};
@@ -37,25 +40,44 @@ impl Admin<'_> {
             return Err(ErrorCode::InvalidArgument.with("only a group has a filter; name a group and no lane"));
         };
         if !expression.is_empty() {
-            self.check_filter(queue, group, expression)?;
+            self.check_filter(queue, expression)?;
         }
         Ok(Some(expression.as_str()).filter(|expression| *expression != expression_of(queue.groups().get(&group))))
     }
 
-    fn check_filter(&self, queue: &Queue, group: GroupId, expression: &str) -> Result<(), wire::Error> {
+    fn check_filter(&self, queue: &Queue, expression: &str) -> Result<(), wire::Error> {
         let name = &queue.name;
         if Matcher::new(&self.parts().registry, name, expression)?.uses_now() {
             let text = "the filter of a group may not use `now`, because it must say the same of a message at all times; compare with a \
                         fixed `timestamp(...)`, or give the messages a time to live";
             return Err(ErrorCode::InvalidExpression.with(text).detail("queue", name));
         }
-        let others: usize = queue.groups().values().filter(|other| other.id != group).map(|other| expression_of(Some(other)).len()).sum();
-        if others + expression.len() > GROUP_FILTERS_BYTES_MAX {
-            let text =
-                format!("the filters of the groups of `{name}` may have {GROUP_FILTERS_BYTES_MAX} bytes together; shorten or remove some");
-            return Err(ErrorCode::InvalidArgument.with(text).detail("limit", GROUP_FILTERS_BYTES_MAX));
-        }
         format::check(self.parts(), self.state(), qwerq_core::Format::VALUES, "the filter of a group")
+    }
+
+    /// What the author of a valid filter may not expect of it.
+    pub(super) fn warnings_of_filter(&self, queue: &Queue, expression: &str) -> Vec<String> {
+        let matcher = (!expression.is_empty()).then(|| Matcher::new(&self.parts().registry, &queue.name, expression));
+        matcher.and_then(Result::ok).map(|matcher| matcher.warnings().to_vec()).unwrap_or_default()
+    }
+
+    /// Checks that a message would reach a group if it came into a queue: the group `only`, or any.
+    pub(super) fn check_reaches_a_group(&self, queue: &Queue, only: Option<GroupId>, stored: &[u8]) -> Result<(), wire::Error> {
+        let takes = |group: &Group| {
+            let Some(filter) = group.filter() else { return true };
+            Matcher::new(&self.parts().registry, &queue.name, &filter.expression).ok().is_none_or(|matcher| matcher.lets_pass(stored))
+        };
+        let (name, mut groups) = (&queue.name, queue.groups().values());
+        let text = match only.map(|id| &queue.groups()[&id]) {
+            Some(group) if takes(group) => return Ok(()),
+            None if queue.options.mode == Mode::Stream || queue.groups().is_empty() || groups.any(takes) => return Ok(()),
+            Some(group) => format!(
+                "it does not match the filter of group `{}`, so it stays a dead letter; change the filter, or redrive for all groups",
+                group.name
+            ),
+            None => format!("it matches the filter of no group of `{name}`, so it stays a dead letter; change a filter first"),
+        };
+        Err(ErrorCode::InvalidArgument.with(text).detail("queue", name).detail("reason", Reason::Unmatched.word()))
     }
 
     /// The groups whose filters use the contract of a queue, each with its own queue: those of the queue, and those of its dead letters.
@@ -128,9 +150,23 @@ impl Admin<'_> {
     }
 }
 
-/// Warns that messages are lost from now on, if a group gets a filter and no other group takes all messages.
-pub(super) fn note_on_filter(queue: &Queue, group: Option<GroupId>) -> Option<String> {
-    let has_catch_all = queue.groups().values().any(|other| Some(other.id) != group && other.filter().is_none());
-    let removes = queue.options.mode == qwerq_core::options::Mode::Queue && !has_catch_all;
-    removes.then(|| format!("each group of {} has a filter, so the queue removes a message that matches none of them", queue.name))
+/// Checks the filters that a queue has when these groups have these ones. Warns if the queue then drops new messages.
+pub(super) fn check_filters_together(queue: &Queue, changed: &BTreeMap<GroupId, &str>) -> Result<Option<String>, wire::Error> {
+    if changed.values().all(|filter| filter.is_empty()) {
+        return Ok(None);
+    }
+    let others = queue.groups().values().filter(|group| !changed.contains_key(&group.id));
+    let (name, mut all) = (&queue.name, others.map(|group| expression_of(Some(group))).chain(changed.values().copied()));
+    if all.clone().map(str::len).sum::<usize>() > GROUP_FILTERS_BYTES_MAX {
+        let text =
+            format!("the filters of the groups of `{name}` may have {GROUP_FILTERS_BYTES_MAX} bytes together; shorten or remove some");
+        return Err(ErrorCode::InvalidArgument.with(text).detail("limit", GROUP_FILTERS_BYTES_MAX));
+    }
+    let drops = queue.options.mode == Mode::Queue && queue.options.on_unmatched == OnUnmatched::Drop && !queue.is_dlq();
+    Ok((drops && all.all(|filter| !filter.is_empty())).then(|| {
+        format!(
+            "each group of {name} has a filter, so the queue removes a message that matches none of them; \
+             `qwer-q queue update {name} --on-unmatched dlq` keeps it"
+        )
+    }))
 }

@@ -14,6 +14,9 @@ use crate::shard::schedules::expression::warning_of;
 /// The most bytes that the filters of one queue's groups have together.
 pub const GROUP_FILTERS_BYTES_MAX: usize = limits::GROUP_FILTERS_BYTES_MAX;
 
+/// The most entries of a list in one request.
+pub const LIST_ENTRIES_MAX: usize = limits::LIST_ENTRIES_MAX;
+
 /// The most schedules of a broker.
 pub const SCHEDULES_MAX: usize = limits::SCHEDULES_MAX;
 

@@ -238,6 +238,8 @@ impl Admin<'_> {
             contract: queue.schemas().active().map(|record| schemas::version_on_wire(queue, record)),
             created_at_ms: self.clock().wall_at(queue.created_at),
             oldest_wait_ms: self.oldest_wait_ms(queue),
+            unmatched: figures.activity.unmatched_kept + figures.activity.unmatched_dropped.count,
+            unmatched_dropped: figures.activity.unmatched_dropped.count,
         }
     }
 }

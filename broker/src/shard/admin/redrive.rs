@@ -41,7 +41,7 @@ const LISTED_DEFAULT: u32 = 100;
 /// Dead letters that a purge of them all looks at.
 const LETTERS_LOOKED_AT_MAX: usize = 10_000;
 
-/// How long one request redrives into a queue with value rules. The next request goes on.
+/// How long one request redrives into a queue with value rules or filters. The next request goes on.
 pub(super) const RULES_TIME: Duration = Duration::from_millis(10);
 
 /// The group that alone gets a message, if there is one, and the message.
@@ -238,6 +238,14 @@ impl Admin<'_> {
         (position < base && own.stored_messages() > 0).then_some(base)
     }
 
+    /// Whether a queue has value rules or filters, which judge each message that is moved into it.
+    fn evaluates_arrivals(&self, id: QueueId) -> bool {
+        self.state().queue(id).is_some_and(|queue| {
+            let has_rules = self.parts().registry.get(&queue.name).is_some_and(|contract| contract.ruling().is_some());
+            has_rules || queue.groups().values().any(|group| group.filter().is_some())
+        })
+    }
+
     /// The queue that dead letters go to.
     pub(super) fn redrive_target(&self, to: &str) -> Result<QueueId, wire::Error> {
         if name::is_dlq(to) {
@@ -254,8 +262,7 @@ impl Admin<'_> {
         chosen.next = chosen.dead_letters.get(fitting).map(|(seq, ..)| chosen.base + seq).or(chosen.next);
         chosen.dead_letters.truncate(fitting);
         let mut outcome = wire::Redriven { next_seq: chosen.next, searched: chosen.searched, ..wire::Redriven::default() };
-        let contract = self.state().queue(to).and_then(|queue| self.parts().registry.get(&queue.name));
-        let began = contract.is_some_and(|contract| contract.ruling().is_some()).then(runtime::now);
+        let began = self.evaluates_arrivals(to).then(runtime::now);
         let mut by_group: BTreeMap<Option<GroupId>, (Vec<Seq>, Vec<MovedMessage>)> = BTreeMap::new();
         let anew = redrive.all_groups || !redrive.to.is_empty();
         for (seq, properties, mut dead_letter) in chosen.dead_letters {
@@ -358,13 +365,6 @@ impl Admin<'_> {
         let size = dead_letter.payload.len() + kept().map(|header| header.name.len() + header.value.len()).sum::<usize>();
         let message = NewMessage { size: size as u64, lane: &lane, idempotency_key: "" };
         let id = <[u8; 16]>::try_from(dead_letter.id.as_ref()).map(MessageId).expect("a stored id has 16 bytes");
-        self.admit(to, &message, id)?;
-        if let Some(warning) = warning {
-            let session = self.own().asking.and_then(|session| self.sessions().get(session));
-            let sender = session.map_or_else(Sender::default, |session| Sender { client: &session.client, from: &session.caller.peer });
-            let sent = Sent { queue: &self.state().queue(to).expect("just looked up").name, exists: true, sender };
-            self.parts().metrics.note_broken_rules(sent, &[(&warning, &dead_letter.payload)]);
-        }
         let mut stored = Vec::with_capacity(dead_letter.payload.len() + 64);
         stored::annex(&mut stored, annex);
         let properties = Properties { lane: key_hash(&lane), priority, expires_at: 0, ..properties };
@@ -381,6 +381,14 @@ impl Admin<'_> {
             payload: &dead_letter.payload,
         };
         content.encode(&mut stored);
+        self.check_reaches_a_group(queue, only, &stored)?;
+        self.admit(to, &message, id)?;
+        if let Some(warning) = warning {
+            let session = self.own().asking.and_then(|session| self.sessions().get(session));
+            let sender = session.map_or_else(Sender::default, |session| Sender { client: &session.client, from: &session.caller.peer });
+            let sent = Sent { queue: &self.state().queue(to).expect("just looked up").name, exists: true, sender };
+            self.parts().metrics.note_broken_rules(sent, &[(&warning, &dead_letter.payload)]);
+        }
         let size = u32::try_from(size + annex.len() + contract.map_or(0, |(name, queue)| name.len() + queue.len()))
             .expect("a message fits a frame");
         Ok((only, MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }))

@@ -43,7 +43,7 @@ pub(crate) fn apply_entry(
             replaced.iter().for_each(|number| locations.remove((*queue, Space::Delayed), *number..number + 1));
         }
         Applied::Cancelled { queue, number } => locations.remove((*queue, Space::Delayed), *number..number + 1),
-        Applied::Settled(settle) => forget_removed(state, locations, settle.queue, &settle.seqs),
+        Applied::Settled(settle) | Applied::FilteredOut(settle) => forget_removed(state, locations, settle.queue, &settle.seqs),
         Applied::Moved { origin, to, first, moved, .. } => {
             match origin {
                 Origin::Due { queue, keys } => {

@@ -233,9 +233,10 @@ impl Log {
                 self.note_group(group);
                 self.ended.entry(group).or_default().push(ended);
             }
-            Proposal::FilterOut { group: GroupKey { queue, group }, seqs } => {
+            Proposal::FilterOut { group: GroupKey { queue, group }, seqs, .. } => {
                 self.push(now, Body::FilteredOut(Settle { queue, group, seqs }))
             }
+            Proposal::Reroute(rerouted) => self.push(now, Body::Rerouted(*rerouted)),
             Proposal::DeadLetter(dead_letter) => self.dead_letters.push(*dead_letter),
             Proposal::Remove { queue, seqs, .. } => self.push(now, Body::Removed { queue, seqs }),
             Proposal::Floor { queue, to } => self.push(now, Body::Floor { queue, to }),

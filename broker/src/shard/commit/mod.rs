@@ -37,7 +37,14 @@ impl Shard {
             Proposal::Settle { ending: Ending::Expired, .. } => self.parts.metrics.expired.add(1),
             Proposal::Remove { ending: Ending::Expired, seqs, .. } => self.parts.metrics.expired.add(seqs.len() as u64),
             Proposal::DeadLetter(dead_letter) if dead_letter.reason == Reason::Expired => self.parts.metrics.expired.add(1),
-            Proposal::FilterOut { seqs, .. } => self.parts.metrics.filtered.add(seqs.len() as u64),
+            Proposal::DeadLetter(dead_letter) if dead_letter.reason == Reason::Unmatched => {
+                self.activities.of(dead_letter.queue).unmatched_kept += 1;
+            }
+            Proposal::FilterOut { group, seqs, unmatched } => {
+                self.parts.metrics.filtered.add(seqs.len() as u64);
+                self.activities.of(group.queue).unmatched_dropped.add(*unmatched, now);
+            }
+            Proposal::Reroute(rerouted) => self.parts.metrics.filtered.add(rerouted.from.seqs.len() as u64),
             Proposal::DeleteGroup { group } => return self.admin().expire_group(*group),
             _ => {}
         }

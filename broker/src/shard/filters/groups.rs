@@ -5,12 +5,12 @@
 
 use qwerq_contracts::Fingerprint;
 use qwerq_core::dispatch::{GroupKey, Verdict};
-use qwerq_core::{Applied, Group, Queue, State};
+use qwerq_core::{Applied, Format, Group, Queue, State};
 use qwerq_proto::wire;
 use rustc_hash::FxHashMap;
 
 use super::matcher::{Matcher, contract_owner, version_for};
-use crate::shard::{Fault, Parts, Shard};
+use crate::shard::{Fault, Parts, Shard, format};
 
 /// The filter of a group under one version of the contract.
 struct Compiled {
@@ -81,6 +81,7 @@ impl Shard {
 
     fn judge_for_groups(&mut self) -> Result<(), Fault> {
         let (now, mut step) = (self.clock.now(), self.filters.of_groups.resume());
+        self.dispatch.allow_rerouting(format::check(&self.parts, &self.state, Format::V0_1_1, "a handover").is_ok());
         while !step.work().is_enough()
             && let Some(key) = self.dispatch.next_to_filter(&self.state)
         {
@@ -118,6 +119,7 @@ impl Shard {
             if unevaluated > 0 {
                 compiled.unevaluated += unevaluated;
                 self.parts.metrics.unevaluated.add(unevaluated);
+                self.activities.of(key.queue).unevaluated.add(unevaluated, now);
             }
         }
         self.filters.of_groups = step.work();

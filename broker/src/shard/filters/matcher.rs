@@ -46,6 +46,17 @@ impl Matcher {
         self.filter.uses_now()
     }
 
+    /// Sentences about keys and indices that it reads without a guard.
+    pub(in crate::shard) fn warnings(&self) -> &[String] {
+        self.filter.warnings()
+    }
+
+    /// Whether a group with this filter gets a stored message. It gets what cannot be evaluated.
+    pub(in crate::shard) fn lets_pass(&self, stored: &[u8]) -> bool {
+        // A group's filter may not use `now`.
+        self.matches(stored, 0) != Ok(false)
+    }
+
     /// Whether a stored message matches. The error says why it cannot be evaluated.
     pub(super) fn matches(&self, stored: &[u8], now_ms: u64) -> Result<bool, Excerpt> {
         let (payload, has_version) = Fields::of(stored).payload();

@@ -1,10 +1,11 @@
 //! Filters: CEL expressions that choose messages by their payloads.
 //!
 //! This is the only folder of the shard that evaluates them. `matcher.rs` judges one message, and `step.rs` bounds the work of a turn.
-//! Three things use them: a request (`search.rs`), a tail (`tails.rs`), and a group (`groups.rs`).
+//! Three things use them: a request (`search.rs`, `preview.rs`), a tail (`tails.rs`), and a group (`groups.rs`).
 
 mod groups;
 pub(crate) mod matcher;
+mod preview;
 pub(super) mod search;
 mod step;
 mod tails;

@@ -74,10 +74,13 @@ impl Shard {
             is_paused: queue.usual_rules().pause().holds(now),
             ..QueueStats::default()
         };
+        figures.unmatched_lately = figures.activity.unmatched_dropped.if_recent(now);
+        figures.unevaluated_lately = figures.activity.unevaluated.if_recent(now);
         let mut largest_lag = 0;
         for group in queue.groups().values() {
             let of_group = self.group_figures(queue, group, now);
             figures.lag += of_group.lag;
+            figures.has_filters |= of_group.filtered.is_some();
             figures.in_flight += of_group.in_flight;
             figures.backing_off += of_group.backing_off;
             figures.blocked_keys += of_group.blocked_keys;

@@ -309,6 +309,7 @@ class QueueOptions:
     rules: str | None = None
     groups: str | None = None
     dead_letter_queue: str | None = None
+    on_unmatched: str | None = None
 
 
 @dataclass

@@ -47,7 +47,7 @@ impl Target {
 
     pub(crate) fn request(&self, change: Change) -> wire::Control {
         let Target { queue, group, lane } = self.clone();
-        wire::Control { queue, group, lane, change: Some(change), create_at: None }
+        wire::Control { queue, group, lane, change: Some(change), ..wire::Control::default() }
     }
 }
 

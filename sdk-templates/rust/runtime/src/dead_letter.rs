@@ -19,7 +19,7 @@ const QUEUE_SUFFIX: &str = ".dlq";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadLetterInfo {
-    /// `max-deliveries`, `rejected`, `invalid`, `expired` or `damaged`.
+    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
     pub reason: String,
     /// The consumer's words; for `invalid` the violation.
     pub error: String,

@@ -61,6 +61,10 @@ pub(crate) struct Needed {
 
 /// The newest feature that a queue's options need.
 pub(crate) fn needed_by(options: &wire::QueueOptions) -> Option<Needed> {
+    // An older broker does what `drop` says.
+    if options.on_unmatched.as_ref().is_some_and(|word| word != "drop") {
+        return Feature::V0_1_1.needed_for("keeping unmatched messages");
+    }
     if queue_option::dead_letter_queue(options).is_some() {
         return Feature::DeadLetterQueue.needed_for("a named dead letter queue");
     }

@@ -87,7 +87,8 @@ impl Client {
         self.ask_needing(needed(), Opcode::Control, &request, Repeat::Unsafe).await?.decode(Opcode::Controlled)
     }
 
-    /// Gives a consumer group another filter, or none. It also applies to the messages that wait. What a filter has settled stays settled.
+    /// Gives a consumer group another filter, or none. It also applies to the messages that wait. One that no group takes any more
+    /// becomes a dead letter.
     ///
     /// # Errors
     /// `group-not-found`, and those of [`Client::search`].

@@ -1,13 +1,15 @@
-//! Deletes or moves a consumer group and counts the messages that this concerns, or only counts them.
+//! Deletes, moves or changes consumer groups and counts the messages that this concerns, or only counts them.
 //!
 //! A preview is a request of its own, so a broker that does not know it refuses it and changes nothing. `admin.rs` has the other requests
 //! about groups.
 
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::wire::control::Change;
+use qwerq_proto::{Opcode, change_effect, wire};
 
 use crate::admin::group_request;
 use crate::client::Client;
 use crate::error::Error;
+use crate::feature::Feature;
 use crate::request::Repeat;
 use crate::subscription::StartAt;
 
@@ -65,5 +67,41 @@ impl Client {
     pub async fn preview_group_change(&self, queue: &str, group: &str, change: GroupChange) -> Result<GroupEffect, Error> {
         let done = self.request(Opcode::GroupPreview, &change.request(queue, group), Opcode::Done, Repeat::Safe).await?;
         GroupEffect::of(done).ok_or_else(|| Error::protocol("the reply to GROUP_PREVIEW has no counts"))
+    }
+
+    /// Changes or creates several groups of a queue in one step, so that no message meets some of the new filters and not the others.
+    ///
+    /// # Errors
+    /// Those of [`Client::update_own_options`], `group-exists`, and `unsupported` before version 0.1.1.
+    pub async fn update_groups(&self, queue: &str, mut groups: Vec<wire::GroupUpdate>) -> Result<wire::Controlled, Error> {
+        if groups.is_empty() {
+            return Ok(wire::Controlled::default());
+        }
+        let repeat = if groups.iter().any(|group| group.create_at.is_some()) { Repeat::Unsafe } else { Repeat::Safe };
+        let wire::GroupUpdate { group, update, create_at } = groups.remove(0);
+        let change = Some(Change::Update(update.unwrap_or_default()));
+        let request = wire::Control { queue: queue.to_owned(), group, lane: None, change, create_at, others: groups };
+        let needed = Feature::V0_1_1.needed_for("a change of several groups in one step");
+        self.ask_needing(needed, Opcode::Control, &request, repeat).await?.decode(Opcode::Controlled)
+    }
+
+    /// Counts the messages that new filters or lower limits would take from groups, and changes nothing. It reads the whole backlog.
+    ///
+    /// # Errors
+    /// Those that the change itself would have, and `unsupported` before version 0.1.1.
+    pub async fn preview_change(&self, mut request: wire::ChangePreview) -> Result<wire::ChangeEffect, Error> {
+        let (needed, mut effect) = (Feature::V0_1_1.needed_for("the preview of a change"), wire::ChangeEffect::default());
+        loop {
+            let step = self.ask_needing(needed, Opcode::ChangePreview, &request, Repeat::Safe).await?.decode(Opcode::ChangeEffect)?;
+            if !change_effect::add_step(&mut effect, step, &mut request) {
+                return Ok(effect);
+            }
+        }
+    }
+}
+
+impl From<StartAt> for wire::StartAt {
+    fn from(start: StartAt) -> wire::StartAt {
+        start.into_wire()
     }
 }

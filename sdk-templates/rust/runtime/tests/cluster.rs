@@ -49,8 +49,8 @@ fn key(publish: &wire::Publish, at: usize) -> &str {
 #[tokio::test]
 async fn hello_asks_whether_there_is_a_cluster_and_any_node_only_when_told() {
     for (any_node, features) in [
-        (false, vec!["cluster", "flow-control", "status", "values", "groups", "dead-letter-queue"]),
-        (true, vec!["cluster", "flow-control", "status", "values", "groups", "dead-letter-queue", "any-node"]),
+        (false, vec!["cluster", "flow-control", "status", "values", "groups", "dead-letter-queue", "0.1.1"]),
+        (true, vec!["cluster", "flow-control", "status", "values", "groups", "dead-letter-queue", "0.1.1", "any-node"]),
     ] {
         let (dial, mut broker) = broker();
         let builder = Client::builder("a:1").dial(dial);

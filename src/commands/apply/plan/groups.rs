@@ -52,7 +52,7 @@ impl Planner<'_> {
         let mut notes = Vec::new();
         match &wanted.filter {
             Some(filter) if filter.value != before.filter => {
-                self.check_filter(filter);
+                notes.extend(self.check_filter(filter));
                 changes.filter = Some(filter.value.clone());
                 after.filter.clone_from(&filter.value);
                 notes.extend(self.clear_filter(wanted, filter, &before));
@@ -115,10 +115,10 @@ impl Planner<'_> {
         changes
     }
 
-    /// Checks a new filter against the final contract.
-    fn check_filter(&mut self, Given { value: expression, place }: &Given<String>) {
+    /// Checks a new filter against the final contract. Returns its warnings.
+    fn check_filter(&mut self, Given { value: expression, place }: &Given<String>) -> Vec<String> {
         if expression.is_empty() {
-            return;
+            return Vec::new();
         }
         let mistakes = &mut self.plan.mistakes;
         match self.contract.as_ref().map(|typed| typed.contract.filter(expression)) {
@@ -141,14 +141,16 @@ impl Planner<'_> {
                     "compare with a fixed `timestamp(...)`, or set `message_ttl`",
                 );
             }
-            Some(Ok(_)) => {
+            Some(Ok(filter)) => {
                 // The broker refuses this for an old filter. The stored messages would seem not to match, and the group would lose them.
                 if let Some(why) = self.why_broken(expression).filter(|_| self.found.is_some_and(|found| found.info.depth > 0)) {
                     let help = format!("apply this when the queue is empty, or with `where = \"{NO_FILTER}\"` until then");
                     self.plan.mistakes.note(place, format!("where: {why}"), help);
                 }
+                return filter.warnings().to_vec();
             }
         }
+        Vec::new()
     }
 
     /// Why the broker would refuse the new contract because of a filter.
@@ -172,9 +174,12 @@ impl Planner<'_> {
         self.why_broken(&before.filter)?;
         let name = || wanted.name.clone();
         let compiles_now = self.contract_before.as_ref().is_some_and(|typed| typed.contract.filter(&new.value).is_ok());
-        // The new filter must not drop a message before a new group exists.
-        let all_exist = self.wanted.groups.iter().all(|group| self.found.is_some_and(|found| found.groups.contains_key(&group.name)));
-        if new.value.is_empty() || compiles_now && all_exist && self.why_broken(&new.value).is_none() {
+        // The new filter must not drop a message before a new group exists, or before another filter takes it.
+        let stays = |group: &wanted::Group| {
+            let found = self.found.and_then(|found| found.groups.get(&group.name));
+            found.is_some_and(|found| group.name == wanted.name || group.filter.as_ref().is_none_or(|new| new.value == found.filter))
+        };
+        if new.value.is_empty() || compiles_now && self.wanted.groups.iter().all(stays) && self.why_broken(&new.value).is_none() {
             self.step(Phase::Clear, Step::UpdateGroup(name(), filter_only(&new.value)));
             return None;
         }
@@ -189,14 +194,16 @@ impl Planner<'_> {
 
     /// `filters` has the final filter of each group.
     fn check_filters(&mut self, filters: &[&str]) {
+        let drops = self.drops_unmatched();
         let has_new_filter = |change: &&mut Change| change.values.iter().any(|value| value.key == "where" && value.after.is_some());
         let Some(change) = self.plan.changes.iter_mut().rfind(has_new_filter) else { return };
         if filters.iter().map(|filter| filter.len()).sum::<usize>() > GROUP_FILTERS_BYTES_MAX {
             let what = format!("the filters of a queue's groups may have {GROUP_FILTERS_BYTES_MAX} bytes together");
             self.plan.mistakes.note(&change.place, what, "shorten or remove some");
         }
-        if self.options.mode == Mode::Queue && filters.iter().all(|filter| !filter.is_empty()) {
-            change.notes.push("each group has a filter, so the queue removes a message that matches none of them".to_owned());
+        if drops && filters.iter().all(|filter| !filter.is_empty()) {
+            let note = "each group has a filter, so the queue removes a message that matches none of them; on_unmatched = \"dlq\" keeps it";
+            change.notes.push(note.to_owned());
         }
     }
 

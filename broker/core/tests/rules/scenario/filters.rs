@@ -1,9 +1,9 @@
 //! The steps of a scenario that concern the filters of groups. `filters.rs` has the words.
 
-use qwerq_core::Body;
 use qwerq_core::dispatch::Verdict;
+use qwerq_core::{Body, SessionId};
 
-use super::{QUEUE, Scenario};
+use super::{Lease, QUEUE, Scenario};
 
 impl Scenario {
     pub(super) fn set_filter(&mut self, group: &str, letters: &str) {
@@ -12,7 +12,11 @@ impl Scenario {
 
     /// Gives as many verdicts as a step may. Dispatch delivers before the settlements are durable, as it does in the shard.
     pub(super) fn judge(&mut self) {
-        let (mut left, mut has_judged) = (self.verdicts, false);
+        self.judge_up_to(self.verdicts);
+    }
+
+    fn judge_up_to(&mut self, mut left: u64) {
+        let mut has_judged = false;
         while left > 0
             && let Some(key) = self.dispatch.next_to_filter(&self.state)
         {
@@ -34,7 +38,19 @@ impl Scenario {
             self.deliver();
             self.dispatch.check_invariants(&self.state);
             self.let_time_act();
+            // A handover gives another filter work.
+            self.judge_up_to(left);
         }
+    }
+
+    /// All leases that were granted.
+    pub(crate) fn leases(&self) -> &[Lease] {
+        &self.leases
+    }
+
+    /// The connection of the newest consumer.
+    pub(crate) fn newest_session(&self) -> SessionId {
+        self.newest.session
     }
 
     pub(super) fn show_filtered(&mut self) {

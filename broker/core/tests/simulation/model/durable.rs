@@ -84,7 +84,7 @@ impl Model {
             Body::Controlled { queue, group, control } => self.control(*queue, *group, control),
             Body::Token { .. } => Applied::Token,
             Body::Schedule { .. } => unreachable!("schedules have a simulation of their own"),
-            Body::FilterSet { .. } | Body::FilteredOut(_) => unreachable!("`rules/filters.rs` simulates filters"),
+            Body::FilterSet { .. } | Body::FilteredOut(_) | Body::Rerouted(_) => unreachable!("`rules/filters.rs` simulates filters"),
             Body::Cancelled { .. } => unreachable!("`delay_keys.rs` simulates cancels"),
             Body::SchemaFile { .. }
             | Body::SchemaVersion { .. }

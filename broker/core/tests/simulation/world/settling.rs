@@ -175,7 +175,7 @@ impl World {
                 self.enter(Body::AttemptEnded(AttemptEnded { queue: group.queue, group: group.group, ended: vec![ended] }));
             }
             (Proposal::Remove { queue, seqs, .. }, _) => self.enter(Body::Removed { queue, seqs }),
-            (Proposal::FilterOut { .. }, _) => unreachable!("`rules/filters.rs` simulates filters"),
+            (Proposal::FilterOut { .. } | Proposal::Reroute(_), _) => unreachable!("`rules/filters.rs` simulates filters"),
             (Proposal::Floor { queue, to }, _) => self.enter(Body::Floor { queue, to }),
             (Proposal::DeleteGroup { group }, _) => self.enter(Body::GroupDeleted { queue: group.queue, group: group.group }),
             (Proposal::DeadLetter(dead_letter), _) => self.dead_letter(vec![*dead_letter]),

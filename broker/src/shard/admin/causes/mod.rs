@@ -1,9 +1,10 @@
 //! The causes of troubles, as sentences with remedies. `crate::troubles` has found the troubles. Only the shard knows who holds a message,
 //! which error it had, and who consumed last.
 //!
-//! Each trouble takes bounded work, and nothing changes. `groups.rs` and `lateness.rs` have the troubles of a group, and `queues.rs`
-//! has the others. `next_step.rs` adds them to EXPLAIN.
+//! Each trouble takes bounded work, and nothing changes. `groups.rs` and `lateness.rs` have the troubles of a group, `filters.rs` those
+//! of filters, and `queues.rs` the others. `next_step.rs` adds them to EXPLAIN.
 
+mod filters;
 mod groups;
 mod lateness;
 mod next_step;
@@ -40,6 +41,8 @@ impl Admin<'_> {
             Trouble::Refused(_) | Trouble::UnregisteredContract(_) | Trouble::InvalidMessages(_) => {
                 self.publishers(&mut report, queue, trouble)
             }
+            Trouble::Unmatched(_) => self.unmatched(&mut report, queue),
+            Trouble::Unevaluated(_) => self.unevaluated(&mut report, queue),
             Trouble::NoResponder => self.no_responder(&mut report, queue),
             Trouble::Paused(_) => self.paused(&mut report, queue),
             Trouble::NearFull(percent) => self.near_full(&mut report, queue, percent),

@@ -1,0 +1,287 @@
+//! What becomes of a message when the filter of the last group that waits for it rejects it, and no group has handled it.
+//!
+//! | the message | what happens |
+//! |---|---|
+//! | a former filter of another group has settled it | That group judges it again: a *handover*. Read on in `reopening.rs`. |
+//! | it is older than a change of a filter or of the contract, or was a dead letter | It becomes a dead letter. In a `.dlq` it stays. |
+//! | any other | The option `on_unmatched` decides. |
+//!
+//! Nothing here is stored. After a start nobody knows who has handled the older messages, so none of them is dropped or handed over.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rustc_hash::FxHashMap;
+
+use super::failure::{DeadLetter, Reason};
+use super::filtering::Filtering;
+use super::group_run::Context;
+use super::{Dispatch, GroupKey, Proposal};
+use crate::entry::{Applied, Origin, Rerouted, Settle};
+use crate::ids::{GroupId, Millis, QueueId, Seq};
+use crate::interval::IntervalSet;
+use crate::options::{Mode, OnUnmatched};
+use crate::queue::Queue;
+use crate::state::State;
+
+/// What dispatch knows of the past of the stored messages.
+#[derive(Debug)]
+pub(super) struct Routing {
+    queues: FxHashMap<QueueId, Past>,
+    handovers: FxHashMap<QueueId, Handover>,
+    /// See [`Dispatch::allow_rerouting`].
+    may_reroute: bool,
+}
+
+/// The past of the messages of one queue.
+#[derive(Debug, Default)]
+struct Past {
+    /// A group has ended them, by its consumer or by a rule that the user has set. It may also have messages that are gone.
+    handled: IntervalSet,
+    /// They are not dropped.
+    kept: IntervalSet,
+    /// Neither are the delayed messages below this number.
+    kept_delayed_below: u64,
+    /// Any group may have handled them: before this start, or before they were redriven for another group.
+    doubtful: IntervalSet,
+    /// They were handed over since the last change of a filter.
+    handed_over: IntervalSet,
+}
+
+/// Groups judge a queue's backlog with new filters, and others wait for what these no longer match.
+#[derive(Debug, Default)]
+struct Handover {
+    /// Those groups, each with the end that the queue had at its change.
+    judging: BTreeMap<GroupId, Seq>,
+    /// Entries of [`Proposal::Reroute`] that are not applied yet.
+    proposed: usize,
+    waiting: BTreeSet<GroupId>,
+}
+
+impl Past {
+    /// Something has changed that decides which group gets a message.
+    fn keep_all(&mut self, queue: &Queue) {
+        self.kept.insert(0..queue.next_seq());
+        self.kept_delayed_below = queue.next_delayed();
+    }
+
+    fn forget_gone(&mut self, queue: &Queue) {
+        // One interval costs nothing.
+        for set in [&mut self.handled, &mut self.kept, &mut self.doubtful, &mut self.handed_over].into_iter().filter(|set| set.len() > 1) {
+            set.remove_below(queue.first_seq());
+        }
+    }
+}
+
+impl Routing {
+    pub(super) fn beginning_with(state: &State) -> Routing {
+        let mut routing = Routing { queues: FxHashMap::default(), handovers: FxHashMap::default(), may_reroute: true };
+        for queue in state.queues().filter(|queue| queue.stored_messages() > 0) {
+            routing.note(queue, |past| {
+                past.keep_all(queue);
+                past.doubtful.insert(0..queue.next_seq());
+            });
+        }
+        routing
+    }
+
+    /// A stream keeps its messages, so it needs no past.
+    fn note(&mut self, queue: &Queue, change: impl FnOnce(&mut Past)) {
+        if queue.options.mode == Mode::Queue {
+            let past = self.queues.entry(queue.id).or_default();
+            change(past);
+            past.forget_gone(queue);
+        }
+    }
+
+    #[inline]
+    fn note_handled(&mut self, state: &State, queue: QueueId, seqs: &[Seq]) {
+        // What a queue's only group has handled is gone.
+        if let Some(queue) = state.queue(queue).filter(|queue| queue.groups().len() > 1) {
+            self.note(queue, |past| past.handled.insert_all(seqs));
+        }
+    }
+
+    #[inline]
+    pub(super) fn applied(&mut self, state: &State, applied: &Applied) {
+        match applied {
+            Applied::Settled(Settle { queue, seqs, .. }) | Applied::Removed { queue, seqs, .. } => self.note_handled(state, *queue, seqs),
+            Applied::Moved { origin, to, first, moved, .. } => self.moved(state, origin, *to, (*first..).zip(moved.iter().copied())),
+            Applied::Rerouted(rerouted) => {
+                if let Some(handover) = self.handovers.get_mut(&rerouted.from.queue) {
+                    handover.proposed = handover.proposed.saturating_sub(1);
+                }
+            }
+            Applied::Schema(queue) => state.queue(*queue).into_iter().for_each(|queue| self.note(queue, |past| past.keep_all(queue))),
+            Applied::Queue(queue) if state.queue(*queue).is_none() => {
+                self.queues.remove(queue);
+                self.handovers.remove(queue);
+            }
+            _ => {}
+        }
+    }
+
+    /// `arrived` has the new position of each message, and its index in the origin.
+    fn moved(&mut self, state: &State, origin: &Origin, to: QueueId, arrived: impl Iterator<Item = (Seq, usize)>) {
+        if let Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } = origin {
+            self.note_handled(state, *queue, seqs);
+        }
+        let Some(queue) = state.queue(to) else { return };
+        let kept_delayed_below = self.queues.get(&to).map_or(0, |past| past.kept_delayed_below);
+        let is_kept = |at: usize| match origin {
+            Origin::Due { keys, .. } => keys[at].number < kept_delayed_below,
+            Origin::Failed { .. } | Origin::Invalid { .. } | Origin::Redriven { .. } => true,
+            Origin::Scheduled(_) => false,
+        };
+        let kept: Vec<Seq> = arrived.filter(|(_, at)| is_kept(*at)).map(|(seq, _)| seq).collect();
+        if !kept.is_empty() {
+            self.note(queue, |past| {
+                past.kept.insert_all(&kept);
+                if matches!(origin, Origin::Redriven { only: Some(_), .. }) {
+                    past.doubtful.insert_all(&kept);
+                }
+            });
+        }
+    }
+}
+
+impl Dispatch {
+    /// Says whether [`Proposal::Reroute`] may be written. If not, its messages become dead letters, and those of a `.dlq` are dropped.
+    pub fn allow_rerouting(&mut self, is_allowed: bool) {
+        self.routing.may_reroute = is_allowed;
+    }
+
+    /// Whether a group is known to have handled a stored message.
+    #[must_use]
+    pub fn is_handled(&self, queue: QueueId, seq: Seq) -> bool {
+        self.routing.queues.get(&queue).is_some_and(|past| past.handled.contains(seq))
+    }
+
+    /// Whether a group would judge a message again that it has settled, if a change left that without a group. `is_changed`: the change
+    /// also replaces or removes the filter of this group.
+    #[must_use]
+    pub fn would_judge_again(&self, key: GroupKey, seq: Seq, is_changed: bool) -> bool {
+        let is_doubtful = self.routing.queues.get(&key.queue).is_some_and(|past| past.doubtful.contains(seq));
+        let Some(run) = self.groups.get(&key).filter(|_| !is_doubtful) else { return false };
+        seq >= run.skipped_below && (seq < run.formerly_judged_below || is_changed)
+    }
+
+    /// A group has another filter, or none.
+    pub(super) fn filter_replaced(&mut self, state: &State, now: Millis, key: GroupKey) {
+        let (Some(context), Some(run)) = (Context::of(state, key, now), self.groups.get_mut(&key)) else { return };
+        let Context { queue, group, .. } = context;
+        if run.filter.as_ref().is_some_and(|former| former.next != Seq::MAX) {
+            run.formerly_judged_below = queue.next_seq();
+        }
+        self.restart_filter(context);
+        if queue.options.mode == Mode::Stream {
+            return;
+        }
+        self.routing.note(queue, |past| {
+            past.keep_all(queue);
+            past.handed_over = IntervalSet::default();
+        });
+        let handover = self.routing.handovers.entry(queue.id).or_default();
+        if group.filter().is_some() {
+            handover.judging.insert(group.id, queue.next_seq());
+        }
+        let first_seq = queue.first_seq();
+        for id in queue.groups().keys().filter(|id| handover.judging.keys().any(|judging| judging != *id)) {
+            let run = self.groups.get_mut(&GroupKey { queue: queue.id, group: *id }).expect("each group runs");
+            if run.formerly_judged_below > first_seq {
+                run.filter.get_or_insert_with(|| Box::new(Filtering::removed())).awaits_handover = true;
+                handover.waiting.insert(*id);
+            }
+        }
+        self.end_handover(state, queue.id);
+    }
+
+    /// Lets the groups go on that wait for a handover, if it is over.
+    #[inline]
+    pub(super) fn end_handover(&mut self, state: &State, queue: QueueId) {
+        let Some(handover) = self.routing.handovers.get_mut(&queue) else { return };
+        while let Some((&group, &end)) = handover.judging.first_key_value() {
+            let key = GroupKey { queue, group };
+            let filter = self.groups.get(&key).and_then(|run| run.filter.as_ref());
+            if filter.zip(Context::of(state, key, 0)).is_some_and(|(filter, context)| !filter.is_through(context, end)) {
+                return;
+            }
+            handover.judging.pop_first();
+        }
+        if handover.proposed > 0 {
+            return;
+        }
+        for group in self.routing.handovers.remove(&queue).expect("just found").waiting {
+            let key = GroupKey { queue, group };
+            if let Some(filter) = self.groups.get_mut(&key).and_then(|run| run.filter.as_mut()) {
+                filter.awaits_handover = false;
+            }
+            self.make_runnable(key);
+        }
+    }
+
+    /// Proposes what becomes of messages that a group's filter has rejected. They are in ascending order, and fit one entry.
+    pub(super) fn propose_for_rejected(&mut self, context: Context<'_>, seqs: &[Seq], proposals: &mut Vec<Proposal>) {
+        let Context { queue, group, now } = context;
+        let (mut settled, mut dropped) = (seqs.to_vec(), Vec::new());
+        let (mut rerouted, mut elsewhere) = (BTreeMap::<Vec<GroupId>, Vec<Seq>>::new(), Vec::new());
+        for seq in self.without_group(context, seqs) {
+            let (takers, past) = (self.takers(context, seq), self.routing.queues.get(&queue.id));
+            let is_kept = past.is_some_and(|past| past.kept.contains(seq));
+            if self.routing.may_reroute && (!takers.is_empty() || queue.is_dlq()) {
+                rerouted.entry(takers).or_default().push(seq);
+            } else if !queue.is_dlq() && (is_kept || queue.options.on_unmatched == OnUnmatched::Dlq) {
+                let (reason, error) = (Reason::Unmatched, "it matches the filter of no group".to_owned());
+                let dead_letter = DeadLetter { queue: queue.id, group: None, seq, reason, error, attempts: 0, first_at: now };
+                proposals.push(Proposal::DeadLetter(Box::new(dead_letter)));
+            } else {
+                dropped.push(seq);
+                continue;
+            }
+            elsewhere.push(seq);
+        }
+        for (to, seqs) in rerouted {
+            self.routing.note(queue, |past| past.handed_over.insert_all(&seqs));
+            self.routing.handovers.entry(queue.id).or_default().proposed += 1;
+            proposals.push(Proposal::Reroute(Box::new(Rerouted { from: Settle { queue: queue.id, group: group.id, seqs }, to })));
+        }
+        if !dropped.is_empty() && queue.groups().len() > 1 {
+            self.routing.note(queue, |past| past.handled.insert_all(&dropped));
+        }
+        settled.retain(|seq| elsewhere.binary_search(seq).is_err());
+        if !settled.is_empty() {
+            let group = GroupKey { queue: queue.id, group: group.id };
+            proposals.push(Proposal::FilterOut { group, seqs: settled, unmatched: dropped.len() as u64 });
+        }
+    }
+
+    /// Those of the messages that no group has handled, and that no other group waits for.
+    fn without_group(&self, Context { queue, group, .. }: Context<'_>, seqs: &[Seq]) -> Vec<Seq> {
+        if queue.options.mode == Mode::Stream {
+            return Vec::new();
+        }
+        let mut left = seqs.to_vec();
+        // Filters run in the order of their groups. So the next group mostly still waits for the messages, and the others need no look.
+        for (id, other) in queue.groups().range(group.id..).skip(1).chain(queue.groups().range(..group.id)) {
+            let filter = self.groups.get(&GroupKey { queue: queue.id, group: *id }).and_then(|run| run.filter.as_ref());
+            left.retain(|seq| other.is_settled(*seq) || filter.is_some_and(|filter| filter.has_proposed(*seq)));
+            if left.is_empty() {
+                return left;
+            }
+        }
+        left.retain(|seq| !self.is_handled(queue.id, *seq));
+        left
+    }
+
+    /// The other groups that may have settled such a message by a former filter.
+    fn takers(&self, Context { queue, group, .. }: Context<'_>, seq: Seq) -> Vec<GroupId> {
+        let may_move = |past: &Past| past.kept.contains(seq) && !past.doubtful.contains(seq) && !past.handed_over.contains(seq);
+        if !self.routing.queues.get(&queue.id).is_some_and(may_move) {
+            return Vec::new();
+        }
+        let has_changed = |id: &GroupId| {
+            let run = self.groups.get(&GroupKey { queue: queue.id, group: *id });
+            run.is_some_and(|run| (run.skipped_below..run.formerly_judged_below).contains(&seq))
+        };
+        queue.groups().keys().copied().filter(|id| *id != group.id && has_changed(id)).collect()
+    }
+}

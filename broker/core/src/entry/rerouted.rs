@@ -1,0 +1,27 @@
+//! Messages that go from the group whose filter no longer matches them to groups whose filters may. It needs format 9.
+
+use super::{Settle, group, queue, seqs};
+use crate::codec::{DecodeError, Decoder, put_varint};
+use crate::ids::GroupId;
+
+/// A group is done with messages that do not match its filter, and they stay in their queue.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rerouted {
+    /// The group, and the messages in ascending order.
+    pub from: Settle,
+    /// The groups that have not settled them from now on. None: they are dead letters, and wait for an operator.
+    pub to: Vec<GroupId>,
+}
+
+impl Rerouted {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        self.from.encode(out);
+        put_varint(out, self.to.len() as u64);
+        self.to.iter().for_each(|group| put_varint(out, u64::from(group.0)));
+    }
+
+    pub(super) fn decode(bytes: &mut Decoder<'_>) -> Result<Rerouted, DecodeError> {
+        let from = Settle { queue: queue(bytes)?, group: group(bytes)?, seqs: seqs(bytes)? };
+        Ok(Rerouted { from, to: (0..bytes.count("groups")?).map(|_| group(bytes)).collect::<Result<_, _>>()? })
+    }
+}

@@ -1,0 +1,51 @@
+//! The replies to CHANGE_PREVIEW: how its steps add up, and what the counts mean for people.
+
+use crate::wire;
+
+/// Adds the reply of a step to `sum`, and makes `request` that of the next step. Says whether there is one.
+pub fn add_step(sum: &mut wire::ChangeEffect, step: wire::ChangeEffect, request: &mut wire::ChangePreview) -> bool {
+    for loss in step.losses {
+        match sum.losses.binary_search_by(|known| known.group.cmp(&loss.group)) {
+            Ok(at) => {
+                sum.losses[at].filtered += loss.filtered;
+                sum.losses[at].removed += loss.removed;
+            }
+            Err(at) => sum.losses.insert(at, loss),
+        }
+    }
+    sum.unmatched += step.unmatched;
+    sum.removed += step.removed;
+    sum.notes.extend(step.notes);
+    request.after = step.next;
+    !request.after.is_empty()
+}
+
+fn messages(count: u64, kind: &str) -> String {
+    format!("{count} {kind}message{}", if count == 1 { "" } else { "s" })
+}
+
+/// A sentence for each count of new filters that is not 0.
+#[must_use]
+pub fn of_filters(effect: &wire::ChangeEffect) -> Vec<String> {
+    let losses = effect.losses.iter().filter(|loss| loss.filtered > 0);
+    let taken = losses.map(|loss| format!("the new filter takes {} from group {}", messages(loss.filtered, "waiting "), loss.group));
+    let unmatched = format!("no group matches {}, which the queue keeps among its dead letters", messages(effect.unmatched, "waiting "));
+    taken.chain((effect.unmatched > 0).then_some(unmatched)).collect()
+}
+
+/// A sentence for each count of new limits that is not 0.
+#[must_use]
+pub fn of_limits(effect: &wire::ChangeEffect) -> Vec<String> {
+    let removed = (effect.removed > 0).then(|| format!("the new limits remove {}", messages(effect.removed, "stored ")));
+    let losses = effect.losses.iter().filter(|loss| loss.removed > 0);
+    removed
+        .into_iter()
+        .chain(losses.map(|loss| format!("group {} loses {} by that", loss.group, messages(loss.removed, "waiting "))))
+        .collect()
+}
+
+/// Whether a change of these options can make a queue remove stored messages.
+#[must_use]
+pub fn may_remove(changes: &wire::QueueOptions) -> bool {
+    changes.max_messages.is_some() || changes.max_bytes.is_some() || changes.max_age_ms.is_some() || changes.on_full.is_some()
+}
