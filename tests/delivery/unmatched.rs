@@ -131,7 +131,7 @@ fn a_dead_letter_that_no_group_of_its_dead_letter_queue_matches_stays_there() {
     let (broker, mut raw) = routed(&[("all", "number >= 0u")]);
     publish(&mut raw, "orders", 0..4);
     reject_all(&mut raw, "orders", "all");
-    done(&broker, &["group", "create", "eu", "-q", "orders.dlq", "--where", EU]);
+    contains_all(&stderr(&broker.run(&["group", "create", "eu", "-q", "orders.dlq", "--where", EU])), &["no group matches 2 waiting"]);
     assert_eq!(drain(&mut raw, "orders.dlq", "eu"), [0, 2]);
     done(&broker, &["dlq", "redrive", "orders"]);
     assert_eq!(drain(&mut raw, "orders", "all"), [1, 3]);
