@@ -1,5 +1,6 @@
 //! No change of a filter or a limit takes a message unsaid, and a new message that matches no group is counted.
 
+use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
@@ -113,6 +114,21 @@ fn apply_counts_and_changes_all_filters_of_a_queue_in_one_step() {
 }
 
 #[test]
+fn a_version_that_a_filter_reads_differently_needs_force_and_keeps_what_no_longer_matches() {
+    let broker = Broker::start(&[]);
+    let version = |field: &str| registration("orders", &format!("syntax = 'proto3'; package shop; message Order {{ {field} }}"));
+    let mut raw = Raw::hello(broker.address);
+    let _: wire::SchemaResponse = raw.ask(Opcode::SchemaRegister, &version("optional int32 discount = 1;"), Opcode::SchemaResponse);
+    assert!(broker.run(&["group", "create", "billing", "-q", "orders", "--where", "has(discount)"]).status.success());
+    done(&broker, &["publish", "orders", r#"{"discount": 0}"#]);
+    raw.send(Opcode::SchemaRegister, None, &version("int32 discount = 1;"));
+    contains_all(&raw.expect_error("schema-incompatible").message, &["group billing", "loses its presence", "or use --force"]);
+    let forced = wire::SchemaRegister { force: true, ..version("int32 discount = 1;") };
+    let _: wire::SchemaResponse = raw.ask(Opcode::SchemaRegister, &forced, Opcode::SchemaResponse);
+    await_unmatched(&broker, 1);
+}
+
+#[test]
 fn a_dead_letter_that_its_group_no_longer_matches_stays() {
     let (broker, mut raw) = routed(&[("eu", EU), ("rest", US)]);
     publish(&mut raw, "orders", 0..1);
@@ -155,8 +171,7 @@ fn a_new_message_without_a_group_is_counted_and_shown_and_an_option_keeps_it() {
 fn a_filter_that_reads_a_key_without_a_guard_is_warned_of_and_status_shows_what_it_lets_pass() {
     let broker = Broker::start(&[]);
     let contract = registration("orders", r#"syntax = "proto3"; package shop; message Order { map<string, string> labels = 1; }"#);
-    let _: qwerq_proto::wire::SchemaResponse =
-        Raw::hello(broker.address).ask(qwerq_proto::Opcode::SchemaRegister, &contract, qwerq_proto::Opcode::SchemaResponse);
+    let _: wire::SchemaResponse = Raw::hello(broker.address).ask(Opcode::SchemaRegister, &contract, Opcode::SchemaResponse);
     let created = broker.run(&["group", "create", "acme", "-q", "orders", "--where", r#"labels["tenant"] == "acme""#]);
     contains_all(&stderr(&created), &[r#""tenant" in labels"#]);
     done(&broker, &["publish", "orders", "{}"]);

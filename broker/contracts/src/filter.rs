@@ -1,5 +1,6 @@
 //! A filter: a condition in CEL over the fields of a payload, checked against one version of a contract (docs/expressions.md).
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::Contract;
@@ -8,7 +9,7 @@ use crate::cel::{
     error::{ExpressionError, printable},
     program::Program,
 };
-use crate::validator::tables::Tables;
+use crate::validator::tables::{FieldKind, Tables, VarintKind};
 use crate::values::{
     EvaluationError,
     difference::{Alike, Use, Versions},
@@ -32,6 +33,15 @@ struct Compiled {
     warnings: Vec<String>,
 }
 
+/// Why the filter of a group cannot go on under a new version.
+#[derive(Debug, Clone)]
+pub struct FilterConflict {
+    /// For people.
+    pub message: String,
+    /// It compiles, and its fields keep their encoding. It reads only some values differently, as the new version's consumers do.
+    pub can_be_forced: bool,
+}
+
 impl Contract {
     /// Compiles a filter for the contract's message type. The fields of the payload are its variables.
     ///
@@ -46,10 +56,10 @@ impl Contract {
     /// Why the filter of a group cannot go on when this version replaces `active`. Either it does not compile, or it would misread the
     /// payloads of `active`: these would seem not to match, and the group would lose them.
     #[must_use]
-    pub fn filter_error_after(&self, active: Option<&Contract>, expression: &str) -> Option<ExpressionError> {
+    pub fn filter_error_after(&self, active: Option<&Contract>, expression: &str) -> Option<FilterConflict> {
         let filter = match self.filter(expression) {
             Ok(filter) => filter,
-            Err(error) => return Some(error),
+            Err(error) => return Some(FilterConflict { message: error.message, can_be_forced: false }),
         };
         let active = active?;
         let mut versions = Versions::new(active.tables(), self.tables());
@@ -63,25 +73,48 @@ impl Contract {
         };
         let change = alike.err()?;
         let message = format!("{}, so the filter would misread the messages of the active version", printable(&change, 300));
-        Some(ExpressionError { message, line: 1, column: 1, suggestion: None })
+        let can_be_forced = !filter.fields().iter().any(|path| is_encoded_differently(active.tables(), self.tables(), path));
+        Some(FilterConflict { message, can_be_forced })
     }
 }
 
-/// Compares the fields on a path, as far as both versions have them.
-fn compare_path(versions: &mut Versions<'_>, path: &str) -> Alike {
-    let (before, after) = (versions.old, versions.new);
-    let element = |tables: &Tables, index: u32| if tables.field(index).map { entry_fields(tables, index).1 } else { index };
-    let (mut old_message, mut new_message) = (0, 0);
+/// The fields on a path in two versions, as far as both have them.
+fn fields_on(before: &Tables, after: &Tables, path: &str) -> Vec<[u32; 2]> {
+    let (mut old_message, mut new_message, mut fields) = (0, 0, Vec::new());
     for name in path.split('.') {
         let (Some(old), Some(new)) = (before.field_named(old_message, name), after.field_named(new_message, name)) else { break };
-        versions.field([old, new], Use::Selects)?;
+        fields.push([old, new]);
         let (old, new) = (before.field(element(before, old)), after.field(element(after, new)));
         if !old.is_message() || !new.is_message() {
             break;
         }
         (old_message, new_message) = (old.target, new.target);
     }
-    Ok(())
+    fields
+}
+
+/// A field itself, or the value of a map.
+fn element(tables: &Tables, index: u32) -> u32 {
+    if tables.field(index).map { entry_fields(tables, index).1 } else { index }
+}
+
+fn compare_path(versions: &mut Versions<'_>, path: &str) -> Alike {
+    fields_on(versions.old, versions.new, path).into_iter().try_for_each(|fields| versions.field(fields, Use::Selects))
+}
+
+/// Whether a field on a path gets another number or encoding, or a value of its enum another number. Then hardly a message reads as before.
+fn is_encoded_differently(before: &Tables, after: &Tables, path: &str) -> bool {
+    let is_zigzag = |kind: FieldKind| matches!(kind, FieldKind::Varint(VarintKind::Sint32 | VarintKind::Sint64));
+    fields_on(before, after, path).into_iter().any(|[old, new]| {
+        let is_renumbered = before.field(old).number != after.field(new).number;
+        let (old, new) = (before.field(element(before, old)), after.field(element(after, new)));
+        let renumbers_a_value = || {
+            let numbers: HashMap<&str, i32> = before.declarations.enums[old.target as usize].values().collect();
+            after.declarations.enums[new.target as usize].values().any(|(value, number)| numbers.get(value).is_some_and(|it| *it != number))
+        };
+        let are_enums = old.kind == FieldKind::Enum && new.kind == FieldKind::Enum;
+        is_renumbered || is_zigzag(old.kind) != is_zigzag(new.kind) || (are_enums && renumbers_a_value())
+    })
 }
 
 impl Filter {

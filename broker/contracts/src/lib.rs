@@ -57,7 +57,7 @@ pub use self::{
         pool::{PoolError, descriptor_pool, message_descriptor},
         rules::{Breach, breaches, place},
     },
-    filter::Filter,
+    filter::{Filter, FilterConflict},
     lane_field::{LaneField, NoLaneField},
     validator::{
         Unknown,

@@ -19,7 +19,7 @@ use crate::store::{Checkpoint, Checkpointed, StoreError};
 use crate::troubles::Trouble;
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict};
 use qwerq_contracts::registry::ContractVersion;
-use qwerq_contracts::{Contract, ExpressionError};
+use qwerq_contracts::{Contract, FilterConflict};
 
 use super::monitoring::traces::Traced;
 
@@ -158,7 +158,7 @@ impl Protected {
 }
 
 /// For each filter of a queue's groups: why it cannot go on under a version, if it cannot.
-pub type FilterErrors = std::collections::HashMap<Arc<str>, Option<ExpressionError>>;
+pub type FilterErrors = std::collections::HashMap<Arc<str>, Option<FilterConflict>>;
 
 /// The compatibility check of a command, as far as it has come.
 #[derive(Debug, Default)]

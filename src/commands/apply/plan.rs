@@ -134,6 +134,8 @@ struct Planner<'a> {
     contract_before: Option<Rc<Typed>>,
     contract: Option<Rc<Typed>>,
     has_new_contract: bool,
+    /// `--force` names it.
+    is_forced: bool,
     prunes: bool,
     plan: Plan,
 }
@@ -151,6 +153,7 @@ impl Run<'_> {
             contract_before: None,
             contract: None,
             has_new_contract: false,
+            is_forced: self.forced.contains(&wanted.name),
             prunes: self.prunes,
             plan: Plan { queue: wanted.name.clone(), undeclared, ..Plan::default() },
         };

@@ -1,5 +1,5 @@
 //! Keeps the filters of a queue's groups and its contract in agreement: each compiles under the active version, whichever of the two
-//! changes. `force` does not override this, because a group whose filter does not compile gets all messages.
+//! changes. `force` overrides only a change of some values, because a group whose filter does not compile gets all messages.
 //!
 //! It judges no stored message: `filters/groups.rs` does.
 
@@ -94,7 +94,13 @@ impl Admin<'_> {
 
     /// A finding for each group whose filter cannot go on under a contract, unless that is the active version. `known` has what the
     /// connection has compiled; only a filter that was set since then is compiled here.
-    pub(super) fn filters_broken_by(&self, queue: &Queue, contract: &Contract, known: &FilterErrors) -> Vec<wire::SchemaFinding> {
+    pub(super) fn filters_broken_by(
+        &self,
+        queue: &Queue,
+        contract: &Contract,
+        known: &FilterErrors,
+        force: bool,
+    ) -> Vec<wire::SchemaFinding> {
         let active = queue.schemas().active();
         if active.is_some_and(|active| active.fingerprint == *contract.fingerprint()) {
             return Vec::new();
@@ -102,7 +108,8 @@ impl Admin<'_> {
         let version = version_for(&self.parts().registry, &queue.name);
         let before = version.as_ref().map(|version| &version.contract);
         let findings = self.filtered_groups(queue).filter_map(|(of, group, expression)| {
-            let error = known.get(expression).cloned().unwrap_or_else(|| contract.filter_error_after(before, expression))?;
+            let error = known.get(expression).cloned().unwrap_or_else(|| contract.filter_error_after(before, expression));
+            let error = error.filter(|error| !(force && error.can_be_forced))?;
             let (group, of) = (&group.name, &of.name);
             Some(wire::SchemaFinding {
                 rule: FILTER_RULE.to_owned(),
@@ -122,20 +129,35 @@ impl Admin<'_> {
     }
 
     /// Checks a contract that is to become the active one.
-    pub(super) fn check_keeps_filters(&self, queue: &Queue, contract: &Contract, known: &FilterErrors) -> Result<(), wire::Error> {
-        let findings = self.filters_broken_by(queue, contract, known);
+    pub(super) fn check_keeps_filters(
+        &self,
+        queue: &Queue,
+        contract: &Contract,
+        known: &FilterErrors,
+        force: bool,
+    ) -> Result<(), wire::Error> {
+        let findings = self.filters_broken_by(queue, contract, known, force);
         let Some(first) = findings.first() else { return Ok(()) };
         let line = |finding: &wire::SchemaFinding| format!("\n  {}: {}", finding.path, printable::line(&finding.after));
         let (name, lines) = (&queue.name, findings.iter().map(line).collect::<String>());
-        let text = format!("the contract of `{name}` must fit the filters of its groups, even with --force:{lines}\n  {}", first.instead);
+        let text = match force || !self.filters_broken_by(queue, contract, known, true).is_empty() {
+            true => format!("the contract of `{name}` must fit the filters of its groups, even with --force:{lines}\n  {}", first.instead),
+            false => format!("the contract of `{name}` must fit the filters of its groups:{lines}\n  {}; or use --force", first.instead),
+        };
         Err(ErrorCode::SchemaIncompatible.with(text).detail("queue", name).detail("rule", FILTER_RULE).detail("path", &first.path))
     }
 
     /// The same for a registered version.
-    pub(super) fn check_version_keeps_filters(&self, queue: &Queue, version: u32, known: &FilterErrors) -> Result<(), wire::Error> {
+    pub(super) fn check_version_keeps_filters(
+        &self,
+        queue: &Queue,
+        version: u32,
+        known: &FilterErrors,
+        force: bool,
+    ) -> Result<(), wire::Error> {
         let contract = self.parts().registry.get(&queue.name);
         let version = contract.as_ref().and_then(|contract| contract.version(version));
-        version.map_or(Ok(()), |version| self.check_keeps_filters(queue, &version.contract, known))
+        version.map_or(Ok(()), |version| self.check_keeps_filters(queue, &version.contract, known, force))
     }
 
     /// Checks that the groups of a queue can do without its contract.

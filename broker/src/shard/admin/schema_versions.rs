@@ -42,7 +42,7 @@ impl Admin<'_> {
         {
             return Ok(Outcome::refused(error));
         }
-        if let Err(error) = self.check_version_keeps_filters(queue, select.version, &command.check.filters) {
+        if let Err(error) = self.check_version_keeps_filters(queue, select.version, &command.check.filters, select.force) {
             return Ok(Outcome::refused(error));
         }
         let checked = match self.check(queue, Some(select.version), command.protected, queue.options.rules, &command.check) {

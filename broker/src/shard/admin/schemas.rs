@@ -96,7 +96,7 @@ impl Admin<'_> {
             && let Err(error) = check_keeps_lane_field(queue, &command.contract)
                 .and_then(|()| self.check_dead_letter_contracts(queue, message_type, fingerprint))
                 .and_then(|()| self.check_accepts_schedules(queue, &command.contract, rules))
-                .and_then(|()| self.check_keeps_filters(queue, &command.contract, &command.check.filters))
+                .and_then(|()| self.check_keeps_filters(queue, &command.contract, &command.check.filters, command.force))
         {
             return Ok(Outcome::refused(error));
         }
@@ -115,7 +115,7 @@ impl Admin<'_> {
             let mut findings = Vec::from_iter(lane_field_lost_by(queue, &command.contract));
             findings.extend(self.dead_letters_broken_by(queue, message_type, fingerprint));
             findings.extend(self.schedules_broken_by(queue, &command.contract, rules));
-            findings.extend(self.filters_broken_by(queue, &command.contract, &command.check.filters));
+            findings.extend(self.filters_broken_by(queue, &command.contract, &command.check.filters, command.force));
             let refused = refused.is_some() || !findings.is_empty();
             findings.extend(response.findings);
             return Ok(Outcome::done(wire::SchemaResponse { version: Some(version), refused, findings, ..response }));

@@ -157,7 +157,11 @@ impl Planner<'_> {
     fn why_broken(&self, expression: &str) -> Option<String> {
         let typed = self.contract.as_ref().filter(|_| self.has_new_contract && !expression.is_empty())?;
         let before = self.contract_before.as_ref().map(|typed| &typed.contract);
-        typed.contract.filter_error_after(before, expression).map(|error| error.message)
+        typed
+            .contract
+            .filter_error_after(before, expression)
+            .filter(|error| !(self.is_forced && error.can_be_forced))
+            .map(|error| error.message)
     }
 
     /// Checks a filter that the file does not name.
