@@ -271,6 +271,34 @@ fn an_upgrade_changes_no_field_that_kubernetes_keeps_fixed() {
 }
 
 #[test]
+fn an_upgrade_is_refused_if_its_first_restart_would_take_the_majority() {
+    for (down, is_refused) in [("", false), ("mq-1", true), ("mq-2", true), ("mq-3", false), ("mq-1 mq-2", false)] {
+        let Some(chart) = Chart::new() else { return };
+        let set = r#"lookup "apps/v1" "StatefulSet" .Release.Namespace $name"#;
+        chart.edit("templates/statefulset.yaml", set, r#"dict "spec" (dict "replicas" 3)"#);
+        let ready = format!(r#"(contains $name "{down}" | ternary "False" "True")"#);
+        let pod = format!(r#"dict "status" (dict "conditions" (list (dict "type" "Ready" "status" {ready})))"#);
+        chart.edit("templates/_helpers.tpl", r#"lookup "v1" "Pod" $.Release.Namespace $name"#, &pod);
+        if is_refused {
+            contains_all(&chart.refusal("mq", &everything()), &[down, "manualRestarts"]);
+        } else {
+            chart.render("mq", &everything());
+        }
+        let manual = chart.render("mq", &json!({ "replicas": 3, "manualRestarts": true }));
+        assert_eq!(object(&manual, "StatefulSet")["spec"]["updateStrategy"]["type"], "OnDelete");
+    }
+}
+
+#[test]
+fn the_port_of_sqs_reaches_the_broker_and_the_service() {
+    let Some(chart) = Chart::new() else { return };
+    let objects = chart.render("mq", &json!({ "sqsPort": 9324 }));
+    contains_all(&object(&objects, "StatefulSet").to_string(), &["--sqs-port=9324", r#""containerPort":9324"#]);
+    contains_all(&object(&objects, "Service").to_string(), &[r#""port":9324"#]);
+    contains_all(&chart.refusal("mq", &json!({ "sqsPort": 9877 })), &["sqsPort"]);
+}
+
+#[test]
 fn odd_values_arrive_as_they_are_and_wrong_ones_are_refused() {
     let Some(chart) = Chart::new() else { return };
     let odd = "a\"b': #c\n$(POD_INDEX)$$";

@@ -4,6 +4,8 @@
 replicas: 1
 # Whether the nodes of a cluster must run on different machines. Set false only to try a cluster.
 separateMachines: true
+# true: an upgrade restarts no pod, and a pod gets the new values when you delete it.
+manualRestarts: false
 
 image:
   repository: ghcr.io/jonas/qwer-q
@@ -15,6 +17,9 @@ imagePullSecrets: []
 tokenSecret: ""
 # The secret that has tls.crt, tls.key and ca.crt. Empty: no TLS.
 tlsSecret: ""
+
+# The port for clients of SQS, such as 9324. 0: none.
+sqsPort: 0
 
 # Further flags of `qwer-q serve`, without their dashes, such as `max-bytes: 4GiB`.
 settings: {}

@@ -88,8 +88,31 @@ volumeMounts:
 {{- if regexMatch "^(port|metrics-port|data-dir|auth-token.*|tls-.*|cluster-(node-id|advertise|peers|bootstrap|data-dir))$" $flag }}
 {{- fail (printf "remove settings.%s: the chart sets it" $key) }}
 {{- end }}
+{{- if and (eq $flag "sqs-port") $.Values.sqsPort }}
+{{- fail (printf "remove settings.%s: sqsPort sets it" $key) }}
+{{- end }}
 {{- /* Helm would print 10000000 as 1e+07, and Kubernetes would expand $(NAME). */}}
 {{- $text := kindIs "string" $value | ternary $value (toJson $value) | replace "$" "$$" }}
 - {{ printf "--%s=%s" $flag $text | quote }}
+{{- end }}
+{{- end -}}
+
+{{/*
+Refuses an upgrade that would take the majority. Kubernetes restarts pod 3 first, whatever the state of the others, and no disruption budget
+binds it. It goes on only when that pod is ready. So pod 3 may be down, as after a wrong setting. With two pods down, no majority is left to lose.
+*/}}
+{{- define "qwer-q.keepMajority" -}}
+{{- $down := list }}
+{{- range $ordinal := list 1 2 3 }}
+{{- $name := printf "%s-%d" $.Release.Name $ordinal }}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace $name }}
+{{- $isReady := false }}
+{{- range dig "status" "conditions" list $pod }}
+{{- if and (eq .type "Ready") (eq .status "True") }}{{ $isReady = true }}{{ end }}
+{{- end }}
+{{- if or (not $isReady) (dig "metadata" "deletionTimestamp" "" $pod) }}{{ $down = append $down $name }}{{ end }}
+{{- end }}
+{{- if and (eq (len $down) 1) (ne (first $down) (printf "%s-3" .Release.Name)) }}
+{{- fail (printf "pod %s is not ready, so the restart of another pod would stop the cluster. Upgrade when it is ready. If it needs the new values, upgrade with manualRestarts=true and delete that pod" (first $down)) }}
 {{- end }}
 {{- end -}}

@@ -12,6 +12,9 @@ spec:
   ports:
     - { name: broker, port: 9876, targetPort: broker }
     - { name: http, port: 9877, targetPort: http }
+    {{- with .Values.sqsPort }}
+    - { name: sqs, port: {{ int . }}, targetPort: sqs }
+    {{- end }}
 ---
 # Gives each pod a name in DNS.
 apiVersion: v1

@@ -6,6 +6,9 @@
 {{- if and (not $isCluster) (gt (int (dig "spec" "replicas" 0 $installed)) 1) }}
 {{- fail "this release is a cluster, and one broker cannot use the data of a node: set replicas to 3" }}
 {{- end }}
+{{- if and (gt (int (dig "spec" "replicas" 0 $installed)) 1) (not .Values.manualRestarts) }}
+{{- include "qwer-q.keepMajority" . }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -21,8 +24,16 @@ spec:
     start: 1
   # No node is ready before another one runs.
   podManagementPolicy: Parallel
+  updateStrategy:
+    {{- if .Values.manualRestarts }}
+    type: OnDelete
+    rollingUpdate: null
+    {{- else }}
+    type: RollingUpdate
+    rollingUpdate: { partition: 0 }
+    {{- end }}
   {{- if $isCluster }}
-  # A restarted node gets time to catch up before the next one stops.
+  # A node is ready when it has caught up. From Kubernetes 1.34 on it must also stay so for a while before the next one stops.
   minReadySeconds: 10
   {{- end }}
   selector:
@@ -71,6 +82,9 @@ spec:
             - --tls-cluster-ca=/tls/ca.crt
             {{- end }}
             {{- end }}
+            {{- with .Values.sqsPort }}
+            - --sqs-port={{ int . }}
+            {{- end }}
             {{- include "qwer-q.settings" . | nindent 12 }}
           env:
             - name: POD_INDEX
@@ -85,6 +99,9 @@ spec:
             - { name: broker, containerPort: 9876 }
             - { name: http, containerPort: 9877 }
             - { name: cluster, containerPort: 9878 }
+            {{- with .Values.sqsPort }}
+            - { name: sqs, containerPort: {{ int . }} }
+            {{- end }}
           # /healthz answers during recovery too, so a long start needs no startup probe.
           livenessProbe:
             httpGet: { path: /healthz, port: http, scheme: {{ $scheme }} }
