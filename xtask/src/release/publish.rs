@@ -63,7 +63,13 @@ pub(super) fn run(folder: &Path, only: &[Destination], dry_run: bool) -> Result<
         wheel::pack_runtime(folder)?;
         python::install_twine()?;
     }
-    let publisher = Publisher { workspace: root(), folder, registries: Registries::public(), uploader: Uploader::new(dry_run) };
+    let publisher = Publisher {
+        workspace: root(),
+        folder,
+        is_prerelease: !env!("CARGO_PKG_VERSION_PRE").is_empty(),
+        registries: Registries::public(),
+        uploader: Uploader::new(dry_run),
+    };
     let mut destinations = Destination::value_variants().iter().filter(|destination| only.is_empty() || only.contains(destination));
     destinations.try_for_each(|destination| publisher.publish(*destination))?;
     if only.is_empty() {
@@ -84,7 +90,10 @@ fn downloads() -> impl Iterator<Item = String> {
 /// What the changelog says about this version.
 fn notes(changelog: &str) -> Result<String> {
     let heading = format!("## {VERSION}");
-    let lines = changelog.lines().skip_while(|line| !line.starts_with(&heading)).skip(1);
+    let lines = changelog
+        .lines()
+        .skip_while(|line| line.strip_prefix(&heading).is_none_or(|rest| !rest.is_empty() && !rest.starts_with(' ')))
+        .skip(1);
     let text: Vec<&str> = lines.take_while(|line| !line.starts_with("## ")).collect();
     ensure!(!text.is_empty(), "CHANGELOG.md has no section `{heading}`");
     Ok(text.join("\n").trim().to_owned())
@@ -125,6 +134,8 @@ struct Publisher<'a> {
     workspace: &'a Path,
     /// The packages.
     folder: &'a Path,
+    /// The version is one like `0.2.0-rc.1`, which must not become `latest` anywhere.
+    is_prerelease: bool,
     registries: Registries,
     uploader: Uploader,
 }
@@ -166,7 +177,8 @@ impl Publisher<'_> {
         for package in npm::binaries().iter().map(String::as_str).chain([npm::RUNTIME, npm::COMMAND]) {
             if self.uploader.get(&format!("{registry}/{package}/{VERSION}"))?.is_empty() {
                 let file = format!("./{}", npm::file(package));
-                self.uploader.run(&mut self.tool("npm", &["publish", "--access", "public", "--registry", registry, &file]))?;
+                let mut publish = self.tool("npm", &["publish", "--access", "public", "--registry", registry, &file]);
+                self.uploader.run(publish.args(self.is_prerelease.then_some("--tag=next")))?;
             }
         }
         Ok(())
@@ -195,7 +207,11 @@ impl Publisher<'_> {
             return Ok(());
         }
         // The version comes last, because it tells the next run that all is done.
-        let mut join = self.tool("docker", &["buildx", "imagetools", "create", "--tag", &latest, "--tag", &versioned]);
+        let mut join = self.tool("docker", &["buildx", "imagetools", "create"]);
+        if !self.is_prerelease {
+            join.args(["--tag", &latest]);
+        }
+        join.args(["--tag", &versioned]);
         for platform in &PLATFORMS {
             let Some(processor) = platform.image else { continue };
             let part = format!("{versioned}-{processor}");
@@ -222,20 +238,27 @@ impl Publisher<'_> {
         image::build_stage(&folder.join("qwer-q"), &folder)
     }
 
+    /// The page is a draft until it has all its files.
     fn page(&self) -> Result<()> {
         let tag = format!("v{VERSION}");
         let list = ["release", "view", &tag, "--json", "assets", "--jq", r#".assets[] | select(.state == "uploaded") | .name"#];
         let uploaded = self.uploader.ask(&mut self.tool("gh", &list));
         if uploaded.is_none() {
-            self.uploader.run(&mut self.tool("gh", &["release", "create", &tag, "--title", &tag, "--notes-file", "notes.md"]))?;
+            let mut create = self.tool("gh", &["release", "create", &tag, "--draft", "--title", &tag, "--notes-file", "notes.md"]);
+            self.uploader.run(create.args(self.is_prerelease.then_some("--prerelease")))?;
         }
         let uploaded = uploaded.unwrap_or_default();
         let missing: Vec<String> = downloads().filter(|file| !uploaded.lines().any(|line| line == file)).collect();
-        if missing.is_empty() {
+        if !missing.is_empty() {
+            // An upload that was cut leaves its name behind.
+            self.uploader.run(self.tool("gh", &["release", "upload", &tag, "--clobber"]).args(missing))?;
+        }
+        let is_draft = self.uploader.ask(&mut self.tool("gh", &["release", "view", &tag, "--json", "isDraft", "--jq", ".isDraft"]));
+        if is_draft.is_some_and(|is_draft| is_draft.trim() == "false") {
             return Ok(());
         }
-        // An upload that was cut leaves its name behind.
-        self.uploader.run(self.tool("gh", &["release", "upload", &tag, "--clobber"]).args(missing))
+        let mut publish = self.tool("gh", &["release", "edit", &tag, "--draft=false"]);
+        self.uploader.run(publish.args(self.is_prerelease.then_some("--latest=false")))
     }
 
     /// A tool that runs in the folder of the packages.

@@ -19,8 +19,8 @@ while [ $# -gt 0 ]; do [ "$1" != --tag ] || echo "$2" >> pushed; shift; done
 /// Keeps the page and its files in the same file.
 const GH: &str = r#"#!/bin/sh
 case $2 in
-  view) grep -qsx page pushed && cat pushed ;;
-  create) echo page >> pushed ;;
+  view) if [ "$5" != isDraft ]; then grep -qs ^create pushed && cat pushed; elif grep -q ^edit pushed; then echo false; else echo true; fi ;;
+  create | edit) shift; echo "$*" >> pushed ;;
   upload) shift 4; printf '%s\n' "$@" >> pushed ;;
 esac
 "#;
@@ -113,7 +113,7 @@ impl Release {
             pypi_upload: format!("{url}/legacy/"),
         };
         let uploader = Uploader { dry_run: false, pause: Duration::ZERO, environment };
-        Publisher { workspace: &self.workspace, folder: &self.folder, registries, uploader }
+        Publisher { is_prerelease: false, workspace: &self.workspace, folder: &self.folder, registries, uploader }
     }
 
     fn publish(&self) -> Result<()> {
@@ -185,6 +185,23 @@ fn a_release_goes_on_after_429_and_after_a_stop_and_publishes_nothing_twice() {
     release.publish().unwrap();
     assert_eq!(release.mock.state().uploads, expected);
     assert_eq!(others(), published);
+}
+
+#[test]
+fn a_release_shows_its_page_after_the_files_and_a_prerelease_is_not_the_latest() {
+    if !are_installed(&["git", "python3"]) {
+        return;
+    }
+    for is_prerelease in [false, true] {
+        let release = Release::new();
+        release.pack();
+        let publisher = Publisher { is_prerelease, ..release.publisher() };
+        publisher.publish(Destination::Image).and_then(|()| publisher.publish(Destination::Page)).unwrap();
+        let pushed = release.shell("cat packages/pushed");
+        let created = pushed.lines().find(|line| line.starts_with("create")).unwrap();
+        assert!(created.contains(" --draft ") && pushed.lines().last().unwrap().contains("--draft=false"), "{pushed}");
+        assert_eq!((created.contains("--prerelease"), !pushed.contains(":latest")), (is_prerelease, is_prerelease), "{pushed}");
+    }
 }
 
 #[test]
