@@ -59,9 +59,11 @@ groups:
         annotations:
           summary: "A dead letter queue is over its limits"
           description: "{{ $labels.queue }} on {{ $labels.instance }} refuses nothing and grows. Redrive or purge it."
+      # A consumer that fetches has no subscription while it works. Its leases and settlements show that it is there.
       - alert: QwerqNoConsumers
         expr: >-
           (qwerq_group_lag > 0) and (qwerq_group_consumers == 0) unless (qwerq_group_paused{queue!="_all"} > 0)
+          unless (qwerq_group_in_flight > 0) unless (increase(qwerq_group_settlement_seconds_count[3m]) > 0)
           unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
         for: 10m
         labels:

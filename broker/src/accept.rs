@@ -10,8 +10,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
-/// File descriptors that are kept for the journal, the store, the log and connections to other nodes.
-const RESERVE: u64 = 48;
+/// File descriptors that are kept for the journal, the store, the log, connections to other nodes, and probes.
+const RESERVE: u64 = 64;
 
 /// How long accepting rests after the first failure, and at most; it doubles in between.
 const REST: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
@@ -32,8 +32,20 @@ impl Descriptors {
         Descriptors(Arc::new(Semaphore::new(usize::try_from(clients).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS))))
     }
 
-    /// One for a connection that the broker opens for a client. `None`: all are in use.
-    pub(crate) fn try_take(&self) -> Option<OwnedSemaphorePermit> {
+    /// Whether all are in use.
+    #[must_use]
+    pub fn are_short(&self) -> bool {
+        self.0.available_permits() == 0
+    }
+
+    /// Waits for one.
+    pub async fn take(&self) -> OwnedSemaphorePermit {
+        Arc::clone(&self.0).acquire_owned().await.expect("nobody closes the semaphore")
+    }
+
+    /// One, without waiting. `None`: all are in use.
+    #[must_use]
+    pub fn try_take(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.0).try_acquire_owned().ok()
     }
 }
@@ -66,11 +78,6 @@ impl Entrance<'_> {
     /// Accepts from `listener`. `who` names its clients in the log. Without `descriptors` the connections are not limited.
     pub fn new<'a>(listener: &'a TcpListener, who: &'static str, descriptors: Option<Descriptors>) -> Entrance<'a> {
         Entrance { listener, who, descriptors, rest: None, said: None }
-    }
-
-    /// Whether connections wait for a file descriptor, as far as this can be seen.
-    pub fn lacks_descriptors(&self) -> bool {
-        self.descriptors.as_ref().is_some_and(|Descriptors(free)| free.available_permits() == 0)
     }
 
     /// The next connection. Nothing is lost when this is dropped and called again.

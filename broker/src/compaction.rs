@@ -3,6 +3,8 @@
 //! A lone broker's journal goes into the store first, so that no entry and no message stays in it. A node keeps its log, because only its
 //! cluster can say which entries count; its messages go into the store, too. `store/compaction.rs` makes the copy. This module repairs nothing; `doctor/` does.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -34,7 +36,7 @@ pub enum CompactionError {
 }
 
 /// What a compaction has done.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Compacted {
     /// What the store and the journal took on the disk before.
     pub bytes_before: u64,
@@ -42,6 +44,17 @@ pub struct Compacted {
     pub bytes_after: u64,
     /// The format of the data now; absent for a node of a cluster, whose log stays as it was.
     pub format: Option<u8>,
+    /// What needs a later format than the first, the latest format first.
+    pub needs: Vec<Need>,
+}
+
+/// Something in the data that an older version cannot read.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Need {
+    /// The format that it needs.
+    pub format: u8,
+    /// What it is, for an operator.
+    pub what: String,
 }
 
 /// Compacts a data directory that no broker uses. `on_step` hears how far it is.
@@ -60,7 +73,8 @@ pub fn compact(data_dir: &Path, on_step: &mut dyn FnMut(Step)) -> Result<Compact
     let bytes_before = disk_bytes(data_dir);
     let store = Store::open(&data_dir.join("store"), StoreOptions::default())?;
     let is_node = cluster::has_node_files(data_dir) || Mark::of(&store)?.is_some();
-    let format = match if is_node { None } else { take_over_journal(data_dir, &store)? } {
+    let mut needs = Vec::new();
+    let format = match if is_node { None } else { take_over_journal(data_dir, &store, &mut needs)? } {
         Some((journal, format)) => store.compact(data_dir, JournalPayloads(journal.reader()), false, on_step).map(|()| Some(format.0))?,
         None if store.kept_segments()?.is_empty() => store.compact(data_dir, NoJournal, true, on_step).map(|()| None)?,
         None => {
@@ -69,7 +83,7 @@ pub fn compact(data_dir: &Path, on_step: &mut dyn FnMut(Step)) -> Result<Compact
             store.compact(data_dir, JournalPayloads(log.reader()), true, on_step).map(|()| None)?
         }
     };
-    Ok(Compacted { bytes_before, bytes_after: disk_bytes(data_dir), format })
+    Ok(Compacted { bytes_before, bytes_after: disk_bytes(data_dir), format, needs })
 }
 
 /// Opens the journal of a store. `replay` gets the records after its checkpoint.
@@ -87,7 +101,11 @@ fn open_journal(
 
 /// Has the store include all of the journal, and says which format the data needs. `None`: the journal is the log of a node that has had
 /// no checkpoint yet, and whose votes are elsewhere.
-fn take_over_journal(data_dir: &Path, store: &Store) -> Result<Option<(Journal<DiskFiles>, Format)>, CompactionError> {
+fn take_over_journal(
+    data_dir: &Path,
+    store: &Store,
+    needs: &mut Vec<Need>,
+) -> Result<Option<(Journal<DiskFiles>, Format)>, CompactionError> {
     let (mut state, mut locations, mut is_log) = (load(store)?, Locations::default(), false);
     let journal = open_journal(data_dir, store, &mut |record| {
         is_log |= record.kind >= CLUSTER_KINDS;
@@ -98,11 +116,16 @@ fn take_over_journal(data_dir: &Path, store: &Store) -> Result<Option<(Journal<D
     }
     state.forget_ended_pauses(logical_now(&state));
     store.checkpoint(checkpoint_of(&mut state, &mut locations, journal.last()), &JournalPayloads(journal.reader()))?;
-    let mut format = Format::FIRST;
+    let mut found = BTreeSet::new();
     store.load(|key, value| {
-        format = format.max(Format::of_row(key, value));
+        let format = Format::of_row(key, value);
+        if format > Format::FIRST {
+            found.insert((Reverse(format), state.subject_of_row(key)));
+        }
         Ok::<_, Infallible>(())
     })?;
+    let format = found.first().map_or(Format::FIRST, |(Reverse(format), _)| *format);
+    needs.extend(found.into_iter().map(|(Reverse(format), what)| Need { format: format.0, what }));
     if format < state.format() {
         let key = Format::ROW.to_vec();
         let rows =

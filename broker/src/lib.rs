@@ -40,4 +40,5 @@ pub use config::{Config, Durability};
 pub use limits::BUDGET_BYTES;
 pub use serve::{Addresses, ServeError, serve};
 pub use system::past::Past;
+pub use system::raise_file_limit;
 pub use tls::TlsConfig;

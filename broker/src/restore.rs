@@ -2,6 +2,8 @@
 //!
 //! This module knows neither the bytes of the file (`backup/`) nor how new files take their place (`store/replacement.rs`).
 
+mod amendments;
+
 use std::io::Read;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -12,8 +14,19 @@ use serde::Serialize;
 use crate::backup::{Backup, Manifest, ReadError};
 use crate::cluster;
 use crate::journal::has_segments;
+use crate::limits::SEGMENT_BYTES;
+use crate::metrics::now_ms;
+use crate::quantity::bytes;
 use crate::shard::logical_now;
-use crate::store::{self, Applied, Builder, MessageKey, Piece, Purpose, Replacement, StoreError};
+use crate::store::{self, Applied, Builder, Checkpoint, Footprint, MessageKey, NoJournal, Piece, Purpose, Replacement, StoreError};
+
+pub use amendments::{DueSchedule, Schedules};
+
+/// What a data directory takes besides its rows and messages: the first segment of the journal, and the store's own pages.
+const BASE_BYTES: u64 = SEGMENT_BYTES as u64 + (2 << 20);
+
+/// What the store has for each message besides its payload and headers, at least: its id, its time and its place in a block.
+const MESSAGE_BYTES_MIN: u64 = 35;
 
 /// Why a backup cannot be checked or restored.
 #[derive(Debug, thiserror::Error)]
@@ -27,6 +40,14 @@ pub enum RestoreError {
     /// The directory is not free.
     #[error("{} has the data of a broker; restore into an empty directory, or stop that broker and move its data away", .0.display())]
     Occupied(PathBuf),
+    /// The disk is too small.
+    #[error("the restored data takes {}, and the disk has {} free", bytes(*needed), bytes(*free))]
+    NoRoom {
+        /// What the data directory takes, in bytes.
+        needed: u64,
+        /// What the disk had before the restore.
+        free: u64,
+    },
     /// The directory cannot be written.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -39,6 +60,10 @@ pub struct Contents {
     pub manifest: Manifest,
     /// The length of the file.
     pub file_bytes: u64,
+    /// What the data directory takes on the disk.
+    pub disk_bytes: u64,
+    /// The schedules that have been due since the backup.
+    pub due_schedules: Vec<DueSchedule>,
     /// Stored tokens.
     pub tokens: usize,
     /// Messages that a broker would let expire if it started now: by their time to live, or by the `max_age` of their stream.
@@ -65,38 +90,95 @@ pub struct DamagedMessages {
 /// # Errors
 /// [`RestoreError`]
 pub fn check(backup: Backup<impl Read>, progress: &dyn Fn(u64)) -> Result<Contents, RestoreError> {
-    read(backup, progress, |_| Ok(()))
+    read(backup, progress, |_| Ok(())).map(|(contents, _)| contents)
 }
 
-/// The same, and makes `data_dir` the directory of a broker that runs alone and has this data.
-///
-/// # Errors
-/// [`RestoreError`]. If the restore had begun, no broker starts on the directory until another restore has ended.
-pub fn restore(backup: Backup<impl Read>, data_dir: &Path, progress: &dyn Fn(u64)) -> Result<Contents, RestoreError> {
-    match Replacement::settle(data_dir) {
-        Ok(()) | Err(StoreError::UnfinishedRestore { .. }) => {}
-        Err(error) => return Err(error.into()),
+/// What the data directory of a backup takes at least. Only [`check`] knows the rest.
+#[must_use]
+pub fn least_disk_bytes(manifest: &Manifest) -> u64 {
+    manifest.messages.saturating_mul(MESSAGE_BYTES_MIN).saturating_add(manifest.bytes).saturating_add(BASE_BYTES)
+}
+
+/// A restore that has begun. No broker starts on its directory until a restore has ended, whatever fails from now on.
+pub struct Restore {
+    replacement: Replacement,
+    /// What the disk had free at the beginning, in bytes.
+    free: u64,
+    _lock: Box<dyn Send>,
+}
+
+impl std::fmt::Debug for Restore {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Restore").field("replacement", &self.replacement).finish_non_exhaustive()
     }
-    let _lock = store::lock(&data_dir.join("store"))?;
-    let has_store = !store::has_nothing(&data_dir.join("store").join(store::FILE));
-    if has_store || has_segments(&data_dir.join("journal")) || cluster::has_node_files(data_dir) {
-        return Err(RestoreError::Occupied(data_dir.to_owned()));
+}
+
+impl Restore {
+    /// Marks `data_dir`. Call it before the backup is opened.
+    ///
+    /// # Errors
+    /// When the directory has a broker's data, or cannot be written.
+    pub fn begin(data_dir: &Path) -> Result<Restore, RestoreError> {
+        match Replacement::settle(data_dir) {
+            Ok(()) | Err(StoreError::UnfinishedRestore { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let lock = store::lock(&data_dir.join("store"))?;
+        let has_store = !store::has_nothing(&data_dir.join("store").join(store::FILE));
+        if has_store || has_segments(&data_dir.join("journal")) || cluster::has_node_files(data_dir) {
+            return Err(RestoreError::Occupied(data_dir.to_owned()));
+        }
+        let replacement = Replacement::begin(data_dir, Purpose::Restore)?;
+        let free = rustix::fs::statvfs(data_dir).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        Ok(Restore { replacement, free, _lock: Box::new(lock) })
     }
-    let replacement = Replacement::begin(data_dir, Purpose::Restore)?;
-    let mut builder = Builder::begin(&replacement.store_dir())?;
-    let contents = read(backup, progress, |piece| builder.add(piece))?;
-    let store = builder.finish(Applied::default())?;
-    replacement.new_journal(&store)?;
-    replacement.commit(store, None)?;
-    Ok(contents)
+
+    /// Checks that the disk has room for so many bytes.
+    ///
+    /// # Errors
+    /// [`RestoreError::NoRoom`]
+    pub fn check_room(&self, needed: u64) -> Result<(), RestoreError> {
+        if needed > self.free { Err(RestoreError::NoRoom { needed, free: self.free }) } else { Ok(()) }
+    }
+
+    /// Makes the directory that of a broker that runs alone and has this data. If the data does not fit, the rest of the backup is only
+    /// read, so that the error names the whole size.
+    ///
+    /// # Errors
+    /// [`RestoreError`]
+    pub fn fill(self, backup: Backup<impl Read>, schedules: Schedules, progress: &dyn Fn(u64)) -> Result<Contents, RestoreError> {
+        let may_fit = least_disk_bytes(&backup.manifest) <= self.free;
+        let mut builder = may_fit.then(|| Builder::begin(&self.replacement.store_dir())).transpose()?;
+        let (contents, state) = read(backup, progress, |piece| match builder.as_mut().map(|builder| builder.add(piece)) {
+            Some(Err(StoreError::Full { .. })) => {
+                builder = None;
+                Ok(())
+            }
+            added => added.unwrap_or(Ok(())),
+        })?;
+        let no_room = || RestoreError::NoRoom { needed: contents.disk_bytes, free: self.free };
+        let builder = builder.ok_or_else(no_room)?;
+        let built = builder.finish(Applied::default()).and_then(|store| {
+            let rows = amendments::rows(state, &contents.manifest, schedules, now_ms());
+            store.checkpoint(Checkpoint { rows, ..Checkpoint::default() }, &NoJournal)?;
+            self.replacement.new_journal(&store)?;
+            Ok(store)
+        });
+        let store = built.map_err(|error| match error {
+            StoreError::Full { .. } | StoreError::NewJournal(_) if contents.disk_bytes > self.free => no_room(),
+            error => error.into(),
+        })?;
+        self.replacement.commit(store, None)?;
+        Ok(contents)
+    }
 }
 
 fn read(
     backup: Backup<impl Read>,
     progress: &dyn Fn(u64),
     mut each: impl FnMut(Piece<'_>) -> Result<(), StoreError>,
-) -> Result<Contents, RestoreError> {
-    let manifest = backup.manifest.clone();
+) -> Result<(Contents, State), RestoreError> {
+    let (manifest, mut footprint) = (backup.manifest.clone(), Footprint::default());
     let (mut state, mut sound, mut count) = (State::default(), Sound::default(), 0);
     let file_bytes = backup.read(|piece| {
         match piece {
@@ -110,16 +192,20 @@ fn read(
             }
             Piece::Damaged(..) => {}
         }
+        footprint.add(piece);
         each(piece).map_err(RestoreError::from)
     })?;
     let now = logical_now(&state);
-    Ok(Contents {
+    let contents = Contents {
         manifest,
         file_bytes,
+        disk_bytes: footprint.bytes() + BASE_BYTES,
+        due_schedules: amendments::due(&state, now_ms()),
         tokens: state.tokens().count(),
         expiring: state.queues().map(|queue| expiring(queue, now)).sum(),
         damaged: state.queues().flat_map(|queue| damaged(queue, &sound)).collect(),
-    })
+    };
+    Ok((contents, state))
 }
 
 /// The keys of the sound messages, which come in order.
@@ -202,7 +288,7 @@ mod tests {
     #[test]
     fn optional_rows_pass_through_a_backup_and_the_row_of_a_cluster_does_not() {
         let home = tempfile::tempdir().unwrap();
-        restore(Backup::open(&file()[..]).unwrap(), home.path(), &|_| {}).unwrap();
+        Restore::begin(home.path()).unwrap().fill(Backup::open(&file()[..]).unwrap(), Schedules::CatchUp, &|_| {}).unwrap();
         let snapshot = Store::open(&home.path().join("store"), StoreOptions::default()).unwrap().snapshot().unwrap();
         for key in OPTIONAL {
             assert_eq!(snapshot.row(key).unwrap(), Some(&b"of a later format"[..]));

@@ -1714,6 +1714,9 @@ pub struct MessageState {
     /// Failed attempts, the oldest first. The leader keeps a bounded number of them, in memory.
     #[prost(message, repeated, tag = "10")]
     pub failures: ::prost::alloc::vec::Vec<FailedAttempt>,
+    /// The address and port of the client that holds it. Empty: none.
+    #[prost(string, tag = "11")]
+    pub consumer_address: ::prost::alloc::string::String,
 }
 /// An attempt that has failed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1810,6 +1813,12 @@ pub struct StatusResponse {
     /// When the last backup ended. Absent: there was none.
     #[prost(uint64, optional, tag = "9")]
     pub last_backup_ms: ::core::option::Option<u64>,
+    /// The format of the stored data. 0: the broker does not say.
+    #[prost(uint32, tag = "10")]
+    pub data_format: u32,
+    /// The oldest release that reads this format.
+    #[prost(string, tag = "11")]
+    pub oldest_release: ::prost::alloc::string::String,
 }
 /// One thing that is wrong.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2112,6 +2121,12 @@ pub struct ClusterStatusResponse {
     /// The Raft term of the last entry of the node's log. When a majority is lost, the node with the highest one has the newest data.
     #[prost(uint64, tag = "14")]
     pub last_log_term: u64,
+    /// The format of the stored data. 0: the broker does not say.
+    #[prost(uint32, tag = "15")]
+    pub data_format: u32,
+    /// The oldest release that reads this format.
+    #[prost(string, tag = "16")]
+    pub oldest_release: ::prost::alloc::string::String,
 }
 /// A node of the cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use indicatif::HumanBytes;
-use qwerq_broker::compaction::{self, Compacted, Step};
+use qwerq_broker::compaction::{self, Compacted, Need, Step};
+use qwerq_core::Format;
 
 use crate::failure::Failure;
 use crate::output::{Output, progress};
@@ -17,12 +18,15 @@ Examples:
   qwer-q compact --data-dir /var/lib/qwerq
   qwer-q compact --json | jq .format";
 
+/// How many things that need a later format are named, except with `--json`.
+const NAMED_MAX: usize = 50;
+
 #[derive(Debug, Args)]
 pub(crate) struct CompactArgs {
     /// The broker's data directory; the broker must be stopped
     #[arg(long, value_name = "DIR", default_value = "./qwerq-data", env = "QWERQ_DATA_DIR")]
     data_dir: PathBuf,
-    /// Print one JSON object: bytes_before, bytes_after, format
+    /// Print one JSON object: bytes_before, bytes_after, format, needs
     #[arg(long)]
     json: bool,
 }
@@ -40,20 +44,21 @@ pub(crate) fn run(args: &CompactArgs) -> Result<(), Failure> {
     if args.json {
         output.json(&compacted)?;
     } else {
-        output.line(summary(compacted))?;
+        output.line(summary(&compacted))?;
+        for Need { format, what } in compacted.needs.iter().take(NAMED_MAX) {
+            output.line(format!("format {format} is needed by {what}"))?;
+        }
+        if compacted.needs.len() > NAMED_MAX {
+            output.line(format!("and {} more, which --json lists", compacted.needs.len() - NAMED_MAX))?;
+        }
     }
     output.flush()
 }
 
-fn summary(Compacted { bytes_before, bytes_after, format }: Compacted) -> String {
+fn summary(&Compacted { bytes_before, bytes_after, format, .. }: &Compacted) -> String {
     let format = match format {
         None => "The node keeps its identity, its vote and its log".to_owned(),
-        Some(2) => "It has format 2, because there are tokens".to_owned(),
-        Some(4) => "It has format 4, because there are lanes, priorities, limits, pauses, delay keys or schedules".to_owned(),
-        Some(5) => "It has format 5, because a queue enforces its value rules or a group has a filter".to_owned(),
-        Some(6) => "It has format 6, because a queue has `--groups declared` or a token is limited to a group".to_owned(),
-        Some(8) => "It has format 8, because a queue has `--dead-letter-queue` or was used through the SQS port".to_owned(),
-        Some(format) => format!("It has format {format}"),
+        Some(format) => format!("It has format {format}, for release {} and later", Format(format).oldest_release()),
     };
     format!("The data took {}, and takes {} now. {format}", HumanBytes(bytes_before), HumanBytes(bytes_after))
 }

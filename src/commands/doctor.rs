@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use clap::Args;
 use qwerq_broker::doctor::{self, DoctorError, Finding, Published, Report};
 use qwerq_broker::timestamp::format_ms;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -39,8 +38,7 @@ pub(crate) struct DoctorArgs {
 
 pub(crate) fn run(args: DoctorArgs) -> Result<(), Failure> {
     // The doctor has all files of the journal open, and there may be thousands. If the limit stays, an error names it.
-    let limit = getrlimit(Resource::Nofile);
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+    qwerq_broker::raise_file_limit();
     let report = if args.repair { doctor::repair(&args.data_dir) } else { doctor::examine(&args.data_dir) };
     let report = report.map_err(|error| failure(&error))?;
     let mut output = Output::stdout();

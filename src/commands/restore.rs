@@ -4,10 +4,11 @@ use std::fs::{self, File};
 use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use qwerq_broker::backup::{Backup, ReadError};
 use qwerq_broker::doctor;
-use qwerq_broker::restore::{self, Contents, RestoreError};
+use qwerq_broker::quantity::bytes;
+use qwerq_broker::restore::{self, Contents, DueSchedule, Restore, RestoreError, Schedules};
 use qwerq_broker::store::StoreError;
 use qwerq_broker::timestamp::format_ms;
 
@@ -21,8 +22,8 @@ The result is the data of a broker that runs alone. A cluster can begin with it.
 
 Examples:
   qwer-q restore --from shop.qwerq --check
-  qwer-q restore --from shop.qwerq --data-dir /var/lib/qwerq
-  zstd -dc shop.qwerq.zst | qwer-q restore --from - --data-dir /var/lib/qwerq";
+  qwer-q restore --from shop.qwerq --data-dir /var/lib/qwerq --schedules from-now
+  zstd -dc shop.qwerq.zst | qwer-q restore --from - --data-dir /var/lib/qwerq --schedules pause";
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
@@ -32,26 +33,46 @@ pub(crate) struct RestoreArgs {
     /// The data directory to fill; it must not have a broker's data
     #[arg(long, value_name = "DIR", default_value = "./qwerq-data", env = "QWERQ_DATA_DIR")]
     data_dir: PathBuf,
+    /// What becomes of the times of schedules since the backup, which the old broker may have published
+    #[arg(long, value_name = "HOW", default_value = "catch-up")]
+    schedules: SchedulesArg,
     /// Only read the whole file, and say what it holds
     #[arg(long)]
     check: bool,
-    /// Print one JSON object: the manifest, tokens, expiring, damaged
+    /// Print one JSON object: the manifest, disk_bytes, due_schedules, tokens, expiring, damaged
     #[arg(long)]
     json: bool,
 }
 
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum SchedulesArg {
+    /// They count as missed, and are published again
+    CatchUp,
+    /// All schedules are paused, and `schedule resume` drops these times
+    Pause,
+    /// They are dropped, and the schedules go on with their next time
+    FromNow,
+}
+
+impl From<SchedulesArg> for Schedules {
+    fn from(argument: SchedulesArg) -> Schedules {
+        match argument {
+            SchedulesArg::CatchUp => Schedules::CatchUp,
+            SchedulesArg::Pause => Schedules::Pause,
+            SchedulesArg::FromNow => Schedules::FromNow,
+        }
+    }
+}
+
 pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
-    let (name, input) = open(&args.from)?;
-    let contents = read(&args, input).map_err(|error| match error {
-        RestoreError::File(error @ (ReadError::Cut { .. } | ReadError::Damaged { .. } | ReadError::Empty | ReadError::Foreign)) => {
-            Failure::failed(format!("cannot use {name}: {error}")).next_step("copy the file again from its source, or use another backup")
-        }
-        RestoreError::File(error) => Failure::failed(format!("cannot use {name}: {error}")),
-        RestoreError::Store(error @ (StoreError::Full { .. } | StoreError::NewJournal(_))) => {
-            Failure::failed(error.to_string()).next_step("run the command again when the disk has room for the backup and 40 MiB more")
-        }
-        error => Failure::failed(error.to_string()),
-    })?;
+    let contents = if args.check { check(&args.from)? } else { restore(&args)? };
+    if matches!(args.schedules, SchedulesArg::CatchUp) && !contents.due_schedules.is_empty() {
+        output::note(format!(
+            "warning: {} will run again for times since the backup. To prevent that, restore into an empty directory with `--schedules \
+             from-now` or `--schedules pause`",
+            summary::counted(contents.due_schedules.len() as u64, "schedule")
+        ));
+    }
     if !args.check && !contents.damaged.is_empty() {
         dead_letter_damaged(&args.data_dir);
     }
@@ -67,6 +88,11 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
     output.line(format!("{}, {}", summary::counts(manifest), summary::counted(contents.tokens as u64, "token")))?;
     summary::damaged(&contents).try_for_each(|line| output.line(line))?;
     output.line(format!("{} will expire at the first start", summary::counted(contents.expiring, "message")))?;
+    contents.due_schedules.iter().try_for_each(|due| output.line(due_line(due, args.schedules)))?;
+    if matches!(args.schedules, SchedulesArg::Pause) && !args.check {
+        output.line("all schedules are paused; `qwer-q schedule resume` lets one go on")?;
+    }
+    output.line(format!("the restored data takes {} on the disk", bytes(contents.disk_bytes)))?;
     output.line(match args.check {
         true => "the file is whole".to_owned(),
         false => format!("restored; start the broker with `qwer-q serve --data-dir {}`", args.data_dir.display()),
@@ -100,9 +126,59 @@ fn open(path: &Path) -> Result<(String, Box<dyn Read>), Failure> {
     }
 }
 
-fn read(args: &RestoreArgs, input: Box<dyn Read>) -> Result<Contents, RestoreError> {
-    let backup = Backup::open(input)?;
-    let bar = summary::bar(if args.check { "checking" } else { "restoring" }, &backup.manifest);
-    let progress = |messages| bar.set_position(messages);
-    if args.check { restore::check(backup, &progress) } else { restore::restore(backup, &args.data_dir, &progress) }
+fn due_line(DueSchedule { queue, name, times, messages }: &DueSchedule, schedules: SchedulesArg) -> String {
+    let next = match schedules {
+        SchedulesArg::CatchUp => format!("it will run again, with {}", summary::counted(*messages, "message")),
+        SchedulesArg::Pause => "the restore pauses it".to_owned(),
+        SchedulesArg::FromNow => "the restore drops these times".to_owned(),
+    };
+    format!("schedule {name} of queue {queue} was due {} since the backup; {next}", summary::counted(*times, "time"))
+}
+
+fn check(from: &Path) -> Result<Contents, Failure> {
+    read(from, "checking", |backup, progress| restore::check(backup, progress))
+}
+
+fn restore(args: &RestoreArgs) -> Result<Contents, Failure> {
+    // The mark comes first, so that no broker starts empty after any failure.
+    let restore = Restore::begin(&args.data_dir).map_err(|error| failure(error, ""))?;
+    // Only a file can be read twice.
+    let is_file = args.from != Path::new("-") && args.from.is_file();
+    if is_file {
+        let needed = check(&args.from)?.disk_bytes;
+        restore.check_room(needed).map_err(|error| failure(error, ""))?;
+        output::note(format!("writing {}", bytes(needed)));
+    }
+    read(&args.from, "restoring", |backup, progress| {
+        if !is_file {
+            output::note(format!("the data takes at least {}", bytes(restore::least_disk_bytes(&backup.manifest))));
+        }
+        restore.fill(backup, args.schedules.into(), progress)
+    })
+}
+
+/// Opens the backup, and has `work` read it with a progress bar.
+fn read(
+    from: &Path,
+    doing: &str,
+    work: impl FnOnce(Backup<Box<dyn Read>>, &dyn Fn(u64)) -> Result<Contents, RestoreError>,
+) -> Result<Contents, Failure> {
+    let (name, input) = open(from)?;
+    let backup = Backup::open(input).map_err(|error| failure(error.into(), &name))?;
+    let bar = summary::bar(doing, &backup.manifest);
+    work(backup, &|messages| bar.set_position(messages)).map_err(|error| failure(error, &name))
+}
+
+/// `name` is what errors call the input.
+fn failure(error: RestoreError, name: &str) -> Failure {
+    match error {
+        RestoreError::File(error @ (ReadError::Cut { .. } | ReadError::Damaged { .. } | ReadError::Empty | ReadError::Foreign)) => {
+            Failure::failed(format!("cannot use {name}: {error}")).next_step("copy the file again from its source, or use another backup")
+        }
+        RestoreError::File(error) => Failure::failed(format!("cannot use {name}: {error}")),
+        RestoreError::NoRoom { .. } | RestoreError::Store(StoreError::Full { .. } | StoreError::NewJournal(_)) => {
+            Failure::failed(error.to_string()).next_step("make room on the disk, or choose another --data-dir, and run the command again")
+        }
+        error => Failure::failed(error.to_string()),
+    }
 }

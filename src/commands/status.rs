@@ -164,7 +164,13 @@ fn broker_line(status: &StatusResponse) -> String {
         |until| until.checked_sub(status.at_ms).map_or_else(|| "expired".to_owned(), |left| format!("valid for {}", age(left))),
     );
     let backup = status.last_backup_ms.map_or_else(|| "never".to_owned(), |at| format!("{} ago", age(status.at_ms.saturating_sub(at))));
-    format!("disk: {} free; cluster: {cluster}; certificate: {certificate}; last backup: {backup}", bytes(status.disk_free_bytes))
+    let format = format_clause(status.data_format, &status.oldest_release);
+    format!("disk: {} free; cluster: {cluster}; certificate: {certificate}; last backup: {backup}{format}", bytes(status.disk_free_bytes))
+}
+
+/// Which releases can open the data, as the end of a line. A broker before 0.1.1 does not say it.
+pub(super) fn format_clause(format: u32, oldest_release: &str) -> String {
+    if format == 0 { String::new() } else { format!("; data: format {format}, for release {oldest_release} and later") }
 }
 
 fn to_json(status: &StatusResponse, broker: &BrokerArgs) -> Value {
@@ -191,6 +197,8 @@ fn to_json(status: &StatusResponse, broker: &BrokerArgs) -> Value {
         "disk_free_bytes": status.disk_free_bytes,
         "cluster": named(&status.cluster),
         "certificate_until": status.certificate_until_ms.map(timestamp::format_ms),
+        "data_format": (status.data_format != 0).then_some(status.data_format),
+        "oldest_release": (status.data_format != 0).then_some(&status.oldest_release),
         "last_backup": status.last_backup_ms.map(timestamp::format_ms),
     })
 }

@@ -72,3 +72,16 @@ fn they_are_written_once_and_survive_a_kill_a_recovery_and_a_compaction() {
     check(&nodes, "first");
     check(&nodes, "second");
 }
+
+#[test]
+fn a_node_that_has_missed_much_is_ready_only_when_it_has_the_data() {
+    let mut nodes = Nodes::formed(3);
+    let leader = nodes.leader();
+    let follower = nodes.followers(leader)[0];
+    nodes.stop(follower);
+    publish(&nodes, "orders");
+    let committed = nodes.status(nodes.leader()).expect("the leader answers").committed_index;
+    nodes.start(follower);
+    until("the node is ready", || crate::support::http::ask(nodes.http(follower), "GET", "/readyz", &[], b"").status == 200);
+    assert!(nodes.status(follower).expect("it is ready").applied_index >= committed);
+}

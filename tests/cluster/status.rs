@@ -11,7 +11,8 @@ fn status_comes_from_the_leader_or_says_that_there_is_no_majority() {
     let (follower, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     assert!(nodes.run(&["publish", "orders", "{}"]).status.success());
     let said = stdout(&nodes.node(follower).run(&["status"]));
-    contains_all(&said, &["orders has never had a consumer", " of 3 nodes answer, node "]);
+    contains_all(&said, &["orders has never had a consumer", " of 3 nodes answer, node ", "data: format 1, for release a5a4c78"]);
+    contains_all(&stdout(&nodes.run(&["cluster", "status"])), &["data: format 1, for release a5a4c78"]);
 
     nodes.node(leader).kill();
     nodes.node(other).kill();

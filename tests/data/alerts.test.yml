@@ -125,6 +125,18 @@ tests:
               summary: "Nobody consumes"
               description: "Group billing of orders on b has 7 messages and no consumer."
 
+  - name: a consumer that fetches counts while it holds or settles messages
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_group_lag{instance="b", queue="orders", group="holds"}', values: "7x20" }
+      - { series: 'qwerq_group_consumers{instance="b", queue="orders", group="holds"}', values: "0x20" }
+      - { series: 'qwerq_group_in_flight{instance="b", queue="orders", group="holds"}', values: "1x20" }
+      - { series: 'qwerq_group_lag{instance="b", queue="orders", group="settles"}', values: "7x20" }
+      - { series: 'qwerq_group_consumers{instance="b", queue="orders", group="settles"}', values: "0x20" }
+      - { series: 'qwerq_group_settlement_seconds_count{instance="b", queue="orders", group="settles"}', values: "0+5x20" }
+    alert_rule_test:
+      - { eval_time: 20m, alertname: QwerqNoConsumers }
+
   - name: a paused group needs no consumer and may fall behind, but a long pause is reported
     interval: 1m
     input_series:

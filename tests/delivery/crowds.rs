@@ -221,3 +221,28 @@ fn a_broker_without_file_descriptors_for_more_connections_takes_them_later() {
     drop(waiting);
     until("the broker takes connections again", || broker.run(&["queue", "list"]).status.success());
 }
+
+#[test]
+fn probes_are_answered_while_clients_have_all_file_descriptors_and_more_wait() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let runner = ["sh", "-c", "ulimit -n 80 && exec \"$@\"", "sh"].map(str::to_owned).to_vec();
+    let broker = Broker::start_by(runner, directory.path().join("data"));
+    let _clients: Vec<Raw> = (0..40).map(|_| Raw::connect(broker.address)).collect();
+    let waiting = |request: &[u8]| {
+        let mut socket = connect(broker.http);
+        socket.write_all(request).expect("the system takes it");
+        socket
+    };
+    let _waiting: Vec<_> =
+        [&b"GET /api/v1/queues HTTP/1.1\r\nHost: localhost\r\n\r\n"[..], b""].repeat(25).into_iter().map(waiting).collect();
+    assert_eq!((broker.get("/healthz").0, broker.get("/readyz").0), (200, 200));
+}
+
+#[test]
+fn the_broker_raises_its_soft_limit_of_files() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let runner = ["sh", "-c", "ulimit -Sn 80 && exec \"$@\"", "sh"].map(str::to_owned).to_vec();
+    let broker = Broker::start_by(runner, directory.path().join("data"));
+    let mut clients: Vec<Raw> = (0..100).map(|_| Raw::hello(broker.address)).collect();
+    assert!(clients[99].publish_payloads("orders", &[b"one"])[0].error.is_none());
+}

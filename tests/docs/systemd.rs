@@ -55,6 +55,22 @@ fn systemd_accepts_the_unit_and_finds_it_hardened() {
 }
 
 #[test]
+fn the_data_directory_of_a_settings_file_wins_over_that_of_the_unit() {
+    let unit = fs::read_to_string(folder("deploy/systemd").join("qwer-q.service")).expect("the unit is there");
+    let variable = unit.lines().find_map(|line| line.strip_prefix("Environment=")?.strip_suffix("=/var/lib/qwerq")).expect("it names one");
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let file = home.path().join("settings.toml");
+    // No directory can be made below a file, so the broker ends and names its choice.
+    for (settings, chosen) in [(String::new(), "of-unit"), (format!("data_dir = \"{}/of-file\"", file.display()), "of-file")] {
+        fs::write(&file, settings).expect("the folder is ours");
+        let mut serve = Command::new(binary());
+        serve.args(["serve", "--port", "0", "--metrics-port", "0", "--config"]).arg(&file).env(variable, file.join("of-unit"));
+        let said = stderr(&serve.finish());
+        assert!(said.contains(chosen), "{said}");
+    }
+}
+
+#[test]
 fn the_broker_says_that_it_is_ready_and_that_it_stops() {
     let (_folder, socket, path) = socket();
     says_ready_and_stopping(&socket, &path);

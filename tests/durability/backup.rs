@@ -108,7 +108,7 @@ fn restores_whole(file: &[u8]) {
     assert_eq!(post("/queues/orders/messages", json!({"payload_text": "no protobuf"})).status, 422);
     assert_eq!((&get("/queues/later")["delayed"], &get("/queues/log")["bytes"]), (&json!(1), &json!(2_000)));
     assert_eq!(get("/tokens/shop")["name"], "shop");
-    contains_all(&get("/audit").to_string(), &["contract.register", "token.create", "backup.begin"]);
+    contains_all(&get("/audit").to_string(), &["contract.register", "token.create", "backup.begin", "backup.restore"]);
 }
 
 #[test]
@@ -170,13 +170,14 @@ fn a_bad_file_is_refused_with_the_place_and_no_broker_starts_on_an_unfinished_re
     contains_all(&refused(b"", &into), &["it is empty"]);
     contains_all(&refused(b"{\"detail\": \"forbidden\"}", &into), &["not a backup"]);
     contains_all(&refused(b"\x28\xb5\x2f\xfd and so on", &into), &["zstd -dc"]);
-    assert!(!data.exists());
+    let serve = || Command::new(binary()).args(["serve", "--port", "0", "--metrics-port", "0"]).args(into).finish();
+    contains_all(&stderr(&serve()), &["is unfinished"]);
     let mut damaged = file.clone();
     damaged[2_000_000] ^= 4;
     contains_all(&refused(&damaged, &["--check"]), &["damaged at byte 140"]);
     contains_all(&refused(&file[..2_000_000], &into), &["cut", "byte 2000000"]);
 
-    let serve = Command::new(binary()).args(["serve", "--port", "0", "--metrics-port", "0"]).args(into).finish();
+    let serve = serve();
     assert_eq!(serve.status.code(), Some(1));
     contains_all(&stderr(&serve), &["is unfinished", "qwer-q restore"]);
     assert_eq!(contents(&file, &into)["messages"], 4);
@@ -256,4 +257,42 @@ fn the_check_counts_the_messages_that_have_expired_since_the_backup() {
     });
     let file = with_both.expect("it went on until the backup had both");
     until("the brief one counts as expired", || contents(&file, &["--check"])["expiring"] == 1);
+}
+
+#[test]
+fn a_restore_names_the_schedules_that_would_run_again_and_can_prevent_it() {
+    let broker = Broker::start(&[]);
+    done(&broker, &["schedule", "create", "payout", "-q", "jobs", "--every", "1s", "--missed", "all", "--body", "pay"]);
+    let file = piped(&broker);
+    let due = |said: &Value| said["due_schedules"][0]["times"].as_u64().unwrap_or(0);
+    until("the schedule has been due twice", || due(&contents(&file, &["--check"])) >= 2);
+    contains_all(&stdout(&restore(&file, &["--check"])), &["schedule payout of queue jobs", "will run again"]);
+    for (how, is_paused) in [("pause", true), ("from-now", false)] {
+        let home = tempfile::tempdir().expect("a temporary directory");
+        let said = contents(&file, &["--data-dir", text(home.path()), "--schedules", how]);
+        let restored = Broker::start_by(Vec::new(), home.path().to_owned());
+        let schedule = json_lines(&restored, &["schedule", "info", "payout", "-q", "jobs", "--json"]).remove(0);
+        assert_eq!(schedule["paused"], is_paused, "{schedule}");
+        assert!(is_paused || schedule["dropped"].as_u64() >= Some(due(&said)), "{schedule}");
+        contains_all(&done(&restored, &["audit", "--json"]), &["backup.restore", how]);
+    }
+}
+
+#[test]
+fn restored_data_takes_what_the_check_has_said_and_little_more_than_the_backup() {
+    use std::os::unix::fs::MetadataExt;
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    (0..8).for_each(|_| drop(raw.publish_payloads("orders", &[&[7_u8; 16 << 10][..]; 128])));
+    let (file, home) = (piped(&broker), tempfile::tempdir().expect("a temporary directory"));
+    let said = contents(&file, &["--check"])["disk_bytes"].as_u64().expect("a size");
+    contents(&file, &["--data-dir", text(home.path())]);
+    let taken = |folder: &str| -> u64 {
+        let files = fs::read_dir(home.path().join(folder)).expect("it was made").flatten();
+        files.map(|file| file.metadata().expect("it is ours").blocks() * 512).sum()
+    };
+    let (store, all) = (taken("store"), taken("store") + taken("journal"));
+    assert!(all <= said && store < file.len() as u64 * 103 / 100, "{store} and {all} of {said}");
+    let restored = Broker::start_by(Vec::new(), home.path().to_owned());
+    assert_eq!(rest(&restored, "", "GET", "/queues/orders", &Value::Null).ok()["depth"], 1_024);
 }

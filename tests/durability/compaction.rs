@@ -70,7 +70,8 @@ fn a_compaction_writes_the_oldest_format_that_holds_the_data() {
     let as_admin = |broker: &Broker, args: &[&str]| assert!(broker.command(args).env("QWERQ_AUTH_TOKEN", SECRET).finish().status.success());
     as_admin(&broker, &["token", "create", "shop", "--publish", "orders"]);
     broker.kill();
-    assert_eq!(compact(broker.data())["format"], 2);
+    let compacted = compact(broker.data());
+    assert_eq!((&compacted["format"], &compacted["needs"][0]["what"]), (&Value::from(2), &Value::from("token shop")));
     broker.restart();
     as_admin(&broker, &["token", "revoke", "shop", "--yes"]);
     broker.kill();

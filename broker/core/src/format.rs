@@ -66,6 +66,17 @@ impl Format {
     /// The newest format of entries and rows that this version reads. A node announces it to the other nodes.
     pub const NEWEST: Format = Format::V0_1_1;
 
+    /// The oldest release that reads this format, as the changelog names it.
+    #[must_use]
+    pub fn oldest_release(self) -> &'static str {
+        match self.0 {
+            ..=1 => "a5a4c78",
+            2..=3 => "ab5d279",
+            4..=8 => "e62baadc",
+            9.. => "0.1.1",
+        }
+    }
+
     /// Splits what is stored of a token into its format and its content. From format 6 on a 0 and the format come first. No protobuf
     /// message begins with a 0, so an older version could not read such a token even if it opened the data.
     #[must_use]

@@ -32,6 +32,7 @@ mod rate;
 mod rejection;
 mod retries;
 mod row;
+mod row_subject;
 pub mod schedule;
 mod schema;
 mod sightings;

@@ -95,7 +95,13 @@ fn serve(port: Port, broker: Broker, proto_text: Arc<dyn ProtoText>) -> Task {
     let (router, _) = router(HttpState::new(broker, proto_text));
     Box::pin(server::serve(
         port,
-        Site { clients: "HTTP clients", router, refuse: |_, error| Problem::from(error).into_response(), connections_max },
+        Site {
+            clients: "HTTP clients",
+            router,
+            refuse: |_, error| Problem::from(error).into_response(),
+            connections_max,
+            probes: &["/healthz", "/readyz"],
+        },
     ))
 }
 

@@ -15,7 +15,7 @@ pub(crate) fn refusal(broker: &Broker, leader: bool) -> Option<Cow<'static, str>
 
 /// Why a node of a cluster is not ready, or `None` when it is.
 ///
-/// A follower that knows its leader is ready. It redirects clients, and a rolling restart or an ordered start must be able to continue
+/// A follower that has the data is ready. It redirects clients, and a rolling restart or an ordered start must be able to continue
 /// while one node leads and the others follow. A node that still copies data is not ready, because the next node must not be stopped before
 /// it is done. With `leader` only the leader is ready, for load balancers that cannot follow a redirect.
 fn of_a_node(status: &ClusterStatus, leader: bool) -> Option<Cow<'static, str>> {
@@ -31,7 +31,7 @@ fn of_a_node(status: &ClusterStatus, leader: bool) -> Option<Cow<'static, str>> 
     // A node that does not know itself as a voter has not received the membership yet.
     let votes = status.members.iter().any(|member| member.id == status.node_id && member.voter);
     match status.state {
-        Some(NodeState::Leading | NodeState::Following) if votes => None,
+        Some(NodeState::Leading | NodeState::Following) if votes && status.is_current => None,
         // It heard from a leader a short time ago, but does not now.
         Some(NodeState::CutOff | NodeState::Deposed | NodeState::Starting) => Some("no leader".into()),
         _ => Some("catching up".into()),

@@ -55,7 +55,12 @@ fn serve(port: Port, broker: Broker) -> Task {
         forwarder: Forwarder::default(),
     };
     let router = Router::new().fallback(request::answer).with_state(Arc::new(endpoint));
-    let site =
-        Site { clients: "SQS clients", router, refuse: |headers, error| Protocol::of(headers).refusal(&error.into()), connections_max };
+    let site = Site {
+        clients: "SQS clients",
+        router,
+        refuse: |headers, error| Protocol::of(headers).refusal(&error.into()),
+        connections_max,
+        probes: &[],
+    };
     Box::pin(server::serve(port, site))
 }

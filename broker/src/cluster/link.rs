@@ -51,6 +51,8 @@ pub(crate) struct Standing {
     pub(crate) replaced: AtomicBool,
     /// What leaders have said to be committed.
     announced: Mutex<Announced>,
+    /// Whether it keeps up with that.
+    pub(crate) currency: super::currency::Currency,
     /// When a leader was last heard.
     heard: Mutex<Option<Instant>>,
     /// When the node started, if it may have followed a leader until then.

@@ -10,6 +10,7 @@ mod catch_up;
 mod change;
 mod committed;
 mod config;
+mod currency;
 mod formats;
 mod hard_state;
 mod healing;

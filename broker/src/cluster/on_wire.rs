@@ -26,6 +26,8 @@ impl ClusterStatus {
             members: self.members.iter().map(Member::to_wire).collect(),
             state: self.state_text().unwrap_or_default(),
             last_log_term: self.last_log_term,
+            data_format: self.data_format.0.into(),
+            oldest_release: self.data_format.oldest_release().to_owned(),
         }
     }
 }

@@ -69,6 +69,10 @@ pub(crate) async fn append<F: Files>(
         standing.hear();
         if let Some(commit) = commit {
             standing.announce(commit.index + 1);
+            // A new leader knows all that is committed only when an entry of its own term is.
+            if commit.leader_id.term == vote.leader_id.term {
+                standing.currency.hear(commit.index + 1, standing.applied.load(std::sync::atomic::Ordering::Acquire));
+            }
         }
         // Not of one that was deposed: what it knows to be committed is not all that is.
         healing::heard(log, vote, commit).await?;

@@ -68,6 +68,10 @@ pub struct ClusterStatus {
     pub applied_index: u64,
     /// What leaders have told it to be committed.
     pub(crate) announced: Announced,
+    /// It has applied all that was committed a moment ago.
+    pub is_current: bool,
+    /// The format that the data of the cluster needs.
+    pub data_format: qwerq_core::Format,
     /// The last entry that its store includes.
     pub snapshot_index: u64,
     /// The last entry that is gone from its log.
@@ -351,6 +355,8 @@ mod tests {
             committed_index: 0,
             applied_index: 0,
             announced: Announced::default(),
+            is_current: false,
+            data_format: qwerq_core::Format::FIRST,
             snapshot_index: 0,
             purged_index: 0,
             healing: false,

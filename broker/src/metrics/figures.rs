@@ -30,6 +30,8 @@ impl GroupsOf {
 /// What a shard holds.
 #[derive(Debug, Clone, Default)]
 pub struct Stats {
+    /// The format of the data directory.
+    pub data_format: u8,
     /// The queues, by name.
     pub queues: Vec<QueueStats>,
     /// Leased messages.
@@ -244,8 +246,9 @@ pub struct GroupFigures {
 
 impl GroupFigures {
     /// How far consumers are behind. Without any the group is not behind, but unattended. A pause or a limit is not their fault.
+    /// A consumer that fetches shows only by its leases while it works.
     #[must_use]
     pub fn behind_ms(&self) -> u64 {
-        if self.consumers == 0 || self.is_paused || self.is_at_limit { 0 } else { self.waiting_ms }
+        if self.consumers + self.in_flight == 0 || self.is_paused || self.is_at_limit { 0 } else { self.waiting_ms }
     }
 }

@@ -134,6 +134,8 @@ impl Broker {
             disk_free_bytes: stats.disk_free_bytes,
             cluster: self.cluster_status().as_ref().map(troubles::cluster_text).unwrap_or_default(),
             certificate_until_ms: certificates.filter(|until| *until > 0).min(),
+            data_format: stats.data_format.into(),
+            oldest_release: qwerq_core::Format(stats.data_format).oldest_release().to_owned(),
             last_backup_ms: Some(stats.last_backup_ms).filter(|at| *at > 0),
         })
     }

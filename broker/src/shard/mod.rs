@@ -63,6 +63,7 @@ pub(crate) use lookup::queue_not_found;
 pub use monitoring::traces::Traced;
 #[cfg(test)]
 pub(crate) use replication::simulated::Member;
+pub(crate) use schedules::times_of;
 pub use start::StartError;
 pub(crate) use start::{CLUSTER_KINDS, Parts, Started, load, refuse_lone_journal, replay};
 pub(crate) use storage::checkpoint::{JournalPayloads, checkpoint_of};

@@ -17,14 +17,24 @@ use crate::checksum::corrected;
 /// pages of a full block have no slack.
 pub(super) const BLOCK_BYTES: usize = 8 * 4096 - 16;
 
+/// What a value of this length takes in pages of its own.
+pub(super) const fn paged(value_bytes: usize) -> usize {
+    (value_bytes + 16).next_multiple_of(4096)
+}
+
+/// Whether more than 1/128 of the pages of a value stays unused. From 512 KiB on that is never so.
+pub(super) const fn is_wasteful(value_bytes: usize) -> bool {
+    (paged(value_bytes) - value_bytes) * 128 > paged(value_bytes)
+}
+
 /// Numbers without a message that a block spans before a new one is cheaper.
-const GAP_MAX: u64 = 64;
+pub(super) const GAP_MAX: u64 = 64;
 
 /// Set in `count`: the block has places in the journal, and not messages.
 const PLACES: u32 = 1 << 31;
 
-const HEAD: usize = 8;
-const ENTRY: usize = 8;
+pub(super) const HEAD: usize = 8;
+pub(super) const ENTRY: usize = 8;
 
 /// Collects consecutive messages until a block is full.
 #[derive(Debug)]
@@ -50,7 +60,12 @@ impl BlockBuilder {
         self.fits_as(false, key, payload_bytes)
     }
 
-    /// The same for a message that stays in the journal.
+    /// Whether the block should take `key` although it is full, because much of its last page would stay unused.
+    pub(super) fn wants_more(&self, key: MessageKey) -> bool {
+        !self.has_places && self.gap_before(key).is_some() && is_wasteful(self.value_bytes())
+    }
+
+    /// The same as [`fits`](Self::fits) for a message that stays in the journal.
     pub(super) fn fits_place(&self, key: MessageKey) -> bool {
         self.fits_as(true, key, Location::BYTES)
     }

@@ -86,7 +86,8 @@ impl Builder {
             return Err(StoreError::OutOfOrder(key));
         }
         self.last = Some(key);
-        if !self.open.fits(key, payload_bytes) {
+        // Messages of 16 KiB would each leave a fifth of their pages unused, and not fit the disk whose journal held them.
+        if !self.open.fits(key, payload_bytes) && !self.open.wants_more(key) {
             self.close_block();
         }
         Ok(&mut self.open)

@@ -251,7 +251,7 @@ impl Environment {
         lmdb_error(&self.dir, error)
     }
 
-    fn meta<const N: usize>(&self, txn: &RoTxn<'_>, key: &'static [u8]) -> Result<[u8; N], StoreError> {
+    pub(super) fn meta<const N: usize>(&self, txn: &RoTxn<'_>, key: &'static [u8]) -> Result<[u8; N], StoreError> {
         read_meta(&self.dir, self.meta, txn, key)
     }
 }

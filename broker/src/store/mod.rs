@@ -18,6 +18,7 @@ mod compaction;
 mod dir_lock;
 mod environment;
 mod error;
+mod footprint;
 mod free_pages;
 mod kept;
 mod message_key;
@@ -55,6 +56,7 @@ pub use self::chunk::{BrokenChunk, Chunk};
 pub use self::compaction::Step;
 pub(crate) use self::environment::{FILE, NODE_ROW, has_nothing};
 pub use self::error::StoreError;
+pub use self::footprint::Footprint;
 pub use self::message_key::MessageKey;
 pub use self::message_reader::MessageReader;
 pub use self::pages::{Commit, Defect};
@@ -188,6 +190,15 @@ impl Store {
         let mut txn = self.environment.write()?;
         self.environment.put_format(&mut txn, format.0.into())?;
         self.environment.commit(txn)
+    }
+
+    /// The format that an older version finds when it opens the store.
+    ///
+    /// # Errors
+    /// When LMDB fails.
+    pub fn stored_format(&self) -> Result<Format, StoreError> {
+        let number = u32::from_le_bytes(self.environment.meta(&*self.environment.read()?, environment::FORMAT_KEY)?);
+        Ok(u8::try_from(number).map_or(Format::NEWEST, Format))
     }
 
     /// The format that a version must read to open the store. It leaves out [`Format::KEPT_BY_NODE`], which ends with those messages.

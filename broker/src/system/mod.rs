@@ -4,6 +4,7 @@
 //! systems: it shifts their clocks for the demo.
 
 mod file_cache;
+mod file_limit;
 mod holes;
 pub(crate) mod past;
 mod remote;
@@ -13,6 +14,7 @@ mod unsent;
 mod write_through;
 
 pub(crate) use file_cache::forget_cache;
+pub use file_limit::raise_file_limit;
 pub(crate) use holes::punch_hole;
 pub(crate) use remote::remote_file_system;
 pub(crate) use steady_clock::STEADY;

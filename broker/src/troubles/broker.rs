@@ -133,6 +133,8 @@ mod tests {
                 committed_index: 0,
                 applied_index: 0,
                 announced: Default::default(),
+                is_current: false,
+                data_format: qwerq_core::Format::FIRST,
                 snapshot_index: 0,
                 purged_index: 0,
                 healing: false,

@@ -63,6 +63,11 @@ impl Report {
         if name.is_empty() { self.text("a client without a name") } else { self.name(name).detail("client", name) }
     }
 
+    /// Says where the client is that was just named, in the sentence and in the details.
+    pub(crate) fn at(&mut self, address: &str) -> &mut Report {
+        if address.is_empty() { self } else { self.text(" at ").name(address).detail("address", address) }
+    }
+
     /// Quotes an error, in the sentence and in the details.
     pub(crate) fn quote(&mut self, error: &str) -> &mut Report {
         self.text(format!("\"{}\"", excerpt(error))).detail("error", error)

@@ -8,6 +8,7 @@
 pub mod body;
 pub mod contracts;
 pub mod deadline;
+mod door;
 mod half_close;
 pub mod json_lists;
 pub mod server;

@@ -1,4 +1,4 @@
-//! HTTP connections: accepting them, their limit, their timeouts, and a graceful stop. The router makes the responses.
+//! HTTP connections: their timeouts, and a graceful stop. `door.rs` keeps their limit. The router makes the responses.
 
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
@@ -15,16 +15,17 @@ use hyper::service::{Service, service_fn};
 use hyper::{HeaderMap, Request};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use qwerq_broker::front_end::{Accepted, Entrance, Port, Tls, keep_little_unsent, speaks_tls};
+use qwerq_broker::front_end::{Entrance, Port, Tls, keep_little_unsent, speaks_tls};
 use qwerq_proto::{ErrorCode, wire};
 use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
+use super::door::{Door, Place};
 use super::half_close::{Probing, Waiting};
-use super::visit::{Resting, Socket, Visit};
+use super::visit::{Socket, Visit};
 
 /// How long a client may take to send the head of its next request; a connection that is idle for so long is closed.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,12 +35,6 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Largest head of a request, in bytes.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
-
-/// How long the server waits for an idle connection to close before it tells the next one, when new connections need the slot.
-const LEAVE: Duration = Duration::from_millis(100);
-
-/// How often the server checks whether file descriptors are short.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// How long an idle connection that was told to close may take to end gracefully.
 const LAST_WORDS: Duration = Duration::from_secs(1);
@@ -54,6 +49,8 @@ pub struct Site {
     pub refuse: fn(&HeaderMap, wire::Error) -> Response,
     /// The most connections at a time.
     pub connections_max: usize,
+    /// The paths that are answered also beyond that limit.
+    pub probes: &'static [&'static str],
 }
 
 /// The sender of a request, stored as an extension of the request. A WebSocket keeps its peer until it ends, so it still counts towards the
@@ -67,7 +64,9 @@ pub struct Peer {
     stream: Arc<TcpStream>,
     visit: Arc<Visit>,
     waiting: Arc<Waiting>,
-    _slot: Arc<(OwnedSemaphorePermit, Option<OwnedSemaphorePermit>)>,
+    place: Arc<Place>,
+    probes: &'static [&'static str],
+    refuse: fn(&HeaderMap, wire::Error) -> Response,
 }
 
 impl Peer {
@@ -126,78 +125,24 @@ pub fn client_name(headers: &HeaderMap, unnamed: &str) -> String {
     agent.unwrap_or(unnamed).chars().take(CHARS_MAX).collect()
 }
 
-/// Accepts connections up to their limit.
-struct Door<'a> {
-    entrance: Entrance<'a>,
-    slots: Arc<Semaphore>,
-    clients: &'static str,
-    connections_max: usize,
-    resting: Arc<Resting>,
-    /// An accepted connection that waits for a slot.
-    next: Option<Accepted>,
-    /// A connection has had to wait for a slot, and none has got one at once since then.
-    is_full: bool,
-}
-
-impl<'a> Door<'a> {
-    fn new(entrance: Entrance<'a>, clients: &'static str, connections_max: usize) -> Door<'a> {
-        let slots = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
-        Door { entrance, slots, clients, connections_max, resting: Arc::default(), next: None, is_full: false }
-    }
-
-    /// The next connection, once there is a slot. The connection that has been idle for longest is closed to make room. Further connections
-    /// wait in the system's backlog, where they cost this process nothing.
-    async fn next(&mut self) -> (Accepted, OwnedSemaphorePermit) {
-        while self.next.is_none() {
-            let wait = if self.entrance.lacks_descriptors() { LEAVE } else { LOOK_AGAIN };
-            match timeout(wait, self.entrance.next()).await {
-                Ok(accepted) => self.next = Some(accepted),
-                // Clients of the binary protocol need file descriptors too.
-                Err(_) if self.entrance.lacks_descriptors() => self.resting.send_one_away(),
-                Err(_) => {}
-            }
-        }
-        let slot = match Arc::clone(&self.slots).try_acquire_owned() {
-            Ok(slot) => {
-                self.is_full = false;
-                slot
-            }
-            Err(_) => {
-                if !self.is_full {
-                    tracing::warn!(target: "qwerq_broker::http::server",
-                        connections = self.connections_max,
-                        of = self.clients,
-                        "all HTTP connections are in use; the broker closes those without a request for new ones (--http-connections)"
-                    );
-                    self.is_full = true;
-                }
-                loop {
-                    self.resting.send_one_away();
-                    if let Ok(slot) = timeout(LEAVE, Arc::clone(&self.slots).acquire_owned()).await {
-                        break slot.expect("nobody closes the semaphore");
-                    }
-                }
-            }
-        };
-        (self.next.take().expect("just accepted"), slot)
-    }
-}
-
 /// Serves HTTP to at most `connections_max` clients at a time until the port stops. Then it answers the requests in progress and returns. A
 /// client that stalls in the middle of a request can delay the return, so the broker limits its wait.
-pub async fn serve(port: Port, Site { clients, router, refuse, connections_max }: Site) {
+pub async fn serve(port: Port, Site { clients, router, refuse, connections_max, probes }: Site) {
     let Port { listener, descriptors, tls, budget, stop: mut shutdown } = port;
-    let mut door = Door::new(Entrance::new(&listener, clients, Some(descriptors)), clients, connections_max);
+    let mut door = Door::new(Entrance::new(&listener, clients, None), descriptors, clients, connections_max, !probes.is_empty());
     let refusing = Router::new().fallback(async move |headers: HeaderMap| tls_required(&headers, refuse));
     let (stop, stopped) = watch::channel(false);
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            (accepted, slot) = door.next() => {
-                let visit = Arc::new(Visit::new(&door.resting, &budget));
-                let Accepted { socket, address, descriptor } = accepted;
-                let (stream, waiting) = (Arc::new(socket), Arc::default());
-                let peer = Peer { address, is_encrypted: false, stream, visit, waiting, _slot: Arc::new((slot, descriptor)) };
+            (socket, address, place) = door.next() => {
+                let visit = Arc::new(Visit::new(door.resting(), &budget));
+                if place.is_in_lobby() {
+                    // It holds no slot, so closing it would make no room.
+                    visit.begin();
+                }
+                let (stream, waiting, place) = (Arc::new(socket), Arc::default(), Arc::new(place));
+                let peer = Peer { address, is_encrypted: false, stream, visit, waiting, place, probes, refuse };
                 let (router, stopped) = (router.clone(), stopped.clone());
                 match tls.clone() {
                     None => connections.spawn(serve_plain(peer, router, stopped)),
@@ -233,6 +178,7 @@ async fn serve_either(mut peer: Peer, tls: Arc<Tls>, router: Router, refusing: R
     let shaken = tokio::select! {
         shaken = shaken => shaken,
         () = visit.leave.notified() => return,
+        () = peer.place.dismissed() => return,
     };
     match shaken {
         Ok(Some(stream)) => {
@@ -257,14 +203,26 @@ async fn converse<S>(peer: Peer, stream: S, router: Router, mut stopped: watch::
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let visit = Arc::clone(&peer.visit);
+    let (visit, place) = (Arc::clone(&peer.visit), Arc::clone(&peer.place));
     let stream = Probing::new(stream, Arc::clone(&peer.waiting));
     let router = TowerToHyperService::new(router);
     let with_peer = service_fn(move |mut request: Request<Incoming>| {
         peer.visit.begin();
         request.extensions_mut().insert(peer.clone());
-        let (answered, visit) = (router.call(request), Arc::clone(&peer.visit));
-        async move { answered.await.map(|response| response.map(|body| visit.answer(body))) }
+        let (router, peer) = (router.clone(), peer.clone());
+        async move {
+            let is_probe = peer.probes.contains(&request.uri().path());
+            let mut response = if is_probe || peer.place.enter().await {
+                router.call(request).await?
+            } else {
+                let text = "all connections of the broker are in use; try again, or raise its --http-connections and its limit of files";
+                (peer.refuse)(request.headers(), ErrorCode::Overloaded.with(text).retry_after_ms(1_000))
+            };
+            if peer.place.is_in_lobby() {
+                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
+            Ok::<_, std::convert::Infallible>(response.map(|body| peer.visit.answer(body)))
+        }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -280,6 +238,7 @@ where
             connection.as_mut().graceful_shutdown();
             connection.await
         }
+        () = place.dismissed() => Ok(()),
         () = visit.leave.notified() => {
             connection.as_mut().graceful_shutdown();
             timeout(LAST_WORDS, connection).await.unwrap_or(Ok(()))
@@ -306,7 +265,7 @@ mod tests {
         let router = Router::new().route("/", get(|| async { "here" })).route("/", post(|body: String| async { body }));
         let (descriptors, budget) = (Descriptors::of_process(), Arc::new(Budget::new(64 << 20)));
         let port = Port { listener, descriptors, tls: None, budget, stop: Box::pin(std::future::pending()) };
-        tokio::spawn(serve(port, Site { clients: "tests", router, refuse: |_, _| Response::default(), connections_max }));
+        tokio::spawn(serve(port, Site { clients: "tests", router, refuse: |_, _| Response::default(), connections_max, probes: &[] }));
         address
     }
 

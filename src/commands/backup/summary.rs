@@ -35,7 +35,7 @@ pub(in crate::commands) fn damaged(contents: &Contents) -> impl Iterator<Item = 
 }
 
 pub(in crate::commands) fn json(contents: &Contents) -> Value {
-    let Contents { manifest, file_bytes, tokens, expiring, damaged } = contents;
+    let Contents { manifest, file_bytes, disk_bytes, due_schedules, tokens, expiring, damaged } = contents;
     json!({
         "format": manifest.format,
         "created_at": format_ms(manifest.created_at_ms),
@@ -45,6 +45,8 @@ pub(in crate::commands) fn json(contents: &Contents) -> Value {
         "messages": manifest.messages,
         "bytes": manifest.bytes,
         "file_bytes": file_bytes,
+        "disk_bytes": disk_bytes,
+        "due_schedules": due_schedules,
         "tokens": tokens,
         "expiring": expiring,
         "damaged": damaged,

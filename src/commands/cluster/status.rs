@@ -147,7 +147,8 @@ fn knows(status: &ClusterStatus) -> (bool, u64, bool) {
 fn headline(status: &ClusterStatus) -> String {
     let name = if status.cluster_id.is_empty() { "no cluster yet".to_owned() } else { format!("cluster {}", status.cluster_id) };
     let leader = status.leader.map_or_else(|| "no leader".to_owned(), |leader| format!("node {leader} leads"));
-    format!("{name}, term {}, {leader}; seen by node {}", status.term, status.node_id)
+    let format = crate::commands::status::format_clause(status.data_format, &status.oldest_release);
+    format!("{name}, term {}, {leader}; seen by node {}{format}", status.term, status.node_id)
 }
 
 fn table(status: &ClusterStatus, versions: &Versions) -> Table {
@@ -203,6 +204,8 @@ fn to_json(status: &ClusterStatus, versions: &Versions) -> Value {
         "purged_index": status.purged_index,
         "healing": status.healing,
         "state": status.state,
+        "data_format": (status.data_format != 0).then_some(status.data_format),
+        "oldest_release": (status.data_format != 0).then_some(&status.oldest_release),
         "members": members,
     })
 }

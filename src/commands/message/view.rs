@@ -71,7 +71,8 @@ pub(super) fn sentence(state: &MessageState) -> String {
     match (state.held_since_ms, state.next_try_ms) {
         (Some(since), _) => {
             let consumer = given(&state.consumer).unwrap_or("a consumer without a name");
-            format!("group {group}: in-flight, attempt {attempt} is held by {consumer} since {} UTC", time::to_the_second(since))
+            let address = given(&state.consumer_address).map(|address| format!(", at {address}")).unwrap_or_default();
+            format!("group {group}: in-flight, attempt {attempt} is held by {consumer} since {} UTC{address}", time::to_the_second(since))
         }
         (None, Some(next)) => format!("group {group}: retrying, attempt {attempt} is due at {} UTC", time::to_the_second(next)),
         (None, None) => format!("group {group}: {}", state.state),
@@ -105,6 +106,7 @@ pub(super) fn json(state: &MessageState) -> Value {
         "state": state.state,
         "attempt": state.attempt,
         "consumer": given(&state.consumer),
+        "consumer_address": given(&state.consumer_address),
         "held_since": state.held_since_ms.map(timestamp::format_ms),
         "next_try": state.next_try_ms.map(timestamp::format_ms),
         "last_error": state.failures.last().and_then(|last| given(&last.error)),

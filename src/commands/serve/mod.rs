@@ -110,6 +110,7 @@ pub(crate) fn run(args: ServeArgs) -> Result<(), Failure> {
 
 fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
     memory::keep_no_large_buffers();
+    qwerq_broker::raise_file_limit();
     let config = config(settings, log.dropped())?;
     let interruption = interruption();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();

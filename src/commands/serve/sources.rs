@@ -18,6 +18,9 @@ use crate::input::text;
 /// The tables of the file that are no values.
 const TOKENS: &str = "token";
 
+/// Names the data directory if no source does. The unit for systemd sets it, so that a settings file still wins.
+const DEFAULT_DATA_DIR: &str = "QWERQ_DEFAULT_DATA_DIR";
+
 /// Text values by flag, by variable and by key. One may be the token, so it has no `Debug`.
 #[derive(Clone, Default)]
 pub(crate) struct Sources {
@@ -92,6 +95,9 @@ impl Sources {
     pub(crate) fn settings(&mut self) -> Result<Settings, Failure> {
         self.drop_injected_ports();
         let mut settings = Settings::default();
+        if let Some(default) = self.environment.get(DEFAULT_DATA_DIR).filter(|path| !path.is_empty()) {
+            settings.data_dir = default.into();
+        }
         for setting in BROKER_SETTINGS {
             self.apply(setting, &mut settings)?;
         }

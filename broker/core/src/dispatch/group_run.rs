@@ -80,6 +80,8 @@ pub(crate) struct GroupRun {
     pub(crate) skipped: u64,
     /// Each message below is settled or was delivered.
     pub(super) delivered_below: Cell<Seq>,
+    /// When it began to fall behind, while it is late. `symptoms.rs` keeps it.
+    pub(super) behind_since: Cell<Option<Millis>>,
     /// The deliveries of all lanes.
     pub(super) meter: Meter,
     /// See [`is_controlled`](super::adaptive::is_controlled).

@@ -1,7 +1,8 @@
 //! What is wrong with a group: nobody consumes, a handler hangs, a key is blocked, a message keeps failing, or messages are late.
 //!
-//! Each of these states is normal for a moment, so each has a time from which it counts. Nothing is remembered: a symptom ends with its
-//! cause. The work for a healthy group is a few comparisons. The broker's module `troubles` ranks the symptoms.
+//! Each of these states is normal for a moment, so each has a time from which it counts. A symptom ends with its cause. Only the time
+//! at which a group fell behind is remembered from one check to the next.
+//! The work for a healthy group is a few comparisons. The broker's module `troubles` ranks the symptoms.
 
 use rustc_hash::FxHashMap;
 
@@ -31,7 +32,7 @@ pub struct Symptom {
     pub kind: SymptomKind,
     /// Since when.
     pub since: Millis,
-    /// For how long.
+    /// For how long. Of a group that is late: how long its oldest message has waited.
     pub age_ms: u64,
 }
 
@@ -72,9 +73,11 @@ impl Dispatch {
     /// What is wrong with a group at `now`.
     #[must_use]
     pub fn symptoms(&self, queue: &Queue, group: &Group, now: Millis) -> Vec<Symptom> {
-        let Some(run) = self.groups.get(&GroupKey { queue: queue.id, group: group.id }).filter(|_| queue.lag(group) > 0) else {
+        let Some(run) = self.groups.get(&GroupKey { queue: queue.id, group: group.id }) else { return Vec::new() };
+        let behind_since = run.behind_since.take();
+        if queue.lag(group) == 0 {
             return Vec::new();
-        };
+        }
         let context = Context { queue, group, now };
         let hanging = self.hanging(run, now);
         let mut found = Vec::from_iter(hanging);
@@ -86,10 +89,15 @@ impl Dispatch {
             if unattended.is_none() && !stands_still {
                 let since = run.late_since(context, !found.is_empty());
                 let kind = || if self.is_at_limit(queue, group, now) { SymptomKind::AtLimit } else { SymptomKind::Late };
+                run.behind_since.set(since.map(|since| behind_since.map_or(since, |first| first.min(since))));
                 found.extend(since.map(|since| (kind(), since)));
             }
         }
-        found.into_iter().map(|(kind, since)| Symptom { kind, since, age_ms: now.saturating_sub(since) }).collect()
+        let symptom = |(kind, since): (SymptomKind, Millis)| {
+            let began = run.behind_since.get().filter(|_| matches!(kind, SymptomKind::Late | SymptomKind::AtLimit));
+            Symptom { kind, since: began.unwrap_or(since), age_ms: now.saturating_sub(since) }
+        };
+        found.into_iter().map(symptom).collect()
     }
 
     /// The recent settlements of a group.

@@ -127,7 +127,9 @@ impl Scenario {
                 SymptomKind::Late => "late".to_owned(),
                 SymptomKind::AtLimit => "at limit".to_owned(),
             };
-            format!("{what} {} s", symptom.age_ms / 1_000)
+            let earlier = (self.now - symptom.since - symptom.age_ms) / 1_000;
+            let began = if earlier == 0 { String::new() } else { format!(", begun {earlier} s earlier") };
+            format!("{what} {} s{began}", symptom.age_ms / 1_000)
         };
         let found: Vec<_> =
             self.dispatch.symptoms(queue, queue.group("g").expect("it is there"), self.now).into_iter().map(words).collect();

@@ -107,3 +107,10 @@ fn ten_minutes_with_bursts_retries_and_restarts_show_no_trouble() {
     }
     assert!(acked + 20 > published, "{acked} of {published}");
 }
+
+#[test]
+fn a_group_is_behind_since_it_began_to_fall_behind() {
+    check("publish a; +10s; publish b; +70s; pull 90s x1; ack a; symptoms", "late 70 s");
+    let steps = "publish a b; +10s; publish c; +70s; pull 90s x1; symptoms; ack a; pull 90s x1; symptoms";
+    check(steps, "late 80 s; late 70 s, begun 10 s earlier");
+}

@@ -59,6 +59,10 @@ pub(crate) struct ClusterBody {
     /// cluster begins, what it waits for.
     #[schema(example = "leading")]
     state: Option<String>,
+    /// The format of the stored data.
+    data_format: u32,
+    /// The oldest release that reads this format.
+    oldest_release: String,
     members: Vec<MemberBody>,
 }
 
@@ -124,6 +128,8 @@ impl From<ClusterStatus> for ClusterBody {
             snapshot_index: status.snapshot_index,
             purged_index: status.purged_index,
             healing: status.healing,
+            data_format: status.data_format.0.into(),
+            oldest_release: status.data_format.oldest_release().to_owned(),
             members: status.members.into_iter().map(|member| MemberBody::new(member, leader)).collect(),
         }
     }

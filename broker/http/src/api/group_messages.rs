@@ -79,6 +79,8 @@ pub(crate) struct MessageState {
     attempt: u32,
     /// The client that holds it.
     consumer: Option<String>,
+    /// The address and port of that client.
+    consumer_address: Option<String>,
     /// When that client got it.
     #[schema(format = DateTime)]
     held_since: Option<String>,
@@ -126,6 +128,7 @@ impl From<wire::MessageState> for MessageState {
             state: state.state,
             attempt: state.attempt,
             consumer: given(state.consumer),
+            consumer_address: given(state.consumer_address),
             held_since: state.held_since_ms.map(timestamp::format_ms),
             next_try: state.next_try_ms.map(timestamp::format_ms),
             last_error: state.failures.last().and_then(|last| given(last.error.clone())),

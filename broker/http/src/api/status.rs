@@ -54,6 +54,10 @@ pub(crate) struct Status {
     certificate_until: Option<String>,
     #[schema(format = DateTime)]
     last_backup: Option<String>,
+    /// The format of the stored data.
+    data_format: u32,
+    /// The oldest release that reads this format.
+    oldest_release: String,
 }
 
 /// One thing that is wrong.
@@ -130,6 +134,8 @@ pub(crate) async fn list_troubles(
         disk_free_bytes: status.disk_free_bytes,
         cluster: named(status.cluster),
         certificate_until: status.certificate_until_ms.map(timestamp::format_ms),
+        data_format: status.data_format,
+        oldest_release: status.oldest_release,
         last_backup: status.last_backup_ms.map(timestamp::format_ms),
     }))
 }

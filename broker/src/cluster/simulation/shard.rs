@@ -95,6 +95,8 @@ fn status(node_id: u64) -> ClusterStatus {
         purged_index: 0,
         healing: false,
         announced: super::super::status::Announced::default(),
+        is_current: false,
+        data_format: qwerq_core::Format::FIRST,
         waits: None,
         state: None,
         members: Vec::new(),

@@ -1,7 +1,9 @@
-//! The names of the clients that hold messages. A detached lease outlives its session, as with each fetch over REST, so the name of such a
+//! The names and addresses of the clients that hold messages. A detached lease outlives its session, as with each fetch over REST, so the name of such a
 //! session is kept while it may have a lease.
 //!
 //! It knows no messages. `messages.rs` and `failed_attempts.rs` show the names.
+
+use std::sync::Arc;
 
 use qwerq_core::SessionId;
 use qwerq_core::dispatch::Holding;
@@ -16,7 +18,7 @@ const UNUSED_KEPT: usize = 1_024;
 /// The sessions that have asked for detached leases.
 #[derive(Debug, Default)]
 pub(super) struct Holders {
-    names: FxHashMap<SessionId, Excerpt>,
+    names: FxHashMap<SessionId, (Excerpt, Arc<str>)>,
     /// How many names were in use at the last look.
     used: usize,
 }
@@ -25,12 +27,20 @@ impl Admin<'_> {
     /// The name of the client that has a lease. Empty: it has given none.
     pub(in crate::shard) fn holder_name(&self, holding: &Holding) -> &str {
         let open = self.sessions().get(holding.session).map(|session| &session.client);
-        open.or_else(|| self.own().holders.names.get(&holding.session)).map_or("", |name| name)
+        open.or_else(|| self.own().holders.names.get(&holding.session).map(|(name, _)| name)).map_or("", |name| name)
+    }
+
+    /// The address and port of a client that is connected or has a lease. They tell the replicas of a program apart.
+    pub(in crate::shard) fn client_address(&self, session: SessionId) -> &str {
+        let open = self.sessions().get(session).map(|session| &session.caller.peer);
+        open.or_else(|| self.own().holders.names.get(&session).map(|(_, address)| address)).map_or("", |address| address)
     }
 
     /// Keeps the name of a session that asks for detached leases.
     pub(in crate::shard) fn note_detached(&mut self, session: SessionId) {
-        let Some(name) = self.sessions().get(session).map(|session| session.client.clone()) else { return };
+        let Some(name) = self.sessions().get(session).map(|session| (session.client.clone(), Arc::clone(&session.caller.peer))) else {
+            return;
+        };
         let mut holders = std::mem::take(&mut self.own_mut().holders);
         holders.names.insert(session, name);
         if holders.names.len() > 2 * holders.used + UNUSED_KEPT {

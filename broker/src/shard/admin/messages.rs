@@ -145,6 +145,7 @@ impl Admin<'_> {
                 state: IN_FLIGHT.to_owned(),
                 attempt: holding.attempt,
                 consumer: self.holder_name(&holding).to_owned(),
+                consumer_address: self.client_address(holding.session).to_owned(),
                 held_since_ms: Some(self.clock().wall_at(holding.since)),
                 ..named
             },

@@ -30,6 +30,7 @@ impl Shard {
             last_backup_ms: self.admin.last_backup.at_ms(&self.state),
             storage_full: self.space.is_low,
             storage_nearly_full: self.space.room.is_nearly_low(),
+            data_format: self.data_format().0,
             at_ms: self.clock.wall(),
             all_queues: count,
             ..Stats::default()
@@ -43,6 +44,12 @@ impl Shard {
         }
         stats.is_partial = stats.queues.len() == QUEUES_AT_ONCE;
         stats
+    }
+
+    /// The format that a version must read to open the data directory as it is now.
+    fn data_format(&self) -> qwerq_core::Format {
+        let of_tokens = self.state.tokens().next().map(|_| qwerq_core::Format::TOKENS);
+        self.state.format().max(of_tokens.unwrap_or_default()).max(self.store.stored_format().unwrap_or_default())
     }
 
     fn journal_bytes(&self) -> u64 {
@@ -84,9 +91,7 @@ impl Shard {
             figures.consumers += of_group.consumers;
             figures.settlements += of_group.settlements;
             figures.settlement_ms += of_group.settlement_ms;
-            if of_group.lag > 0 {
-                figures.symptoms.extend(self.dispatch.symptoms(queue, group, now).into_iter().map(|symptom| (group.id, symptom)));
-            }
+            figures.symptoms.extend(self.dispatch.symptoms(queue, group, now).into_iter().map(|symptom| (group.id, symptom)));
             figures.behind_ms = figures.behind_ms.max(of_group.behind_ms());
             figures.paused_groups += u64::from(of_group.is_paused);
             figures.limited_groups += u64::from(of_group.is_at_limit);

@@ -31,6 +31,11 @@ const RUNS_PER_TURN: usize = 256;
 /// How long one turn works on schedules.
 const TURN_TIME: Duration = Duration::from_millis(10);
 
+/// The times of a schedule, for those who have no shard. `None`: this machine cannot read its expression or its zone.
+pub(crate) fn times_of(schedule: &qwerq_core::schedule::Schedule) -> Option<impl qwerq_core::schedule::Times + use<>> {
+    Calendar::of(&schedule.definition, schedule.start).ok()
+}
+
 impl Shard {
     /// The logical time at which a schedule needs a turn.
     pub(super) fn next_schedule(&self) -> Option<Millis> {

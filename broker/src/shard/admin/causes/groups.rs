@@ -85,6 +85,7 @@ impl Admin<'_> {
     fn hanging(&self, report: &mut Report, queue: &Queue, group: &Group, (seq, key): (Seq, &str), age_ms: u64) {
         let holding = self.dispatch().holding(GroupKey { queue: queue.id, group: group.id }, seq);
         report.text(" has a handler that hangs: ").client(holding.map_or("", |holding| self.holder_name(&holding)));
+        report.at(holding.map_or("", |holding| self.client_address(holding.session)));
         report.text(format!(" has held message {seq}"));
         if !key.is_empty() {
             report.text(" of key ").name(key).detail("key", key);

@@ -44,6 +44,7 @@ impl Admin<'_> {
         let Some(slowest) = consumers.iter().max_by_key(|consumer| consumer.settled.mean_worked_ms()) else { return };
         report.client(self.client_name(slowest.subscription.session).unwrap_or_default());
         if consumers.len() > 1 {
+            report.at(self.client_address(slowest.subscription.session));
             report.text(format!(", the slowest of {},", counted(consumers.len() as u64, "consumer", "consumers")));
         }
         match slowest.settled.mean_worked_ms() {

@@ -1,0 +1,103 @@
+//! What a restore changes in the data of a backup: the schedules, if the operator asks for that, and a record in the audit trail.
+
+use prost::Message;
+use qwerq_core::schedule::{CATCH_UP_MAX, Change, Key, Missed, Schedule, Times};
+use qwerq_core::{Audited, Body, Entry, Millis, RowChange, State};
+use qwerq_proto::{excerpt, wire};
+use serde::Serialize;
+
+use crate::backup::Manifest;
+use crate::shard::{logical_now, times_of};
+use crate::timestamp::format_ms;
+
+/// What becomes of the times of schedules since the backup. The old broker may have published them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Schedules {
+    /// They count as missed, so the broker publishes them.
+    CatchUp,
+    /// All schedules are paused. A resume drops these times.
+    Pause,
+    /// They are dropped, and the schedules go on with their next time.
+    FromNow,
+}
+
+impl Schedules {
+    /// The word that users choose it by.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        match self {
+            Schedules::CatchUp => "catch-up",
+            Schedules::Pause => "pause",
+            Schedules::FromNow => "from-now",
+        }
+    }
+}
+
+/// A schedule that has been due since the backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct DueSchedule {
+    /// Its queue.
+    pub queue: String,
+    /// Its name.
+    pub name: String,
+    /// How often it has been due.
+    pub times: u64,
+    /// How many messages it publishes if it catches up.
+    pub messages: u64,
+}
+
+fn running(state: &State) -> impl Iterator<Item = (&Key, &Schedule)> {
+    state.queues().flat_map(|queue| state.schedules().of(queue.id, "")).filter(|(_, schedule)| !schedule.is_paused)
+}
+
+/// The schedules that are not paused, and have times between their last one and `wall`.
+pub(super) fn due(state: &State, wall: Millis) -> Vec<DueSchedule> {
+    let due = |((queue, name), schedule): (&Key, &Schedule)| {
+        let times = Some(times_of(schedule)?.count(schedule.progress.through, wall)).filter(|times| *times > 0)?;
+        let messages = if schedule.definition.missed == Missed::All { times.min(CATCH_UP_MAX) } else { 1 };
+        Some(DueSchedule { queue: state.queue(*queue)?.name.to_string(), name: name.to_string(), times, messages })
+    };
+    running(state).filter_map(due).collect()
+}
+
+/// The rows that change. `state` has all rows of the backup.
+pub(super) fn rows(mut state: State, manifest: &Manifest, schedules: Schedules, wall: Millis) -> Vec<RowChange> {
+    state.loaded();
+    let change = |(key, schedule): (&Key, &Schedule)| {
+        let change = match schedules {
+            Schedules::CatchUp => return None,
+            Schedules::Pause => Change::Pause,
+            Schedules::FromNow => schedule.resume(times_of(schedule).as_ref(), wall),
+        };
+        Some(Body::Schedule { key: key.clone(), change })
+    };
+    let mut bodies: Vec<Body> = running(&state).filter_map(change).collect();
+    let record = record(manifest, schedules, wall).encode_to_vec();
+    bodies.push(Body::Audited { what: Audited::Change, number: state.next_audited(), record });
+    let now = logical_now(&state);
+    for body in bodies {
+        state.apply(Entry { now, body });
+    }
+    state.take_changes().rows
+}
+
+fn record(manifest: &Manifest, schedules: Schedules, wall: Millis) -> wire::AuditRecord {
+    let values = [
+        ("backup_created_at", Some(format_ms(manifest.created_at_ms))),
+        ("backup_cluster", manifest.cluster_id.clone()),
+        ("messages", Some(manifest.messages.to_string())),
+        ("schedules", Some(schedules.word().to_owned())),
+    ];
+    let value = |(name, after): (&str, Option<String>)| {
+        Some(wire::AuditValue { name: name.to_owned(), before: String::new(), after: excerpt(&after?).into() })
+    };
+    wire::AuditRecord {
+        at_ms: wall,
+        who: "broker".to_owned(),
+        client: "qwer-q restore".to_owned(),
+        action: "backup.restore".to_owned(),
+        values: values.into_iter().filter_map(value).collect(),
+        outcome: "done".to_owned(),
+        ..wire::AuditRecord::default()
+    }
+}
