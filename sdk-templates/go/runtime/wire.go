@@ -711,16 +711,17 @@ type wireMessageStates struct {
 }
 
 type wireMessageState struct {
-	Group       string               `wire:"1,group"`
-	Seq         uint64               `wire:"2,seq"`
-	ID          []byte               `wire:"3,id"`
-	OrderingKey string               `wire:"4,ordering_key"`
-	State       string               `wire:"5,state"`
-	Attempt     uint32               `wire:"6,attempt"`
-	Consumer    string               `wire:"7,consumer"`
-	HeldSinceMS *uint64              `wire:"8,held_since_ms"`
-	NextTryMS   *uint64              `wire:"9,next_try_ms"`
-	Failures    []*wireFailedAttempt `wire:"10,failures"`
+	Group           string               `wire:"1,group"`
+	Seq             uint64               `wire:"2,seq"`
+	ID              []byte               `wire:"3,id"`
+	OrderingKey     string               `wire:"4,ordering_key"`
+	State           string               `wire:"5,state"`
+	Attempt         uint32               `wire:"6,attempt"`
+	Consumer        string               `wire:"7,consumer"`
+	HeldSinceMS     *uint64              `wire:"8,held_since_ms"`
+	NextTryMS       *uint64              `wire:"9,next_try_ms"`
+	Failures        []*wireFailedAttempt `wire:"10,failures"`
+	ConsumerAddress string               `wire:"11,consumer_address"`
 }
 
 type wireFailedAttempt struct {
@@ -761,6 +762,8 @@ type wireStatusResponse struct {
 	Cluster            string         `wire:"7,cluster"`
 	CertificateUntilMS *uint64        `wire:"8,certificate_until_ms"`
 	LastBackupMS       *uint64        `wire:"9,last_backup_ms"`
+	DataFormat         uint32         `wire:"10,data_format"`
+	OldestRelease      string         `wire:"11,oldest_release"`
 }
 
 type wireTrouble struct {
@@ -885,6 +888,8 @@ type wireClusterStatusResponse struct {
 	Members        []*wireClusterMember `wire:"12,members"`
 	State          string               `wire:"13,state"`
 	LastLogTerm    uint64               `wire:"14,last_log_term"`
+	DataFormat     uint32               `wire:"15,data_format"`
+	OldestRelease  string               `wire:"16,oldest_release"`
 }
 
 type wireClusterMember struct {
