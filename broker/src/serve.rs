@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::calls::Calls;
 use crate::cluster::{Cluster, ClusterConfig, FrontEnds, Node};
 use crate::config::Config;
+use crate::files::Reserve;
 use crate::front_end::{FrontEnd, HTTP, Task, Threads};
 use crate::limits::{DRAIN, DRAIN_MIN, FRONT_END_DRAIN, HAND_OVER, LAST_ANSWERS, LAST_FRAMES};
 use crate::metrics::Metrics;
@@ -120,6 +121,7 @@ pub async fn serve(
     let (commands, inbox) = std::sync::mpsc::channel();
     let (stop_sender, stop_receiver) = watch::channel(None);
     let tracer = config.otlp_endpoint.clone().map(|endpoint| Tracer::start(endpoint, Arc::clone(&metrics)));
+    let reserve = Arc::new(Reserve::of(&config.data_dir));
     let (node, cluster) = match &config.cluster {
         Some(cluster) => {
             let listener = listen(cluster.bind, "--cluster-bind").await?;
@@ -127,7 +129,7 @@ pub async fn serve(
             let ports = addresses.front_ends.iter().map(|(name, address)| ((*name).to_owned(), address.port()));
             let offered = FrontEnds::new(ports.collect(), tls.clone());
             let (node, cluster) = become_node(&config, cluster, listener, tls_of_nodes.clone(), &addresses, offered, &metrics)?;
-            (Some(Arc::new(node)), Some(cluster))
+            (Some(Arc::new(node.with_reserve(&reserve))), Some(cluster))
         }
         None => (None, None),
     };
@@ -154,6 +156,8 @@ pub async fn serve(
         tokens: Arc::clone(&tokens),
         tracer: tracer.clone(),
         back: commands.clone(),
+        reserve: Arc::clone(&reserve),
+        checked_format: Arc::default(),
         node,
         cluster: cluster.clone(),
     };
@@ -169,6 +173,7 @@ pub async fn serve(
         started = starting => started,
         () = &mut stop => {
             // Recovery may take longer than an engine waits, and ends with the process as it would with a kill.
+            reserve.stop_waiting();
             tracing::info!("stopping before the stored data was read; the next start reads it from the beginning");
             return Ok(());
         }
@@ -205,6 +210,7 @@ pub async fn serve(
         outcome = &mut shard_ended => return Err(failed(&config, outcome)),
         () = &mut stop => {}
     }
+    reserve.stop_waiting();
     shared.lifecycle.advance_to(Phase::Draining);
     let told = Instant::now();
     if let Some(cluster) = &cluster {

@@ -23,7 +23,21 @@ fn figures(args: &[&str]) -> impl Fn(&str) -> f64 + use<> {
 fn a_bench_of_stalls_has_the_waits_during_each_of_them() {
     // The scenario before it has a broker of its own, on other ports.
     let value = figures(&["--scenario", "publish", "--scenario", "stalls", "--messages", "2000", "--durability", "none"]);
-    for during in ["nothing", "expiry", "disconnect", "commit_offset", "reads", "list", "explain", "new_queues", "checkpoint", "deletion"] {
+    for during in [
+        "nothing",
+        "expiry",
+        "disconnect",
+        "commit_offset",
+        "reads",
+        "list",
+        "explain",
+        "new_queues",
+        "checkpoint",
+        "deletion",
+        "low_rate",
+        "backup",
+        "new_format",
+    ] {
         let (worst, p99) = (value(&format!("stalls.{during}.worst_ms")), value(&format!("stalls.{during}.p99_ms")));
         assert!(worst >= p99 && p99 > 0.0, "{during}: {worst} ms at worst, {p99} ms at p99");
     }

@@ -272,3 +272,21 @@ fn a_purge_leaves_a_dead_letter_that_the_contract_has_refused() {
     assert_eq!((purged.messages, purged.searched.map(|searched| searched.unevaluated)), (0, Some(1)));
     assert_eq!(raw.letters("orders").len(), 1);
 }
+
+#[test]
+fn a_costly_filter_runs_on_a_thread_of_its_own_and_its_group_gets_what_matches_in_order() {
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    let text = CONTRACT.replace("int64 total_cents = 3;", "int64 total_cents = 3; repeated string skus = 4;");
+    let _: wire::SchemaResponse = raw.ask(Opcode::SchemaRegister, &registration("orders", &text), Opcode::SchemaResponse);
+    create(&broker, "eu", &format!("skus.all(a, skus.exists_one(b, a == b)) && {EU}"));
+    create(&broker, "all", "number >= 0u");
+    let skus: Vec<u8> = (0..160).flat_map(|sku| format!("\x22\x40{sku:064}").into_bytes()).collect();
+    let with_skus = |number| wire::PublishItem { payload: [&order(number).payload[..], &skus].concat().into(), ..order(number) };
+    publish_items(&mut raw, "orders", (0..10).map(with_skus).collect());
+    assert_eq!(drain(&mut raw, "orders", "eu"), [0, 2, 4, 6, 8]);
+    // Only Linux shows the names of threads.
+    if let Ok(threads) = std::fs::read_dir(format!("/proc/{}/task", broker.pid())) {
+        assert!(threads.flatten().any(|thread| std::fs::read(thread.path().join("comm")).is_ok_and(|name| name == b"filters\n")));
+    }
+}

@@ -100,7 +100,7 @@ impl Damage {
     }
 }
 
-/// The files below a folder, by their paths in it.
+/// The files below a folder, by their paths in it. Nothing reads the reserve file, so it is left out.
 fn files(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![folder.to_owned()];
@@ -109,7 +109,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
             let path = entry.expect("an entry").path();
             if path.is_dir() {
                 folders.push(path);
-            } else {
+            } else if !path.ends_with("reserve") {
                 found.push(path.strip_prefix(folder).expect("it is in there").to_owned());
             }
         }

@@ -16,6 +16,8 @@ mod damage;
 mod delay_keys;
 // The filters of groups in stored data, and format 5.
 mod filters;
+// Dead letters, starts and purges on a disk that is full.
+mod full_disk;
 // Lanes, priorities and limits in stored data, and format 4.
 mod flow_control;
 // A named dead letter queue in stored data, and format 8.

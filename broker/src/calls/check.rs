@@ -52,7 +52,8 @@ impl Checker {
         if let (Some(contract), Some(version)) = (&contract, &version) {
             let check = |now_ms| contract.check(version, side, payload, self.policies.unknown(queue), now_ms);
             // `now` is rounded up, as for a publish. Only rules need it.
-            let checked = if contract.ruling().is_some() { aside(payload, || check(now_ms() + 1)) } else { check(0) };
+            let checked =
+                if contract.ruling().is_some() { aside(version.contract.fingerprint(), payload, || check(now_ms() + 1)) } else { check(0) };
             if let Some(warning) = checked.map_err(|error| if side == Side::Message { error.detail("side", "request") } else { error })? {
                 self.metrics.note_broken_rules(self.sent(sender, queue), &[(&warning, payload)]);
             }

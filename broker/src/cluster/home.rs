@@ -17,6 +17,9 @@ use crate::store::{Store, StoreError, StoreOptions, begin_journal};
 const INCOMING: &str = "incoming";
 const COMPLETE: &str = "complete";
 
+/// Says that store and journal are to be deleted, because a snapshot has no room beside them.
+const DISCARD: &str = "discard";
+
 /// Why a snapshot does not take the place of the files.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HomeError {
@@ -42,6 +45,19 @@ pub(crate) fn begin_incoming(data_dir: &Path) -> io::Result<PathBuf> {
     let store = incoming.join("store");
     fs::create_dir_all(&store)?;
     Ok(store)
+}
+
+/// Deletes what has arrived of a snapshot, unless it counts as whole.
+pub(crate) fn forget_incoming(data_dir: &Path) -> io::Result<()> {
+    let incoming = data_dir.join(INCOMING);
+    if incoming.exists() && !incoming.join(COMPLETE).exists() { fs::remove_dir_all(incoming) } else { Ok(()) }
+}
+
+/// Has the next start delete store and journal.
+pub(crate) fn discard_data(data_dir: &Path) -> io::Result<()> {
+    let incoming = data_dir.join(INCOMING);
+    fs::create_dir_all(&incoming)?;
+    fs::File::create(incoming.join(DISCARD)).map(drop)
 }
 
 /// Says that the snapshot is whole and on the disk.
@@ -76,6 +92,19 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), HomeError
     let incoming = data_dir.join(INCOMING);
     if !incoming.exists() {
         return Ok(());
+    }
+    if incoming.join(DISCARD).exists() {
+        // The mark must outlast a crash between the next steps.
+        sync(&incoming).and_then(|()| sync(data_dir)).map_err(on(&incoming, "syncing it"))?;
+        // First: a node that is empty and does not know why would vote.
+        if let Some(mut hard_state) = HardState::load(files)? {
+            hard_state.lose_log();
+            hard_state.save(files)?;
+            ["journal", "store"].into_iter().try_for_each(|name| remove(&data_dir.join(name)))?;
+        }
+        sync(data_dir).map_err(on(data_dir, "syncing it"))?;
+        remove(&incoming)?;
+        return sync(data_dir).map_err(on(data_dir, "syncing it"));
     }
     if incoming.join(COMPLETE).exists() {
         let (new, store, journal) = (incoming.join("store"), data_dir.join("store"), data_dir.join("journal"));

@@ -14,6 +14,7 @@ use super::moment::Moment;
 use super::network::Led;
 use super::raft::Membership;
 use crate::limits::{LEADER_LEASE, NODE_ALIVE};
+use crate::store::{Shortage, Write};
 
 /// So long after it was low a disk counts as ample.
 const AMPLE: Duration = Duration::from_secs(30);
@@ -45,6 +46,10 @@ struct Inner {
 #[derive(Debug, Default)]
 struct Disk {
     is_low: bool,
+    /// What else has no room there. Older nodes do not say that.
+    shortage: Shortage,
+    /// The bytes that it lacks to follow.
+    missing_bytes: u64,
     /// When it was so last.
     was_low: Option<Moment>,
 }
@@ -111,6 +116,18 @@ impl Lease {
         std::mem::replace(&mut disk.is_low, is_low) != is_low
     }
 
+    /// Takes note of what else a member says of its disk.
+    pub(crate) fn note_shortage(&self, node: u64, shortage: Shortage, missing_bytes: u64) {
+        let mut inner = self.lock();
+        let disk = inner.disks.entry(node).or_default();
+        (disk.shortage, disk.missing_bytes) = (shortage, missing_bytes);
+    }
+
+    /// The bytes that a member's disk lacks to follow; 0: it follows.
+    pub(crate) fn missing_bytes(&self, node: u64) -> u64 {
+        self.lock().disks.get(&node).map_or(0, |disk| disk.missing_bytes)
+    }
+
     /// Whether a member's disk is low.
     pub(crate) fn is_low(&self, node: u64) -> bool {
         self.lock().is_low(node)
@@ -122,11 +139,12 @@ impl Lease {
         was_low.is_none_or(|at| now.since(at) >= AMPLE)
     }
 
-    /// Whether disks are low that a quorum needs, given whether this node's is: what was published then could end them, and with them the
+    /// Whether disks that a quorum needs have no room for a write, given whether this node's has none: the write could end them, and with them the
     /// cluster.
-    pub(crate) fn needs_room(&self, own_is_low: bool, now: Moment) -> bool {
+    pub(crate) fn lacks_room(&self, write: Write, own_is_low: bool, now: Moment) -> bool {
         let inner = self.lock();
-        let is_low = |node: u64| if node == self.node_id { own_is_low } else { inner.is_low(node) };
+        let lacks = |disk: &Disk| disk.shortage.stops(write) || disk.is_low && write == Write::Publish;
+        let is_low = |node: u64| if node == self.node_id { own_is_low } else { inner.disks.get(&node).is_some_and(lacks) };
         let answers = |node: u64| inner.answered.get(&node).is_some_and(|sent| now.since(*sent) < NODE_ALIVE);
         inner.voters.iter().any(|voters| {
             let able = voters.iter().filter(|node| !is_low(**node) && (**node == self.node_id || answers(**node))).count();
@@ -222,18 +240,18 @@ mod tests {
     fn a_quorum_needs_room_when_too_few_others_have_some() {
         let lease = lease(&[&[1, 2, 3]]);
         let start = Moment::now();
-        assert!(!lease.needs_room(false, start), "that they are silent does not mean that they are low");
+        assert!(!lease.lacks_room(Write::Publish, false, start), "that they are silent does not mean that they are low");
         lease.answered(7, 2, start);
         lease.answered(7, 3, start);
-        assert!(!lease.needs_room(true, start), "the others are a quorum");
+        assert!(!lease.lacks_room(Write::Publish, true, start), "the others are a quorum");
         assert!(lease.notes_disk(2, true, start) && !lease.notes_disk(2, true, start), "it has changed once");
-        assert!(!lease.needs_room(false, start));
-        assert!(lease.needs_room(true, start));
-        assert!(lease.needs_room(false, start + NODE_ALIVE), "node 3 is silent, so node 2 is needed");
+        assert!(!lease.lacks_room(Write::Publish, false, start));
+        assert!(lease.lacks_room(Write::Publish, true, start));
+        assert!(lease.lacks_room(Write::Publish, false, start + NODE_ALIVE), "node 3 is silent, so node 2 is needed");
         lease.notes_disk(3, true, start);
-        assert!(lease.needs_room(false, start));
+        assert!(lease.lacks_room(Write::Publish, false, start));
         lease.notes_disk(3, false, start);
-        assert!(!lease.needs_room(false, start));
+        assert!(!lease.lacks_room(Write::Publish, false, start));
         assert!(!lease.has_ample_room(3, start) && lease.has_ample_room(3, start + AMPLE));
     }
 

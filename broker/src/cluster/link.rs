@@ -26,7 +26,7 @@ use crate::files::{DiskFiles, Files};
 use crate::journal::Position;
 use crate::limits::{ELECTION_MAX, QUORUM_TIMEOUT};
 use crate::session::Fence;
-use crate::store::RowChange;
+use crate::store::{RowChange, Shortage, Write};
 
 /// What this node is, as its parts tell each other.
 #[derive(Debug, Default)]
@@ -45,6 +45,10 @@ pub(crate) struct Standing {
     pub(crate) silent: AtomicBool,
     /// Its disk is low.
     pub(crate) low: AtomicBool,
+    /// What its disk has no room for, as the number of a [`Shortage`].
+    pub(crate) shortage: AtomicU8,
+    /// The bytes that its disk lacks for the leader's entries or snapshot; 0: it follows.
+    pub(crate) missing_bytes: AtomicU64,
     /// Raft has stopped; the log says why.
     pub(crate) failed: AtomicBool,
     /// Its files count no more: a snapshot is ready to take their place, or another cluster does.
@@ -204,10 +208,14 @@ impl<F: Files> Link<F> {
         }
     }
 
-    /// Whether nothing may be published, given whether this node's disk is low, which the others hear from now on.
-    pub(crate) fn needs_room(&self, is_low: bool) -> bool {
-        self.standing.low.store(is_low, Ordering::Release);
-        is_low || self.lease.needs_room(is_low, Moment::now())
+    /// What may not be written, given what this node's disk has no room for, which the others hear from now on.
+    pub(crate) fn shortage(&self, own: Shortage) -> Shortage {
+        let is_low = own.stops(Write::Publish);
+        self.standing.shortage.store(own.0, Ordering::Release);
+        if self.standing.low.swap(is_low, Ordering::AcqRel) != is_low {
+            self.log.set_low(is_low);
+        }
+        Shortage::find(|write| own.stops(write) || self.lease.lacks_room(write, false, Moment::now()))
     }
 
     /// Says whether the shard serves.

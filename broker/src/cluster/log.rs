@@ -12,7 +12,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, ControlFlow, RangeBounds};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -85,6 +85,8 @@ struct Shared {
     cache: Mutex<Cache>,
     synced: watch::Sender<Synced>,
     disk_bytes: AtomicU64,
+    /// The disk is low, so the journal keeps no spare segments.
+    is_low: AtomicBool,
     thread: Mutex<Option<JoinHandle<()>>>,
     trailing: Trailing,
     reuse: Reuse,
@@ -197,6 +199,7 @@ impl<F: Files> Log<F> {
             cache: Mutex::new(cache),
             synced: watch::Sender::new(Synced::Through(last)),
             disk_bytes: AtomicU64::new(journal.disk_bytes()),
+            is_low: AtomicBool::default(),
             thread: Mutex::default(),
             trailing: Trailing::default(),
             reuse: Reuse::new(),
@@ -252,6 +255,13 @@ impl<F: Files> Log<F> {
     /// A checkpoint through the journal's record `index` is durable, and has messages in the segments `kept`.
     pub(crate) fn checkpointed(&self, index: u64, kept: BTreeSet<u32>) {
         self.shared.reuse.note(Covered { index, kept });
+        // A thread that is gone has said so.
+        let _ = self.jobs.send(Job::Reuse);
+    }
+
+    /// Says whether the disk is low.
+    pub(crate) fn set_low(&self, is_low: bool) {
+        self.shared.is_low.store(is_low, Ordering::Relaxed);
         // A thread that is gone has said so.
         let _ = self.jobs.send(Job::Reuse);
     }
@@ -620,6 +630,9 @@ impl<F: Files> Writer<F> {
     }
 
     fn ask_for_spare(&mut self) {
+        if self.shared.is_low.load(Ordering::Relaxed) {
+            return self.journal.give_back_spares();
+        }
         let Some(job) = self.journal.wants_spare() else { return };
         let back = self.back.clone();
         let spawned = std::thread::Builder::new().name("spare segment".to_owned()).spawn(move || drop(back.send(Job::Spare(job.run()))));

@@ -40,6 +40,7 @@ pub(crate) mod runtime;
 #[cfg(test)]
 mod simulation;
 mod snapshot;
+mod snapshot_room;
 mod state;
 mod status;
 mod succession;

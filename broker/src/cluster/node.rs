@@ -36,7 +36,7 @@ use super::status::Announced;
 use super::status::{Change, Cluster, ClusterError, ClusterStatus, Member, Role};
 use super::succession::{self, Successor};
 use super::watch::Watch;
-use crate::files::DiskFiles;
+use crate::files::{DiskFiles, Reserve};
 use crate::journal::{Applied, Journal};
 use crate::store::{Store, StoreOptions};
 use crate::tls::Tls;
@@ -139,6 +139,7 @@ pub(crate) struct Node {
     config: ClusterConfig,
     data_dir: PathBuf,
     files: DiskFiles,
+    reserve: Arc<Reserve>,
     identity: Arc<Identity>,
     listener: TcpListener,
     view: Arc<View>,
@@ -212,7 +213,25 @@ impl Node {
             Cluster::new(move || view.status(&identity), sender).with_hops(hops)
         };
         let changes = Arc::new(tokio::sync::Mutex::new(receiver));
-        Ok((Node { config, data_dir: data_dir.to_owned(), files, identity, listener, view, changes, beginning: OnceLock::new() }, cluster))
+        Ok((
+            Node {
+                config,
+                data_dir: data_dir.to_owned(),
+                files,
+                reserve: Arc::default(),
+                identity,
+                listener,
+                view,
+                changes,
+                beginning: OnceLock::new(),
+            },
+            cluster,
+        ))
+    }
+
+    /// The same node with votes that get room from `reserve` when the disk is full.
+    pub(crate) fn with_reserve(self, reserve: &Arc<Reserve>) -> Node {
+        Node { files: self.files.with_reserve(Arc::clone(reserve)), reserve: Arc::clone(reserve), ..self }
     }
 
     /// The nodes that this one has to ask before it begins a cluster.
@@ -360,6 +379,7 @@ impl Node {
         let queue = Queue::new(wake);
         let task = Task {
             name,
+            reserve: Arc::clone(&self.reserve),
             data_dir: self.data_dir.clone(),
             identity: Arc::clone(&self.identity),
             log: log.clone(),
@@ -388,6 +408,7 @@ fn founding(applied: Applied) -> LogId {
 /// What runs on the node's thread.
 struct Task {
     name: String,
+    reserve: Arc<Reserve>,
     data_dir: PathBuf,
     identity: Arc<Identity>,
     log: Log<DiskFiles>,
@@ -456,7 +477,8 @@ impl Task {
             data_dir: self.data_dir.clone(),
             replaced,
             since: Instant::now(),
-            receiving: tokio::sync::Mutex::new(()),
+            receiving: tokio::sync::Mutex::default(),
+            reserve: Arc::clone(&self.reserve),
             ended: tokio::sync::RwLock::new(false),
         });
         let changer = Changer {
@@ -578,6 +600,7 @@ impl View {
                 matched_index,
                 lag: matched_index.map(|matched| last_log_index.saturating_sub(matched)),
                 last_contact_ms: contact.map(|contact| u64::try_from(contact.as_millis()).unwrap_or(u64::MAX)),
+                missing_bytes: if *id == node_id { standing.missing_bytes.load(Ordering::Acquire) } else { lease.missing_bytes(*id) },
                 format: if *id == node_id { Some(Format::NEWEST.0) } else { identity.formats.of(*id) },
             }
         };

@@ -114,6 +114,8 @@ pub struct Member {
     pub last_contact_ms: Option<u64>,
     /// The newest format of stored data that it reads, as far as the answering node has heard.
     pub format: Option<u8>,
+    /// The bytes that its disk lacks to catch up; 0: none. Only the node itself and the leader know.
+    pub missing_bytes: u64,
 }
 
 impl Member {
@@ -126,7 +128,9 @@ impl Member {
 impl ClusterStatus {
     /// What the node is, or waits for, as users read it.
     pub fn state_text(&self) -> Option<String> {
-        self.waits.clone().or_else(|| self.state.map(|state| state.name().to_owned()))
+        let own = self.members.iter().find(|member| member.id == self.node_id && member.missing_bytes > 0);
+        let lacks = own.map(|own| format!("cannot catch up: its disk needs {} more room", crate::quantity::bytes(own.missing_bytes)));
+        lacks.or_else(|| self.waits.clone()).or_else(|| self.state.map(|state| state.name().to_owned()))
     }
 
     /// The member that leads, if it is known.
@@ -329,6 +333,7 @@ mod tests {
 
     fn status(leader: Option<u64>, http_address: &str) -> ClusterStatus {
         let member = |id| Member {
+            missing_bytes: 0,
             id,
             raft_address: format!("node{id}:9878"),
             client_address: format!("node{id}:9876"),

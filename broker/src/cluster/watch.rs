@@ -51,7 +51,9 @@ impl<F: Files> Watch<F> {
                 }
                 // The last entry that a checkpoint covers and nobody needs from the log.
                 let covered = (now.snapshot > snapshot).then_some(now.snapshot).flatten();
-                let old = covered.and_then(|covered| Some(self.log.last_before(self.segments_kept)?.min(covered.index)));
+                // On a low disk a purge of messages must give their room back.
+                let segments = if self.standing.low.load(Ordering::Acquire) { self.segments_kept.min(1) } else { self.segments_kept };
+                let old = covered.and_then(|covered| Some(self.log.last_before(segments)?.min(covered.index)));
                 let purge = old.map(|old| {
                     let replication = now.replication.as_ref();
                     let matched = replication.map(|nodes| |node: u64| nodes.get(&node).copied().flatten().map(|last: LogId| last.index));

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{File, Files};
+use super::{File, Files, Reserve};
 use crate::system::forget_cache;
 
 /// A locked directory on a real disk.
@@ -18,6 +18,7 @@ use crate::system::forget_cache;
 pub struct DiskFiles {
     directory: Arc<Directory>,
     sync_delay: Duration,
+    reserve: Arc<Reserve>,
 }
 
 #[derive(Debug)]
@@ -39,13 +40,21 @@ impl DiskFiles {
             }
             Err(TryLockError::Error(error)) => return Err(error),
         }
-        Ok(DiskFiles { directory: Arc::new(Directory { path: path.to_owned(), handle }), sync_delay: Duration::ZERO })
+        Ok(DiskFiles {
+            directory: Arc::new(Directory { path: path.to_owned(), handle }),
+            sync_delay: Duration::ZERO,
+            reserve: Arc::default(),
+        })
     }
 
     /// Opens `path` without the lock, for whoever only reads and has kept others away by another one.
     pub fn unlocked(path: &Path) -> io::Result<DiskFiles> {
         let handle = fs::File::open(path)?;
-        Ok(DiskFiles { directory: Arc::new(Directory { path: path.to_owned(), handle }), sync_delay: Duration::ZERO })
+        Ok(DiskFiles {
+            directory: Arc::new(Directory { path: path.to_owned(), handle }),
+            sync_delay: Duration::ZERO,
+            reserve: Arc::default(),
+        })
     }
 
     /// The same with syncs that take so much longer, as those of a slower disk do.
@@ -54,8 +63,14 @@ impl DiskFiles {
         DiskFiles { sync_delay, ..self }
     }
 
+    /// The same with writes that get room from `reserve` when the disk is full.
+    #[must_use]
+    pub fn with_reserve(self, reserve: Arc<Reserve>) -> DiskFiles {
+        DiskFiles { reserve, ..self }
+    }
+
     fn file(&self, file: fs::File) -> DiskFile {
-        DiskFile { file, sync_delay: self.sync_delay }
+        DiskFile { file, sync_delay: self.sync_delay, reserve: Arc::clone(&self.reserve) }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -102,7 +117,7 @@ impl Files for DiskFiles {
     }
 
     fn create(&self, name: &str) -> io::Result<DiskFile> {
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(self.path(name))?;
+        let file = self.reserve.write(0, || OpenOptions::new().read(true).write(true).create_new(true).open(self.path(name)))?;
         Ok(self.file(file))
     }
 
@@ -112,7 +127,7 @@ impl Files for DiskFiles {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.path(from), self.path(to))
+        self.reserve.write(0, || fs::rename(self.path(from), self.path(to)))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -134,6 +149,7 @@ impl Files for DiskFiles {
 pub struct DiskFile {
     file: fs::File,
     sync_delay: Duration,
+    reserve: Arc<Reserve>,
 }
 
 impl File for DiskFile {
@@ -152,6 +168,10 @@ impl File for DiskFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.reserve.write(bytes.len(), || self.write_if_room(offset, bytes))
+    }
+
+    fn write_if_room(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all_at(bytes, offset)
     }
 

@@ -50,6 +50,14 @@ impl DiskFiles {
         SIMULATED.lock().unwrap_or_else(PoisonError::into_inner).insert(path.to_owned(), files);
     }
 
+    /// Gives a real one a reserve.
+    pub fn with_reserve(self, reserve: std::sync::Arc<super::Reserve>) -> DiskFiles {
+        match self {
+            DiskFiles::Real(files) => DiskFiles::Real(files.with_reserve(reserve)),
+            simulated @ DiskFiles::Simulated(_) => simulated,
+        }
+    }
+
     /// Slows a real one's syncs; a simulated disk has times of its own.
     pub fn slowed(self, sync_delay: Duration) -> DiskFiles {
         match self {

@@ -7,6 +7,7 @@
 mod disk;
 #[cfg(test)]
 mod in_tests;
+mod reserve;
 #[cfg(test)]
 #[path = "../../tests/journal/rng.rs"]
 pub(crate) mod rng;
@@ -23,6 +24,7 @@ pub(crate) use disk::wait;
 pub use disk::{DiskFile, DiskFiles};
 #[cfg(test)]
 pub use in_tests::{DiskFile, DiskFiles};
+pub use reserve::Reserve;
 pub use untouched::{Untouched, is_change};
 
 /// One directory of files. Clones name the same directory.
@@ -59,6 +61,11 @@ pub trait File: Send + Sync + 'static {
 
     /// Writes all of `bytes` at `offset`, growing the file if needed. Durable only after [`File::sync_data`].
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
+
+    /// The same for bytes that nothing needs: on a full disk it fails at once, and takes nothing from a [`Reserve`].
+    fn write_if_room(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write_at(offset, bytes)
+    }
 
     /// Makes everything written so far durable, the file's length included. After a failure nothing is known
     /// about what was written: the caller must stop.

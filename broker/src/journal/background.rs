@@ -44,7 +44,7 @@ impl Background {
     pub fn begin(self: &Arc<Background>, work: Work, bytes: u64, due_after: u64) -> Pace {
         self.under_way[work as usize].store(true, Ordering::Relaxed);
         let began_at = self.grown.load(Ordering::Relaxed);
-        Pace { background: Arc::clone(self), work, bytes, due_after, began_at, written: 0 }
+        Pace { background: Arc::clone(self), work, bytes, due_after, began_at, written: 0, paused_at: 0 }
     }
 
     /// Whether such work is under way.
@@ -70,6 +70,8 @@ pub struct Pace {
     due_after: u64,
     began_at: u64,
     written: u64,
+    /// What was written at the last pause.
+    paused_at: u64,
 }
 
 impl Pace {
@@ -79,9 +81,13 @@ impl Pace {
         if done < wanted { LATE_PIECE_BYTES } else { PIECE_BYTES }
     }
 
-    /// Takes note of a piece that was written, and pauses if there is time for that.
+    /// Takes note of bytes that were written. When they complete a piece, it pauses if there is time for that.
     pub fn wrote(&mut self, bytes: u64) {
         self.written += bytes;
+        if self.written - self.paused_at < u64::from(PIECE_BYTES) {
+            return;
+        }
+        self.paused_at = self.written;
         let began = Instant::now();
         while self.is_ahead() && began.elapsed() < PAUSE_MAX {
             thread::sleep(LOOK);
@@ -127,6 +133,15 @@ mod tests {
         assert_eq!(pace.piece_bytes(), LATE_PIECE_BYTES);
         drop(pace);
         assert!(!background.has(Work::Spare));
+    }
+
+    #[test]
+    fn pauses_follow_bytes_and_not_writes() {
+        let mut pace = Arc::new(Background::default()).begin(Work::Checkpoint, 1 << 30, 1 << 30);
+        (0..PIECE_BYTES / 128 - 1).for_each(|_| pace.wrote(128));
+        assert_eq!(pace.paused_at, 0);
+        pace.wrote(128);
+        assert_eq!(pace.paused_at, u64::from(PIECE_BYTES));
     }
 
     #[test]

@@ -204,7 +204,7 @@ impl<H: File> Slot<H> {
         const ZEROS: &[u8] = &[0; 64 << 10];
         range.clone().step_by(ZEROS.len()).try_for_each(|at| {
             let count = ZEROS.len().min((range.end - at) as usize);
-            self.write(at, &ZEROS[..count])
+            self.file.write_if_room(at.into(), &ZEROS[..count]).map_err(|error| io_error(&self.path, "write", error))
         })
     }
 

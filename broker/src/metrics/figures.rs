@@ -58,6 +58,10 @@ pub struct Stats {
     pub last_backup_ms: u64,
     /// Publishes are refused, since room is short.
     pub storage_full: bool,
+    /// Dead letters that wait for room. More messages may have expired meanwhile.
+    pub dead_letters_without_room: u64,
+    /// Delayed messages are due, and wait for room.
+    pub has_delayed_without_room: bool,
     /// There is less than twice the room at which publishes are refused.
     pub storage_nearly_full: bool,
     /// The shard's wall clock, in milliseconds since 1970.

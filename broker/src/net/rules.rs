@@ -51,7 +51,9 @@ pub(super) async fn check(
     for (at, item) in command.publish.items.iter().enumerate() {
         gives_way = gives_way || (holds_memory && now - began >= STALL_TIMEOUT && budget.has_waiting_request());
         let checked = match gives_way {
-            false => aside(&item.payload, || contract.check(version, Side::Message, &item.payload, unknown, now_ms)),
+            false => aside(version.contract.fingerprint(), &item.payload, || {
+                contract.check(version, Side::Message, &item.payload, unknown, now_ms)
+            }),
             true if contract.enforced().is_some() => {
                 let text = "the value rules take long for this publish, and other clients wait for its memory; send fewer messages at once";
                 Err(ErrorCode::Overloaded.with(text).retry_after_ms(100))

@@ -276,6 +276,10 @@ pub enum Command {
     Synced(Result<Synced, JournalError>, Option<Box<Checkpoint>>),
     /// A checkpoint has ended.
     Checkpointed(Result<Checkpointed, StoreError>),
+    /// The thread of costly filters has judged a message of this queue.
+    Judged(qwerq_core::QueueId),
+    /// The store has noted this format, or has failed to.
+    FormatNoted(qwerq_core::Format),
     /// These stored messages of a queue can be read without waiting for the disk.
     Prefetched(qwerq_core::QueueId, super::storage::prefetch::Prefetched),
     /// Something is committed: by the cluster, or a batch that was under way to the disk.
@@ -325,6 +329,8 @@ impl Command {
             | Command::LeasedFrom(..)
             | Command::Spare(_)
             | Command::Synced(..)
+            | Command::FormatNoted(_)
+            | Command::Judged(_)
             | Command::Checkpointed(_)
             | Command::Prefetched(..)
             | Command::Committed

@@ -76,6 +76,7 @@ use commit::pipeline::Pipeline;
 use connections::large_replies::LargeReplies;
 use connections::reply::{self, Reply};
 use connections::sessions::Sessions;
+use dead_letters::postponed::Postponed;
 use delivery::DeliverFrames;
 use delivery::fetch::Fetches;
 use delivery::transit::Transits;
@@ -136,8 +137,8 @@ pub struct Shard {
     traces: Traces,
     space: FreeSpace,
     token_mark: TokenMark,
-    /// The newest format of which the store was told.
-    noted_format: qwerq_core::Format,
+    postponed: Postponed,
+    format_note: format::Note,
     /// Publishes that wait for a checkpoint, and what their connections sent after them.
     held: VecDeque<Command>,
     new_queues: NewQueues,
@@ -291,7 +292,11 @@ impl Shard {
         let Some(command) = self.wait_behind(command)? else { return Ok(()) };
         let Some(command) = self.wait_for_disk(command) else { return Ok(()) };
         let (deed, replies) = (audit::deed(&command), self.admin().replies_made());
-        self.carry_out(command)?;
+        match self.refusal_for_room(&command) {
+            Some(refusal) => self.replies.push(refusal),
+            None => self.carry_out(command)?,
+        }
+        self.note_first_use();
         if let Some(deed) = deed {
             self.admin().note_refusal(deed, replies);
         }
@@ -363,6 +368,8 @@ impl Shard {
                 }
             }
             Command::Synced(outcome, checkpoint) => self.synced(outcome?, checkpoint),
+            Command::Judged(queue) => self.dispatch.payloads_ready(queue),
+            Command::FormatNoted(format) => self.format_noted(format),
             Command::Checkpointed(outcome) => self.checkpointed(outcome?)?,
             Command::Prefetched(queue, done) => {
                 self.payloads.prefetched(queue, done);

@@ -51,6 +51,8 @@ fn shard_with(config: Config) -> (Shard, Sender<Command>) {
         tokens: Tokens::in_tests(None),
         tracer: None,
         back: commands.clone(),
+        reserve: Arc::default(),
+        checked_format: Arc::default(),
         node: None,
         cluster: None,
     };
@@ -102,6 +104,7 @@ impl Stepped {
     /// Takes a turn, which waits for nothing; whether there is more to do at once.
     pub(super) fn turn(&mut self) -> bool {
         self.shard.turn(false).expect("no fault");
+        self.shard.await_format_notes();
         self.shard.next_timeout() == Timeout::Busy
     }
 

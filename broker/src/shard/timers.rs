@@ -9,6 +9,7 @@ use qwerq_core::Millis;
 
 use crate::cluster::LOOK_AGAIN;
 use crate::limits::LEADER_HEARTBEAT;
+use crate::store::Write;
 
 use super::admin::audit::until_denials_due;
 use super::{Fault, Shard};
@@ -26,6 +27,8 @@ enum Timer {
     Transits,
     /// A deadline of the core's dispatch: a lease, a backoff, a time to live, or retention.
     Dispatch,
+    /// Dead letters have waited, and have room now.
+    DeadLetters,
     /// A fetch has waited as long as its client allows.
     Fetches,
     /// Newly seen clients are to be stored.
@@ -122,6 +125,7 @@ impl Timer {
         Timer::PostponedFetches,
         Timer::Transits,
         Timer::Dispatch,
+        Timer::DeadLetters,
         Timer::Fetches,
         Timer::KnownClients,
         Timer::Denials,
@@ -182,6 +186,13 @@ impl Timer {
                     Ok(())
                 }),
             },
+            Timer::DeadLetters => Row {
+                due: |shard| shard.may_resume_dead_letters().then_some(Due::Now),
+                action: Action::Batch(|shard, now| {
+                    shard.resume_dead_letters(now);
+                    Ok(())
+                }),
+            },
             Timer::Fetches => Row {
                 due: |shard| shard.fetches.next_deadline().map(Due::At),
                 action: Action::Batch(|shard, now| {
@@ -207,7 +218,7 @@ impl Timer {
                 // While a batch moves due messages, its commit wakes the shard.
                 due: |shard| {
                     let due = shard.more_due.then_some(Due::Now).or_else(|| shard.state.next_due().map(Due::At));
-                    due.filter(|_| !shard.pipeline.moves_due())
+                    due.filter(|_| !shard.pipeline.moves_due() && shard.has_room_for(Write::Move))
                 },
                 action: Action::Batch(Shard::fall_due),
             },

@@ -81,13 +81,21 @@ pub(super) fn write(
     checkpoint: &mut Checkpoint,
     payloads: &dyn Payloads,
     chunk_bytes: usize,
+    is_full: bool,
 ) -> Result<Checkpointed, StoreError> {
     let start = Instant::now();
     let mut txn = environment.write()?;
-    sweep_unfinished(environment, &mut txn)?;
+    if sweep_unfinished(environment, &mut txn)? {
+        // Only later transactions can use the pages that this has freed.
+        environment.commit(txn)?;
+        txn = environment.write()?;
+    }
 
     checkpoint.messages.sort_unstable_by_key(|run| run.first);
-    let staying = Staying::choose(checkpoint, &environment.kept_segments(&txn)?, environment.segment_bytes);
+    let staying = match is_full {
+        true => Staying::all(checkpoint),
+        false => Staying::choose(checkpoint, &environment.kept_segments(&txn)?, environment.segment_bytes),
+    };
     let mut adder = Adder::new(environment, chunk_bytes, staying);
     txn = adder.add(txn, &checkpoint.messages, payloads)?;
     let Adder { mut done, staying, .. } = adder;

@@ -132,6 +132,12 @@ impl Checkpointer {
         Self { jobs: None, thread: None, abandoned: Arc::default(), waits_for_room: Arc::default(), at_once }
     }
 
+    /// Whether a simulation runs it, which has no threads.
+    #[cfg(test)]
+    pub(crate) fn is_simulated(&self) -> bool {
+        self.thread.is_none()
+    }
+
     /// Whether the checkpoint that runs has found the disk full.
     pub fn waits_for_room(&self) -> bool {
         self.waits_for_room.load(Ordering::Relaxed)
@@ -178,7 +184,8 @@ fn next_job(inbox: &Receiver<Job>, store: &Store, free_pages: &mut FreePages) ->
             }
             matches!(next, Err(RecvTimeoutError::Timeout))
         };
-        free_pages.give_back(&store.environment, &mut is_idle_for);
+        free_pages.give_back(store, &mut is_idle_for);
+        store.reserve.refill();
         if !is_idle_for(FREE_PAGES_LOOK) {
             return next.ok();
         }
@@ -194,15 +201,18 @@ fn begin(background: &Arc<Background>, checkpoint: &Checkpoint) -> Pace {
     background.begin(Work::Checkpoint, bytes, GENERATION_BYTES as u64 / 2)
 }
 
-/// Writes a checkpoint. While the disk is full it waits for room: what it takes over is safe in the journal.
+/// Writes a checkpoint. On a full disk it leaves the messages in the journal, then uses the reserve file, and then waits for room.
 fn write<P: Payloads>(
     store: &Store,
     checkpoint: &mut Checkpoint,
     payloads: &Paced<'_, P>,
     waits: &AtomicBool,
 ) -> Result<Checkpointed, StoreError> {
+    let mut is_full = false;
     loop {
-        match store.try_checkpoint(checkpoint, payloads) {
+        match store.try_checkpoint(checkpoint, payloads, is_full) {
+            Err(StoreError::Full { .. }) if !is_full => is_full = true,
+            Err(StoreError::Full { .. }) if store.reserve.make_room_for_store() => {}
             Err(error @ StoreError::Full { .. }) if !payloads.abandoned.load(Ordering::Relaxed) => {
                 if !waits.swap(true, Ordering::Relaxed) {
                     tracing::error!(%error, "THE DISK IS FULL: a checkpoint waits for space, and the broker refuses publishes");

@@ -21,6 +21,7 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use heed::types::Bytes;
@@ -84,6 +85,8 @@ pub(super) struct Environment {
     pub(super) segment_bytes: u32,
     /// Every read transaction must begin here.
     pub(super) readers: Readers,
+    /// Held by whoever waits for the write lock. LMDB's lock is not fair: a checkpoint would take it again at once after each commit.
+    next_writer: Mutex<()>,
     // Released last: the environment is closed by then.
     _lock: DirLock,
 }
@@ -135,6 +138,7 @@ impl Environment {
             sync_delay,
             segment_bytes,
             readers,
+            next_writer: Mutex::default(),
             _lock: lock,
         };
         let txn = environment.read()?;
@@ -236,6 +240,7 @@ impl Environment {
     }
 
     pub(super) fn write(&self) -> Result<RwTxn<'_>, StoreError> {
+        let _next = self.next_writer.lock().unwrap_or_else(PoisonError::into_inner);
         self.env.write_txn().map_err(|error| self.fail(error))
     }
 

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use super::environment::{Environment, FILE};
-use super::{Room, StoreError, pages};
+use super::{Room, Store, StoreError, pages, with_room};
 use crate::limits::{GENERATION_BYTES, GENERATION_BYTES_MAX};
 use crate::system::punch_hole;
 
@@ -34,7 +34,8 @@ pub(super) struct FreePages {
 impl FreePages {
     /// Gives free pages back if the store is mostly empty, or the disk is nearly full. `is_idle_for` waits so long, and says whether the
     /// thread has nothing else to do. A failure costs only room, so it is logged.
-    pub(super) fn give_back(&mut self, environment: &Environment, is_idle_for: &mut dyn FnMut(Duration) -> bool) {
+    pub(super) fn give_back(&mut self, store: &Store, is_idle_for: &mut dyn FnMut(Duration) -> bool) {
+        let environment = &*store.environment;
         // The shard measures the room too, and ends if that fails.
         let Ok(room) = Room::measure(environment) else { return };
         let free = allocated(environment).saturating_sub(room.map_used);
@@ -43,10 +44,10 @@ impl FreePages {
         if free - self.left < worth {
             return;
         }
-        let punched = punch(environment, is_idle_for);
+        let punched = with_room(&store.reserve, || punch(environment, is_idle_for));
         let left = allocated(environment).saturating_sub(room.map_used);
         match punched {
-            Ok(false) => return,
+            Ok(false) | Err(StoreError::Full { .. }) => return,
             Ok(true) => tracing::info!(bytes = free.saturating_sub(left), "the store has given free pages back to the disk"),
             Err(error) => tracing::warn!(%error, "the store keeps its free pages; `qwer-q compact` gives them back to the disk"),
         }
@@ -98,7 +99,7 @@ fn punch(environment: &Environment, is_idle_for: &mut dyn FnMut(Duration) -> boo
 #[cfg(all(test, target_os = "linux", not(feature = "portable")))]
 mod tests {
     use super::*;
-    use crate::store::{Applied, Builder, Checkpoint, MessageKey, NoJournal, Piece, RemovedRun, Store, StoreOptions};
+    use crate::store::{Applied, Builder, Checkpoint, MessageKey, NoJournal, Piece, RemovedRun, StoreOptions};
 
     const MESSAGES: u64 = 180;
 
@@ -121,7 +122,7 @@ mod tests {
         store.checkpoint(Checkpoint { removed, ..Checkpoint::default() }, &NoJournal).unwrap();
 
         let mut free_pages = FreePages::default();
-        free_pages.give_back(&store.environment, &mut |_| true);
+        free_pages.give_back(&store, &mut |_| true);
         let mut sound = 0;
         let read = snapshot.read(|piece| {
             sound += u64::from(matches!(piece, Piece::Message(..)));
@@ -130,7 +131,7 @@ mod tests {
         assert_eq!((read.unwrap(), sound), ((), MESSAGES));
 
         drop(snapshot);
-        free_pages.give_back(&store.environment, &mut |_| true);
+        free_pages.give_back(&store, &mut |_| true);
         assert!(allocated(&store.environment) < 32 << 20, "{} bytes", allocated(&store.environment));
         drop(store);
         let store = Store::open(dir.path(), StoreOptions::default()).unwrap();

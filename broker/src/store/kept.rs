@@ -87,6 +87,8 @@ impl Share {
 #[derive(Default)]
 pub(super) struct Staying {
     segments: BTreeSet<u32>,
+    /// Small messages stay, too.
+    has_small: bool,
     shares: BTreeMap<Part, Share>,
 }
 
@@ -108,11 +110,17 @@ impl Staying {
             let whole = if segment < open { whole } else { (end - start).max(whole / 2) };
             (kept.contains_key(&segment) || bytes * 2 >= whole).then_some(segment)
         };
-        Staying { segments: found.into_iter().filter_map(stays).collect(), shares: BTreeMap::new() }
+        Staying { segments: found.into_iter().filter_map(stays).collect(), ..Staying::default() }
+    }
+
+    /// Chooses all messages, for a disk that has no room for their copies. Later checkpoints can then remove them and free the journal.
+    pub(super) fn all(checkpoint: &Checkpoint) -> Staying {
+        let locations = checkpoint.messages.iter().flat_map(|run| &run.locations).filter(|_| checkpoint.open_segment.is_some());
+        Staying { segments: locations.map(|location| location.segment).collect(), has_small: true, ..Staying::default() }
     }
 
     pub(super) fn has(&self, location: Location) -> bool {
-        location.len >= LARGE_BYTES && self.segments.contains(&location.segment)
+        location.len >= (if self.has_small { 1 } else { LARGE_BYTES }) && self.segments.contains(&location.segment)
     }
 
     /// The others, with gaps for those that stay.

@@ -42,6 +42,7 @@ use std::time::Duration;
 
 use qwerq_core::Format;
 
+use crate::files::Reserve;
 use crate::limits::SEGMENT_BYTES;
 
 pub use qwerq_core::RowChange;
@@ -63,7 +64,7 @@ pub(crate) use self::reader::NoJournal;
 pub use self::reader::StoreReader;
 pub(crate) use self::replacement::begin_journal;
 pub use self::replacement::{Purpose, Replacement};
-pub use self::room::Room;
+pub use self::room::{Room, Shortage, Write};
 pub use self::salvage::{About, Piece, StoreFlaw, StoreHead, StoreSalvage};
 pub use self::snapshot::Snapshot;
 
@@ -98,11 +99,22 @@ pub fn lock(dir: &Path) -> Result<impl Sized + use<>, StoreError> {
     dir_lock::DirLock::take(dir)
 }
 
+/// Repeats a write that finds the disk full, for as long as the reserve gives room.
+fn with_room<T>(reserve: &Reserve, mut write: impl FnMut() -> Result<T, StoreError>) -> Result<T, StoreError> {
+    loop {
+        match write() {
+            Err(StoreError::Full { .. }) if reserve.make_room_for_store() => {}
+            written => return written,
+        }
+    }
+}
+
 /// One shard's store. Holds the data directory's lock until it and its readers are dropped.
 #[derive(Debug)]
 pub struct Store {
     environment: Arc<Environment>,
     chunk_bytes: usize,
+    reserve: Arc<Reserve>,
     /// What a simulated disk has.
     #[cfg(test)]
     simulated_room: std::sync::Mutex<Option<Room>>,
@@ -127,10 +139,16 @@ impl Store {
         Ok(Self::on(environment, options))
     }
 
+    /// The same for a broker: on a full disk the store gets room from `reserve`, now and for its checkpoints.
+    pub(crate) fn open_with_reserve(dir: &Path, options: StoreOptions, reserve: &Arc<Reserve>) -> Result<Self, StoreError> {
+        with_room(reserve, || Store::open(dir, options)).map(|store| Store { reserve: Arc::clone(reserve), ..store })
+    }
+
     fn on(environment: Environment, options: StoreOptions) -> Self {
         Self {
             environment: Arc::new(environment),
             chunk_bytes: options.chunk_bytes,
+            reserve: Arc::default(),
             #[cfg(test)]
             simulated_room: std::sync::Mutex::default(),
         }
@@ -177,7 +195,7 @@ impl Store {
     }
 
     /// Notes that the journal beside the store has entries of this format. From then on older versions refuse the directory, and so do their
-    /// doctors. If the store has an older number, the call waits for a running checkpoint.
+    /// doctors. If the store has an older number, the call waits for the running transaction of a checkpoint.
     ///
     /// # Errors
     /// When LMDB fails.
@@ -185,9 +203,12 @@ impl Store {
         if self.format()? >= format {
             return Ok(());
         }
-        let mut txn = self.environment.write()?;
-        self.environment.put_format(&mut txn, format.0.into())?;
-        self.environment.commit(txn)
+        with_room(&self.reserve, || {
+            let mut txn = self.environment.write()?;
+            let found = self.environment.format(&txn)?;
+            self.environment.put_format(&mut txn, found.max(format.0.into()))?;
+            self.environment.commit(txn)
+        })
     }
 
     /// The format that a version must read to open the store. It leaves out [`Format::KEPT_BY_NODE`], which ends with those messages.
@@ -238,12 +259,12 @@ impl Store {
     /// When a payload cannot be read, when space runs out, or when LMDB fails. The store is then
     /// as before the call, but the generation is not saved: the process must end.
     pub fn checkpoint(&self, mut checkpoint: Checkpoint, payloads: &dyn Payloads) -> Result<Checkpointed, StoreError> {
-        self.try_checkpoint(&mut checkpoint, payloads)
+        self.try_checkpoint(&mut checkpoint, payloads, false)
     }
 
-    /// The same for one that may have to be tried again.
-    fn try_checkpoint(&self, checkpoint: &mut Checkpoint, payloads: &dyn Payloads) -> Result<Checkpointed, StoreError> {
-        checkpoint::write(&self.environment, checkpoint, payloads, self.chunk_bytes)
+    /// The same for one that may have to be tried again. With `is_full` all messages stay in the journal.
+    fn try_checkpoint(&self, checkpoint: &mut Checkpoint, payloads: &dyn Payloads, is_full: bool) -> Result<Checkpointed, StoreError> {
+        checkpoint::write(&self.environment, checkpoint, payloads, self.chunk_bytes, is_full)
     }
 
     /// A reader for other threads. It does not find messages that stay in the journal, see [`StoreReader::beside`].

@@ -1,7 +1,10 @@
 //! [`Room`]: how much the store can still take, and the reserve that publishes may not touch.
 //!
-//! On a full map LMDB cannot even delete, so the shard refuses publishes while the reserve is
-//! untouched: it belongs to acks, dead letters and deletes.
+//! On a full map LMDB cannot even delete, so the shard refuses publishes while the reserve is untouched. Dead letters may take a quarter
+//! of it, and messages that move a half. The rest belongs to acks and deletes.
+
+use heed::RoTxn;
+use serde::{Deserialize, Serialize};
 
 use crate::limits::GENERATION_BYTES;
 
@@ -13,6 +16,57 @@ const TWO_GENERATIONS: u64 = 2 * GENERATION_BYTES as u64;
 
 /// More than acks, dead letters and deletes need on any disk: on a large one 5% would keep publishes from room that they can have.
 const LARGEST_RESERVE: u64 = 1024 * 1024 * 1024;
+
+/// A kind of write that has payloads. When room gets short, they stop in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Write {
+    /// A new message, from a client or a schedule.
+    Publish = 1,
+    /// A dead letter. Each group makes its own copy of a message.
+    DeadLetter,
+    /// A delayed message that is due, or a redrive. The copy replaces the message, and lets consumers take it.
+    Move,
+}
+
+/// How many kinds of [`Write`] have no room. Nodes send each other this number.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Shortage(pub u8);
+
+impl Shortage {
+    /// The least one that stops this kind.
+    #[must_use]
+    pub fn of(write: Write) -> Shortage {
+        Shortage(write as u8)
+    }
+
+    /// The worst kind of write that `lacks_room`.
+    pub fn find(lacks_room: impl Fn(Write) -> bool) -> Shortage {
+        [Write::Move, Write::DeadLetter, Write::Publish].into_iter().find(|write| lacks_room(*write)).map_or(Shortage(0), Shortage::of)
+    }
+
+    /// Whether this kind has no room.
+    #[must_use]
+    pub fn stops(self, write: Write) -> bool {
+        self >= Shortage::of(write)
+    }
+}
+
+impl Environment {
+    /// Bytes of the pages that are in use.
+    pub(super) fn used_bytes(&self, txn: &RoTxn<'_>) -> Result<u64, StoreError> {
+        let main = self.env.unnamed_database_stat();
+        let pages = |table: Table| -> Result<usize, StoreError> {
+            let stat = table.stat(txn).map_err(|error| self.fail(error))?;
+            Ok(stat.branch_pages + stat.leaf_pages + stat.overflow_pages)
+        };
+        // Two meta pages, and the table of tables.
+        let mut used = 2 + main.branch_pages + main.leaf_pages + main.overflow_pages;
+        for table in self.tables() {
+            used += pages(table)?;
+        }
+        Ok(u64::try_from(used).expect("a page count fits") * u64::from(main.page_size))
+    }
+}
 
 /// Space of the map and of the disk, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,20 +85,7 @@ pub struct Room {
 impl Room {
     pub(super) fn measure(environment: &Environment) -> Result<Self, StoreError> {
         let info = environment.env.info();
-        let main = environment.env.unnamed_database_stat();
-        let page_bytes = u64::from(main.page_size);
-        let txn = environment.read()?;
-        let pages = |table: Table| -> Result<usize, StoreError> {
-            let stat = table.stat(&txn).map_err(|error| environment.fail(error))?;
-            Ok(stat.branch_pages + stat.leaf_pages + stat.overflow_pages)
-        };
-        // Two meta pages, and the table of tables.
-        let mut used = 2 + main.branch_pages + main.leaf_pages + main.overflow_pages;
-        for table in environment.tables() {
-            used += pages(table)?;
-        }
-        let bytes = |pages: usize| u64::try_from(pages).expect("a page count fits") * page_bytes;
-        let map_used = bytes(used);
+        let map_used = environment.used_bytes(&*environment.read()?)?;
         let disk = rustix::fs::statvfs(environment.dir()).map_err(|error| StoreError::Io {
             action: "ask for the free space of",
             path: environment.dir().to_owned(),
@@ -61,8 +102,25 @@ impl Room {
     /// Whether publishes must be refused. `coming` bytes are in the journal, and the store must still take them over.
     #[must_use]
     pub fn is_low(&self, coming: u64) -> bool {
-        let map_free = self.map_bytes.saturating_sub(self.map_used);
-        map_free < reserve(self.map_bytes) + coming || self.disk_free < reserve(self.disk_bytes) + coming
+        !self.takes(Write::Publish, coming)
+    }
+
+    /// Whether a kind of write has room while `coming` bytes are on their way to the store.
+    #[must_use]
+    pub fn takes(&self, write: Write, coming: u64) -> bool {
+        let quarters = match write {
+            Write::Publish => 4,
+            Write::DeadLetter => 3,
+            Write::Move => 2,
+        };
+        let needed = |whole| (reserve(whole) / 4 * quarters).saturating_add(coming);
+        self.map_bytes.saturating_sub(self.map_used) >= needed(self.map_bytes) && self.disk_free >= needed(self.disk_bytes)
+    }
+
+    /// What has no room while `coming` bytes are on their way to the store.
+    #[must_use]
+    pub fn shortage(&self, coming: u64) -> Shortage {
+        Shortage::find(|write| !self.takes(write, coming))
     }
 
     /// Whether less than twice the reserve is left.

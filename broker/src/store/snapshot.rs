@@ -42,6 +42,11 @@ impl Snapshot {
         self.environment.applied(&self.txn)
     }
 
+    /// About the bytes of a store that is built from it.
+    pub(crate) fn store_bytes(&self) -> Result<u64, StoreError> {
+        Ok(self.environment.used_bytes(&self.txn)? + self.environment.kept_segments(&self.txn)?.values().sum::<u64>())
+    }
+
     /// The value of one row.
     ///
     /// # Errors

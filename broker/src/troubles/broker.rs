@@ -6,7 +6,7 @@ use qwerq_proto::wire;
 use super::{Report, remedy};
 use crate::cluster::{ClusterStatus, Member, Role};
 use crate::metrics::{Metrics, Stats};
-use crate::quantity::{age, bytes};
+use crate::quantity::{age, bytes, counted};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
@@ -54,7 +54,13 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
         report.text(". Start it, or remove it from the cluster.").since(now.saturating_sub(silent_ms));
         Some(report.detail("node", member.id).remedy(show()).finish())
     };
-    cluster.members.iter().filter_map(missing).collect()
+    let lacks_room = |member: &Member| {
+        let mut report = Report::new("node-disk-full", if member.voter { "bad" } else { "warn" });
+        report.text(format!("Node {} at ", member.id)).name(&member.raft_address).text(" cannot catch up: its disk needs ");
+        report.figure(bytes(member.missing_bytes)).text(" more room. Enlarge the disk, or purge messages.");
+        report.detail("node", member.id).detail("missing_bytes", member.missing_bytes).remedy(show()).finish()
+    };
+    cluster.members.iter().filter_map(|member| missing(member).or_else(|| (member.missing_bytes > 0).then(|| lacks_room(member)))).collect()
 }
 
 fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
@@ -65,7 +71,15 @@ fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
     };
     let in_store = stats.store_bytes_max.saturating_sub(stats.store_bytes);
     let (free, place) = if in_store < stats.disk_free_bytes { (in_store, "in the store") } else { (stats.disk_free_bytes, "on its disk") };
-    report.text(text).figure(bytes(free)).text(format!(" are free {place}. Make room, or consume or purge the largest queues."));
+    report.text(text).figure(bytes(free)).text(format!(" are free {place}. "));
+    if stats.dead_letters_without_room > 0 {
+        let waiting = counted(stats.dead_letters_without_room, "dead letter waits", "dead letters wait");
+        report.text("At least ").figure(waiting).text(" for room. ").detail("dead_letters_waiting", stats.dead_letters_without_room);
+    }
+    if stats.has_delayed_without_room {
+        report.text("Delayed messages are due and wait for room. ");
+    }
+    report.text("Make room, or consume or purge the largest queues.");
     Some(report.detail("free_bytes", free).remedy(remedy::plain("queue-list", "Show the queues")).finish())
 }
 
@@ -120,6 +134,7 @@ mod tests {
             lag: None,
             last_contact_ms: Some(silent_ms),
             format: None,
+            missing_bytes: 0,
         };
         let kinds = |silent_ms: [u64; 3]| {
             let cluster = ClusterStatus {

@@ -284,7 +284,7 @@ fn status_bytes(text: &str, name: &str) -> Option<u64> {
     Some(kib * 1024)
 }
 
-/// Blocks in use, not lengths: a sparse map of 1 TiB takes what was written to it.
+/// Blocks in use, not lengths: a sparse map of 1 TiB takes what was written to it. The reserve file has no data.
 fn disk_bytes(directory: &Path) -> std::io::Result<u64> {
     use std::os::unix::fs::MetadataExt;
     let mut bytes = 0;
@@ -293,6 +293,7 @@ fn disk_bytes(directory: &Path) -> std::io::Result<u64> {
         let metadata = entry.metadata()?;
         bytes += match metadata.is_dir() {
             true => disk_bytes(&entry.path())?,
+            false if entry.file_name() == "reserve" => 0,
             false => metadata.blocks() * 512,
         };
     }

@@ -38,6 +38,8 @@ pub(super) struct Sizes {
     read_bytes: u64,
     /// Bytes that a checkpoint moves.
     checkpoint_bytes: u64,
+    /// Queues that get messages at a low rate.
+    trickling: u64,
 }
 
 impl Sizes {
@@ -49,6 +51,7 @@ impl Sizes {
         made: 10_000,
         read_bytes: 8 << 20,
         checkpoint_bytes: 48 << 20,
+        trickling: 3_000,
     };
 
     /// With a stream of so many messages, and everything else as much smaller or larger.
@@ -64,6 +67,7 @@ impl Sizes {
             made: scaled(full.made),
             read_bytes: scaled(full.read_bytes).min(full.read_bytes),
             checkpoint_bytes: scaled(full.checkpoint_bytes).min(full.checkpoint_bytes),
+            trickling: scaled(full.trickling),
         }
     }
 }
@@ -96,6 +100,9 @@ const AFTERWARDS: Duration = Duration::from_millis(500);
 /// Between two publishes of the client that is watched.
 const PAUSE: Duration = Duration::from_millis(1);
 
+/// Between two messages for the many queues.
+const TRICKLE_PAUSE: Duration = Duration::from_millis(4);
+
 const STREAM: &str = "stream";
 const EXPIRING: &str = "expiring";
 const LARGE: &str = "large";
@@ -123,7 +130,57 @@ pub(super) async fn run(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Fai
     publish_bytes(&target, sizes.checkpoint_bytes).await?;
     stalls.push(during("checkpoint", &target, checkpoint(&target)).await?);
     stalls.push(during("deletion", &target, async { Ok(target.connect(1).await?.delete_queue(STREAM).await?) }).await?);
+    drop(broker);
+    stalls.extend(beside_a_trickle(launch, sizes).await?);
     Ok(stalls)
+}
+
+/// Measures on a new broker whose many queues get messages at a low rate, so that a checkpoint reads many small pieces.
+async fn beside_a_trickle(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Failure> {
+    let broker = BrokerProcess::start(launch)?;
+    let target = Target::of(&broker);
+    let client = use_queues(&target, 0..sizes.trickling).await?;
+    let measure = async {
+        let low_rate = during("low_rate", &target, checkpoint(&target)).await?;
+        let backup = during("backup", &target, back_up(&target)).await?;
+        use_queues(&target, 0..sizes.trickling).await?;
+        // The backup begins a checkpoint, and the first priority comes while that runs.
+        let first_use = async { tokio::try_join!(back_up(&target), first_priority(&client)).map(drop) };
+        Ok(vec![low_rate, backup, during("new_format", &target, first_use).await?])
+    };
+    tokio::select! {
+        stalls = measure => stalls,
+        failure = trickle(&client, sizes.trickling) => Err(failure),
+    }
+}
+
+/// Publishes to one queue after the other, until that fails.
+async fn trickle(client: &Client, queues: u64) -> Failure {
+    let mut number = 0;
+    loop {
+        if let Err(error) = client.publisher(&name(number % queues)).publish(Message::new("x")).await {
+            return error.into();
+        }
+        number += 1;
+        tokio::time::sleep(TRICKLE_PAUSE).await;
+    }
+}
+
+async fn back_up(target: &Target) -> Result<(), Failure> {
+    let (client, mut offset) = (target.connect(1).await?, 0);
+    loop {
+        let part = client.backup_part(offset).await?;
+        offset += part.data.len() as u64;
+        if part.last {
+            return Ok(client.close().await?);
+        }
+    }
+}
+
+async fn first_priority(client: &Client) -> Result<(), Failure> {
+    pause(Duration::from_millis(10)).await?;
+    client.publisher(&name(0)).publish(Message::new("x").priority(9)).await?;
+    Ok(())
 }
 
 async fn pause(time: Duration) -> Result<(), Failure> {

@@ -40,6 +40,7 @@ const SLOW: &[(Slow, &[&str])] = &[
         Slow::Load,
         &[
             "cli::bench::",
+            "cluster::disks::a_follower_names_the_room",
             "cluster::soak::",
             "delivery::calls::ten_thousand_calls",
             "delivery::crowds::",

@@ -27,6 +27,8 @@ pub(super) struct Sweeps {
     returned: Vec<(GroupKey, Seq)>,
     /// Messages of queues without groups whose end is proposed and not durable yet.
     leaving: FxHashSet<(QueueId, Seq)>,
+    /// While dead letters are postponed: the queues whose sweeps wait, because they would make more.
+    held: Option<BTreeSet<QueueId>>,
 }
 
 impl Sweeps {
@@ -40,6 +42,16 @@ impl Sweeps {
             *next = at;
             self.by_time.insert((at, queue));
         }
+    }
+
+    /// Lets the sweeps wait that make dead letters.
+    pub(super) fn hold(&mut self) {
+        self.held.get_or_insert_default();
+    }
+
+    /// Goes on with the sweeps that have waited.
+    pub(super) fn resume(&mut self, now: Millis) {
+        self.held.take().into_iter().flatten().for_each(|queue| self.schedule(queue, now));
     }
 
     /// A queue's groups changed: what has expired may be somebody's again, or nobody's.
@@ -108,7 +120,10 @@ impl Dispatch {
         }
         for id in self.sweeps.take_due(now) {
             let Some(queue) = state.queue(id) else { continue };
-            self.sweep(queue, now, proposals);
+            match &mut self.sweeps.held {
+                Some(held) if queue.options.on_expiry == OnExpiry::Dlq && !queue.is_dlq() => _ = held.insert(id),
+                _ => self.sweep(queue, now, proposals),
+            }
         }
     }
 

@@ -30,6 +30,7 @@ mod line;
 mod observed;
 mod offers;
 mod pace;
+mod postponed;
 mod pull;
 mod reader;
 mod recall;

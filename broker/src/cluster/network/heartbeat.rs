@@ -90,7 +90,8 @@ impl<F: Files> Heart<F> {
         loop {
             tokio::select! {
                 answer = wire.expect(kind::APPENDED) => {
-                    let Appended { response, .. } = Appended::read(&answer?)?;
+                    let Appended { response, shortage, missing_bytes, .. } = Appended::read(&answer?)?;
+                    self.lease.note_shortage(node, shortage, missing_bytes);
                     let Some((vote, sent)) = unanswered.pop_front() else { return Err(io::ErrorKind::InvalidData.into()) };
                     // This node may have voted for another one since.
                     if self.vote() == Some(vote) {

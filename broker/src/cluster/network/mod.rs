@@ -34,6 +34,7 @@ use super::log_throttle::LogThrottle;
 use super::raft::{Address, Vote};
 use crate::limits::NODE_FRAME_BYTES_MAX;
 use crate::metrics::Metrics;
+use crate::store::Shortage;
 use crate::tls::Tls;
 use crate::token::Token;
 
@@ -119,11 +120,17 @@ struct Appended {
     response: AppendEntriesResponse<u64>,
     /// Whether the disk of the answering node is low.
     is_low: bool,
+    /// What it has no room for.
+    #[serde(default)]
+    shortage: Shortage,
+    /// The bytes that it lacks for the leader's entries or snapshot.
+    #[serde(default)]
+    missing_bytes: u64,
 }
 
 impl Appended {
     fn read(body: &[u8]) -> io::Result<Appended> {
-        json(body).or_else(|_| Ok(Appended { response: json(body)?, is_low: false }))
+        json(body).or_else(|_| Ok(Appended { response: json(body)?, is_low: false, shortage: Shortage::default(), missing_bytes: 0 }))
     }
 }
 
@@ -132,6 +139,9 @@ impl Appended {
 struct SnapshotHead {
     vote: Vote,
     meta: openraft::SnapshotMeta<u64, Address>,
+    /// About the size of its store; 0: an older leader does not say it.
+    #[serde(default)]
+    bytes: u64,
 }
 
 /// Whether it is wanted.
@@ -294,7 +304,12 @@ mod tests {
     fn the_answer_of_an_older_version_says_nothing_of_its_disk() {
         let read = |answer: &[u8]| Appended::read(answer).map(|appended| (appended.response, appended.is_low)).unwrap();
         assert_eq!(read(br#""Conflict""#), (AppendEntriesResponse::Conflict, false));
-        let appended = Appended { response: AppendEntriesResponse::HigherVote(Vote::new(3, 1)), is_low: true };
+        let appended = Appended {
+            response: AppendEntriesResponse::HigherVote(Vote::new(3, 1)),
+            is_low: true,
+            shortage: Shortage(1),
+            missing_bytes: 0,
+        };
         assert_eq!(read(&serde_json::to_vec(&appended.response).unwrap()), (AppendEntriesResponse::HigherVote(Vote::new(3, 1)), false));
         assert_eq!(read(&serde_json::to_vec(&appended).unwrap()), (appended.response, true));
     }

@@ -41,6 +41,9 @@ const LOG_BUFFER_BYTES: u32 = 512 << 10;
 /// The first and the longest pause before a node that is not there is asked again.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
+/// The pause before a node that has no room for a snapshot is asked again.
+const ROOM_PAUSE: Duration = Duration::from_secs(5);
+
 type Failure<E> = RPCError<u64, Address, E>;
 
 /// Makes openraft's connections.
@@ -310,7 +313,8 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
         request.leader_commit = rpc::committed(&self.log, request.leader_commit);
         let range = (request.vote, request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
         let answered = self.append(range, append::encode(&request)).await.and_then(|(sent, body)| Ok((sent, Appended::read(&body)?)));
-        let (sent, Appended { response, is_low }) = answered.map_err(|error| failure(self.target, &error))?;
+        let (sent, Appended { response, is_low, shortage, missing_bytes }) = answered.map_err(|error| failure(self.target, &error))?;
+        self.lease.note_shortage(self.target, shortage, missing_bytes);
         if self.lease.notes_disk(self.target, is_low, sent) {
             tracing::warn!(
                 node = self.target,
@@ -350,6 +354,9 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(error) => {
                     tracing::warn!(node = target, %error, "the snapshot was not received; it is sent again");
+                    if Refused::of(&error).is_some() && self.lease.missing_bytes(target) > 0 {
+                        sleep(ROOM_PAUSE).await;
+                    }
                     Err(StreamingError::Unreachable(Unreachable::new(&error)))
                 }
             },
@@ -374,7 +381,8 @@ impl<F: Files> Peer<F> {
     async fn send_snapshot(&mut self, vote: Vote, snapshot: Snapshot<Raft>) -> io::Result<Vote> {
         let slow = || io::Error::new(io::ErrorKind::TimedOut, "the node takes too long to receive the snapshot");
         let mut wire = self.log_wire().await?;
-        wire.send_json(kind::SNAPSHOT, &SnapshotHead { vote, meta: snapshot.meta }).await?;
+        let bytes = snapshot.snapshot.0.store_bytes().map_err(io::Error::other)?;
+        wire.send_json(kind::SNAPSHOT, &SnapshotHead { vote, meta: snapshot.meta, bytes }).await?;
         let answer = timeout(SNAPSHOT_CHUNK_TIMEOUT, wire.expect(kind::SNAPSHOT_WANTED)).await.map_err(|_| slow())??;
         let answer: SnapshotWanted = json(&answer)?;
         if !answer.wanted {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use openraft::raft::AppendEntriesResponse;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -17,7 +18,8 @@ use super::super::link::Standing;
 use super::super::log::Log;
 use super::super::raft::{LogId, Raft, Vote};
 use super::super::record;
-use super::super::snapshot::Incoming;
+use super::super::snapshot::{Incoming, IncomingError};
+use super::super::snapshot_room::{Fit, SnapshotRoom};
 use super::super::state::State;
 use super::super::succession::{self, Successor};
 use super::super::{home, promises, rpc};
@@ -26,9 +28,10 @@ use super::{
     Appended, Hello, Identity, Left, Refused, SnapshotEnd, SnapshotHead, SnapshotWanted, Wire, append, broken, json, kind, refusals,
 };
 use crate::accept::Entrance;
-use crate::files::Files;
-use crate::limits::{NODE_FRAME_BYTES_MAX, SNAPSHOT_CHUNK_TIMEOUT};
-use crate::store::Applied;
+use crate::files::{Files, Reserve};
+use crate::limits::{NODE_FRAME_BYTES_MAX, SEGMENT_BYTES, SNAPSHOT_CHUNK_TIMEOUT};
+use crate::quantity;
+use crate::store::{Applied, Shortage, StoreError, Write};
 
 /// What answering takes.
 pub(crate) struct Answering<F: Files> {
@@ -45,7 +48,8 @@ pub(crate) struct Answering<F: Files> {
     /// When it began to answer.
     pub(crate) since: Instant,
     /// One snapshot is taken at a time.
-    pub(crate) receiving: tokio::sync::Mutex<()>,
+    pub(crate) receiving: tokio::sync::Mutex<SnapshotRoom>,
+    pub(crate) reserve: Arc<Reserve>,
     /// One is complete: what this node still is says nothing any more. Whoever answers holds it until the answer is durable.
     pub(crate) ended: tokio::sync::RwLock<bool>,
 }
@@ -161,11 +165,21 @@ impl<F: Files> Answering<F> {
         }
         match kind {
             kind::APPEND => {
-                let response = rpc::append(&self.raft, &self.log, &self.standing, append::decode(body)?).await.map_err(io::Error::other)?;
+                let (bytes, shortage) = (body.len() as u64, Shortage(self.standing.shortage.load(Ordering::Acquire)));
+                let request = append::decode(body)?;
+                let has_entries = !request.entries.is_empty();
+                if has_entries && shortage.stops(Write::Move) && !self.reserve.has_room_to_follow(bytes) {
+                    return Err(io::Error::other(self.lacks(SEGMENT_BYTES.into())));
+                }
+                let response = rpc::append(&self.raft, &self.log, &self.standing, request).await.map_err(io::Error::other)?;
+                if has_entries && response == AppendEntriesResponse::Success {
+                    self.standing.missing_bytes.store(0, Ordering::Release);
+                }
                 match hello.leads {
                     Some(_) => {
                         let is_low = self.standing.low.load(Ordering::Acquire);
-                        wire.send_json(kind::APPENDED, &Appended { response, is_low }).await
+                        let missing_bytes = self.standing.missing_bytes.load(Ordering::Acquire);
+                        wire.send_json(kind::APPENDED, &Appended { response, is_low, shortage, missing_bytes }).await
                     }
                     None => wire.send_json(kind::APPENDED, &response).await,
                 }
@@ -206,19 +220,67 @@ impl<F: Files> Answering<F> {
         }
     }
 
-    /// Puts a snapshot together beside the data, and has the node start from it.
+    /// Notes that the disk lacks so many bytes to follow the leader, and says so.
+    fn lacks(&self, bytes: u64) -> String {
+        self.standing.missing_bytes.store(bytes, Ordering::Release);
+        let text = format!("node {} cannot catch up: its disk needs {} more room", self.identity.node_id, quantity::bytes(bytes));
+        if self.identity.log_throttle.allows("no room to catch up") {
+            tracing::error!("{text}. Enlarge the disk, or purge messages");
+        }
+        text
+    }
+
+    /// Takes a snapshot if this node needs it and has room for it.
     async fn receive_snapshot(&self, wire: &mut Wire, head: &SnapshotHead, from: u64) -> io::Result<()> {
-        let Ok(_alone) = self.receiving.try_lock() else {
+        let Ok(mut room) = self.receiving.try_lock() else {
             return wire.send_json(kind::REFUSED, &Refused::because("another snapshot is being taken")).await;
         };
         let vote = self.raft.metrics().borrow().vote;
         let Some(last) = head.meta.last_log_id else { return Err(broken("a snapshot of nothing")) };
         let wanted = self.wants(head.vote, last).await?;
+        if wanted && !*self.ended.read().await {
+            match room.find(&self.data_dir, head.bytes)? {
+                Fit::Beside => self.standing.missing_bytes.store(0, Ordering::Release),
+                Fit::Instead => return self.discard_data(head.vote, last).await,
+                Fit::Lacks(bytes) => return wire.send_json(kind::REFUSED, &Refused::because(self.lacks(bytes))).await,
+            }
+        } else if wanted {
+            return Err(io::Error::other("this node starts again"));
+        }
         wire.send_json(kind::SNAPSHOT_WANTED, &SnapshotWanted { wanted, vote }).await?;
         if !wanted {
             return Ok(());
         }
         tracing::info!(node = from, through = last.index, "the leader sends a snapshot");
+        let built = self.build_snapshot(wire, head, last).await;
+        if let Err(error) = &built {
+            let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+            if matches!(cause, Some(IncomingError::Store(StoreError::Full { .. }))) {
+                room.overflowed();
+            }
+            let data_dir = self.data_dir.clone();
+            blocking(move || home::forget_incoming(&data_dir)).await?;
+        }
+        built
+    }
+
+    /// Has the node start again without its data. The connection ends, and the leader sends the snapshot again.
+    async fn discard_data(&self, vote: Vote, last: LogId) -> io::Result<()> {
+        let mut ended = self.ended.write().await;
+        if self.wants(vote, last).await? {
+            home::discard_data(&self.data_dir)?;
+            *ended = true;
+            tracing::warn!(
+                "the leader's snapshot has no room beside this node's old data, so the node deletes that. It votes again when it has caught up"
+            );
+            // Nobody listens any more only when the node is stopping; the next start finds the mark.
+            let _ = self.replaced.send(());
+        }
+        Err(io::Error::other("this node makes room for the snapshot"))
+    }
+
+    /// Puts a snapshot together beside the data, and has the node start from it.
+    async fn build_snapshot(&self, wire: &mut Wire, head: &SnapshotHead, last: LogId) -> io::Result<()> {
         let directory = home::begin_incoming(&self.data_dir)?;
         let mut incoming = blocking(move || Incoming::begin(&directory).map_err(io::Error::other)).await?;
         let mut received = SnapshotEnd { chunks: 0, crc: 0 };

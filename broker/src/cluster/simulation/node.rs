@@ -39,7 +39,7 @@ const SEGMENT_BYTES: u32 = 8 << 10;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
 fn room(is_low: bool) -> Room {
-    Room { map_used: 0, map_bytes: 1 << 40, disk_free: if is_low { 0 } else { 1 << 40 }, disk_bytes: 1 << 40 }
+    Room { map_used: 0, map_bytes: 1 << 40, disk_free: if is_low { 1_000 << 20 } else { 1 << 40 }, disk_bytes: 1 << 40 }
 }
 
 pub(super) fn store_options() -> StoreOptions {

@@ -74,6 +74,8 @@ pub(super) fn parts(node: u64, dir: &Path, back: Sender<Command>, has_limits: bo
         tokens: Tokens::in_tests(None),
         tracer: None,
         back,
+        reserve: Arc::default(),
+        checked_format: Arc::default(),
         node: None,
         cluster: Some(Cluster::new(move || status(node), changes)),
     }

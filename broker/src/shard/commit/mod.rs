@@ -41,7 +41,10 @@ impl Shard {
             Proposal::DeleteGroup { group } => return self.admin().expire_group(*group),
             _ => {}
         }
-        self.log.propose(now, proposal);
+        match proposal {
+            Proposal::DeadLetter(dead_letter) => self.propose_dead_letter(now, *dead_letter),
+            other => self.log.propose(now, other),
+        }
     }
 
     /// Makes the batch durable, applies it, and answers what waited for it.
@@ -97,6 +100,7 @@ impl Shard {
         self.parts.metrics.journal_batch_entries.observe(messages.max(committed.entries.len() as u64));
         self.parts.metrics.journal_batch_bytes.observe(committed.appended.buffer.len() as u64);
         self.checkpoints.grew(committed.appended.buffer.len());
+        self.space.grew(committed.appended.buffer.len());
         self.apply(committed);
     }
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use qwerq_core::SessionId;
+use qwerq_core::{Format, SessionId};
 use qwerq_proto::Excerpt;
 use rustc_hash::FxHashMap;
 
@@ -27,6 +27,10 @@ pub(in crate::shard) struct Session {
     /// Answers to it that wait for batches under way.
     pub(in crate::shard) awaited: usize,
     pub(in crate::shard) transit: Transit,
+    /// The newest format that it has asked to store.
+    pub(in crate::shard) format: Format,
+    /// Its frames are held until the store has noted that format.
+    awaits_note: bool,
 }
 
 /// The connections.
@@ -36,16 +40,33 @@ pub(in crate::shard) struct Sessions {
     touched: Vec<SessionId>,
     /// Frames are held until [`Sessions::flush`].
     holds_frames: bool,
+    /// The format that the store has noted, and the one that it is noting. They are equal most of the time.
+    noted: Format,
+    noting: Format,
 }
 
 impl Sessions {
     pub(in crate::shard) fn new(holds_frames: bool) -> Sessions {
-        Sessions { all: FxHashMap::default(), touched: Vec::new(), holds_frames }
+        Sessions { all: FxHashMap::default(), touched: Vec::new(), holds_frames, noted: Format::FIRST, noting: Format::FIRST }
     }
 
     pub(in crate::shard) fn open(&mut self, id: SessionId, outbox: Arc<Outbox>, caller: Arc<Caller>, client: Excerpt, schema_events: bool) {
         let transit = Transit::default();
-        self.all.insert(id, Session { outbox, caller, client, schema_events, touched: false, holding: false, awaited: 0, transit });
+        self.all.insert(
+            id,
+            Session {
+                outbox,
+                caller,
+                client,
+                schema_events,
+                touched: false,
+                holding: false,
+                awaited: 0,
+                transit,
+                format: Format::FIRST,
+                awaits_note: false,
+            },
+        );
     }
 
     pub(in crate::shard) fn get(&self, id: SessionId) -> Option<&Session> {
@@ -68,7 +89,8 @@ impl Sessions {
     #[inline]
     pub(in crate::shard) fn send(&mut self, id: SessionId, write: impl FnOnce(&mut Vec<u8>)) -> u64 {
         let Some(session) = self.all.get_mut(&id) else { return 0 };
-        let unread = if self.holds_frames { session.outbox.hold(write) } else { session.outbox.append(write) };
+        session.awaits_note |= self.noted < self.noting.min(session.format);
+        let unread = if self.holds_frames || session.awaits_note { session.outbox.hold(write) } else { session.outbox.append(write) };
         if !session.touched {
             session.touched = true;
             self.touched.push(id);
@@ -82,7 +104,10 @@ impl Sessions {
         for id in self.touched.drain(..) {
             if let Some(session) = self.all.get_mut(&id) {
                 session.touched = false;
-                if self.holds_frames {
+                if session.awaits_note && self.noted < self.noting.min(session.format) {
+                    continue;
+                }
+                if std::mem::take(&mut session.awaits_note) || self.holds_frames {
                     session.outbox.release();
                 } else if are_few {
                     session.outbox.send_now();
@@ -90,6 +115,20 @@ impl Sessions {
                     session.outbox.wake();
                 }
             }
+        }
+    }
+
+    /// Holds the frames of the connections that use a new format, until [`Sessions::format_noted`].
+    pub(in crate::shard) fn await_format(&mut self, format: Format) {
+        self.noting = format;
+    }
+
+    /// Lets those frames leave with the next flush.
+    pub(in crate::shard) fn format_noted(&mut self, format: Format) {
+        self.noted = self.noted.max(format);
+        for (id, session) in self.all.iter_mut().filter(|(_, session)| session.awaits_note && !session.touched) {
+            session.touched = true;
+            self.touched.push(*id);
         }
     }
 

@@ -2,6 +2,7 @@
 
 pub(super) mod damage;
 mod named;
+pub(super) mod postponed;
 
 use std::collections::BTreeMap;
 
@@ -87,6 +88,7 @@ impl Shard {
     /// earlier entry of the same batch removes one, the state skips its dead letter.
     pub(super) fn write_dead_letters(&mut self) -> Result<(), Fault> {
         let mut by_group: BTreeMap<(QueueId, Option<GroupId>), Vec<DeadLetter>> = BTreeMap::new();
+        self.postponed.admitted_bytes = 0;
         for dead_letter in self.log.take_dead_letters() {
             by_group.entry((dead_letter.queue, dead_letter.group)).or_default().push(dead_letter);
         }

@@ -192,16 +192,14 @@ impl Shard {
                         self.dispatch.extend(now, asker.session, id, length).map(|()| None)
                     }
                 };
-                outcome.map_err(|rejection| reply::refusal(&rejection))
+                let Some(proposal) = outcome.map_err(|rejection| reply::refusal(&rejection))? else { return Ok(()) };
+                let waiting = self.postponed.len();
+                self.admin().note_failure(&proposal, reason);
+                self.propose(now, proposal);
+                if self.postponed.len() > waiting { Err(crate::shard::dead_letters::postponed::not_written_yet()) } else { Ok(()) }
             });
             match outcome {
-                Ok(proposal) => {
-                    settled += 1;
-                    if let Some(proposal) = proposal {
-                        self.admin().note_failure(&proposal, reason);
-                        self.propose(now, proposal);
-                    }
-                }
+                Ok(()) => settled += 1,
                 Err(error) => {
                     self.parts.metrics.refused(&error);
                     let index = u32::try_from(index).expect("a frame holds fewer leases");

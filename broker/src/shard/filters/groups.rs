@@ -9,6 +9,7 @@ use qwerq_core::{Applied, Group, Queue, State};
 use qwerq_proto::wire;
 use rustc_hash::FxHashMap;
 
+use super::aside::Cost;
 use super::matcher::{Matcher, contract_owner, version_for};
 use crate::shard::{Fault, Parts, Shard};
 
@@ -19,6 +20,7 @@ struct Compiled {
     /// The error: it does not compile, so the group gets all messages.
     matcher: Result<Matcher, wire::Error>,
     unevaluated: u64,
+    cost: Cost,
 }
 
 /// The filters of groups. Each is compiled when it first has its turn.
@@ -60,7 +62,7 @@ impl GroupFilters {
                 );
             }
             let (unevaluated, _) = self.trouble(key);
-            self.0.insert(key, Compiled { fingerprint, matcher, unevaluated });
+            self.0.insert(key, Compiled { fingerprint, matcher, unevaluated, cost: Cost::default() });
         }
         self.0.get_mut(&key)
     }
@@ -94,8 +96,12 @@ impl Shard {
                     return Verdict::NotReady;
                 }
                 // A group's filter may not use `now`.
-                match payloads.with(key.queue, seq, |stored| (stored.len(), matcher.matches(stored, 0))) {
-                    Ok(Some((bytes, matches))) => {
+                let judge = |stored: &[u8]| {
+                    (stored.len(), self.filters.aside.matches(&self.parts.back, (matcher, &mut compiled.cost), (key.queue, seq), stored, 0))
+                };
+                match payloads.with(key.queue, seq, judge) {
+                    Ok(Some((_, None))) => Verdict::NotReady,
+                    Ok(Some((bytes, Some(matches)))) => {
                         step.count(bytes);
                         unevaluated += u64::from(matches.is_err());
                         if matches == Ok(false) { Verdict::Settle } else { Verdict::Deliver }

@@ -43,6 +43,16 @@ impl Matcher {
 
     /// Whether a stored message matches. The error says why it cannot be evaluated.
     pub(super) fn matches(&self, stored: &[u8], now_ms: u64) -> Result<bool, Excerpt> {
+        self.matches_counting(stored, now_ms).0
+    }
+
+    /// The same, and the steps that it took.
+    pub(super) fn matches_counting(&self, stored: &[u8], now_ms: u64) -> (Result<bool, Excerpt>, u64) {
+        let mut steps = 0;
+        (self.judge(stored, now_ms, &mut steps), steps)
+    }
+
+    fn judge(&self, stored: &[u8], now_ms: u64, steps: &mut u64) -> Result<bool, Excerpt> {
         let (payload, has_version) = Fields::of(stored).payload();
         // A dead letter with the reason `invalid` has the version that refused it.
         let is_accepted = has_version && Fields::of(stored).header(REASON) != Some(Reason::Invalid.word());
@@ -50,7 +60,7 @@ impl Matcher {
         if !is_accepted && let Err(violation) = self.version.contract.validate(payload, Unknown::Accept) {
             return Err(format!("the payload breaks the contract: {}", violation.message).into());
         }
-        self.filter.matches(payload, now_ms).map_err(|error| error.to_string().into())
+        self.filter.matches_counting(payload, now_ms, steps).map_err(|error| error.to_string().into())
     }
 }
 

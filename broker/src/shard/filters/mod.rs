@@ -1,14 +1,16 @@
 //! Filters: CEL expressions that choose messages by their payloads.
 //!
 //! This is the only folder of the shard that evaluates them. `matcher.rs` judges one message, and `step.rs` bounds the work of a turn.
-//! Three things use them: a request (`search.rs`), a tail (`tails.rs`), and a group (`groups.rs`).
+//! Three things use them: a request (`search.rs`), a tail (`tails.rs`), and a group (`groups.rs`). `aside.rs` runs costly filters of groups.
 
+mod aside;
 mod groups;
 pub(crate) mod matcher;
 pub(super) mod search;
 mod step;
 mod tails;
 
+use aside::Aside;
 use groups::GroupFilters;
 use step::Work;
 use tails::Tails;
@@ -18,6 +20,7 @@ use tails::Tails;
 pub(super) struct Filters {
     pub(super) groups: GroupFilters,
     pub(super) tails: Tails,
+    aside: Aside,
     /// Each of the three has its own bound, so that none of them starves another.
     of_groups: Work,
     of_searches: Work,

@@ -8,6 +8,7 @@ use crate::limits::{ANNEX_BYTES_MAX, MESSAGE_BYTES_MAX, MOVED_BYTES};
 
 use crate::shard::commit::log::MovedMessage;
 use crate::shard::{Fault, Shard};
+use crate::store::Write;
 
 impl Shard {
     /// Moves what is due, as much as one turn takes.
@@ -16,12 +17,15 @@ impl Shard {
             return Ok(());
         }
         self.more_due = false;
-        if self.state.next_due().is_none_or(|at| at > now) {
+        if self.state.next_due().is_none_or(|at| at > now) || !self.has_room_for(Write::Move) {
             return Ok(());
         }
         let due: Vec<(QueueId, Vec<_>)> =
             self.state.due_queues(now).map(|queue| (queue.id, queue.delayed().due(now).take(MESSAGES_PER_ENTRY_MAX).collect())).collect();
         for (queue, messages) in due {
+            if !self.has_room_for(Write::Move) {
+                return Ok(());
+            }
             self.more_due |= messages.len() == MESSAGES_PER_ENTRY_MAX;
             if !self.log.has_room(MOVED_BYTES + self.largest_message(queue)) {
                 self.more_due = true;

@@ -23,6 +23,7 @@ use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, MESSAGE_ID_BYT
 use crate::limits::{ANNEX_BYTES_MAX, BATCH_ITEM_BYTES, KEY_BYTES_MAX, MOVED_BYTES};
 use crate::policies::contract_required;
 use crate::session::check_headers;
+use crate::store::Write;
 
 use super::clock::Clock;
 use super::command::{Command, PublishCommand};
@@ -176,7 +177,7 @@ impl Shard {
                 .with(format!("`{queue}` holds dead letters; only the broker writes to it. Publish to the queue itself."))
                 .detail("queue", queue));
         }
-        if self.space.is_low {
+        if !self.has_room_for(Write::Publish) {
             return Err(storage_full());
         }
         if let Some(queue) = self.state.queue_named(queue) {

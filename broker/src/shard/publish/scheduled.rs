@@ -20,6 +20,7 @@ use crate::shard::commit::log::MovedMessage;
 use crate::shard::connections::reply;
 use crate::shard::dead_letters::rfc3339;
 use crate::shard::{Parts, Shard};
+use crate::store::Write;
 
 use super::lane::{check_lane, give_lane};
 use super::{check_item, content, message_size, new_message, priority_of, properties};
@@ -153,7 +154,7 @@ impl Shard {
 
     /// Refuses a run while a publish would be refused for the disk, or would wait for it.
     fn check_space(&self) -> Result<(), wire::Error> {
-        if self.space.is_low {
+        if !self.has_room_for(Write::Publish) {
             return Err(super::storage_full());
         }
         match self.checkpoints.is_behind(true) {

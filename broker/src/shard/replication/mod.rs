@@ -299,6 +299,7 @@ impl Shard {
         self.agenda = Agenda::default();
         self.pending = Pending::default();
         self.log.discard();
+        self.postponed = super::Postponed::default();
         self.more_due = false;
         self.cancels.clear();
         self.dumps.clear();

@@ -6,6 +6,7 @@ mod last_run;
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU8;
 use std::sync::mpsc::{Receiver, Sender};
 
 use qwerq_core::schedule::Agenda;
@@ -15,7 +16,7 @@ use crate::calls::Calls;
 use crate::cluster::runtime;
 use crate::cluster::{self, Cluster, HardState, Link, Mark, MemberError, Node, Opened};
 use crate::config::{Config, Durability};
-use crate::files::DiskFiles;
+use crate::files::{DiskFiles, Reserve};
 use crate::journal::{self, Journal, JournalError, Record, ReplayError};
 use crate::limits::GENERATION_BYTES;
 use crate::metrics::Metrics;
@@ -96,6 +97,9 @@ pub(crate) struct Parts {
     pub(crate) tracer: Option<Arc<Tracer>>,
     /// For the shard's own helpers to report with.
     pub(crate) back: Sender<Command>,
+    pub(crate) reserve: Arc<Reserve>,
+    /// The newest format that the command which is being carried out has asked for, see `format.rs`.
+    pub(crate) checked_format: Arc<AtomicU8>,
     /// The node of a cluster that this shard is to be, and how the cluster is seen.
     pub(crate) node: Option<Arc<Node>>,
     pub(crate) cluster: Option<Cluster>,
@@ -146,6 +150,7 @@ impl Started {
     /// # Errors
     /// [`StartError`]; it names the file and what to do.
     pub(crate) fn start(parts: Parts, commands: Receiver<Command>) -> Result<Started, StartError> {
+        parts.reserve.make_room_to_start();
         store::Replacement::settle(&parts.config.data_dir)?;
         match parts.node.clone() {
             Some(node) if node.must_ask()? => Ok(Started::Waiting(Waiting { parts, commands, node })),
@@ -241,7 +246,8 @@ impl Shard {
         Ok(Shard {
             clock: Clock::after(&state),
             token_mark: TokenMark::at_start(&parts.config.data_dir, &state),
-            noted_format: qwerq_core::Format::FIRST,
+            postponed: super::Postponed::default(),
+            format_note: super::format::Note::default(),
             // There is one shard.
             ids: MessageIds::of_shard(0),
             dispatch: Dispatch::new(&State::default(), 0),
@@ -319,7 +325,7 @@ fn open(parts: &Parts, opening: As<'_>) -> Result<Found, StartError> {
     }
     refuse_lone_journal(&config.data_dir)?;
     let store_options = StoreOptions { sync_delay: config.sync_delay, ..StoreOptions::default() };
-    let store = Store::open(&config.data_dir.join("store"), store_options)?;
+    let store = Store::open_with_reserve(&config.data_dir.join("store"), store_options, &parts.reserve)?;
     let member = match opening {
         As::Alone if Mark::of(&store)?.is_some() => return Err(MemberError::Member.into()),
         As::Founder if Mark::of(&store)?.is_some_and(|mark| !mark.is_first()) => return Err(MemberError::NoVotes.into()),
@@ -328,7 +334,7 @@ fn open(parts: &Parts, opening: As<'_>) -> Result<Found, StartError> {
     };
     let mut state = load(&store)?;
     let files = DiskFiles::open(&config.data_dir.join("journal"))
-        .map(|files| files.slowed(config.sync_delay))
+        .map(|files| files.slowed(config.sync_delay).with_reserve(Arc::clone(&parts.reserve)))
         .map_err(|source| Fault::Io { action: format!("opening {}", config.data_dir.join("journal").display()), source })?;
     let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
     options.durability = match config.durability {
@@ -356,17 +362,14 @@ fn open(parts: &Parts, opening: As<'_>) -> Result<Found, StartError> {
         store.note_journal()?;
     }
     last_run::report(journal.found());
-    let store = Arc::new(compact_if_mostly_empty(&config.data_dir, store, store_options, &journal)?);
+    let store = Arc::new(compact_if_mostly_empty(parts, store, store_options, &journal)?);
+    parts.reserve.refill();
     Ok(Found { store, state, journal, locations, bytes, last })
 }
 
 /// Gives the room of a mostly empty store back to the disk. Without room for a copy, the store stays as it is.
-fn compact_if_mostly_empty(
-    data_dir: &Path,
-    store: Store,
-    options: StoreOptions,
-    journal: &Journal<DiskFiles>,
-) -> Result<Store, StoreError> {
+fn compact_if_mostly_empty(parts: &Parts, store: Store, options: StoreOptions, journal: &Journal<DiskFiles>) -> Result<Store, StoreError> {
+    let data_dir = &parts.config.data_dir;
     if !store.is_mostly_empty()? {
         return Ok(store);
     }
@@ -376,7 +379,7 @@ fn compact_if_mostly_empty(
     }
     drop(store);
     store::Replacement::settle(data_dir)?;
-    Store::open(&data_dir.join("store"), options)
+    Store::open_with_reserve(&data_dir.join("store"), options, &parts.reserve)
 }
 
 /// Turns a single broker's data, or an empty directory, into the first node of a cluster. A checkpoint stores its state together with the

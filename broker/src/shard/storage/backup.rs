@@ -103,7 +103,7 @@ impl Shard {
         let is_begin = request.offset == 0 && !request.stored;
         let refusal = match &mut self.backups.running {
             Some(_) if is_begin => ErrorCode::Overloaded.with("another backup is running, and only one runs at a time"),
-            None if is_begin && self.space.is_low => disk_is_low(),
+            None if is_begin && self.space.is_low() => disk_is_low(),
             None if is_begin => return self.begin_backup(asker),
             Some(running) if running.session == asker.session => {
                 let is_next = running.asker.is_none() && request.offset == running.offset;
@@ -177,7 +177,7 @@ impl Shard {
     pub(in crate::shard) fn serve_backup(&mut self) {
         let Some(running) = &mut self.backups.running else { return };
         let waited = runtime::since(running.sent_at);
-        if self.space.is_low && !matches!(running.stage, Stage::Sent) {
+        if self.space.is_low() && !matches!(running.stage, Stage::Sent) {
             return self.fail_backup(disk_is_low());
         }
         let Some(asker) = running.asker else {
@@ -328,7 +328,8 @@ mod tests {
     async fn a_backup_ends_with_the_reason_when_its_reader_stalls_or_the_disk_gets_low() {
         type Trouble = fn(&mut Shard);
         let stalls: Trouble = |shard| shard.backups.running.as_mut().unwrap().sent_at -= STALL_TIMEOUT;
-        let fills: Trouble = |shard| (shard.space.is_low, shard.space.looked) = (true, runtime::now() + Duration::from_secs(3_600));
+        let fills: Trouble =
+            |shard| (shard.space.shortage, shard.space.looked) = (crate::store::Shortage(1), runtime::now() + Duration::from_secs(3_600));
         let data = tempfile::tempdir().unwrap();
         let mut stepped = Stepped::start(data.path());
         for (trouble, code) in [(stalls, "timeout"), (fills, "storage-full")] {

@@ -14,7 +14,7 @@ use crate::files::{DiskFiles, Files};
 use crate::journal::{self, Applied, Journal, Synced, Syncer};
 use crate::limits::{GENERATION_BYTES, GENERATION_BYTES_MAX, GENERATION_DELAYED, GENERATION_MESSAGES, LITTLE_BYTES_MAX};
 use crate::session::Place;
-use crate::store::{self, Checkpoint, Checkpointed, Checkpointer, RemovedRun, Room};
+use crate::store::{self, Checkpoint, Checkpointed, Checkpointer, RemovedRun, Room, Shortage, Write};
 
 use super::payloads::{Locations, store_space};
 use crate::shard::command::Command;
@@ -74,6 +74,11 @@ impl Checkpoints {
     #[cfg(test)]
     pub(in crate::shard) fn hurry(&mut self, age: Duration) {
         self.age = age;
+    }
+
+    #[cfg(test)]
+    pub(in crate::shard) fn are_simulated(&self) -> bool {
+        self.checkpointer.is_simulated()
     }
 
     pub(in crate::shard) fn published(&mut self, messages: u64) {
@@ -147,7 +152,7 @@ impl Shard {
         let Some(session) = command.session().filter(|_| command.is_in_order()) else { return false };
         let is_little = |place: &Option<Place>| place.as_ref().is_some_and(Place::is_little);
         let behind =
-            !self.space.is_low && matches!(command, Command::Publish(publish) if self.checkpoints.is_behind(is_little(&publish.place)));
+            !self.space.is_low() && matches!(command, Command::Publish(publish) if self.checkpoints.is_behind(is_little(&publish.place)));
         // A connection that waits for a new queue or for the disk keeps its order there, and is held afterwards.
         let behind = behind && !self.new_queues.has(session) && !self.first_reads.has(session);
         let Some(session) = self.sessions.get_mut(session) else { return false };
@@ -157,7 +162,7 @@ impl Shard {
 
     /// Has another thread write the journal's next segment, if it has no spare one.
     pub(in crate::shard) fn prepare_spare_segment(&mut self) -> Result<(), Fault> {
-        if !self.space.is_low
+        if !self.space.is_low()
             && let Some(job) = self.log.journal().and_then(Journal::wants_spare)
         {
             let back = self.parts.back.clone();
@@ -185,21 +190,23 @@ impl Shard {
     }
 
     /// How long until the free space is checked, if somebody waits for space. Held publishes wait for a checkpoint, which may wait for
-    /// space. The other nodes of a cluster wait for it, too.
+    /// space. Dead letters, delayed messages and the other nodes of a cluster wait for it, too.
     pub(in crate::shard) fn until_space_check(&self) -> Option<Duration> {
-        (!self.held.is_empty() || self.space.is_low && self.in_cluster.is_some()).then(|| self.space.until_look())
+        (!self.held.is_empty() || !self.has_room_for(Write::Publish)).then(|| self.space.until_look())
     }
 
     pub(in crate::shard) fn check_space_if_due(&mut self) -> Result<(), Fault> {
         if self.space.begins_look(self.checkpoints.coming()) {
             let room = self.store.room()?;
-            let low = room.is_low(self.checkpoints.coming()) || self.checkpoints.checkpointer.waits_for_room();
+            let is_stuck = self.checkpoints.checkpointer.waits_for_room();
+            let own = if is_stuck { Shortage::of(Write::Move) } else { room.shortage(self.checkpoints.coming()) };
             // In a cluster others must have room, too.
-            let low = self.in_cluster.as_ref().map_or(low, |in_cluster| in_cluster.link.needs_room(low));
+            let shortage = self.in_cluster.as_ref().map_or(own, |in_cluster| in_cluster.link.shortage(own));
+            let low = shortage.stops(Write::Publish);
             if low && let Some(journal) = self.log.journal() {
                 journal.give_back_spares();
             }
-            self.space.note(room, low);
+            self.space.note(room, shortage);
             if low {
                 // The checkpoint will not end soon, so the held publishes are refused and clients can retry.
                 self.let_go_on()?;

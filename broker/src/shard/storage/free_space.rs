@@ -1,9 +1,18 @@
 //! The room for messages: on the disk, in the store's map, and in a cluster on the disks of the others.
+//!
+//! Whatever writes a payload asks [`Shard::has_room_for`] first. `store/room.rs` says how much each kind of write must leave. Entries
+//! without a payload do not ask: they make room or are small, and `files/reserve.rs` keeps room for them.
 
 use std::time::{Duration, Instant};
 
+use qwerq_proto::ErrorCode;
+
 use crate::cluster::runtime;
-use crate::store::Room;
+use crate::session::Operation;
+use crate::session::local::LocalRequest;
+use crate::shard::connections::reply::{self, Reply};
+use crate::shard::{Command, Shard};
+use crate::store::{Room, Shortage, Write};
 
 /// How often the disk is asked for its free space.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
@@ -14,17 +23,29 @@ const INTERVAL_BYTES: u64 = 4 << 20;
 /// The room as it was when it was last looked at.
 pub(in crate::shard) struct FreeSpace {
     pub(in crate::shard) room: Room,
-    /// Publishes are refused.
-    pub(in crate::shard) is_low: bool,
+    /// What had no room then, here or on a majority of the nodes.
+    pub(in crate::shard) shortage: Shortage,
     pub(in crate::shard) looked: Instant,
     /// Bytes that were on their way to the store then.
     coming: u64,
+    /// Bytes that the journal has taken since.
+    grown: u64,
 }
 
 impl FreeSpace {
     /// What there is while `coming` bytes are on their way to the store.
     pub(in crate::shard) fn new(room: Room, coming: u64) -> FreeSpace {
-        FreeSpace { room, is_low: room.is_low(coming), looked: runtime::now(), coming }
+        FreeSpace { room, shortage: room.shortage(coming), looked: runtime::now(), coming, grown: 0 }
+    }
+
+    /// Whether publishes were refused at the last look.
+    pub(in crate::shard) fn is_low(&self) -> bool {
+        self.shortage.stops(Write::Publish)
+    }
+
+    /// The journal has taken a batch.
+    pub(in crate::shard) fn grew(&mut self, bytes: usize) {
+        self.grown += bytes as u64;
     }
 
     /// How long until the next look.
@@ -36,16 +57,47 @@ impl FreeSpace {
     pub(super) fn begins_look(&mut self, coming: u64) -> bool {
         let is_due = self.until_look().is_zero() || coming.abs_diff(self.coming) >= INTERVAL_BYTES;
         if is_due {
-            (self.looked, self.coming) = (runtime::now(), coming);
+            (self.looked, self.coming, self.grown) = (runtime::now(), coming, 0);
         }
         is_due
     }
 
     /// Takes note of what there is now.
-    pub(in crate::shard) fn note(&mut self, room: Room, is_low: bool) {
-        if is_low != self.is_low {
-            tracing::warn!(low = is_low, "the space for messages has changed; the broker refuses publishes while there is too little");
+    pub(in crate::shard) fn note(&mut self, room: Room, shortage: Shortage) {
+        let low = shortage.stops(Write::Publish);
+        if low != self.is_low() {
+            tracing::warn!(low, "the space for messages has changed; the broker refuses publishes while there is too little");
         }
-        (self.room, self.is_low) = (room, is_low);
+        (self.room, self.shortage) = (room, shortage);
+    }
+}
+
+impl Shard {
+    /// Whether the disk has room for another write of this kind.
+    pub(in crate::shard) fn has_room_for(&self, write: Write) -> bool {
+        let FreeSpace { room, shortage, coming, grown, .. } = &self.space;
+        // What came after the last look takes room in the journal, and again in the store.
+        let since = grown + (self.log.bytes() + self.postponed.admitted_bytes) as u64;
+        !shortage.stops(write) && room.takes(write, coming.saturating_add(2 * since))
+    }
+
+    /// The refusal of an operator's request that would copy messages, if they have no room. Publishes have their own.
+    pub(in crate::shard) fn refusal_for_room(&self, command: &Command) -> Option<Reply> {
+        let (asker, write) = match command {
+            Command::Operation(asker, operation) => match **operation {
+                Operation::Redrive(_) => (asker, Write::Move),
+                Operation::MessageReject(_) => (asker, Write::DeadLetter),
+                _ => return None,
+            },
+            Command::Local(asker, request) if matches!(**request, LocalRequest::Move(_)) => (asker, Write::Move),
+            _ => return None,
+        };
+        let text = "the disk has no room for a copy of a message; consume or purge messages, or free some space, then try again";
+        (!self.has_room_for(write)).then(|| reply::error(*asker, &ErrorCode::StorageFull.with(text).retry_after_ms(1_000)))
+    }
+
+    /// Whether delayed messages are due and wait for room.
+    pub(in crate::shard) fn has_delayed_without_room(&self) -> bool {
+        self.state.next_due().is_some_and(|at| at <= self.clock.now()) && !self.has_room_for(Write::Move)
     }
 }

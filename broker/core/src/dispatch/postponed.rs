@@ -1,0 +1,33 @@
+//! Dead letters that the shell writes later, because the disk has no room or the batch is full. Their messages wait for no consumer.
+//!
+//! The shell keeps the dead letters. After a restart it has none, and their messages are delivered or expire again.
+
+use super::failure::DeadLetter;
+use super::{Dispatch, GroupKey};
+use crate::ids::Millis;
+
+impl Dispatch {
+    /// Notes that a proposed dead letter is written later. With `ends_lease` its consumer gets its credit back now.
+    pub fn postpone(&mut self, dead_letter: &DeadLetter, ends_lease: bool) {
+        self.sweeps.hold();
+        let Some(key) = dead_letter.group.map(|group| GroupKey { queue: dead_letter.queue, group }) else { return };
+        let Some(run) = self.groups.get_mut(&key) else { return };
+        run.leaving.insert(dead_letter.seq);
+        if let Some(counter) = run.leased.get(&dead_letter.seq).copied().filter(|_| ends_lease) {
+            self.free(counter);
+            self.make_runnable(key);
+        }
+    }
+
+    /// Whether a postponed dead letter is still to be written. A purge, a seek or an operator may have come first.
+    #[must_use]
+    pub fn is_postponed(&self, dead_letter: &DeadLetter) -> bool {
+        let run = |group| self.groups.get(&GroupKey { queue: dead_letter.queue, group });
+        dead_letter.group.is_none_or(|group| run(group).is_some_and(|run| run.leaving.contains(&dead_letter.seq)))
+    }
+
+    /// No dead letter is postponed any more, so expired messages may become dead letters again.
+    pub fn resume_expiry(&mut self, now: Millis) {
+        self.sweeps.resume(now);
+    }
+}

@@ -1,0 +1,130 @@
+//! [`Reserve`]: the file `reserve` in the data directory. It only takes room, and gives it up in small steps when the disk is full.
+//!
+//! So a broker starts, acknowledges and purges with 0 bytes free, whoever has filled the disk. It does not know what is written.
+//! `store/room.rs` says which writes stop long before that.
+
+use std::fs::{self, OpenOptions};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
+
+const NAME: &str = "reserve";
+
+/// Its size: more than a segment of the journal, so that the journal can reuse one before the reserve is used up.
+const BYTES_MAX: u64 = 32 << 20;
+
+/// It takes at most one in this many bytes of a small disk.
+const PART_OF_DISK: u64 = 16;
+
+/// What it gives up at once. Another program may take what the broker does not use at once.
+const STEP_BYTES: u64 = 256 << 10;
+
+/// What stays free when it grows again.
+const LEFT_FREE_BYTES: u64 = 4 << 20;
+
+/// How often a write is tried again when the reserve is used up.
+const RETRY: Duration = Duration::from_millis(200);
+
+/// The reserve of one data directory. The default one has no file, and lets no write wait.
+#[derive(Debug, Default)]
+pub struct Reserve {
+    data_dir: Option<PathBuf>,
+    resizing: Mutex<()>,
+    is_stopping: AtomicBool,
+}
+
+impl Reserve {
+    /// The reserve in this directory. [`Reserve::refill`] creates the file.
+    pub(crate) fn of(data_dir: &Path) -> Reserve {
+        Reserve { data_dir: Some(data_dir.to_owned()), ..Reserve::default() }
+    }
+
+    /// The free bytes of the disk, and the size that the file should have.
+    fn disk(&self) -> Option<(u64, u64)> {
+        let disk = statvfs(self.data_dir.as_ref()?).ok()?;
+        Some((disk.f_bavail * disk.f_frsize, (disk.f_blocks * disk.f_frsize / PART_OF_DISK).min(BYTES_MAX)))
+    }
+
+    fn path(&self) -> Option<PathBuf> {
+        self.data_dir.as_ref().map(|dir| dir.join(NAME))
+    }
+
+    /// What the file takes on the disk. A copy of it may be sparse.
+    fn bytes(&self) -> u64 {
+        self.path().and_then(|path| fs::metadata(path).ok()).map_or(0, |file| file.len().min(file.blocks() * 512))
+    }
+
+    /// Gives the file its size, as far as the disk has room. Call it only while the directory is locked.
+    pub(crate) fn refill(&self) {
+        let _alone = self.resizing.lock().unwrap_or_else(PoisonError::into_inner);
+        let (Some(path), Some((free, size)), bytes) = (self.path(), self.disk(), self.bytes()) else { return };
+        let wanted = size.min(bytes + free.saturating_sub(LEFT_FREE_BYTES));
+        if wanted > bytes {
+            let file = OpenOptions::new().write(true).create(true).truncate(false).open(path);
+            if let Err(error) = file.and_then(|file| Ok(fallocate(&file, FallocateFlags::empty(), 0, wanted)?)) {
+                tracing::debug!(%error, "the reserve file does not get its size");
+            }
+        }
+    }
+
+    /// Gives up `bytes`, but keeps so many quarters of the size. Says whether it has given up anything.
+    fn give_up(&self, bytes: u64, quarters_kept: u64) -> bool {
+        let _alone = self.resizing.lock().unwrap_or_else(PoisonError::into_inner);
+        let (Some(path), Some((_, size)), had) = (self.path(), self.disk(), self.bytes()) else { return false };
+        let left = had.saturating_sub(bytes).max(size / 4 * quarters_kept);
+        let shorten = |file: fs::File| file.set_len(left).and_then(|()| file.sync_all());
+        left < had && OpenOptions::new().write(true).open(path).and_then(shorten).is_ok()
+    }
+
+    /// Makes room for the small files that a start writes.
+    pub(crate) fn make_room_to_start(&self) {
+        if self.disk().is_some_and(|(free, _)| free < STEP_BYTES) {
+            self.give_up(STEP_BYTES, 0);
+        }
+    }
+
+    /// Makes room for a transaction of the store, and says whether it could. The last quarter stays for the journal.
+    pub(crate) fn make_room_for_store(&self) -> bool {
+        self.give_up(4 * STEP_BYTES, 1)
+    }
+
+    /// Whether a follower may take entries of so many bytes. Half of the reserve stays for its checkpoints, votes and starts.
+    pub(crate) fn has_room_to_follow(&self, bytes: u64) -> bool {
+        self.disk().is_none_or(|(free, size)| free + self.bytes().saturating_sub(size / 2) >= bytes + STEP_BYTES)
+    }
+
+    /// The broker stops: a write that finds no room fails from now on.
+    pub(crate) fn stop_waiting(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
+    /// Runs a write of about `bytes` that can be repeated. On a full disk it gets room from the reserve, or else waits for room.
+    pub(super) fn write<T>(&self, bytes: usize, mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        let mut has_waited = false;
+        loop {
+            let error = match write() {
+                Err(error) if self.data_dir.is_some() && is_full(&error) => error,
+                written => return written,
+            };
+            if self.give_up(STEP_BYTES.max(bytes as u64), 0) {
+                continue;
+            }
+            if self.is_stopping.load(Ordering::Relaxed) {
+                return Err(error);
+            }
+            if !std::mem::replace(&mut has_waited, true) {
+                tracing::error!(%error, "THE DISK IS FULL, and the reserve file is used up: clients wait until you free some space");
+            }
+            std::thread::sleep(RETRY);
+        }
+    }
+}
+
+fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}

@@ -1,0 +1,104 @@
+//! Dead letters that wait: for room on the disk, or for the next batch when many messages expire at once.
+//!
+//! Their messages stay in their queues, and no consumer of the group gets them. Read on in `dispatch/postponed.rs` in the core.
+
+use std::collections::VecDeque;
+
+use qwerq_core::dispatch::{DeadLetter, Reason};
+use qwerq_core::entry::MESSAGES_PER_ENTRY_MAX;
+use qwerq_core::{Millis, Proposal};
+use qwerq_proto::{ErrorCode, wire};
+
+use crate::limits::MOVED_BYTES;
+use crate::shard::Shard;
+use crate::store::Write;
+
+/// About what the headers of a dead letter take besides its error.
+const HEADER_BYTES: usize = 512;
+
+/// Memory for dead letters that wait. Beyond it their leases stay, so that their consumers get no further messages.
+const MEMORY_BYTES_MAX: usize = 16 << 20;
+
+/// The dead letters that wait, the oldest first.
+#[derive(Default)]
+pub(in crate::shard) struct Postponed {
+    line: VecDeque<DeadLetter>,
+    memory_bytes: usize,
+    /// About the bytes of the dead letters that the next commit writes.
+    pub(in crate::shard) admitted_bytes: usize,
+}
+
+impl Postponed {
+    pub(in crate::shard) fn len(&self) -> usize {
+        self.line.len()
+    }
+}
+
+fn memory_bytes(dead_letter: &DeadLetter) -> usize {
+    size_of::<DeadLetter>() + dead_letter.error.len()
+}
+
+/// What a consumer hears if it wants its reject or its last nack confirmed.
+pub(in crate::shard) fn not_written_yet() -> wire::Error {
+    ErrorCode::StorageFull.with(
+        "the disk is almost full, so the message becomes a dead letter only when there is room; if the broker restarts before that, it \
+         delivers the message again. Consume or purge messages, or free some space",
+    )
+}
+
+impl Shard {
+    /// Adds a dead letter to the batch, or lets it wait.
+    pub(in crate::shard) fn propose_dead_letter(&mut self, now: Millis, dead_letter: DeadLetter) {
+        // A consumer may wait for the commit. Nobody waits for what the broker has found by itself.
+        let is_awaited = matches!(dead_letter.reason, Reason::Rejected | Reason::MaxDeliveries);
+        let is_its_turn = is_awaited || self.postponed.line.is_empty() && self.postponed.admitted_bytes < MOVED_BYTES;
+        if is_its_turn && self.has_room_for(Write::DeadLetter) {
+            return self.admit_to_batch(now, dead_letter);
+        }
+        self.postponed.memory_bytes += memory_bytes(&dead_letter);
+        self.dispatch.postpone(&dead_letter, self.postponed.memory_bytes <= MEMORY_BYTES_MAX);
+        self.postponed.line.push_back(dead_letter);
+    }
+
+    fn admit_to_batch(&mut self, now: Millis, dead_letter: DeadLetter) {
+        let facts = self.state.queue(dead_letter.queue).and_then(|queue| queue.messages().get(dead_letter.seq));
+        self.postponed.admitted_bytes += facts.map_or(0, |facts| facts.size as usize) + dead_letter.error.len() + HEADER_BYTES;
+        self.log.propose(now, Proposal::DeadLetter(Box::new(dead_letter)));
+    }
+
+    /// Whether dead letters wait and have room.
+    pub(in crate::shard) fn may_resume_dead_letters(&self) -> bool {
+        !self.postponed.line.is_empty() && self.has_room_for(Write::DeadLetter)
+    }
+
+    /// Adds dead letters that wait to the batch, as many as one turn takes.
+    pub(in crate::shard) fn resume_dead_letters(&mut self, now: Millis) {
+        for _ in 0..MESSAGES_PER_ENTRY_MAX {
+            if !self.may_resume_dead_letters() || self.postponed.admitted_bytes >= MOVED_BYTES {
+                return;
+            }
+            let Some(dead_letter) = self.postponed.line.pop_front() else { return };
+            self.postponed.memory_bytes -= memory_bytes(&dead_letter);
+            if self.is_still_due(&dead_letter) {
+                self.admit_to_batch(now, dead_letter);
+            }
+            if self.postponed.line.is_empty() {
+                self.postponed.line = VecDeque::new();
+                self.dispatch.resume_expiry(now);
+            }
+        }
+    }
+
+    fn is_still_due(&self, dead_letter: &DeadLetter) -> bool {
+        self.dispatch.is_postponed(dead_letter)
+            && self.state.queue(dead_letter.queue).is_some_and(|queue| queue.messages().has(dead_letter.seq))
+    }
+
+    /// How many dead letters wait for room. More messages may have expired meanwhile.
+    pub(in crate::shard) fn dead_letters_without_room(&self) -> u64 {
+        if self.has_room_for(Write::DeadLetter) {
+            return 0;
+        }
+        self.postponed.line.iter().filter(|dead_letter| self.is_still_due(dead_letter)).count() as u64
+    }
+}

@@ -1,0 +1,191 @@
+//! What the broker writes by itself waits for room, and a broker with 0 bytes free starts, acknowledges and purges.
+
+use std::collections::BTreeSet;
+use std::fs::OpenOptions;
+use std::io::Write;
+
+use qwerq_proto::{Opcode, wire};
+
+use crate::run::Run;
+use crate::support::broker::Broker;
+use crate::support::disk::SmallDisk;
+use crate::support::patience::until;
+use crate::support::raw::Raw;
+
+const MIB: u64 = 1 << 20;
+
+/// Takes all but `left` bytes of the disk, as another program would.
+fn fill(disk: &SmallDisk, left: u64) {
+    let path = disk.data_outside().with_file_name("ballast");
+    let mut ballast = OpenOptions::new().create(true).append(true).open(&path).expect("the disk takes a file");
+    let free = || rustix::fs::statvfs(&path).map(|disk| disk.f_bavail * disk.f_frsize).expect("the disk is there");
+    while free() > left && ballast.write_all(&[0; 64 << 10]).is_ok() {}
+}
+
+fn succeeds(broker: &Broker, command: &str) {
+    let output = broker.run(&command.split(' ').collect::<Vec<_>>());
+    assert!(output.status.success(), "{command}: {output:?}");
+}
+
+fn status(broker: &Broker) -> String {
+    String::from_utf8_lossy(&broker.run(&["status"]).stdout).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Whether the broker has stored the message.
+fn publish(raw: &mut Raw, queue: &str, item: wire::PublishItem) -> bool {
+    let result = raw.publish(&wire::Publish { queue: queue.to_owned(), items: vec![item], ..wire::Publish::default() }).remove(0);
+    assert!(result.error.as_ref().is_none_or(|error| error.name == "storage-full"), "{result:?}");
+    result.error.is_none()
+}
+
+/// A message of so many bytes that begins with its number.
+fn item(number: u64, bytes: usize) -> wire::PublishItem {
+    let mut payload = number.to_be_bytes().to_vec();
+    payload.resize(bytes, b'.');
+    wire::PublishItem { payload: payload.into(), ..wire::PublishItem::default() }
+}
+
+fn number(message: &wire::Delivered) -> u64 {
+    u64::from_be_bytes(*message.payload.first_chunk().expect("it has a number"))
+}
+
+fn fetch(raw: &mut Raw, queue: &str, group: &str) -> Vec<wire::Delivered> {
+    let fetch = wire::Fetch { queue: queue.to_owned(), group: group.to_owned(), max: 20, ..wire::Fetch::default() };
+    raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages
+}
+
+fn settle(raw: &mut Raw, opcode: Opcode, message: &wire::Delivered) -> Option<String> {
+    let (mut settled, _) = raw.settle(opcode, message, wire::Settle::default());
+    settled.refused.pop().and_then(|refused| refused.error).map(|error| error.name)
+}
+
+#[test]
+fn messages_that_expire_for_three_groups_wait_for_room_and_status_says_so() {
+    const MESSAGES: u64 = 200;
+    let Some(disk) = SmallDisk::mount() else { return };
+    let mut broker = disk.broker();
+    succeeds(&broker, "queue create orders --on-expiry dlq");
+    ["a", "b", "c"].into_iter().for_each(|group| succeeds(&broker, &format!("group create {group} -q orders")));
+    let mut raw = Raw::hello(broker.address);
+    for number in 0..MESSAGES {
+        assert!(publish(&mut raw, "orders", wire::PublishItem { ttl_ms: Some(4_000), ..item(number, 200 << 10) }));
+    }
+    fill(&disk, 30 * MIB);
+    until("dead letters wait", || status(&broker).contains("wait for room"));
+    broker.kill();
+    broker.restart();
+    until("they wait again after a start", || status(&broker).contains("wait for room"));
+    disk.empty();
+    let (mut raw, mut dead_letters) = (Raw::hello(broker.address), 0);
+    until("each group has made its dead letters", || {
+        let listed = wire::DeadLetters { queue: "orders".to_owned(), ..wire::DeadLetters::default() };
+        dead_letters += raw.ask::<wire::Purged>(Opcode::DeadLettersPurge, &listed, Opcode::QueuePurged).messages;
+        dead_letters >= 3 * MESSAGES
+    });
+    assert_eq!(dead_letters, 3 * MESSAGES);
+}
+
+#[test]
+fn a_reject_without_room_is_not_confirmed_and_its_consumer_goes_on() {
+    let Some(disk) = SmallDisk::mount() else { return };
+    let broker = disk.broker();
+    let mut raw = Raw::hello(broker.address);
+    assert!((0..2).all(|number| publish(&mut raw, "orders", item(number, 100))));
+    fill(&disk, 0);
+    until("the broker sees the full disk", || broker.metric("qwerq_storage_full") > 0.0);
+    raw.consume("orders", "billing", 1);
+    let first = raw.take_one();
+    let (settled, mut next) = raw.settle(Opcode::Reject, &first, wire::Settle::default());
+    assert_eq!(settled.refused[0].error.as_ref().map(|error| &*error.name), Some("storage-full"));
+    assert_eq!(number(&next.pop().unwrap_or_else(|| raw.take_one())), 1);
+    assert!(status(&broker).contains("1 dead letter waits for room"), "{}", status(&broker));
+    disk.empty();
+    let mut operator = Raw::hello(broker.address);
+    until("the dead letter is written", || operator.letters("orders").len() == 1);
+}
+
+#[test]
+fn with_no_byte_free_a_broker_starts_and_a_purge_gives_the_room_back() {
+    let Some(disk) = SmallDisk::mount() else { return };
+    let mut broker = disk.broker();
+    let mut raw = Raw::hello(broker.address);
+    // Small messages, which a checkpoint has to copy.
+    let batch = wire::Publish { queue: "orders".to_owned(), items: vec![item(0, 900); 1_000], ..wire::Publish::default() };
+    while raw.publish(&batch)[0].error.is_none() {}
+    broker.kill();
+    fill(&disk, 0);
+    broker.restart();
+    let checkpoints = || broker.metric("qwerq_checkpoint_seconds_count");
+    until("a checkpoint ends without room", || checkpoints() > 0.0);
+    succeeds(&broker, "queue purge orders --yes");
+    let ballast = disk.data_outside().with_file_name("ballast");
+    until("the room is back", || rustix::fs::statvfs(&ballast).is_ok_and(|disk| disk.f_bavail * disk.f_frsize > 16 * MIB));
+    assert_eq!(broker.terminate().code(), Some(0));
+}
+
+/// `QWERQ_CRASH_SEED` and `QWERQ_FULL_DISK_ROUNDS` choose another and a longer run.
+#[test]
+fn on_a_disk_that_fills_at_random_the_broker_never_ends_and_loses_nothing() {
+    let Some(disk) = SmallDisk::mount() else { return };
+    let (mut run, mut broker) = (Run::begin("QWERQ_FULL_DISK_ROUNDS", 12), disk.broker());
+    succeeds(&broker, "queue create work --on-expiry dlq --max-deliveries 2");
+    ["a", "b"].into_iter().for_each(|group| succeeds(&broker, &format!("group create {group} -q work")));
+    succeeds(&broker, "queue create other");
+    succeeds(&broker, "schedule create tick -q other --every 1s --body tick");
+    let (mut raw, mut count) = (Raw::hello(broker.address), 0);
+    // What each group has neither acknowledged nor made a dead letter.
+    let mut open: BTreeSet<(&str, u64)> = BTreeSet::new();
+    fill(&disk, u64::MAX);
+    for round in 0..run.rounds {
+        let rng = &mut run.rng;
+        for _ in 0..40 {
+            count += 1;
+            let (delay_ms, ttl_ms) = rng.pick(&[(None, None), (None, None), (Some(300), None), (None, Some(300))]);
+            let message =
+                wire::PublishItem { delay_ms, ttl_ms, priority: rng.pick(&[None, Some(9)]), ..item(count, rng.pick(&[50, 900, 70_000])) };
+            if publish(&mut raw, "work", message) {
+                open.extend([("a", count), ("b", count)]);
+            }
+        }
+        if rng.percent(60) {
+            fill(&disk, rng.pick(&[0, 0, MIB, 28 * MIB, 40 * MIB]));
+        }
+        if rng.percent(25) {
+            broker.kill();
+            broker.restart();
+            raw = Raw::hello(broker.address);
+        }
+        for group in ["a", "b"] {
+            for message in fetch(&mut raw, "work", group) {
+                let opcode = rng.pick(&[Opcode::Ack, Opcode::Nack, Opcode::Reject]);
+                let refusal = settle(&mut raw, opcode, &message);
+                if opcode == Opcode::Ack {
+                    assert_eq!(refusal, None);
+                    open.remove(&(group, number(&message)));
+                }
+            }
+        }
+        for command in ["queue create q#", "group create g -q q#", "queue pause q#", "queue delete q# --yes", "queue purge other --yes"] {
+            succeeds(&broker, &command.replace('#', &round.to_string()));
+        }
+        let redrive = broker.run(&["dlq", "redrive", "work"]);
+        assert!(redrive.status.success() || String::from_utf8_lossy(&redrive.stderr).contains("no room"), "{redrive:?}");
+        if rng.percent(60) {
+            disk.empty();
+            fill(&disk, u64::MAX);
+            until("publishes have room again", || publish(&mut raw, "other", item(0, 50)));
+        }
+    }
+    disk.empty();
+    until("each group has got each message", || {
+        broker.run(&["dlq", "redrive", "work"]);
+        for group in ["a", "b"] {
+            for message in fetch(&mut raw, "work", group) {
+                assert_eq!(settle(&mut raw, Opcode::Ack, &message), None);
+                open.remove(&(group, number(&message)));
+            }
+        }
+        open.is_empty()
+    });
+    assert_eq!(broker.terminate().code(), Some(0));
+}
