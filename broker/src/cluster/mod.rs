@@ -41,6 +41,7 @@ pub(crate) mod runtime;
 #[cfg(test)]
 mod simulation;
 mod snapshot;
+mod snapshot_room;
 mod state;
 mod status;
 mod succession;
