@@ -252,6 +252,9 @@ pub struct Consume {
     /// Only for `ROLE_TAIL`: a CEL expression over the payload's fields. The broker sends only messages that match. Needs `values`.
     #[prost(string, tag = "13")]
     pub filter: ::prost::alloc::string::String,
+    /// The client takes RECALL at any time, sets `waiting` in its renewals, and obeys `report_begun`. An older broker ignores the flag.
+    #[prost(bool, tag = "14")]
+    pub follows_controls: bool,
 }
 /// The fields of a message that a consumer reads. The broker names these consumers when a new contract version changes one of the fields. It
 /// always delivers whole messages. More than 100 fields, or more than 2 KiB, mean all fields.
@@ -292,6 +295,9 @@ pub struct Deliver {
     /// Only for a tail with a `filter`: further messages that the broker could not evaluate. It has `unevaluated` and `reason`.
     #[prost(message, optional, tag = "3")]
     pub searched: ::core::option::Option<Searched>,
+    /// The client renews the lease of each of these messages, without `waiting`, as soon as the program takes it. Only with `follows_controls`.
+    #[prost(bool, tag = "4")]
+    pub report_begun: bool,
 }
 /// One delivery. Fields 6 to 15 are the message, byte for byte as the broker stores it.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -374,13 +380,25 @@ pub struct Settle {
     /// EXTEND_VISIBILITY: these messages wait in the client, and no handler has begun them. The broker may ask for them with RECALL.
     #[prost(bool, tag = "6")]
     pub waiting: bool,
+    /// NACK: the message comes again after `delay_ms`, and this delivery counts no attempt. A broker without the feature `0.1.1` counts one.
+    #[prost(bool, tag = "7")]
+    pub snooze: bool,
+    /// NACK and REJECT: where the handler failed. A dead letter has the first 4 KiB of it in the header `qwerq-stack`.
+    #[prost(string, tag = "8")]
+    pub stack: ::prost::alloc::string::String,
 }
-/// RECALL: the broker asks for messages that wait in the client, because another consumer is idle.
+/// RECALL: the broker asks for messages that wait in the client, or says that it has taken messages back.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Recall {
     /// The client releases those of these leases whose messages still wait. It ignores the others.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub lease_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Not empty: the broker has ended these leases, and this text says why. The client neither begins, renews nor settles their messages.
+    #[prost(string, tag = "2")]
+    pub ended: ::prost::alloc::string::String,
+    /// With `ended`: the client also cancels the handlers that have begun these messages.
+    #[prost(bool, tag = "3")]
+    pub cancel: bool,
 }
 /// SETTLED and EXTEND_VISIBILITY_ACK: the reply to a `Settle` with `confirm`.
 #[derive(Clone, PartialEq, ::prost::Message)]

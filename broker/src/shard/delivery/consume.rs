@@ -228,7 +228,10 @@ impl Shard {
         let waiting: Vec<_> = waiting.iter().filter_map(|bytes| LeaseId::from_bytes(bytes)).collect();
         let recalled = self.dispatch.recall(now, session, &waiting);
         if !recalled.is_empty() {
-            let recall = wire::Recall { lease_ids: recalled.iter().map(|id| Bytes::copy_from_slice(&id.to_bytes())).collect() };
+            let recall = wire::Recall {
+                lease_ids: recalled.iter().map(|id| Bytes::copy_from_slice(&id.to_bytes())).collect(),
+                ..wire::Recall::default()
+            };
             self.send(session, |out| encode_frame(out, Opcode::Recall, None, &recall));
         }
     }

@@ -340,6 +340,6 @@ mod tests {
             payload: "payload".into(),
         };
         let read = wire::Delivered { lease_id: Bytes::new(), seq: 7, attempt: 1, skipped: 300, lease_ms: 0, ..expected.clone() };
-        assert_eq!(deliver, wire::Deliver { subscription: 300, messages: vec![expected, read], searched: None });
+        assert_eq!(deliver, wire::Deliver { subscription: 300, messages: vec![expected, read], searched: None, report_begun: false });
     }
 }

@@ -82,7 +82,8 @@ impl Shard {
     /// Tells the tails how many messages their filters could not evaluate in this turn.
     pub(in crate::shard) fn report_to_tails(&mut self) {
         while let Some((key, searched)) = self.filters.tails.unevaluated.pop_first() {
-            let report = wire::Deliver { subscription: wire_number(key), messages: Vec::new(), searched: Some(searched) };
+            let report =
+                wire::Deliver { subscription: wire_number(key), messages: Vec::new(), searched: Some(searched), report_begun: false };
             if self.send(key.session, |out| encode_frame(out, Opcode::Message, None, &report)) > ALLOWANCE_BYTES {
                 self.hold_back(key.session);
             }

@@ -167,7 +167,7 @@ mod tests {
             let fetched = wire::Fetched { messages: messages.clone(), next_seq, searched: None }.encode_to_vec().into();
             let fetched = Fetched::decode(&fetched).unwrap();
             prop_assert_eq!((&fetched.arrivals, fetched.next_seq), (&expected, next_seq));
-            let deliver = wire::Deliver { subscription, messages, searched: None }.encode_to_vec().into();
+            let deliver = wire::Deliver { subscription, messages, searched: None, report_begun: false }.encode_to_vec().into();
             prop_assert_eq!(decode_deliver(&deliver).unwrap(), (subscription, expected, None));
         }
 

@@ -136,6 +136,7 @@ impl ConsumeOptions {
             reads: None,
             adaptive: false,
             filter: String::new(),
+            follows_controls: false,
         }
     }
 }

@@ -95,7 +95,7 @@ async fn billing(gate: &Gate) -> (Running, Peer, Broker, u32) {
 
 async fn send(peer: &mut Peer, subscription: u32, messages: &[(u64, &str)]) {
     let messages = messages.iter().map(|(seq, id)| wire::Delivered { payload: bytes_of(&order(id)), ..delivered(*seq) }).collect();
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages, searched: None }).await;
+    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages, searched: None, report_begun: false }).await;
 }
 
 /// Answers what a closing client asks, until it hangs up. Says what was settled meanwhile.

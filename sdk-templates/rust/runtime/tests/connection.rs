@@ -310,7 +310,12 @@ async fn a_reader_without_leases_loses_nothing_with_its_connection() {
     peer.send(
         Opcode::Message,
         None,
-        &wire::Deliver { subscription: reading.subscription, messages: vec![leaseless(0), leaseless(1)], searched: None },
+        &wire::Deliver {
+            subscription: reading.subscription,
+            messages: vec![leaseless(0), leaseless(1)],
+            searched: None,
+            report_begun: false,
+        },
     )
     .await;
     settle_down().await;
@@ -319,8 +324,12 @@ async fn a_reader_without_leases_loses_nothing_with_its_connection() {
     let again = peer.consume_ack().await;
     let position = wire::StartAt { at: Some(wire::start_at::At::Offset(2)) };
     assert_eq!(again.start_at, Some(position));
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: again.subscription, messages: vec![leaseless(2)], searched: None })
-        .await;
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver { subscription: again.subscription, messages: vec![leaseless(2)], searched: None, report_begun: false },
+    )
+    .await;
     for seq in 0..3 {
         let delivery = reader.next().await.unwrap().unwrap();
         assert_eq!(delivery.seq, seq);

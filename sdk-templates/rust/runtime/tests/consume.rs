@@ -58,7 +58,8 @@ async fn a_delivery_carries_what_the_broker_sent() {
         ordering_key: "k".into(),
         ..delivered(9)
     };
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: number, messages: vec![message], searched: None }).await;
+    peer.send(Opcode::Message, None, &wire::Deliver { subscription: number, messages: vec![message], searched: None, report_begun: false })
+        .await;
     let delivery = next(&mut subscription).await;
     assert_eq!((delivery.queue(), delivery.seq, delivery.attempt, delivery.skipped), ("q", 9, 2, 4));
     assert_eq!((&delivery.payload[..], delivery.schema_version), (&b"message 9"[..], 3));
@@ -353,7 +354,8 @@ async fn a_reader_of_the_tail_has_nothing_to_settle() {
     let (subscription, consume) = tokio::join!(client.consume("q", ConsumeOptions::new().tail()), peer.consume_ack());
     assert_eq!(consume.role(), wire::Role::Tail);
     let messages = vec![leaseless(1)];
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: consume.subscription, messages, searched: None }).await;
+    peer.send(Opcode::Message, None, &wire::Deliver { subscription: consume.subscription, messages, searched: None, report_begun: false })
+        .await;
     let delivery = next(&mut subscription.unwrap()).await;
     assert!(delivery.lease_id().is_none() && !delivery.is_stale());
     delivery.ack_confirmed().await.unwrap();
@@ -372,7 +374,7 @@ async fn tail(client: &Client, peer: &mut Peer, options: ConsumeOptions) -> (Sub
 /// Delivers messages of those seqs and takes them.
 async fn follow(peer: &mut Peer, (subscription, number): &mut (Subscription, u32), seqs: std::ops::Range<u64>) {
     let messages = seqs.clone().map(leaseless).collect();
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: *number, messages, searched: None }).await;
+    peer.send(Opcode::Message, None, &wire::Deliver { subscription: *number, messages, searched: None, report_begun: false }).await;
     for seq in seqs {
         assert_eq!(next(subscription).await.seq, seq);
     }
@@ -398,7 +400,8 @@ async fn a_reader_without_leases_gives_credit_when_half_of_it_is_used() {
     assert_eq!(given, (reader.1, 8, 1000));
     // 600 bytes are.
     let large = wire::Delivered { payload: vec![0; 600].into(), ..leaseless(5) };
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: reader.1, messages: vec![large], searched: None }).await;
+    peer.send(Opcode::Message, None, &wire::Deliver { subscription: reader.1, messages: vec![large], searched: None, report_begun: false })
+        .await;
     next(&mut reader.0).await.ack().unwrap();
     assert_eq!(credit(&mut peer).await, (reader.1, 8, 1000));
     // What the holder says last counts.
@@ -538,7 +541,7 @@ async fn a_typed_subscription_decodes_and_hands_over_what_does_not_decode() {
     let order = wire::Header { name: "n".into(), value: "v".into() };
     let good = wire::Delivered { payload: bytes_of(&order), ..delivered(1) };
     let bad = wire::Delivered { payload: "\u{1}".into(), ..delivered(2) };
-    let deliver = wire::Deliver { subscription: consume.subscription, messages: vec![good, bad], searched: None };
+    let deliver = wire::Deliver { subscription: consume.subscription, messages: vec![good, bad], searched: None, report_begun: false };
     peer.send(Opcode::Message, None, &deliver).await;
 
     let typed = subscription.next().await.unwrap().unwrap();

@@ -34,9 +34,15 @@ async fn a_tail_keeps_its_filter_over_a_reconnect_and_ends_at_a_broker_that_is_t
     let (tail, consume) = tokio::join!(client.tail_where("q", "a > 1", ConsumeOptions::new()), peer.consume_ack());
     let mut tail = tail.unwrap();
     let searched = Some(wire::Searched { unevaluated: 2, reason: "no".to_owned(), ..wire::Searched::default() });
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: consume.subscription, messages: Vec::new(), searched }).await;
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver { subscription: consume.subscription, messages: Vec::new(), searched, report_begun: false },
+    )
+    .await;
     let messages = vec![wire::Delivered { lease_id: qwerq::Bytes::new(), lease_ms: 0, ..delivered(7) }];
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: consume.subscription, messages, searched: None }).await;
+    peer.send(Opcode::Message, None, &wire::Deliver { subscription: consume.subscription, messages, searched: None, report_begun: false })
+        .await;
     assert_eq!((tail.next().await.unwrap().unwrap().seq, tail.unevaluated().unevaluated), (7, 2));
 
     drop(peer);

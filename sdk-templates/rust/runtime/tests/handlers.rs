@@ -82,8 +82,12 @@ async fn waits_for_the_socket(attempts: &[u32]) -> bool {
     let (orders, consume) = tokio::join!(client.consume("orders", ConsumeOptions::new()), peer.consume_ack());
     let (mut orders, messages) =
         (orders.unwrap(), (1..).zip(attempts).map(|(seq, &attempt)| wire::Delivered { attempt, ..delivered(seq) }));
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: consume.subscription, messages: messages.collect(), searched: None })
-        .await;
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver { subscription: consume.subscription, messages: messages.collect(), searched: None, report_begun: false },
+    )
+    .await;
     let _fills_the_socket = client.publisher("copies").submit(message(&"x".repeat(32 * 1024))).await.unwrap();
     crate::support::settle_down().await;
     let mut taken = Vec::new();
@@ -166,7 +170,8 @@ async fn the_nack_after_max_lease_comes_in_time_and_messages_whose_leases_ran_ou
     let subscription = start(App::new(client).worker(hang), &mut peer).await;
     let (began, messages) =
         (Instant::now(), [(1, 9_000), (2, 8_000)].map(|(seq, lease_ms)| wire::Delivered { lease_ms, ..delivered(seq) }));
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages: messages.to_vec(), searched: None }).await;
+    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages: messages.to_vec(), searched: None, report_begun: false })
+        .await;
     assert_eq!(seqs(&settled(&mut peer, Opcode::Release).await), [2]);
     let nack = settled(&mut peer, Opcode::Nack).await;
     assert_eq!((seqs(&nack), nack.reason.as_str(), began.elapsed().as_secs()), (vec![1], "the lease ran out after max_lease", 8));

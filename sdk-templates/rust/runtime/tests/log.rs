@@ -104,7 +104,8 @@ async fn lost_leases_and_the_wait_for_a_broker_are_logged_with_their_causes() {
     let (client, mut peer, broker) = connected().await;
     let (orders, consume) = tokio::join!(client.consume("orders", ConsumeOptions::new()), peer.consume_ack());
     let messages = vec![wire::Delivered { lease_ms: 1_000, ..crate::support::delivered(1) }];
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: consume.subscription, messages, searched: None }).await;
+    peer.send(Opcode::Message, None, &wire::Deliver { subscription: consume.subscription, messages, searched: None, report_begun: false })
+        .await;
     let _held = orders.unwrap().next().await;
     // As if the thread were blocked.
     tokio::time::advance(Duration::from_secs(2)).await;

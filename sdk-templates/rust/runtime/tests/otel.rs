@@ -62,7 +62,7 @@ async fn a_handler_goes_on_with_the_trace_of_the_publish() {
     let subscription = peer.consume_ack().await.subscription;
     let headers = publish.items[0].headers.clone();
     let messages = vec![wire::Delivered { headers: headers.clone(), ..delivered(7) }];
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages, searched: None }).await;
+    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages, searched: None, report_begun: false }).await;
     peer.expect::<wire::Settle>(Opcode::Ack).await;
 
     let [request, send, process, bill] = ["request", "send orders", "process orders", "bill"].map(|name| spans.named(name));
@@ -75,7 +75,7 @@ async fn a_handler_goes_on_with_the_trace_of_the_publish() {
 
     spans.0.lock().unwrap().clear();
     let messages = vec![wire::Delivered { attempt: 2, ..delivered(8) }];
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages, searched: None }).await;
+    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages, searched: None, report_begun: false }).await;
     peer.expect::<wire::Settle>(Opcode::Nack).await;
     assert_eq!(spans.named("process orders").status, Status::error("no such customer"));
     app.abort();

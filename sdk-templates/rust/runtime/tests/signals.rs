@@ -37,7 +37,8 @@ async fn the_first_signal_stops_an_app_and_the_second_cuts_short_what_still_runs
     let number = peer.consume_ack().await.subscription;
     is_ready.await.unwrap();
     let message = wire::Delivered { payload: bytes_of(&Order { id: "a".to_owned() }), ..delivered(7) };
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: number, messages: vec![message], searched: None }).await;
+    peer.send(Opcode::Message, None, &wire::Deliver { subscription: number, messages: vec![message], searched: None, report_begun: false })
+        .await;
     assert_eq!(told.recv().await, Some("begun"));
 
     signal("TERM");

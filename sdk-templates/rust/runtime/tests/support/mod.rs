@@ -225,7 +225,7 @@ impl Peer {
     /// Delivers messages of those seqs; see [`delivered`].
     pub(crate) async fn deliver(&mut self, subscription: u32, seqs: impl IntoIterator<Item = u64>) {
         let messages = seqs.into_iter().map(delivered).collect();
-        self.send(Opcode::Message, None, &wire::Deliver { subscription, messages, searched: None }).await;
+        self.send(Opcode::Message, None, &wire::Deliver { subscription, messages, searched: None, report_begun: false }).await;
     }
 
     pub(crate) async fn error(&mut self, id: Option<u32>, error: wire::Error) {
