@@ -1,7 +1,8 @@
 //! Whole files, for languages whose output embeds each file's descriptor: there a type cannot be left out of its file.
 //!
 //! They are the files that the merged schema takes types from, and whatever those refer to. An import that only brings options is not
-//! followed, unless these are predefined rules, which protovalidate looks up at run time. Where contracts hold different texts of a file, the one counts that `merge` chose the types from.
+//! followed, unless these are predefined rules, which protovalidate looks up at run time. Where contracts hold different texts of a file,
+//! the one counts that `merge` chose the types from.
 //!
 //! [`super::linked`] has whole files as well, by other rules, which is why they are two: there every import is followed, since the
 //! runtime looks it up, one name may stand for files of several packages, and descriptors are left as they are; here a name is one file in

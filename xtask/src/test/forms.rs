@@ -95,6 +95,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "docs::compose::",
             "docs::consistency::prometheus_takes_the_configuration",
             "http::metrics::alerts_fire_",
+            "http::metrics::panels_show_",
             "http::metrics::promtool_",
             "http::rest::documents::asyncapis_own_parser",
             "http::rest::documents::schemathesis_",
