@@ -101,6 +101,7 @@ type wireConsume struct {
 	Reads               *wireReads   `wire:"11,reads"`
 	Adaptive            bool         `wire:"12,adaptive"`
 	Filter              string       `wire:"13,filter"`
+	FollowsControls     bool         `wire:"14,follows_controls"`
 }
 
 type wireReads struct {
@@ -119,6 +120,7 @@ type wireDeliver struct {
 	Subscription uint32           `wire:"1,subscription"`
 	Messages     []*wireDelivered `wire:"2,messages"`
 	Searched     *wireSearched    `wire:"3,searched"`
+	ReportBegun  bool             `wire:"4,report_begun"`
 }
 
 type wireDelivered struct {
@@ -151,10 +153,14 @@ type wireSettle struct {
 	Reason              string   `wire:"4,reason"`
 	VisibilityTimeoutMS uint64   `wire:"5,visibility_timeout_ms"`
 	Waiting             bool     `wire:"6,waiting"`
+	Snooze              bool     `wire:"7,snooze"`
+	Stack               string   `wire:"8,stack"`
 }
 
 type wireRecall struct {
 	LeaseIDs [][]byte `wire:"1,lease_ids"`
+	Ended    string   `wire:"2,ended"`
+	Cancel   bool     `wire:"3,cancel"`
 }
 
 type wireSettled struct {

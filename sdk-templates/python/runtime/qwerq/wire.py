@@ -167,6 +167,7 @@ class Consume:
     reads: Reads | None = None
     adaptive: bool = False
     filter: str = ""
+    follows_controls: bool = False
 
 
 @dataclass
@@ -193,11 +194,15 @@ class Settle:
     reason: str = ""
     visibility_timeout_ms: int = 0
     waiting: bool = False
+    snooze: bool = False
+    stack: str = ""
 
 
 @dataclass
 class Recall:
     lease_ids: list[bytes] = field(default_factory=list[bytes])
+    ended: str = ""
+    cancel: bool = False
 
 
 @dataclass

@@ -16,7 +16,7 @@ export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
 PublishAck resultsK*PublishResult durabilityM contract_unknownH
 PublishResult idL seqD? schema_versionM duplicateH errorKError dead_letteredH replacedH
 Error codeM nameI messageI detailsK% retry_after_msD subscriptionM?
-Deliver subscriptionM messagesK*Delivered searchedKSearched
+Deliver subscriptionM messagesK*Delivered searchedKSearched report_begunH
 Delivered lease_idL seqD attemptM skippedD lease_msD idL published_at_msD schema_versionM headersK*Header ordering_keyI laneI priorityM? delay_keyI payloadL15
 Searched readD unevaluatedD reasonI leftD`);
 
@@ -176,6 +176,11 @@ export type Deliver = Message<"qwerq.v1.Deliver"> & {
    * @generated from field: qwerq.v1.Searched searched = 3;
    */
   searched?: Searched | undefined;
+
+  /**
+   * @generated from field: bool report_begun = 4;
+   */
+  reportBegun: boolean;
 };
 
 /**
