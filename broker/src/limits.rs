@@ -38,13 +38,13 @@ pub const PUBLISH_HEADERS_MAX: usize = 1 << 20;
 pub(crate) const LIST_ENTRIES_MAX: usize = 65_536;
 
 /// Headers by which a dead letter says why it is one. One more may name the queue of its contract.
-pub(crate) const DEAD_LETTER_HEADERS: usize = 8;
+pub(crate) const DEAD_LETTER_HEADERS: usize = 9;
 
-/// Longest text in them, in bytes; a consumer's reason may be any length.
+/// Longest text in them, in bytes; a consumer's reason and stack may be any length.
 pub(crate) const DEAD_LETTER_TEXT_BYTES_MAX: usize = 4 << 10;
 
-/// Most bytes of their names and values. Besides the text they name two queues and a group; times and numbers are short.
-pub(crate) const DEAD_LETTER_OVERHEAD_BYTES: usize = 8 << 10;
+/// Most bytes of their names and values. Besides these two texts they name two queues and a group; times and numbers are short.
+pub(crate) const DEAD_LETTER_OVERHEAD_BYTES: usize = 12 << 10;
 
 /// Largest annex of a message: bytes that a front end keeps with it.
 pub const ANNEX_BYTES_MAX: usize = 3 << 20;
@@ -62,7 +62,7 @@ const HEADER_TAGS_BYTES: usize = 12;
 const DELIVERY_FIELDS_BYTES: usize = 128;
 
 const _: () = assert!(HEADER_BYTES_MAX < MESSAGE_BYTES_MAX as usize);
-const _: () = assert!(DEAD_LETTER_TEXT_BYTES_MAX + 3 * NAME_BYTES_MAX + 512 <= DEAD_LETTER_OVERHEAD_BYTES);
+const _: () = assert!(2 * DEAD_LETTER_TEXT_BYTES_MAX + 3 * NAME_BYTES_MAX + 512 <= DEAD_LETTER_OVERHEAD_BYTES);
 const _: () = assert!(
     KEY_BYTES_MAX
         + qwerq_proto::LANE_BYTES_MAX
@@ -107,6 +107,9 @@ const GROUP_FILTER_FACTS_BYTES: usize = 300;
 
 /// Longest lease that a consumer can ask for, in milliseconds: 12 hours. One that works longer renews its lease. A queue may have longer ones.
 pub(crate) const VISIBILITY_TIMEOUT_MS_MAX: u64 = 12 * 60 * 60 * 1_000;
+
+/// Longest delay of a snooze.
+pub(crate) const SNOOZE_MS_MAX: u64 = 365 * 24 * 60 * 60 * 1_000;
 
 /// Bytes of a PUBLISH_ACK after which errors are given in short.
 pub(crate) const PUBLISH_ACK_LONG_BYTES: usize = 6 << 20;

@@ -1787,7 +1787,7 @@ pub struct MessageList {
     /// The group. Empty: all groups.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
-    /// `in-flight` or `retrying`. Empty: both.
+    /// `in-flight`, `retrying` or `snoozed`. Empty: all.
     #[prost(string, tag = "3")]
     pub state: ::prost::alloc::string::String,
     /// The `next` of the page before. Empty: the first page.
@@ -1822,7 +1822,7 @@ pub struct MessageState {
     /// Its ordering key. Empty: none.
     #[prost(string, tag = "4")]
     pub ordering_key: ::prost::alloc::string::String,
-    /// `in-flight`, `retrying`, `waiting` or `settled`.
+    /// `in-flight`, `retrying`, `snoozed`, `waiting` or `settled`.
     #[prost(string, tag = "5")]
     pub state: ::prost::alloc::string::String,
     /// The attempt that runs, or else the next one. 0: the message is settled.
@@ -1843,6 +1843,9 @@ pub struct MessageState {
     /// The address and port of the client that holds it. Empty: none.
     #[prost(string, tag = "11")]
     pub consumer_address: ::prost::alloc::string::String,
+    /// It is in flight, but waits in that client and has not begun, as far as the broker knows.
+    #[prost(bool, tag = "12")]
+    pub waits_in_client: bool,
 }
 /// An attempt that has failed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -128,6 +128,22 @@ fn enforce_refuses_with_path_rule_and_message_also_after_a_kill() {
 }
 
 #[test]
+fn a_refusal_names_all_broken_rules_until_the_errors_of_its_batch_are_long() {
+    let broker = Broker::start(&["--rules", "enforce"]);
+    register(&broker, "orders", ORDER, &[]);
+    let mut payloads = vec![b"\x0a\x01a".to_vec(); 5_000];
+    payloads[0] = order(0);
+    let results = Raw::hello(broker.address).publish(&publish("orders", &payloads));
+    let details = |at: usize| {
+        let details = &results[at].error.as_ref().expect("it is refused").details;
+        ["path", "path.2", "rule.2", "broken_rules"].map(|name| details.get(name).map_or("", String::as_str))
+    };
+    assert_eq!(details(0), ["total_cents", "", "", ""]);
+    assert_eq!(details(1), ["email", "total_cents", "int64.gt", "2"]);
+    assert_eq!(details(4_999), ["email", "", "", ""]);
+}
+
+#[test]
 fn a_violation_becomes_a_dead_letter_and_a_redrive_checks_it_again() {
     let broker = Broker::start(&["--rules", "enforce", "--on-invalid", "dlq"]);
     register(&broker, "orders", ORDER, &[]);

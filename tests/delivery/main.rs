@@ -3,6 +3,8 @@
 
 // CALL: who answers, how it ends, what is left behind.
 mod calls;
+// What a subscription that follows controls hears, and what it may hold.
+mod controls;
 // Clients that flood the broker or do not read, many at a time.
 mod crowds;
 // Queues that name another queue for their dead letters.
@@ -39,6 +41,8 @@ mod recalls;
 mod schedules;
 // Leases of messages that take long to arrive.
 mod slow_links;
+// Messages that come again later and lose no attempt.
+mod snooze;
 // Streams: what they keep, and groups that seek.
 mod streams;
 // TLS on both ports, and certificates that change.

@@ -248,6 +248,11 @@ impl Contract {
         self.value_rules.violations(&self.tables, payload, now_ms)
     }
 
+    /// The same for a reply whose wire format is valid.
+    pub(crate) fn reply_rule_violations(&self, payload: &[u8], now_ms: u64) -> Vec<Violation> {
+        self.reply.map_or_else(Vec::new, |reply| self.value_rules.broken(reply, payload, now_ms, crate::value_rules::VIOLATIONS_MAX))
+    }
+
     /// Whether the fast walk alone accepts a payload with the value rules: there to hold it to the exact one.
     #[must_use]
     pub fn certainly_keeps_rules(&self, payload: &[u8], unknown: Unknown, now_ms: u64) -> bool {

@@ -307,7 +307,7 @@ pub struct AttemptEnded {
 pub struct Ended {
     /// The message.
     pub seq: Seq,
-    /// Attempts of it that have ended now.
+    /// Attempts of it that have ended now. After a snooze they are as many as before.
     pub attempts: u32,
     /// Why.
     pub cause: Cause,

@@ -20,6 +20,16 @@ pub struct Attempt {
     pub first_at: Millis,
     /// One of them ended by expiry or disconnect: the message may be what kills its consumers.
     pub suspect: bool,
+    /// Its consumer has put it off until `not_before`, and that counted no attempt.
+    pub snoozed: bool,
+}
+
+impl Attempt {
+    /// Whether it still waits because of a snooze.
+    #[must_use]
+    pub fn is_snoozed(&self, now: Millis) -> bool {
+        self.snoozed && now < self.not_before
+    }
 }
 
 /// The filter of a group. Only the shell knows what its expression means.
@@ -222,8 +232,10 @@ impl Group {
             put_varint(out, value);
             put_varint(out, 0);
         }
-        put_varint(out, self.attempts.len() as u64);
-        for (seq, attempt) in &self.attempts {
+        // A snoozed message stands twice: released versions read the same attempt again.
+        let attempts = || self.attempts.iter().chain(self.attempts.iter().filter(|(_, attempt)| attempt.snoozed));
+        put_varint(out, attempts().count() as u64);
+        for (seq, attempt) in attempts() {
             put_varint(out, *seq);
             put_varint(out, u64::from(attempt.ended));
             put_varint(out, attempt.not_before);
@@ -250,8 +262,14 @@ impl Group {
         group.skipped = skipped.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
         for _ in 0..from.count("attempts")? {
             let seq = from.varint()?;
-            let attempt =
-                Attempt { ended: from.u32("attempts")?, not_before: from.varint()?, first_at: from.varint()?, suspect: from.byte()? != 0 };
+            let snoozed = group.attempts.contains_key(&seq);
+            let attempt = Attempt {
+                ended: from.u32("attempts")?,
+                not_before: from.varint()?,
+                first_at: from.varint()?,
+                suspect: from.byte()? != 0,
+                snoozed,
+            };
             group.attempts.insert(seq, attempt);
         }
         Ok(group)
@@ -286,7 +304,8 @@ mod tests {
         assert_eq!(group.ack_floor(), 21);
         let mut bytes = Vec::new();
         group.settle(30);
-        group.attempts.insert(25, Attempt { ended: 2, not_before: 9, first_at: 4, suspect: true });
+        group.attempts.insert(25, Attempt { ended: 2, not_before: 9, first_at: 4, suspect: true, snoozed: false });
+        group.attempts.insert(23, Attempt { ended: 1, not_before: 9, first_at: 4, suspect: false, snoozed: true });
         group.skip(3, 18);
         group.encode(&mut bytes);
         assert_eq!(Group::decode(GroupId(1), &mut Decoder::new(&bytes)).unwrap(), group);

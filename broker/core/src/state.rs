@@ -407,10 +407,12 @@ impl State {
             if group.is_settled(ended.seq) {
                 continue;
             }
-            let before = group.attempts.get(&ended.seq);
+            // A message that was only snoozed so far has not failed.
+            let before = group.attempts.get(&ended.seq).filter(|before| before.ended > 0);
+            let snoozed = ended.attempts == before.map_or(0, |before| before.ended) && ended.not_before > now;
             let suspect = ended.cause != Cause::Nack || before.is_some_and(|before| before.suspect);
             let first_at = before.map_or(if ended.began_at == 0 { now } else { ended.began_at }, |before| before.first_at);
-            group.attempts.insert(ended.seq, Attempt { ended: ended.attempts, not_before: ended.not_before, first_at, suspect });
+            group.attempts.insert(ended.seq, Attempt { ended: ended.attempts, not_before: ended.not_before, first_at, suspect, snoozed });
         }
         self.dirty.groups.insert((attempt.queue, attempt.group));
         Applied::AttemptEnded(attempt)

@@ -50,7 +50,10 @@ impl Checker {
         let contract = self.registry.get(queue);
         let version = self.version(contract.as_deref(), queue, declared)?;
         if let (Some(contract), Some(version)) = (&contract, &version) {
-            let check = |now_ms| contract.check(version, side, payload, self.policies.unknown(queue), now_ms);
+            let check = |now_ms| {
+                let checked = contract.check(version, side, payload, self.policies.unknown(queue), now_ms);
+                checked.map_err(|error| contract.with_all_rules(side, payload, now_ms, error))
+            };
             // `now` is rounded up, as for a publish. Only rules need it.
             let checked =
                 if contract.ruling().is_some() { aside(version.contract.fingerprint(), payload, || check(now_ms() + 1)) } else { check(0) };

@@ -6,6 +6,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use prost::Message;
 use qwerq_contracts::Unknown;
 use qwerq_contracts::registry::{ContractVersion, QueueContract, Side};
 use qwerq_proto::ErrorCode;
@@ -17,6 +18,9 @@ use crate::shard::PublishCommand;
 
 /// How long a connection checks payloads before it yields.
 const SLICE: Duration = Duration::from_millis(1);
+
+/// When the errors of a publish have so many bytes, the further ones name only their first broken rule.
+const ALL_RULES_BYTES: usize = 1 << 20;
 
 /// The nanoseconds that a connection has checked payloads since it last yielded. Many small frames add up too.
 #[derive(Debug, Default)]
@@ -46,13 +50,15 @@ pub(super) async fn check(
 ) {
     let (now_ms, began) = (arrival_ms(command.received), Instant::now());
     let holds_memory = command.place.as_ref().is_some_and(|place| !place.is_little());
-    let (mut now, mut gives_way) = (began, false);
+    let (mut now, mut gives_way, mut error_bytes) = (began, false, 0);
     command.rules.enforced_by = contract.enforced().cloned();
     for (at, item) in command.publish.items.iter().enumerate() {
         gives_way = gives_way || (holds_memory && now - began >= STALL_TIMEOUT && budget.has_waiting_request());
         let checked = match gives_way {
             false => aside(version.contract.fingerprint(), &item.payload, || {
-                contract.check(version, Side::Message, &item.payload, unknown, now_ms)
+                contract.check(version, Side::Message, &item.payload, unknown, now_ms).map_err(|error| {
+                    if error_bytes < ALL_RULES_BYTES { contract.with_all_rules(Side::Message, &item.payload, now_ms, error) } else { error }
+                })
             }),
             true if contract.enforced().is_some() => {
                 let text = "the value rules take long for this publish, and other clients wait for its memory; send fewer messages at once";
@@ -62,7 +68,10 @@ pub(super) async fn check(
         };
         match checked {
             Ok(warning) => command.rules.warnings.extend(warning.map(|warning| (at, warning))),
-            Err(error) => command.violations.push((at, error)),
+            Err(error) => {
+                error_bytes += error.encoded_len();
+                command.violations.push((at, error));
+            }
         }
         now = pace.worked_since(now).await;
     }

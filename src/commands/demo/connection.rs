@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use prost::Message;
 use qwerq_proto::{FLOW_CONTROL, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, encode_frame, wire};
 
@@ -20,6 +20,8 @@ pub(super) struct Connection {
     unanswered: u32,
     /// The messages that have arrived, and that the service has not begun.
     pub(super) inbox: Vec<wire::Delivered>,
+    /// The lease of the message on which a handler hangs, until the broker ends it.
+    pub(super) hangs_on: Option<Bytes>,
 }
 
 impl Connection {
@@ -27,8 +29,15 @@ impl Connection {
         let stream = TcpStream::connect(broker)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
-        let mut connection =
-            Connection { stream, unsent: Vec::new(), received: BytesMut::new(), last_request: 0, unanswered: 0, inbox: Vec::new() };
+        let mut connection = Connection {
+            stream,
+            unsent: Vec::new(),
+            received: BytesMut::new(),
+            last_request: 0,
+            unanswered: 0,
+            inbox: Vec::new(),
+            hangs_on: None,
+        };
         let hello = wire::Hello {
             min_protocol: PROTOCOL_VERSION,
             max_protocol: PROTOCOL_VERSION,
@@ -54,6 +63,7 @@ impl Connection {
         loop {
             match FrameDecoder::new(MAX_FRAME_BYTES).decode(&mut self.received).map_err(io::Error::other)? {
                 Some(frame) if frame.opcode == Opcode::Message as u8 => self.inbox.extend(wire::Deliver::decode(frame.payload)?.messages),
+                Some(frame) if frame.opcode == Opcode::Recall as u8 => self.follow(&wire::Recall::decode(frame.payload)?)?,
                 Some(frame) if frame.request_id.is_some() => {
                     self.unanswered = self.unanswered.saturating_sub(1);
                     if frame.opcode == Opcode::Error as u8 {
@@ -71,6 +81,18 @@ impl Connection {
     pub(super) fn ask(&mut self, opcode: Opcode, request: &impl Message) -> io::Result<()> {
         self.send(opcode, request);
         self.finish()?.map_or(Ok(()), |refusal| Err(io::Error::other(refusal.message)))
+    }
+
+    /// Does what a client library does: gives back what has not begun, and forgets the leases that have ended.
+    fn follow(&mut self, recall: &wire::Recall) -> io::Result<()> {
+        let waiting = self.inbox.extract_if(.., |message| recall.lease_ids.contains(&message.lease_id));
+        let lease_ids: Vec<_> = waiting.map(|message| message.lease_id).collect();
+        if !recall.ended.is_empty() {
+            self.hangs_on.take_if(|lease| recall.lease_ids.contains(lease));
+        } else if !lease_ids.is_empty() {
+            self.send(Opcode::Release, &wire::Settle { lease_ids, confirm: true, ..wire::Settle::default() });
+        }
+        self.stream.write_all(&std::mem::take(&mut self.unsent))
     }
 
     fn read(&mut self) -> io::Result<()> {

@@ -113,15 +113,18 @@ impl Service {
         let worker = self.worker;
         let connection = connected(&mut self.connection, || subscribe(broker, worker))?;
         // A handler that hangs keeps its lease, as with every client library. The reply also comes after all that was delivered so far.
-        let hangs_on = self.troubled.iter().filter(|_| matches!(worker.habit, Habit::Hangs(_)));
-        connection.send(Opcode::ExtendVisibility, &settle(hangs_on.map(|message| message.lease_id.clone()).collect(), String::new()));
+        let hangs_on = Vec::from_iter(connection.hangs_on.clone());
+        connection.send(Opcode::ExtendVisibility, &settle(hangs_on, String::new()));
         connection.finish()?;
         while !connection.inbox.is_empty() {
             let mut done = Vec::new();
             for message in std::mem::take(&mut connection.inbox) {
                 let lease = vec![message.lease_id.clone()];
                 match &worker.habit {
-                    Habit::Hangs(from_s) if now_s >= *from_s && self.troubled.is_none() => self.troubled = Some(message),
+                    Habit::Hangs(from_s) if now_s >= *from_s && self.troubled.is_none() => {
+                        connection.hangs_on = Some(message.lease_id.clone());
+                        self.troubled = Some(message);
+                    }
                     Habit::Blocks(from_s)
                         if now_s >= *from_s
                             && message.ordering_key == BLOCKED_KEY
@@ -155,7 +158,15 @@ fn subscribe(broker: SocketAddr, worker: &Worker) -> io::Result<Connection> {
     let mut connection = Connection::open(broker, worker.client)?;
     let at_once = if matches!(worker.habit, Habit::Slow) { 1 } else { 8 };
     let (queue, group) = (worker.queue.to_owned(), worker.group.to_owned());
-    let consume = wire::Consume { subscription: 1, queue, group, prefetch: at_once, concurrency: at_once, ..wire::Consume::default() };
+    let consume = wire::Consume {
+        subscription: 1,
+        queue,
+        group,
+        prefetch: at_once,
+        concurrency: at_once,
+        follows_controls: true,
+        ..wire::Consume::default()
+    };
     connection.ask(Opcode::Consume, &consume)?;
     Ok(connection)
 }

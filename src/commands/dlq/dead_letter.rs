@@ -14,6 +14,7 @@ const ERROR_CHARS: usize = 60;
 mod header {
     pub(super) const REASON: &str = "qwerq-reason";
     pub(super) const ERROR: &str = "qwerq-error";
+    pub(super) const STACK: &str = "qwerq-stack";
     pub(super) const SOURCE_QUEUE: &str = "qwerq-source-queue";
     pub(super) const SOURCE_SEQ: &str = "qwerq-source-seq";
     pub(super) const GROUP: &str = "qwerq-group";
@@ -71,6 +72,7 @@ pub(super) fn json(dead_letter: &Peeked) -> Value {
         "seq": dead_letter.seq,
         "reason": told(header::REASON),
         "error": told(header::ERROR),
+        "stack": told(header::STACK),
         "source_queue": told(header::SOURCE_QUEUE),
         "source_seq": number(header::SOURCE_SEQ),
         "group": told(header::GROUP),

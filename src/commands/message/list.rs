@@ -21,7 +21,7 @@ pub(super) struct ListArgs {
     #[arg(short, long, value_name = "GROUP", value_parser = valid_name)]
     group: Option<String>,
     /// Only those that a consumer holds, or only those that wait for their next attempt
-    #[arg(long, value_name = "in-flight|retrying", value_parser = |text: &str| setting::one_of(text, &["in-flight", "retrying"]))]
+    #[arg(long, value_name = "in-flight|retrying|snoozed", value_parser = |text: &str| setting::one_of(text, &["in-flight", "retrying", "snoozed"]))]
     state: Option<String>,
     /// At most this number, the oldest ones
     #[arg(short = 'n', long, value_name = "N", value_parser = setting::count::<u32>)]

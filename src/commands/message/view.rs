@@ -72,9 +72,13 @@ pub(super) fn sentence(state: &MessageState) -> String {
         (Some(since), _) => {
             let consumer = given(&state.consumer).unwrap_or("a consumer without a name");
             let address = given(&state.consumer_address).map(|address| format!(", at {address}")).unwrap_or_default();
-            format!("group {group}: in-flight, attempt {attempt} is held by {consumer} since {} UTC{address}", time::to_the_second(since))
+            let waits = if state.waits_in_client { "; it waits there, and has not begun" } else { "" };
+            format!(
+                "group {group}: in-flight, attempt {attempt} is held by {consumer} since {} UTC{address}{waits}",
+                time::to_the_second(since)
+            )
         }
-        (None, Some(next)) => format!("group {group}: retrying, attempt {attempt} is due at {} UTC", time::to_the_second(next)),
+        (None, Some(next)) => format!("group {group}: {}, attempt {attempt} is due at {} UTC", state.state, time::to_the_second(next)),
         (None, None) => format!("group {group}: {}", state.state),
     }
 }
@@ -107,6 +111,7 @@ pub(super) fn json(state: &MessageState) -> Value {
         "attempt": state.attempt,
         "consumer": given(&state.consumer),
         "consumer_address": given(&state.consumer_address),
+        "waits_in_client": state.waits_in_client,
         "held_since": state.held_since_ms.map(timestamp::format_ms),
         "next_try": state.next_try_ms.map(timestamp::format_ms),
         "last_error": state.failures.last().and_then(|last| given(&last.error)),

@@ -7,7 +7,14 @@ use qwerq_core::options::Rules;
 use qwerq_proto::wire;
 
 use super::{ContractVersion, QueueContract};
+use crate::values::EvaluationError;
 use crate::{Unknown, ViolationKind};
+
+/// Most broken rules that a refusal names.
+const RULES_LISTED_MAX: usize = 20;
+
+/// It names no further ones when its details have so many bytes.
+const DETAILS_BYTES: usize = 32 << 10;
 
 /// Which type of a contract a payload has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,5 +78,29 @@ impl QueueContract {
         // If the active version cannot read the payload of another version, nobody knows that it keeps the rules.
         let is_about_rules = !is_active || violation.kind == ViolationKind::Rule;
         if is_about_rules && self.rules() == Rules::Warn { Ok(Some(error)) } else { Err(error) }
+    }
+
+    /// Adds the other rules that a payload breaks to the error that [`QueueContract::check`] gave for it. That takes a second walk.
+    #[cold]
+    #[must_use]
+    pub fn with_all_rules(&self, side: Side, payload: &[u8], now_ms: u64, mut error: wire::Error) -> wire::Error {
+        // A walk that has run out of steps would find nothing more.
+        let may_break_more =
+            error.details.get("rule_message").is_some_and(|said| !said.ends_with(&EvaluationError::TooManySteps.to_string()));
+        let Some(active) = self.ruling().filter(|_| may_break_more) else { return error };
+        let broken = match side {
+            Side::Message => active.contract.rule_violations(payload, now_ms),
+            Side::Reply => active.contract.reply_rule_violations(payload, now_ms),
+        };
+        for (number, violation) in (1..=RULES_LISTED_MAX).zip(&broken).skip(1) {
+            if error.details.values().map(String::len).sum::<usize>() >= DETAILS_BYTES {
+                break;
+            }
+            error = error
+                .detail(&format!("path.{number}"), &violation.path)
+                .detail(&format!("rule.{number}"), &violation.rule)
+                .detail(&format!("rule_message.{number}"), violation.detail.as_ref().map_or("", |detail| detail.message.as_str()));
+        }
+        if broken.len() > 1 { error.detail("broken_rules", broken.len()) } else { error }
     }
 }

@@ -29,7 +29,7 @@ use crate::validator::{Unknown, check, tables::Tables, violation::Violation};
 use crate::values::{reader::Reader, steps::Steps};
 
 /// Most violations that are listed for one payload.
-const VIOLATIONS_MAX: usize = 1_000;
+pub(crate) const VIOLATIONS_MAX: usize = 1_000;
 
 /// The value rules of a contract's message type, of its reply type, and of all types in them.
 #[derive(Debug, Default)]
@@ -141,7 +141,7 @@ impl ValueRules {
 
     /// The first rules that a payload breaks. Its wire format must be valid.
     #[inline]
-    fn broken(&self, message: u32, payload: &[u8], now_ms: u64, violations_max: usize) -> Vec<Violation> {
+    pub(crate) fn broken(&self, message: u32, payload: &[u8], now_ms: u64, violations_max: usize) -> Vec<Violation> {
         let Some(rules) = &self.compiled else { return Vec::new() };
         Judge::new(rules, message, now_ms, violations_max).payload(&mut rules.reader(payload), payload)
     }

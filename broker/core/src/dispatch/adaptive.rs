@@ -17,7 +17,7 @@ use crate::queue::Queue;
 /// For how long a settled message counts.
 const RECENT_MS: Millis = 100;
 
-/// What an adaptive consumer has settled lately.
+/// What an adaptive consumer has settled lately, or what a consumer under a rate has begun.
 #[derive(Debug, Default)]
 pub(super) struct Window {
     /// How many in which millisecond.
@@ -43,6 +43,12 @@ impl Window {
         self.sum += 1;
     }
 
+    /// How many were counted lately.
+    pub(super) fn recent(&mut self, now: Millis) -> u32 {
+        self.forget_old(now);
+        self.sum
+    }
+
     fn forget_old(&mut self, now: Millis) {
         while let Some(&(_, count)) = self.settled.front().filter(|(at, _)| at + RECENT_MS <= now) {
             self.settled.pop_front();
@@ -60,6 +66,10 @@ impl GroupRun {
     /// Takes a consumer out of the offers if its window is full; says whether it is.
     #[inline]
     pub(super) fn narrow(&mut self, context: Context<'_>, key: SubscriptionKey, subscription: &mut Subscription) -> bool {
+        if subscription.awaits_reports(context.now) {
+            self.withdraw(key, subscription);
+            return true;
+        }
         // One message with a lane or a priority is enough. The next one must not wait behind a full prefetch.
         let takes_turns = self.is_controlled || context.queue.messages().plain_from() > 0;
         let Some(window) = subscription.window.as_mut().filter(|_| takes_turns) else { return false };

@@ -3,7 +3,7 @@
 use super::group_run::Context;
 use super::isolation::Isolation;
 use super::limits::Start;
-use super::{Dispatch, GroupKey, adaptive};
+use super::{Dispatch, GroupKey, NoticeKind, adaptive};
 use crate::entry::{Applied, AttemptEnded, Origin, Rerouted};
 use crate::group::Group;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
@@ -43,7 +43,11 @@ impl Dispatch {
                 self.sought(state, key);
                 self.filter_changed(state, now, key);
             }
-            Applied::FilterSet(queue, group) => self.filter_replaced(state, now, GroupKey { queue: *queue, group: *group }),
+            Applied::FilterSet(queue, group) => {
+                let key = GroupKey { queue: *queue, group: *group };
+                self.filter_replaced(state, now, key);
+                self.recall_for_filter(key);
+            }
             // A filter may mean something else under another version.
             Applied::Schema(queue) => self.keys_of(*queue).into_iter().for_each(|key| self.filter_changed(state, now, key)),
             Applied::SettledThrough(queue, group) => {
@@ -103,6 +107,7 @@ impl Dispatch {
         if was_controlled && !run.is_controlled {
             self.open_windows(key);
         }
+        self.recall_for_rules(state, key);
         self.retention.use_changed(key);
         self.make_runnable(key);
     }
@@ -132,7 +137,8 @@ impl Dispatch {
         let Some(run) = self.groups.get_mut(&key) else { return };
         for seq in seqs {
             if let Some(counter) = run.leased.remove(&seq) {
-                self.leases.end(run, &mut self.subscriptions, &mut self.closed, counter);
+                let lease = self.leases.end(run, &mut self.subscriptions, &mut self.closed, counter);
+                self.leases.notify(counter, &lease, NoticeKind::Removed);
                 self.retention.lease_ended(key, run);
             } else {
                 run.lanes.may_hold_settled = true;
@@ -203,7 +209,8 @@ impl Dispatch {
         let mut gone: Vec<_> = run.leased.iter().filter(|(seq, _)| **seq < to).map(|(_, counter)| *counter).collect();
         gone.sort_unstable();
         for counter in gone {
-            self.free(counter);
+            let lease = self.free(counter);
+            self.leases.notify(counter, &lease, NoticeKind::Removed);
         }
         let run = self.groups.get_mut(&key).expect("looked up above");
         for (seq, at) in run.forget_below(to, group) {
@@ -221,7 +228,8 @@ impl Dispatch {
         let mut gone: Vec<_> = run.leased.values().copied().collect();
         gone.sort_unstable();
         for counter in gone {
-            self.free(counter);
+            let lease = self.free(counter);
+            self.leases.notify(counter, &lease, NoticeKind::Sought);
         }
         self.unreserve(key);
         let floor = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group)).map_or(0, Group::ack_floor);
@@ -243,6 +251,7 @@ impl Dispatch {
     fn drop_group(&mut self, key: GroupKey) {
         let Some(run) = self.groups.remove(&key) else { return };
         self.listed.remove(&key);
+        self.followers.remove(&key);
         self.steps.forget(key, &run);
         run.backing_off.iter().for_each(|(seq, at)| {
             self.retries.remove(&(*at, key, *seq));

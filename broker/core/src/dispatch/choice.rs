@@ -12,6 +12,7 @@ use super::line::Place;
 use super::steps::Interrupted;
 use crate::ids::{Millis, Seq};
 use crate::messages::Facts;
+use crate::properties::Priority;
 
 /// The turn of a lane. The lowest goes first.
 pub(super) type Rank = u128;
@@ -93,6 +94,7 @@ pub(super) struct Picked {
     /// When it was published, or fell due.
     pub(super) at: Millis,
     pub(super) lane: Slot,
+    pub(super) priority: Priority,
     from: Source,
 }
 
@@ -115,7 +117,7 @@ impl Picked {
             Source::Cursor(_) | Source::New(_) => 0,
             Source::Again(_) | Source::Suspects | Source::Run(_) => context.group.attempts().get(&seq).map_or(0, |attempt| attempt.ended),
         };
-        Picked { seq, bytes: facts.size, attempt: ended + 1, at: facts.at, lane, from }
+        Picked { seq, bytes: facts.size, attempt: ended + 1, at: facts.at, lane, priority: facts.properties.priority, from }
     }
 
     /// A message that waits for its retry in this lane, and is not spent.

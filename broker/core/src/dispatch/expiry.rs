@@ -177,6 +177,7 @@ fn expiry_of(queue: &Queue, group: Option<(GroupKey, Option<crate::group::Attemp
             seq,
             reason: Reason::Expired,
             error: "its time to live has passed".to_owned(),
+            stack: String::new(),
             attempts: attempt.map_or(0, |attempt| attempt.ended),
             first_at: attempt.map_or(now, |attempt| attempt.first_at),
         })),

@@ -38,6 +38,8 @@ pub enum Obstacle {
         remaining_ms: u64,
         /// A suspect: its consumer gets nothing else.
         is_alone: bool,
+        /// It waits in its client, as far as the broker knows.
+        waits: bool,
     },
     /// The end of its lease is on its way to the disk.
     Settling {
@@ -268,6 +270,7 @@ impl Dispatch {
             attempt: lease.attempt,
             remaining_ms: lease.deadline.saturating_sub(now),
             is_alone: self.groups.get(&lease.group).is_some_and(|run| run.isolation == Some(Isolation::Running { counter })),
+            waits: lease.progress.since().is_none(),
         }
     }
 

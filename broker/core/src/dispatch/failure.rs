@@ -54,6 +54,8 @@ pub struct DeadLetter {
     pub reason: Reason,
     /// The consumer's words, or the broker's.
     pub error: String,
+    /// Where the handler failed. The shell adds it.
+    pub stack: String,
     /// Deliveries that ended.
     pub attempts: u32,
     /// When the first of them ended.
@@ -98,6 +100,24 @@ impl Dispatch {
         let counter = self.check(session, id)?;
         let not_before = self.retry_at(state, now, counter, delay_ms);
         Ok(self.end_attempt(state, counter, &Failure { cause: Cause::Nack, now, not_before, error }))
+    }
+
+    /// Ends a delivery without counting it. The message keeps its ordering key, and comes back as after a [nack](Dispatch::nack).
+    ///
+    /// # Errors
+    /// [`Rejection::StaleLease`].
+    pub fn snooze(
+        &mut self,
+        state: &State,
+        now: Millis,
+        session: SessionId,
+        id: LeaseId,
+        delay_ms: Option<u64>,
+    ) -> Result<Proposal, Rejection> {
+        let counter = self.check(session, id)?;
+        let not_before = self.retry_at(state, now, counter, delay_ms);
+        let Lease { group, seq, attempt, .. } = *self.hold(counter);
+        Ok(Proposal::AttemptEnded { group, ended: Ended { seq, attempts: attempt - 1, cause: Cause::Nack, not_before, began_at: 0 } })
     }
 
     /// Sends a message to failure handling at once.
@@ -151,8 +171,13 @@ fn fail(state: &State, lease: &Lease, reason: Reason, failure: &Failure<'_>) -> 
             seq: lease.seq,
             reason,
             error: failure.text(),
+            stack: String::new(),
             attempts: lease.attempt,
-            first_at: source.groups()[&group].attempts().get(&lease.seq).map_or(first_at, |attempt| attempt.first_at),
+            first_at: source.groups()[&group]
+                .attempts()
+                .get(&lease.seq)
+                .filter(|attempt| attempt.ended > 0)
+                .map_or(first_at, |attempt| attempt.first_at),
         })),
     }
 }

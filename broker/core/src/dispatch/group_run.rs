@@ -24,6 +24,7 @@ use crate::dispatch::steps::Step;
 use crate::dispatch::subscription::Subscription;
 use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
+use crate::properties::Priority;
 use crate::queue::Queue;
 use crate::state::State;
 
@@ -92,6 +93,10 @@ pub(crate) struct GroupRun {
     pub(super) meter: Meter,
     /// See [`is_controlled`](super::adaptive::is_controlled).
     pub(super) is_controlled: bool,
+    /// No lease that a notice could ask for has a lower priority. `None`: it has had no such lease.
+    pub(super) lowest_leased: Option<Priority>,
+    /// The last urgent message that has found no consumer with room, and since when.
+    pub(super) urgent: Option<(Seq, Millis)>,
     pub(super) step: Step,
     /// When it is run again for its limits.
     pub(super) wakes_at: Option<Millis>,

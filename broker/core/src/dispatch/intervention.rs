@@ -6,7 +6,7 @@
 use super::failure::{DeadLetter, Reason};
 use super::group_run::Context;
 use super::lease::Lease;
-use super::{Dispatch, Ending, GroupKey, Proposal};
+use super::{Dispatch, Ending, GroupKey, NoticeKind, Proposal};
 use crate::entry::{Cause, Ended};
 use crate::ids::{Millis, Seq};
 use crate::state::State;
@@ -78,12 +78,19 @@ impl Dispatch {
                 seq,
                 reason: Reason::Rejected,
                 error: error.to_owned(),
+                stack: String::new(),
                 attempts: attempts.unwrap_or(0),
                 first_at: earlier.map_or(now, |earlier| earlier.first_at),
             })),
             Intervention::Drop => Proposal::Settle { group: key, seq, ending: Ending::Dropped },
         };
-        if let Some(counter) = counter {
+        if let Some((counter, lease)) = counter.zip(lease.copied()) {
+            let kind = match intervention {
+                Intervention::Retry => NoticeKind::Retried,
+                Intervention::Reject(_) => NoticeKind::Rejected,
+                Intervention::Drop => NoticeKind::Dropped,
+            };
+            self.leases.notify(counter, &lease, kind);
             self.take_away(counter);
         }
         Ok(proposal)

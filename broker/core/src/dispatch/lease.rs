@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
 
+use super::begun::Progress;
 use super::choice::Picked;
 use super::group_run::{Context, GroupRun};
 use super::lanes::Slot;
@@ -10,6 +11,7 @@ use super::leases::Leases;
 use super::subscription::Subscription;
 use super::{Delivery, Dispatch, Ending, GroupKey, Proposal};
 use crate::ids::{Millis, QueueId, Seq, SessionId, SubscriptionKey};
+use crate::properties::Priority;
 use crate::rejection::Rejection;
 
 /// What an ack presents. Unguessable, and void once the epoch has changed.
@@ -102,6 +104,12 @@ pub(crate) struct Lease {
     pub(crate) is_acked: bool,
     /// Its subscription got the credit back with the ack.
     pub(crate) has_returned_credit: bool,
+    pub(super) priority: Priority,
+    pub(super) progress: Progress,
+    /// Its client gets notices.
+    pub(super) follows_controls: bool,
+    /// A notice has asked for it.
+    pub(super) is_wanted: bool,
 }
 
 impl Lease {
@@ -146,7 +154,14 @@ impl Leases {
             settling: false,
             is_acked: false,
             has_returned_credit: false,
+            priority: picked.priority,
+            progress: subscription.begin(counter, now),
+            follows_controls: subscription.follows_controls,
+            is_wanted: false,
         };
+        if subscription.follows_controls {
+            run.lowest_leased = Some(run.lowest_leased.map_or(picked.priority, |lowest| lowest.min(picked.priority)));
+        }
         run.withdraw(to, subscription);
         subscription.lease(bytes);
         self.insert(counter, lease, &mut subscription.leases);
@@ -191,10 +206,12 @@ impl Leases {
             }
             subscription.free(&lease);
             self.leave(&mut subscription.leases, link);
+            self.move_up(&mut subscription.beginnings, counter, &lease, link);
             run.offer(key, subscription);
         } else if let Some(subscription) = closed.get_mut(&(key, serial)) {
             subscription.free(&lease);
             self.leave(&mut subscription.leases, link);
+            self.move_up(&mut subscription.beginnings, counter, &lease, link);
             if subscription.leases.is_empty() {
                 closed.remove(&(key, serial));
             }

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use rustc_hash::FxHashMap;
 
 use super::lease::{Lease, LeaseIds};
+use super::notices::Notice;
 use crate::ids::Millis;
 
 /// Lists of leases of one length that are kept when they are empty: the next lease is mostly as long as the last one.
@@ -31,7 +32,7 @@ impl List {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Link {
     before: u64,
-    after: u64,
+    pub(super) after: u64,
 }
 
 /// In which list a link is.
@@ -115,6 +116,8 @@ pub(super) struct Leases {
     pub(super) ids: LeaseIds,
     /// When the last durable change was applied. A lease that is settling ends by such a change.
     pub(super) applied_at: Millis,
+    /// What clients must hear about their leases.
+    pub(super) notices: Vec<Notice>,
     places: Places,
     count: usize,
     /// The number that was given last. They begin at 1.
@@ -127,7 +130,16 @@ pub(super) struct Leases {
 
 impl Leases {
     pub(super) fn new(ids: LeaseIds) -> Leases {
-        Leases { ids, applied_at: 0, places: Places::default(), count: 0, newest: 0, running: FxHashMap::default(), looks: BTreeSet::new() }
+        Leases {
+            ids,
+            applied_at: 0,
+            notices: Vec::new(),
+            places: Places::default(),
+            count: 0,
+            newest: 0,
+            running: FxHashMap::default(),
+            looks: BTreeSet::new(),
+        }
     }
 
     pub(super) fn count(&self) -> usize {
@@ -136,6 +148,11 @@ impl Leases {
 
     pub(super) fn get(&self, number: u64) -> Option<&Lease> {
         self.places.get(number).map(|place| &place.lease)
+    }
+
+    /// A lease, and the number of the next one of its subscription; 0: there is none. Only [`Leases::restart`] may change its deadline.
+    pub(super) fn get_mut_and_next(&mut self, number: u64) -> Option<(&mut Lease, u64)> {
+        self.places.get_mut(number).map(|place| (&mut place.lease, place.links[Of::Subscription as usize].after))
     }
 
     /// The number that was given last.
@@ -312,6 +329,10 @@ mod tests {
             settling: false,
             is_acked: false,
             has_returned_credit: false,
+            priority: crate::properties::Priority::DEFAULT,
+            progress: crate::dispatch::begun::Progress::WAITING,
+            follows_controls: false,
+            is_wanted: false,
         }
     }
 

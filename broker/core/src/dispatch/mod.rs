@@ -9,6 +9,7 @@
 mod adaptive;
 mod applied;
 mod attention;
+mod begun;
 mod choice;
 mod consumer;
 mod eligibility;
@@ -27,6 +28,7 @@ mod lease;
 mod leases;
 mod limits;
 mod line;
+mod notices;
 mod observed;
 mod offers;
 mod pace;
@@ -69,6 +71,7 @@ pub use lease::LeaseId;
 use lease::{Lease, LeaseIds};
 use leases::Leases;
 use limits::Start;
+pub use notices::{Notice, NoticeKind};
 pub use observed::Holding;
 pub use pace::Settlements;
 use reader::Readers;
@@ -221,6 +224,8 @@ pub struct Dispatch {
     isolations: BTreeSet<(Millis, GroupKey)>,
     /// When consumers get messages again after a recall.
     skips: BTreeSet<(Millis, SubscriptionKey)>,
+    /// The open subscriptions of each group that follow controls, and the rates that each has seen last.
+    followers: BTreeMap<GroupKey, BTreeMap<SubscriptionKey, Option<u64>>>,
     /// Groups that may have something to deliver.
     runnable: VecDeque<GroupKey>,
     /// Subscriptions with an expired lease, which get nothing until their connection shows a sign of life.
@@ -257,6 +262,7 @@ impl Dispatch {
             retries: BTreeSet::new(),
             isolations: BTreeSet::new(),
             skips: BTreeSet::new(),
+            followers: BTreeMap::new(),
             runnable: VecDeque::new(),
             silent: BTreeSet::new(),
             unheard: BTreeSet::new(),
@@ -312,6 +318,7 @@ impl Dispatch {
             if let Some(delivery) = self.deliver_from(state, now, key, is_ready) {
                 return Some(delivery);
             }
+            self.recall_for_urgent(state, now, key);
             self.runnable.pop_front();
             if let Some(run) = self.groups.get_mut(&key) {
                 run.queued = false;

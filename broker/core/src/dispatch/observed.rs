@@ -19,6 +19,8 @@ pub struct Holding {
     pub since: Millis,
     /// 1 for the first delivery.
     pub attempt: u32,
+    /// It waits in its client, as far as the broker knows.
+    pub waits: bool,
 }
 
 impl Dispatch {
@@ -35,7 +37,8 @@ impl Dispatch {
 
     fn holding_of(&self, counter: u64) -> Option<Holding> {
         let lease = self.leases.get(counter)?;
-        Some(Holding { seq: lease.seq, session: lease.subscription.session, since: lease.granted_at, attempt: lease.attempt })
+        let waits = !lease.settling && lease.progress.since().is_none();
+        Some(Holding { seq: lease.seq, session: lease.subscription.session, since: lease.granted_at, attempt: lease.attempt, waits })
     }
 
     /// For each detached lease, the connection that got it.

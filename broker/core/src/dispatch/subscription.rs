@@ -1,6 +1,7 @@
 //! A subscription: one consumer's bounds and what it holds. How it is opened and closed, and what the end of a connection means.
 
 use super::adaptive::Window;
+use super::begun::Beginnings;
 use super::failure::Failure;
 use super::lease::{Holder, Lease};
 use super::leases::List;
@@ -75,6 +76,9 @@ pub(crate) struct Subscription {
     /// `None`: its prefetch is not adaptive.
     pub(super) window: Option<Window>,
     pub(super) pace: Pace,
+    /// It gets notices.
+    pub(super) follows_controls: bool,
+    pub(super) beginnings: Beginnings,
 }
 
 impl Subscription {
@@ -97,6 +101,8 @@ impl Subscription {
             skipped_until: None,
             window: None,
             pace: Pace::default(),
+            follows_controls: false,
+            beginnings: Beginnings::default(),
         }
     }
 
@@ -105,7 +111,8 @@ impl Subscription {
     }
 
     pub(crate) fn has_credit(&self) -> bool {
-        !self.reserved && !self.is_skipped() && self.is_able() && self.window.as_ref().is_none_or(|window| !window.is_full)
+        let is_full = self.beginnings.window.is_full || self.window.as_ref().is_some_and(|window| window.is_full);
+        !self.reserved && !self.is_skipped() && self.is_able() && !is_full
     }
 
     /// Whether it would get something if it had no leases.
@@ -223,6 +230,7 @@ impl Dispatch {
         self.unreserve_consumer(key);
         self.forget_skip(key);
         let subscription = self.subscriptions.remove(&key)?;
+        self.forget_follower(subscription.group, key);
         self.silent.remove(&key);
         if let Some(run) = self.groups.get_mut(&subscription.group) {
             run.withdraw(key, &subscription);

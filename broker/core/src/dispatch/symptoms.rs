@@ -46,7 +46,7 @@ pub enum SymptomKind {
     },
     /// A consumer holds a message far longer than its lease at first, and than the group needs for others.
     Hanging {
-        /// The message that is held longest.
+        /// The message that has begun first.
         seq: Seq,
     },
     /// Messages wait behind one of their ordering key that has failed.
@@ -125,14 +125,15 @@ impl Dispatch {
     }
 
     fn hanging(&self, run: &GroupRun, now: Millis) -> Option<(SymptomKind, Millis)> {
-        // Leases are numbered in the order in which they were granted.
-        let lease = self.leases.get(*run.leased.values().min()?).filter(|lease| !lease.settling)?;
-        // A message also waits long in the prefetch of a consumer whose attempts fail slowly. That consumer still settles messages.
+        let running = run.leased.values().filter_map(|counter| self.leases.get(*counter)).filter(|lease| !lease.settling);
+        let (since, lease) =
+            running.filter_map(|lease| Some((lease.progress.since()?, lease))).min_by_key(|(since, lease)| (*since, lease.seq))?;
+        // A consumer whose attempts fail slowly still settles messages.
         let pace = &run.settled.pace;
         let usual_ms = pace.recent().mean_held_ms().filter(|_| now < pace.last_at + LATE_MS).unwrap_or(0);
         let allowed_ms = LATE_MS.max(lease.visibility_timeout_ms).max(3 * run.settled.longest_ms().max(usual_ms));
         let kind = SymptomKind::Hanging { seq: lease.seq };
-        (now.saturating_sub(lease.granted_at) > allowed_ms).then_some((kind, lease.granted_at))
+        (now.saturating_sub(since) > allowed_ms).then_some((kind, since))
     }
 }
 
@@ -159,6 +160,7 @@ impl GroupRun {
         // A long backoff counts from its beginning, because its end is known.
         let failed =
             group.attempts().iter().take(LOOKED_AT_MAX).filter(|(_, tried)| tried.not_before.max(now) >= tried.first_at + GRACE_MS);
+        let failed = failed.filter(|(_, tried)| tried.ended > 0 && !tried.snoozed);
         let failed: Vec<_> = failed.map(|(seq, tried)| (*seq, key_of(*seq), tried.first_at)).filter(|(_, key, _)| *key != 0).collect();
         if failed.is_empty() {
             return None;
@@ -192,6 +194,6 @@ impl GroupRun {
 }
 
 fn failing(Context { group, now, .. }: Context<'_>) -> Option<(SymptomKind, Millis)> {
-    let (seq, tried) = group.attempts().first_key_value()?;
+    let (seq, tried) = group.attempts().iter().take(LOOKED_AT_MAX).find(|(_, tried)| tried.ended > 0 && !tried.snoozed)?;
     (tried.ended > 1 && tried.first_at + FAILING_MS <= now).then_some((SymptomKind::Failing { seq: *seq }, tried.first_at))
 }

@@ -231,7 +231,8 @@ impl Dispatch {
                 rerouted.entry(takers).or_default().push(seq);
             } else if !queue.is_dlq() && (is_kept || queue.options.on_unmatched == OnUnmatched::Dlq) {
                 let (reason, error) = (Reason::Unmatched, "it matches the filter of no group".to_owned());
-                let dead_letter = DeadLetter { queue: queue.id, group: None, seq, reason, error, attempts: 0, first_at: now };
+                let dead_letter =
+                    DeadLetter { queue: queue.id, group: None, seq, reason, error, stack: String::new(), attempts: 0, first_at: now };
                 proposals.push(Proposal::DeadLetter(Box::new(dead_letter)));
             } else {
                 dropped.push(seq);

@@ -42,7 +42,7 @@ fn a_handler_hangs_when_it_takes_far_longer_than_its_lease_and_than_others() {
 #[test]
 fn a_consumer_whose_attempts_fail_slowly_does_not_hang_on_its_prefetch() {
     let failing = "publish a b c; lease 30s; extend b 900s; extend c 900s; +25s; nack a 900s; +25s; nack b 900s";
-    check(&format!("{failing}; +20s; symptoms; +40s; symptoms"), "well; c hangs 110 s");
+    check(&format!("{failing}; +20s; symptoms; +40s; symptoms; +1s; symptoms"), "well; well; c hangs 61 s");
 }
 
 #[test]

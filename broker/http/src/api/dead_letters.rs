@@ -121,6 +121,8 @@ pub(crate) struct Letter {
     attempts: Option<u64>,
     first_failed_at: Option<String>,
     failed_at: Option<String>,
+    /// Where the handler failed, if its client has said so.
+    stack: Option<String>,
     #[serde(flatten)]
     message: Message,
 }
@@ -140,6 +142,7 @@ impl Letter {
             attempts: number("qwerq-attempts"),
             first_failed_at: told("qwerq-first-failed-at"),
             failed_at: told("qwerq-failed-at"),
+            stack: told("qwerq-stack"),
             message,
         }
     }

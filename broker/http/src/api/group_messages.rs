@@ -28,8 +28,8 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct StatesQuery {
-    /// `in-flight` or `retrying`; both unless said.
-    #[param(pattern = "^(in-flight|retrying)?$")]
+    /// `in-flight`, `retrying` or `snoozed`; all unless said.
+    #[param(pattern = "^(in-flight|retrying|snoozed)?$")]
     state: Option<String>,
     /// The `next` of the page before.
     after: Option<String>,
@@ -72,7 +72,7 @@ pub(crate) struct MessageState {
     #[schema(example = "01KBCS6XTW0000000000000001")]
     id: String,
     ordering_key: Option<String>,
-    /// `in-flight`, `retrying`, `waiting` or `settled`.
+    /// `in-flight`, `retrying`, `snoozed`, `waiting` or `settled`.
     #[schema(example = "retrying")]
     state: String,
     /// The attempt that runs, or else the next one; 0 if the message is settled.
@@ -81,6 +81,8 @@ pub(crate) struct MessageState {
     consumer: Option<String>,
     /// The address and port of that client.
     consumer_address: Option<String>,
+    /// It waits in that client and has not begun, as far as the broker knows.
+    waits_in_client: bool,
     /// When that client got it.
     #[schema(format = DateTime)]
     held_since: Option<String>,
@@ -129,6 +131,7 @@ impl From<wire::MessageState> for MessageState {
             attempt: state.attempt,
             consumer: given(state.consumer),
             consumer_address: given(state.consumer_address),
+            waits_in_client: state.waits_in_client,
             held_since: state.held_since_ms.map(timestamp::format_ms),
             next_try: state.next_try_ms.map(timestamp::format_ms),
             last_error: state.failures.last().and_then(|last| given(last.error.clone())),

@@ -143,11 +143,18 @@ pub(crate) struct NackRequest {
     /// Why; the dead letter says so, if it becomes one.
     #[serde(default)]
     reason: String,
+    /// Where the handler failed; the dead letter has the first 4 KiB in the header `qwerq-stack`.
+    #[serde(default)]
+    stack: String,
+    /// Count no attempt: the message has not failed, and only comes later. `delay_ms` is then 365 days at most.
+    #[serde(default)]
+    snooze: bool,
 }
 
 impl Settlement for NackRequest {
     fn into_parts(self) -> (Vec<String>, wire::Settle) {
-        (self.lease_ids, wire::Settle { delay_ms: self.delay_ms, reason: self.reason, ..wire::Settle::default() })
+        let NackRequest { lease_ids, delay_ms, reason, stack, snooze } = self;
+        (lease_ids, wire::Settle { delay_ms, reason, stack, snooze, ..wire::Settle::default() })
     }
 }
 
@@ -160,11 +167,14 @@ pub(crate) struct RejectRequest {
     /// Why; the dead letter says so.
     #[serde(default)]
     reason: String,
+    /// Where the handler failed; the dead letter has the first 4 KiB in the header `qwerq-stack`.
+    #[serde(default)]
+    stack: String,
 }
 
 impl Settlement for RejectRequest {
     fn into_parts(self) -> (Vec<String>, wire::Settle) {
-        (self.lease_ids, wire::Settle { reason: self.reason, ..wire::Settle::default() })
+        (self.lease_ids, wire::Settle { reason: self.reason, stack: self.stack, ..wire::Settle::default() })
     }
 }
 
@@ -214,7 +224,7 @@ pub(crate) async fn ack(leases: Leases<AckRequest>) -> Result<Json<SettleAnswer>
 
 /// Put messages back
 ///
-/// They are delivered again after the queue's retry_backoff, and count an attempt.
+/// They are delivered again after the queue's retry_backoff, and count an attempt unless `snooze` is set.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/nack", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = NackRequest,

@@ -64,6 +64,8 @@ struct DeadLetterView {
     position: u64,
     reason: String,
     error: String,
+    /// Where the handler failed, without control characters.
+    stack: String,
     /// The field that breaks the contract, for a dead letter that does.
     path: String,
     group: String,
@@ -222,10 +224,12 @@ fn view(message: MessageView, payload: &[u8]) -> DeadLetterView {
         "invalid" => message.violation.as_ref().map(|violation| violation.path.clone()).unwrap_or_default(),
         _ => String::new(),
     };
+    let headers = message.headers.iter().filter(|(name, _)| name != "qwerq-stack").cloned().collect();
     DeadLetterView {
         position: message.seq,
         reason: header("qwerq-reason"),
         error: header("qwerq-error"),
+        stack: qwerq_proto::printable::lines(&header("qwerq-stack")),
         path,
         group: header("qwerq-group"),
         attempts: header("qwerq-attempts"),
@@ -235,6 +239,6 @@ fn view(message: MessageView, payload: &[u8]) -> DeadLetterView {
         payload_label,
         payload,
         form,
-        message: MessageView { seq: message.seq % OWN_DLQ_BASE, ..message },
+        message: MessageView { seq: message.seq % OWN_DLQ_BASE, headers, ..message },
     }
 }

@@ -40,7 +40,7 @@ pub(super) struct Question {
     which: String,
     /// The span of the charts: `15m`, `1h`, `6h`, `24h` or `7d`.
     span: String,
-    /// Only messages in this state: `retrying` or `in-flight`.
+    /// Only messages in this state: `retrying`, `snoozed` or `in-flight`.
     state: String,
     /// Where the page of these messages before has ended.
     after: String,
@@ -129,7 +129,7 @@ pub(super) async fn queue(mut visit: Visit, QueueName(name): QueueName, Asked(qu
         status: StatusView::new(&visit, status),
         charts: [history.backlog(), history.oldest_wait(), history.rates()],
         history,
-        states: choices(&[("", "both"), ("retrying", "retrying"), ("in-flight", "in flight")], &question.state),
+        states: choices(&[("", "all"), ("retrying", "retrying"), ("snoozed", "snoozed"), ("in-flight", "in flight")], &question.state),
         unsettled,
         pager,
         refusals: refusals::of(&mut visit, &name).await?,

@@ -27,6 +27,7 @@ pub(super) struct StateView {
     pub(super) state: String,
     pub(super) attempt: u32,
     pub(super) consumer: String,
+    pub(super) waits_in_client: bool,
     pub(super) held_since: Time,
     pub(super) next_try: Time,
     /// The oldest first.
@@ -61,7 +62,7 @@ pub(super) async fn list(visit: &mut Visit, head: &QueueHead, state: &str, after
 fn view(head: &QueueHead, state: wire::MessageState) -> StateView {
     let verbs: &[&str] = match state.state.as_str() {
         _ if !head.may_manage => &[],
-        "in-flight" | "retrying" => &["retry", "reject", "drop"],
+        "in-flight" | "retrying" | "snoozed" => &["retry", "reject", "drop"],
         "waiting" => &["reject", "drop"],
         _ => &[],
     };
@@ -82,6 +83,7 @@ fn view(head: &QueueHead, state: wire::MessageState) -> StateView {
         state: state.state,
         attempt: state.attempt,
         consumer: state.consumer,
+        waits_in_client: state.waits_in_client,
         failures: state.failures.into_iter().map(failure).collect(),
     }
 }

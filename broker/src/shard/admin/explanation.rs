@@ -51,7 +51,8 @@ impl<'a> Teller<'a> {
             details.push(("last_attempt", true.to_string()));
         }
         details.extend(self.filter(group).map(|filter| ("where", filter)));
-        explanation(group, obstacle.name(), self.message_text(group, seq, obstacle), details)
+        let cause = if self.is_snoozed(group, seq, obstacle) { "snoozed" } else { obstacle.name() };
+        explanation(group, cause, self.message_text(group, seq, obstacle), details)
     }
 
     pub(super) fn key(&self, group: &str, ordering_key: &str, head: &Head) -> wire::Explanation {
@@ -142,6 +143,11 @@ impl<'a> Teller<'a> {
         explanation(group, Obstacle::NotFound.name(), text, Vec::new())
     }
 
+    fn is_snoozed(&self, group: &str, seq: Seq, obstacle: &Obstacle) -> bool {
+        let attempts = self.queue.group(group).and_then(|group| group.attempts().get(&seq));
+        matches!(obstacle, Obstacle::BackingOff { .. }) && attempts.is_some_and(|attempts| attempts.snoozed)
+    }
+
     fn max_deliveries(&self, group: &str) -> u32 {
         self.queue.group(group).map_or(self.queue.options.max_deliveries, |group| self.queue.rules(group).max_deliveries())
     }
@@ -183,17 +189,21 @@ impl<'a> Teller<'a> {
             }
             Obstacle::Settled => format!("message {seq} is settled for group `{group}`: acknowledged, dropped, expired or purged"),
             Obstacle::Expired => format!("message {seq} has expired and is being taken away"),
-            Obstacle::Leased { session, is_detached, attempt, remaining_ms, is_alone } => {
+            Obstacle::Leased { session, is_detached, attempt, remaining_ms, is_alone, waits } => {
+                let waits = if *waits { "; it waits in that client, and has not begun" } else { "" };
                 let how = if *is_detached { "detached by" } else { "by" };
                 let alone = if *is_alone { ", alone since it is a suspect" } else { "" };
                 let (who, remaining) = (self.who(*session), duration(*remaining_ms));
                 format!(
-                    "message {seq} is leased {how} {who} with {remaining} remaining, {}{alone}",
+                    "message {seq} is leased {how} {who} with {remaining} remaining, {}{alone}{waits}",
                     self.attempt(group, *attempt, *attempt)
                 )
             }
             Obstacle::Settling { attempt } => {
                 format!("message {seq} is being settled: the end of attempt {attempt} is on its way to the disk")
+            }
+            Obstacle::BackingOff { remaining_ms, .. } if self.is_snoozed(group, seq, obstacle) => {
+                format!("message {seq} is snoozed for another {}, which costs no attempt", duration(*remaining_ms))
             }
             Obstacle::BackingOff { attempts, remaining_ms } => {
                 let attempt = self.attempt(group, *attempts, attempts.saturating_add(1));
@@ -235,7 +245,7 @@ impl<'a> Teller<'a> {
         let mut add = |name, value: &dyn ToString| details.push((name, value.to_string()));
         let most = self.max_deliveries(group);
         match obstacle {
-            Obstacle::Leased { session, is_detached, attempt, remaining_ms, is_alone } => {
+            Obstacle::Leased { session, is_detached, attempt, remaining_ms, is_alone, waits } => {
                 add("connection", &session.0);
                 add("client", &(self.client)(*session));
                 add("detached", is_detached);
@@ -243,6 +253,7 @@ impl<'a> Teller<'a> {
                 add("max_deliveries", &most);
                 add("remaining_ms", remaining_ms);
                 add("suspect", is_alone);
+                add("waits_in_client", waits);
             }
             Obstacle::Settling { attempt } => add("attempt", attempt),
             Obstacle::BackingOff { attempts, remaining_ms } => {

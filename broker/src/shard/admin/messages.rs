@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::stored::Fields;
-use qwerq_core::{Group, Queue, QueueId, Seq, Space};
+use qwerq_core::{Attempt, Group, Millis, Queue, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, excerpt, wire};
 
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
@@ -24,6 +24,7 @@ const LISTED_DEFAULT: usize = 100;
 /// The states of a message in a group.
 const IN_FLIGHT: &str = "in-flight";
 const RETRYING: &str = "retrying";
+const SNOOZED: &str = "snoozed";
 pub(super) const WAITING: &str = "waiting";
 pub(super) const SETTLED: &str = "settled";
 
@@ -32,6 +33,11 @@ enum Search {
     Found(Seq),
     GoesOnAt(Seq),
     NotFound,
+}
+
+/// The state of a message that waits for its next delivery.
+fn state_of(tried: &Attempt, now: Millis) -> &'static str {
+    if tried.is_snoozed(now) { SNOOZED } else { RETRYING }
 }
 
 /// The queue of a request, and its groups that the request is about, in the order of their names.
@@ -101,24 +107,25 @@ impl Admin<'_> {
     /// The first `max` messages that a list asks for, by group and position.
     fn begun(&self, list: &wire::MessageList, max: usize) -> Result<Vec<(GroupKey, Seq)>, wire::Error> {
         let (queue, groups) = groups_of(self.state(), &list.queue, &list.group)?;
-        if !["", IN_FLIGHT, RETRYING].contains(&list.state.as_str()) {
-            let text = format!("the state is `{}`; use `{IN_FLIGHT}` or `{RETRYING}`, or none for both", excerpt(&list.state));
+        if !["", IN_FLIGHT, RETRYING, SNOOZED].contains(&list.state.as_str()) {
+            let text = format!("the state is `{}`; use `{IN_FLIGHT}`, `{RETRYING}` or `{SNOOZED}`, or none for all", excerpt(&list.state));
             return Err(ErrorCode::InvalidArgument.with(text));
         }
         let place = list.after.split_once(':').and_then(|(seq, group)| Some((seq.parse::<Seq>().ok()?, group)));
         let Some((first_seq, first_group)) = place.or(list.after.is_empty().then_some((0, ""))) else {
             return Err(ErrorCode::InvalidArgument.with("`after` is not the `next` of a page; leave it out for the first page"));
         };
-        let mut begun = Vec::new();
+        let (mut begun, now) = (Vec::new(), self.clock().now());
+        let is_wanted = |state: &str| list.state.is_empty() || list.state == state;
         for group in groups.into_iter().filter(|group| group.name.as_str() >= first_group) {
             let (key, room) = (GroupKey { queue: queue.id, group: group.id }, max - begun.len());
             let from = if group.name == first_group { first_seq } else { 0 };
             let mut seqs = Vec::new();
-            if list.state != RETRYING {
+            if is_wanted(IN_FLIGHT) {
                 seqs.extend(self.dispatch().holdings(key).map(|holding| holding.seq).filter(|seq| *seq >= from));
             }
             if list.state != IN_FLIGHT {
-                let tried = group.attempts().range(from..).map(|(seq, _)| *seq);
+                let tried = group.attempts().range(from..).filter(|(_, tried)| is_wanted(state_of(tried, now))).map(|(seq, _)| *seq);
                 seqs.extend(tried.filter(|seq| self.dispatch().holding(key, *seq).is_none()).take(room));
             }
             if seqs.len() > room {
@@ -147,10 +154,11 @@ impl Admin<'_> {
                 consumer: self.holder_name(&holding).to_owned(),
                 consumer_address: self.client_address(holding.session).to_owned(),
                 held_since_ms: Some(self.clock().wall_at(holding.since)),
+                waits_in_client: holding.waits,
                 ..named
             },
             (None, Some(tried)) => wire::MessageState {
-                state: RETRYING.to_owned(),
+                state: state_of(tried, self.clock().now()).to_owned(),
                 attempt: tried.ended.saturating_add(1),
                 next_try_ms: Some(self.clock().wall_at(tried.not_before)),
                 ..named

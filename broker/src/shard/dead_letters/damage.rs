@@ -138,7 +138,8 @@ fn substitute(queue: &str, seq: Option<u64>, damage: &Damage, now: Millis) -> Mo
         payload: &[],
     }
     .encode(&mut stored);
-    let cause = Cause { reason: Reason::Damaged.word(), error: &damage.what, queue, seq, group: None, attempts: 0, first_at: now, now };
+    let cause =
+        Cause { reason: Reason::Damaged.word(), error: &damage.what, stack: "", queue, seq, group: None, attempts: 0, first_at: now, now };
     let size = cause.append(&mut stored);
     let size = u32::try_from(size).expect("headers are short");
     // The stored form has no ordering key either.

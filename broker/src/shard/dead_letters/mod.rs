@@ -21,6 +21,8 @@ pub(super) use named::{arriving_in, contract_queue, is_kept, version_in};
 pub(super) const REASON: &str = "qwerq-reason";
 /// The consumer's words, or the broker's.
 pub(super) const ERROR: &str = "qwerq-error";
+/// Where the handler failed; absent: its client has not said.
+const STACK: &str = "qwerq-stack";
 /// The message's position in its queue; absent: it had none.
 pub(super) const SOURCE_SEQ: &str = "qwerq-source-seq";
 /// The queue that it comes from.
@@ -41,6 +43,7 @@ pub(super) const FAILED_AT: &str = "qwerq-failed-at";
 pub(super) struct Cause<'a> {
     pub(super) reason: &'a str,
     pub(super) error: &'a str,
+    pub(super) stack: &'a str,
     pub(super) queue: &'a str,
     pub(super) seq: Option<u64>,
     pub(super) group: Option<&'a str>,
@@ -69,6 +72,9 @@ impl Cause<'_> {
         put(ATTEMPTS, &self.attempts.to_string());
         put(FIRST_FAILED_AT, &rfc3339(self.first_at));
         put(FAILED_AT, &rfc3339(self.now));
+        if !self.stack.is_empty() {
+            put(STACK, truncated(self.stack));
+        }
         size
     }
 }
@@ -134,6 +140,7 @@ impl Shard {
         let cause = Cause {
             reason: dead_letter.reason.word(),
             error: &dead_letter.error,
+            stack: &dead_letter.stack,
             queue: &queue.name,
             seq: Some(dead_letter.seq),
             group: dead_letter.group.and_then(|group| queue.groups().get(&group)).map(|group| group.name.as_str()),
@@ -179,6 +186,7 @@ mod tests {
         let cause = Cause {
             reason: "rejected",
             error: "no such customer",
+            stack: "bill.py:7",
             queue: "orders",
             seq: Some(3),
             group: Some("billing"),
@@ -201,6 +209,7 @@ mod tests {
                 ("qwerq-attempts", "2"),
                 ("qwerq-first-failed-at", "2023-11-14T22:13:20.000Z"),
                 ("qwerq-failed-at", "2023-11-14T22:13:21.500Z"),
+                ("qwerq-stack", "bill.py:7"),
             ]
         );
         assert_eq!(added, headers[1..].iter().map(|(name, value)| name.len() + value.len()).sum::<usize>());
@@ -217,6 +226,7 @@ mod tests {
         let cause = Cause {
             reason: "max-deliveries",
             error: &"e".repeat(1 << 20),
+            stack: &"s".repeat(1 << 20),
             queue: &name,
             seq: Some(u64::MAX),
             group: Some(&name),

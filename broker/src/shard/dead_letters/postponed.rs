@@ -35,7 +35,7 @@ impl Postponed {
 }
 
 fn memory_bytes(dead_letter: &DeadLetter) -> usize {
-    size_of::<DeadLetter>() + dead_letter.error.len()
+    size_of::<DeadLetter>() + dead_letter.error.len() + dead_letter.stack.len()
 }
 
 /// What a consumer hears if it wants its reject or its last nack confirmed.

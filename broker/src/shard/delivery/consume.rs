@@ -1,16 +1,15 @@
 //! Subscriptions and leases: CONSUME, CREDIT, UNSUBSCRIBE and settlements. The core's dispatch decides who gets which message. Pulls are in
 //! `fetch.rs`, subscriptions without a group in `read.rs`.
 
-use bytes::Bytes;
 use prost::Message;
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
 use qwerq_core::options::{Groups, Mode};
-use qwerq_core::{LeaseId, Millis, Queue, QueueId, SessionId, SubscriptionKey};
+use qwerq_core::{Proposal, Queue, QueueId, SessionId, SubscriptionKey};
 use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::wire::{self, Role};
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame};
 
-use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, PREFETCH_BYTES_DEFAULT, PREFETCH_MAX, VISIBILITY_TIMEOUT_MS_MAX};
+use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, PREFETCH_BYTES_DEFAULT, PREFETCH_MAX, SNOOZE_MS_MAX, VISIBILITY_TIMEOUT_MS_MAX};
 use crate::session::{Asker, wire_number};
 use crate::token::Right;
 
@@ -105,6 +104,9 @@ impl Shard {
         if opened.is_ok() && consume.adaptive {
             self.dispatch.adapt(key);
         }
+        if opened.is_ok() && consume.follows_controls {
+            self.dispatch.follow_controls(&self.state, self.clock.now(), key);
+        }
         Ok(opened.map(|()| ack).map_err(|rejection| reply::refusal(&rejection)))
     }
 
@@ -175,12 +177,20 @@ impl Shard {
         self.leases_named(now, asker.session, &settle.lease_ids);
         // Each dead letter gets a copy.
         let reason = &settle.reason[..settle.reason.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
+        let stack = &settle.stack[..settle.stack.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
+        let is_snooze = opcode == Opcode::Nack && settle.snooze;
         let (mut refused, mut refused_bytes) = (Vec::new(), 0);
         let (mut settled, is_limited) = (0, self.limited_token(asker.session).is_some());
         for (index, bytes) in settle.lease_ids.iter().enumerate() {
             let outcome = reply::lease_id(bytes).and_then(|id| {
                 if is_limited {
                     self.check_lease(asker.session, opcode, id)?;
+                }
+                if is_snooze {
+                    check_snooze(settle.delay_ms)?;
+                    let snoozed = self.dispatch.snooze(&self.state, now, asker.session, id, settle.delay_ms);
+                    // It goes straight into the batch, because nothing counts it as a failure.
+                    return snoozed.map(|proposal| self.log.propose(now, proposal)).map_err(|rejection| reply::refusal(&rejection));
                 }
                 let outcome = match opcode {
                     Opcode::Ack => self.dispatch.ack(asker.session, id).map(Some).inspect(|_| self.traces.acking(id)),
@@ -189,10 +199,14 @@ impl Shard {
                     Opcode::Release => self.dispatch.release(asker.session, id).map(|()| None),
                     _ => {
                         let length = settle.visibility_timeout_ms.min(VISIBILITY_TIMEOUT_MS_MAX);
+                        self.dispatch.note_progress(now, asker.session, id, settle.waiting);
                         self.dispatch.extend(now, asker.session, id, length).map(|()| None)
                     }
                 };
-                let Some(proposal) = outcome.map_err(|rejection| reply::refusal(&rejection))? else { return Ok(()) };
+                let Some(mut proposal) = outcome.map_err(|rejection| reply::refusal(&rejection))? else { return Ok(()) };
+                if let Proposal::DeadLetter(dead_letter) = &mut proposal {
+                    stack.clone_into(&mut dead_letter.stack);
+                }
                 let waiting = self.postponed.len();
                 self.admin().note_failure(&proposal, reason);
                 self.propose(now, proposal);
@@ -213,26 +227,13 @@ impl Shard {
         }
         match opcode {
             Opcode::Ack => self.parts.metrics.acked.add(u64::from(settled)),
-            Opcode::Nack => self.parts.metrics.nacked.add(u64::from(settled)),
+            Opcode::Nack if !is_snooze => self.parts.metrics.nacked.add(u64::from(settled)),
             Opcode::ExtendVisibility if settle.waiting => self.recall(now, asker.session, &settle.lease_ids),
             _ => {}
         }
         if settle.confirm {
             let opcode = if opcode == Opcode::ExtendVisibility { Opcode::ExtendVisibilityAck } else { Opcode::Settled };
             self.replies.push(reply::frame(asker, opcode, &wire::Settled { settled, refused }));
-        }
-    }
-
-    /// Asks a client for messages that wait in it, if another consumer is idle.
-    fn recall(&mut self, now: Millis, session: SessionId, waiting: &[Bytes]) {
-        let waiting: Vec<_> = waiting.iter().filter_map(|bytes| LeaseId::from_bytes(bytes)).collect();
-        let recalled = self.dispatch.recall(now, session, &waiting);
-        if !recalled.is_empty() {
-            let recall = wire::Recall {
-                lease_ids: recalled.iter().map(|id| Bytes::copy_from_slice(&id.to_bytes())).collect(),
-                ..wire::Recall::default()
-            };
-            self.send(session, |out| encode_frame(out, Opcode::Recall, None, &recall));
         }
     }
 
@@ -253,6 +254,13 @@ impl Shard {
         let ended = wire::SubscriptionEnded { subscription: wire_number(key), reason: Some(reason) };
         self.send(key.session, |out| encode_frame(out, Opcode::SubscriptionEnded, None, &ended));
     }
+}
+
+fn check_snooze(delay_ms: Option<u64>) -> Result<(), wire::Error> {
+    delay_ms.filter(|delay_ms| *delay_ms > SNOOZE_MS_MAX).map_or(Ok(()), |delay_ms| {
+        Err(ErrorCode::InvalidArgument
+            .with(format!("the delay of the snooze is {delay_ms} ms, at most 365 days are possible; use a shorter one")))
+    })
 }
 
 /// The error for a consumer whose group does not exist and may not be created. `others` names the groups that it could use.

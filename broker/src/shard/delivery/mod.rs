@@ -2,13 +2,14 @@
 //!
 //! The core's dispatch decides who gets which message. `consume.rs` has subscriptions and settlements, `fetch.rs` single requests for
 //! messages, `receipts.rs` those of front ends, `read.rs` subscriptions without a group, and `serve.rs` those of responders.
-//! `transit.rs` keeps leases alive until their messages arrive.
+//! `transit.rs` keeps leases alive until their messages arrive, and `recalls.rs` takes messages back.
 
 pub(super) mod consume;
 pub(super) mod fetch;
 mod group_rights;
 pub(super) mod new_groups;
 mod read;
+mod recalls;
 pub(super) mod receipts;
 mod serve;
 pub(super) mod transit;
@@ -47,6 +48,10 @@ const SPARE_FRAMES_MAX: usize = 64;
 /// The field of `Deliver` that messages are.
 const DELIVER_MESSAGES: u8 = 2;
 
+/// The field of `Deliver` that asks for reports, and the bytes that it takes.
+const DELIVER_REPORT_BEGUN: u8 = 4;
+const REPORT_BEGUN_BYTES: usize = 2;
+
 /// The payload of a MESSAGE or FETCHED frame, and the counters of the leases in it.
 #[derive(Default)]
 struct Deliveries {
@@ -74,6 +79,7 @@ impl Shard {
     /// Delivers what can go, as much as one turn takes.
     pub(super) fn deliver(&mut self) -> Result<(), Fault> {
         self.run_group_filters()?;
+        self.send_notices();
         let now = self.clock.now();
         for (key, end) in self.frames.unanswered.iter().map(|(key, (_, _, end))| (*key, *end)).collect::<Vec<_>>() {
             if !self.is_preparing(now, key, end) {
@@ -124,6 +130,8 @@ impl Shard {
         }
         self.frames.order = order;
         self.frames.order.clear();
+        // These may name messages of this turn.
+        self.send_notices();
         self.report_to_tails();
         let has_found_damage = !self.payloads.damages.is_empty();
         let are_many = delivered == DELIVERIES_PER_TURN || read == READINGS_PER_TURN || self.tails_have_enough();
@@ -183,7 +191,7 @@ impl Shard {
         if frame.bytes.len() >= DELIVER_BYTES {
             let mut frame = std::mem::take(frame);
             // A message that is too large to share a frame gets the next one.
-            let is_alone = frame.bytes.len() > MAX_FRAME_BYTES as usize;
+            let is_alone = frame.bytes.len() + REPORT_BEGUN_BYTES > MAX_FRAME_BYTES as usize;
             let (alone, its_lease) = if is_alone { (frame.bytes.split_off(before), frame.leases.pop()) } else { (Vec::new(), None) };
             self.send_frame(now, key, frame);
             let mut next = self.frames.spare.pop().unwrap_or_default();
@@ -199,6 +207,9 @@ impl Shard {
         // A frame that was just begun names the subscription only.
         if frame.bytes.len() > 1 + varint_len(key.number) {
             self.agree_late(key);
+            if self.dispatch.wants_reports(key) {
+                field_varint(&mut frame.bytes, DELIVER_REPORT_BEGUN, 1);
+            }
             let unread = self.send(key.session, |out| encode_payload_frame(out, Opcode::Message, None, &frame.bytes));
             self.track(now, key.session, &frame);
             if unread > ALLOWANCE_BYTES {

@@ -328,6 +328,7 @@ fn invalid_message(command: &PublishCommand, position: usize, id: MessageId, err
         command.schema_version
     );
     let cause = Cause {
+        stack: "",
         reason: Reason::Invalid.word(),
         error: &text,
         queue: &command.publish.queue,

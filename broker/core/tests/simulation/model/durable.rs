@@ -161,7 +161,7 @@ impl Model {
             if group.settled.contains(&ended.seq) {
                 continue;
             }
-            let before = group.attempts.get(&ended.seq);
+            let before = group.attempts.get(&ended.seq).filter(|before| before.ended > 0);
             let suspect = ended.cause != Cause::Nack || before.is_some_and(|before| before.suspect);
             let first_at = before.map_or(self.clock, |before| before.first_at);
             group.attempts.insert(ended.seq, Attempt { ended: ended.attempts, not_before: ended.not_before, first_at, suspect });

@@ -29,6 +29,7 @@ impl Model {
                 seq,
                 reason: Reason::Rejected,
                 error: error.to_owned(),
+                stack: String::new(),
                 attempts: running.unwrap_or_else(|| earlier.map_or(0, |earlier| earlier.ended)),
                 first_at: earlier.map_or(now, |earlier| earlier.first_at),
             })),

@@ -52,6 +52,14 @@ impl Model {
         Some(self.end_attempt(id, Cause::Nack, now, not_before, error))
     }
 
+    /// The message comes again after the delay, and has lost no attempt, whichever it was.
+    pub(crate) fn snooze(&mut self, now: Millis, session: SessionId, id: LeaseId, delay_ms: u64) -> Option<Expected> {
+        let lease = self.in_force(session, id)?;
+        lease.settling = true;
+        let ended = Ended { seq: lease.seq, attempts: lease.attempt - 1, cause: Cause::Nack, not_before: now + delay_ms, began_at: 0 };
+        Some(Expected::retry(lease.group, ended, ended.not_before..=ended.not_before))
+    }
+
     /// Failure handling at once; where failing is no end, it is a nack.
     pub(crate) fn reject(&mut self, now: Millis, session: SessionId, id: LeaseId, error: &str) -> Option<Expected> {
         let lease = self.in_force(session, id)?.clone();
@@ -112,8 +120,13 @@ impl Model {
                 seq,
                 reason,
                 error: error.to_owned(),
+                stack: String::new(),
                 attempts: attempt,
-                first_at: queue.groups[&key.group].attempts.get(&seq).map_or(now, |attempt| attempt.first_at),
+                first_at: queue.groups[&key.group]
+                    .attempts
+                    .get(&seq)
+                    .filter(|attempt| attempt.ended > 0)
+                    .map_or(now, |attempt| attempt.first_at),
             }))),
         }
     }

@@ -50,6 +50,7 @@ impl Model {
                     seq,
                     reason: Reason::Expired,
                     error: String::new(),
+                    stack: String::new(),
                     attempts: attempt.map_or(0, |attempt| attempt.ended),
                     first_at: attempt.map_or(now, |attempt| attempt.first_at),
                 })),

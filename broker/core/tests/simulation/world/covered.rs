@@ -22,7 +22,7 @@ macro_rules! covered {
 
 covered! {
     published, delayed, with_ttl, duplicates, pending_duplicates, too_large, dedup_full, queue_full,
-    delivered, redelivered, acked, nacked, rejected, released, extended, renewed_in_transit, recalled, stale, leases_expired, counted_disconnects, heard,
+    delivered, redelivered, acked, nacked, snoozed, rejected, released, extended, renewed_in_transit, recalled, stale, leases_expired, counted_disconnects, heard,
     dead_letters_after_max_deliveries, dead_letters_rejected, dead_letters_expired, dead_letters_of_no_group, dead_letters_invalid, dropped, retried_for_ever,
     expired, expired_without_group, fell_due, room_made_below, room_made_between, skipped, groups_expired,
     redriven_to_their_group, redriven_to_all, redriven_elsewhere, overtaken_moves,

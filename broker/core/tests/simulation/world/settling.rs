@@ -7,7 +7,7 @@ use super::World;
 use crate::model::Expected;
 
 impl World {
-    /// Acks, nacks, rejects, releases or extends: mostly leases in force, sometimes any that ever was, or one that never was.
+    /// Acks, nacks, snoozes, rejects, releases or extends: mostly leases in force, sometimes any that ever was, or one that never was.
     pub(super) fn use_lease(&mut self) {
         let anybody = self.any_session();
         let running = self.model.leases.iter().filter(|lease| !lease.settling);
@@ -35,6 +35,7 @@ impl World {
             }
             0..9 => self.ack(session, id),
             9..14 => self.nack(session, id),
+            23 => self.snooze(session, id),
             14..16 => self.reject(session, id),
             16..18 => self.release(session, id),
             18..20 => self.extend(session, id),
@@ -68,6 +69,15 @@ impl World {
         let expected = self.model.nack(self.now, session, id, delay_ms, error);
         self.covered.nacked += u64::from(expected.is_some());
         self.covered.dropped += u64::from(matches!(given, Ok(Proposal::Settle { .. })));
+        self.stale_or(given.map(Some), expected.map(Some));
+    }
+
+    fn snooze(&mut self, session: SessionId, id: LeaseId) {
+        let delay_ms = if self.dice.one_in(4) { 0 } else { self.dice.below(3_000) };
+        let given = self.dispatch.snooze(&self.state, self.now, session, id, Some(delay_ms));
+        say!(self, "{session:?} snoozes {id:?} for {delay_ms}: {given:?}");
+        let expected = self.model.snooze(self.now, session, id, delay_ms);
+        self.covered.snoozed += u64::from(expected.is_some());
         self.stale_or(given.map(Some), expected.map(Some));
     }
 

@@ -37,7 +37,7 @@ impl Admin<'_> {
                 }
             }
             SymptomKind::Failing { seq } => {
-                let failed = group.attempts().len() as u64;
+                let failed = group.attempts().values().filter(|tried| tried.ended > 0 && !tried.snoozed).count() as u64;
                 report.text(" has retried a message for ").figure(age(age_ms)).text(": ");
                 self.failure(report, queue, group, seq);
                 if failed > 1 {
@@ -90,10 +90,14 @@ impl Admin<'_> {
         if !key.is_empty() {
             report.text(" of key ").name(key).detail("key", key);
         }
-        report
-            .text(" for ")
-            .figure(age(age_ms))
-            .text(", and keeps extending its lease. Restart that consumer, or take the message from it.");
+        report.text(" for ").figure(age(age_ms)).text(", and keeps extending its lease.");
+        let behind = self.dispatch().waiting_behind(GroupKey { queue: queue.id, group: group.id }, seq);
+        if behind > 0 {
+            report
+                .text(format!(" {} behind it in that consumer.", counted(behind, "message waits", "messages wait")))
+                .detail("behind", behind);
+        }
+        report.text(" Restart that consumer, or take the message from it.");
         report.detail("seq", seq);
         for verb in ["retry", "reject", "show"] {
             report.remedy(remedy::message(verb, &queue.name, &group.name, seq));
