@@ -5,6 +5,7 @@
 
 mod admission;
 mod certificate;
+mod client_provider;
 mod file;
 mod identity;
 mod pem;
@@ -25,6 +26,7 @@ pub use trust::{Trust, server_name};
 pub use validity::Lapse;
 
 /// The algorithms. There is no choice of a process for us to heed: a program may use another library's.
+#[cfg(feature = "keys")]
 #[expect(
     deprecated,
     reason = "the other provider takes minutes to build; what it has more is an exchange of keys that quantum computers cannot break"
@@ -32,4 +34,11 @@ pub use validity::Lapse;
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// The algorithms. Without the feature `keys` they load no private key.
+#[cfg(not(feature = "keys"))]
+#[must_use]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(client_provider::client_provider())
 }

@@ -11,6 +11,7 @@ use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootC
 
 use crate::admission::Admission;
 use crate::certificate::Facts;
+use crate::client_provider::client_provider;
 use crate::file::{self, FileError};
 use crate::identity::Identity;
 use crate::provider;
@@ -121,7 +122,9 @@ impl Trust {
 }
 
 fn configured(verifier: Arc<dyn ServerCertVerifier>, identity: Option<&Identity>) -> Result<Arc<ClientConfig>, Error> {
-    let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
+    // The same in every build, so that the tests of the workspace run what a program with the client alone runs.
+    let algorithms = if identity.is_some() { provider() } else { Arc::new(client_provider()) };
+    let config = ClientConfig::builder_with_provider(algorithms).with_safe_default_protocol_versions()?;
     let config = config.dangerous().with_custom_certificate_verifier(verifier);
     Ok(Arc::new(match identity.map(Identity::parts) {
         Some((chain, key)) => config.with_client_auth_cert(chain, key)?,

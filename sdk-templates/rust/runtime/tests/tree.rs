@@ -28,3 +28,10 @@ fn the_macros_need_the_three_crates_that_macros_are_made_of() {
     direct.sort();
     assert_eq!(direct, ["proc-macro2", "quote", "qwerq-macros", "syn"]);
 }
+
+#[test]
+fn the_client_chooses_no_provider_for_the_rustls_of_a_program() {
+    let packages = tree(&["--package", "qwerq", "--edges", "normal", "--format", "{lib}:{f}"]);
+    let features = packages.iter().find_map(|package| package.strip_prefix("rustls:")).expect("TLS is on by default");
+    assert!(!features.contains("ring") && !features.contains("aws"), "{features}");
+}
