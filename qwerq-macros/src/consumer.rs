@@ -130,8 +130,9 @@ fn worker(function: &ItemFn, options: &Options, signature: &Signature, locked: &
                         match #returned {
                             ::core::result::Result::Ok(()) => ::qwerq::__private::Outcome::Done,
                             ::core::result::Result::Err(error) => {
-                                use ::qwerq::__private::{ByCauses as _, BySaying as _, ByText as _};
-                                ::qwerq::__private::Outcome::Failed(#failure.failure(error))
+                                use ::qwerq::__private::{ByCauses as _, ByDebug as _, BySaying as _, ByText as _, NotDebug as _};
+                                let (kind, debug) = (#failure, (&error).failure_debug());
+                                ::qwerq::__private::Outcome::Failed(kind.failure(error).with_debug(&debug))
                             }
                         }
                     })

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use crate::builder::ClientBuilder;
 use crate::call::{Call, ServeOptions};
 use crate::connection;
+use crate::connection_state::ConnectionState;
 use crate::contract::{CallContract, Contract};
 use crate::delivery::{Delivery, LeaseId, Settlement};
 use crate::delivery_decoder::Fetched;
@@ -33,7 +34,7 @@ use crate::retry_key::RetryKeys;
 use crate::service::Service;
 use crate::settlement::{Note, Say};
 use crate::shared::{AnyBuffer, Command, Open, Shared};
-use crate::shutdown::Close;
+use crate::shutdown::{CONFIRM_LIMIT, Close};
 use crate::subscription::{ConsumeOptions, PREFETCH_MAX, StartAt, Subscription};
 use crate::subscription_buffer::SubscriptionBuffer;
 use crate::wire_time::{YEAR, millis};
@@ -42,6 +43,9 @@ use crate::wire_time::{YEAR, millis};
 ///
 /// When the last clone (publishers and subscriptions included) is dropped, what was published and settled still goes out; use
 /// [`Client::close`] to know that it has.
+///
+/// The client lives on the runtime that connected it. When that runtime ends, as at the end of `main`, the client waits up to 5 s until
+/// the broker has confirmed what was published and settled, and logs a warning if it has not. After that the client is closed.
 #[derive(Clone)]
 pub struct Client {
     handle: Arc<Handle>,
@@ -266,6 +270,28 @@ impl Client {
         closed.await.unwrap_or(Ok(()))
     }
 
+    /// Whether no other handle of this client exists.
+    pub(crate) fn is_last(&self) -> bool {
+        Arc::strong_count(&self.handle) == 1
+    }
+
+    /// Waits until the broker has confirmed all settlements so far, and leaves the client open.
+    pub(crate) async fn confirm_settlements(&self) -> Result<(), Error> {
+        if self.state() == ConnectionState::Reconnecting {
+            // The leases have ended with the connection, and the log has said so.
+            return Ok(());
+        }
+        // A confirmation of nothing confirms what was said before it.
+        let nothing = wire::Settle { confirm: true, ..wire::Settle::default() };
+        match tokio::time::timeout(CONFIRM_LIMIT, self.ask(Opcode::Ack, &nothing, Repeat::Unsafe)).await {
+            // A token that may not settle has settled nothing.
+            Ok(Ok(_) | Err(Error::Refused(_))) => Ok(()),
+            Ok(Err(Error::Closed)) => self.shared().closed().await,
+            Ok(Err(error)) => Err(error),
+            Err(_) => Err(Error::Disconnected { maybe_stored: true }),
+        }
+    }
+
     /// Sends a request and waits for the message that answers it.
     pub(crate) async fn request<R: prost::Message + Default>(
         &self,
@@ -299,8 +325,8 @@ impl Client {
         let (reply, answer) = oneshot::channel();
         let id = self.shared().next_request();
         self.shared().command(Command::Request(Request { id, opcode, payload, repeat, needed, refused: 0, reply }))?;
-        let mut waiting = Waiting { shared: self.shared(), id: Some(id) };
-        let answered = answer.await;
+        let mut waiting = Waiting { shared: self.shared(), id: Some(id), answer };
+        let answered = (&mut waiting.answer).await;
         waiting.id = None;
         answered.unwrap_or(Err(Error::Closed))
     }
@@ -326,6 +352,7 @@ impl Client {
     }
 
     async fn subscribe(&self, open: Open) -> Result<wire::ConsumeAck, Error> {
+        self.shared().check_runtime()?;
         let (reply, opened) = oneshot::channel();
         self.shared().command(Command::Subscribe(open, reply))?;
         opened.await.unwrap_or(Err(Error::Closed))
@@ -383,6 +410,7 @@ impl Client {
     }
 
     pub(crate) fn check_frame(&self, bytes: usize) -> Result<(), Error> {
+        self.shared().check_runtime()?;
         let room = self.frame_room();
         if bytes <= room {
             return Ok(());
@@ -410,17 +438,24 @@ impl Client {
     }
 }
 
-/// Cancels a request whose future is dropped.
+/// Cancels a request whose future is dropped, and gives back the messages of an answer that nobody has looked at.
 struct Waiting<'c> {
     shared: &'c Shared,
     id: Option<u32>,
+    answer: oneshot::Receiver<Result<Reply, Error>>,
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        if let Some(id) = self.id {
-            // A closed client has no requests.
-            let _ = self.shared.command(Command::Cancel(id));
-        }
+        let Some(id) = self.id else { return };
+        // From now on the session keeps the answer, and gives its messages back.
+        self.answer.close();
+        // A closed client has no requests, and an answer that does not decode has no leases.
+        let _ = match self.answer.try_recv() {
+            Ok(Ok(reply)) if reply.opcode == Opcode::Fetched as u8 => {
+                reply.leases.release_fetched(&reply.payload, tokio::time::Instant::now())
+            }
+            _ => self.shared.command(Command::Cancel(id)),
+        };
     }
 }

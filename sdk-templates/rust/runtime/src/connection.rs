@@ -5,7 +5,7 @@ use std::future::Future;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -26,8 +26,8 @@ use crate::feature::{Feature, Features};
 use crate::reconnect::Resumable;
 use crate::session::{Agreed, Exit, Session};
 use crate::shared::Shared;
-use crate::shutdown::Shutdown;
-use crate::tls;
+use crate::shutdown::{CONFIRM_LIMIT, Shutdown};
+use crate::{socket, tls};
 
 /// Bytes to make room for before a read.
 const READ_BYTES: usize = 64 * 1024;
@@ -59,6 +59,9 @@ const SOON: Duration = Duration::from_secs(1);
 
 /// How often another leader is looked for while the one that led does not answer.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
+
+/// How often a client looks at its socket while its runtime shuts down.
+const LAST_WORDS_PAUSE: Duration = Duration::from_micros(200);
 
 /// What this client would like of the broker; see docs/protocol.md.
 const CLUSTER: &str = "cluster";
@@ -107,25 +110,54 @@ pub(crate) async fn start(shared: Arc<Shared>) -> Result<(), Error> {
 /// function in the crate that awaits it. Each program would compile the task's loop anew, and optimise it no more than itself.
 #[inline(never)]
 fn spawn(shared: Arc<Shared>, link: Link) {
-    tokio::spawn(run(shared, link));
+    let connection = Connection::new(Arc::clone(&shared), Resumable::default(), link, Instant::now());
+    tokio::spawn(run(Task { shared, connection: Some(connection), resumable: Resumable::default(), has_ended: false }));
 }
 
-async fn run(shared: Arc<Shared>, link: Link) {
-    serve(&shared, link).await;
-    shared.log.finish();
-    shared.connection.send_replace(ConnectionState::Closed);
+/// What the connection's task owns. A runtime that ends drops it at any `await`, or before it has run at all.
+struct Task {
+    shared: Arc<Shared>,
+    connection: Option<Connection>,
+    /// What waits while there is no connection.
+    resumable: Resumable,
+    /// The task has ended by itself.
+    has_ended: bool,
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        if !self.has_ended {
+            let may_have_lost = self.connection.take().is_some_and(Connection::say_last_words);
+            self.resumable.take_orders(&self.shared);
+            if may_have_lost || self.resumable.has_unsent_work() {
+                self.shared.log.warn(format_args!(
+                    "the runtime ended before the broker had confirmed the last publishes and settlements, so they may be lost; \
+                     call `client.close().await` before the program ends"
+                ));
+            }
+            std::mem::take(&mut self.resumable).fail(&self.shared, &Error::Closed);
+            self.shared.lose_runtime();
+        }
+        self.shared.log.finish();
+        self.shared.connection.send_replace(ConnectionState::Closed);
+    }
+}
+
+async fn run(mut task: Task) {
+    serve(&mut task).await;
+    task.has_ended = true;
+    drop(task);
 }
 
 /// Runs one connection after another until the client is closed.
-async fn serve(shared: &Arc<Shared>, mut link: Link) {
-    let mut resumable = Resumable::default();
+async fn serve(task: &mut Task) {
+    let shared = &task.shared;
     let mut backoff = Backoff::new(shared.settings.reconnect);
-    loop {
+    while let Some(connection) = &mut task.connection {
         let began = Instant::now();
         // Whoever led last is the likeliest to lead again.
-        let last = link.address.clone();
+        let last = connection.address.clone();
         shared.connection.send_replace(ConnectionState::Connected);
-        let mut connection = Connection::new(Arc::clone(shared), resumable, link, began);
         let (mut search, mut successor) = (None, None);
         let ended = std::future::poll_fn(|cx| {
             if let Poll::Ready(ended) = connection.poll(cx) {
@@ -142,7 +174,9 @@ async fn serve(shared: &Arc<Shared>, mut link: Link) {
             successor = Some(ready!(search.as_mut().poll(cx)));
             Poll::Ready(Err(lost("it does not answer, and another node leads now")))
         });
-        let leader = match ended.await {
+        let ended = ended.await;
+        let mut connection = task.connection.take().expect("the loop runs while there is one");
+        let leader = match ended {
             Ok(Exit::Closed) => {
                 connection.session.closed();
                 Resumable::default().fail(shared, &Error::Closed);
@@ -164,20 +198,18 @@ async fn serve(shared: &Arc<Shared>, mut link: Link) {
             }
         };
         shared.connection.send_replace(ConnectionState::Reconnecting);
-        resumable = connection.session.lost(Instant::now());
+        task.resumable = connection.session.lost(Instant::now());
         drop(connection.stream);
         backoff.connected_for(began.elapsed());
-        if let Some(successor) = successor {
-            link = successor;
-            continue;
-        }
-        link = match reconnect(shared, &mut resumable, &mut backoff, leader.as_deref().unwrap_or(&last)).await {
-            Ok(link) => link,
-            Err(error) => {
-                resumable.fail(shared, &error);
-                return;
-            }
+        let link = match successor {
+            Some(successor) => Ok(successor),
+            None => reconnect(shared, &mut task.resumable, &mut backoff, leader.as_deref().unwrap_or(&last)).await,
         };
+        let resumable = std::mem::take(&mut task.resumable);
+        match link {
+            Ok(link) => task.connection = Some(Connection::new(Arc::clone(shared), resumable, link, Instant::now())),
+            Err(error) => resumable.fail(shared, &error),
+        }
     }
 }
 
@@ -454,6 +486,7 @@ fn agree(ack: &wire::HelloAck, wanted_heartbeat: Option<Duration>) -> Agreed {
 /// A session and the socket that it lives on.
 struct Connection {
     session: Session,
+    address: String,
     stream: Box<dyn Stream>,
     input: BytesMut,
     decoder: FrameDecoder,
@@ -469,6 +502,7 @@ impl Connection {
         let timer = Box::pin(tokio::time::sleep_until(session.deadline()));
         Connection {
             session,
+            address: link.address,
             stream: link.stream,
             input: link.input,
             decoder: FrameDecoder::new(link.agreed.max_frame_bytes),
@@ -495,6 +529,39 @@ impl Connection {
             if !more_to_read && !ticked {
                 self.session.end_turns();
                 return Poll::Pending;
+            }
+        }
+    }
+
+    /// Closes the client on this thread, because the runtime shuts down. Says whether a publish or a settlement may be lost.
+    fn say_last_words(mut self) -> bool {
+        let is_at_risk = self.session.has_work_at_risk();
+        // After a panic the session may be broken.
+        if (is_at_risk || self.session.has_unconfirmed()) && !std::thread::panicking() && self.close_blocking() {
+            self.session.closed();
+            return false;
+        }
+        let mut resumable = self.session.lost(Instant::now());
+        resumable.shutdown.iter_mut().for_each(Shutdown::lose);
+        resumable.fail(&self.shared, &Error::Closed);
+        is_at_risk
+    }
+
+    /// Says whether the broker has confirmed everything. Uses no timer, since the runtime has none any more.
+    fn close_blocking(&mut self) -> bool {
+        let (mut cx, began) = (Context::from_waker(Waker::noop()), std::time::Instant::now());
+        self.session.close_now();
+        loop {
+            let (round, can_go_on) = socket::without_runtime(|| -> Result<Option<Exit>, Lost> {
+                self.read(&mut cx)?;
+                self.session.tick(Instant::now())?;
+                self.session.pump();
+                self.write(&mut cx, Instant::now())?;
+                Ok(self.session.exit(Instant::now()))
+            });
+            match round {
+                Ok(None) if can_go_on && began.elapsed() < CONFIRM_LIMIT => std::thread::sleep(LAST_WORDS_PAUSE),
+                ended => return matches!(ended, Ok(Some(Exit::Closed))),
             }
         }
     }

@@ -23,6 +23,8 @@ pub struct DeadLetterInfo {
     pub reason: String,
     /// The consumer's words; for `invalid` the violation.
     pub error: String,
+    /// Where the handler failed; empty if the consumer did not say.
+    pub stack: String,
     /// The queue that it comes from.
     pub queue: String,
     /// Where it was there; none: it was never stored.
@@ -93,6 +95,7 @@ impl Headers {
         Some(DeadLetterInfo {
             reason: self.get("qwerq-reason")?.to_owned(),
             error: text("qwerq-error"),
+            stack: text("qwerq-stack"),
             queue: text("qwerq-source-queue"),
             seq: self.get("qwerq-source-seq").and_then(|seq| seq.parse().ok()),
             group: self.get("qwerq-group").map(str::to_owned),

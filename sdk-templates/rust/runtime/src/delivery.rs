@@ -18,7 +18,7 @@ pub use crate::settlement::{LeaseId, Settlement};
 use crate::wire_time::from_epoch_millis;
 
 /// A message that this consumer holds a lease on. Settle it: [`ack`](Delivery::ack), [`nack`](Delivery::nack),
-/// [`reject`](Delivery::reject) or [`release`](Delivery::release).
+/// [`snooze`](Delivery::snooze), [`reject`](Delivery::reject) or [`release`](Delivery::release).
 ///
 /// While it lives, the client renews its lease. Dropped unsettled it is left to the lease: it occupies a place of the prefetch until
 /// the visibility timeout ends it, or until the subscription or the client closes. Either way an attempt is counted.
@@ -85,6 +85,11 @@ impl Delivery {
         self.lease.as_mut().is_none_or(|lease| lease.take(taken))
     }
 
+    /// See [`Lease::report_begun`].
+    pub(crate) fn report_begun(&mut self) -> bool {
+        self.lease.as_mut().is_some_and(Lease::report_begun)
+    }
+
     /// Takes the lease out, so that facts and lease can go separate ways.
     pub(crate) fn take_lease(&mut self) -> Option<Lease> {
         self.lease.take()
@@ -102,7 +107,7 @@ impl Delivery {
         self.lease.as_ref().map(Lease::id)
     }
 
-    /// Whether the lease is known to have ended: with its connection, its subscription, or by being refused.
+    /// Whether the lease is known to have ended: with its connection, with its subscription, or because the broker has taken the message back.
     #[must_use]
     pub fn is_stale(&self) -> bool {
         self.lease.as_ref().is_some_and(Lease::is_lost)
@@ -138,6 +143,14 @@ impl Delivery {
     /// None: see [`Delivery`].
     pub fn nack_after(self, delay: Duration) -> Result<(), Error> {
         self.settle(Settlement::Nack { delay: Some(delay), reason: String::new() })
+    }
+
+    /// The message comes again after `delay`. That counts no attempt, and the message keeps its ordering key.
+    ///
+    /// # Errors
+    /// None: see [`Delivery`].
+    pub fn snooze(self, delay: Duration) -> Result<(), Error> {
+        self.settle(Settlement::Snooze { delay })
     }
 
     /// The message is hopeless: to failure handling at once, with a reason for whoever looks at the dead letter.

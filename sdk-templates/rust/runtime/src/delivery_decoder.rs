@@ -22,6 +22,9 @@ const FETCHED_NEXT_SEQ_FIELD: u32 = 2;
 /// Protobuf field `searched` of `Deliver` and of `Fetched`.
 const SEARCHED_FIELD: u32 = 3;
 
+/// Protobuf field of `Deliver.report_begun`.
+const REPORT_BEGUN_FIELD: u32 = 4;
+
 /// The fields of `wire::Delivered`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Arrival {
@@ -40,20 +43,26 @@ pub(crate) struct Arrival {
     pub(crate) priority: Option<u8>,
     pub(crate) delay_key: Option<String>,
     pub(crate) payload: Bytes,
+    /// What its MESSAGE frame says.
+    pub(crate) report_begun: bool,
 }
 
 /// A MESSAGE frame: its subscription, what arrived for it, and what its filter could not evaluate.
 pub(crate) fn decode_deliver(frame: &Bytes) -> Result<(u32, Vec<Arrival>, Option<wire::Searched>), Error> {
-    let (mut subscription, mut searched) = (0, None);
-    let mut arrivals = Vec::new();
+    let (mut subscription, mut searched, mut report_begun) = (0, None, false);
+    let mut arrivals: Vec<Arrival> = Vec::new();
     let mut fields = Fields::new(frame);
     while let Some(field) = fields.next()? {
         match field {
             (1, Value::Varint(number)) => subscription = low_32(number),
             (DELIVER_MESSAGES_FIELD, Value::Bytes(message)) => arrivals.push(Arrival::decode(frame, message)?),
             (SEARCHED_FIELD, Value::Bytes(bytes)) => searched = Some(wire::Searched::decode(bytes).map_err(malformed)?),
+            (REPORT_BEGUN_FIELD, Value::Varint(flag)) => report_begun = flag != 0,
             _ => {}
         }
+    }
+    if report_begun {
+        arrivals.iter_mut().for_each(|arrival| arrival.report_begun = true);
     }
     Ok((subscription, arrivals, searched))
 }
@@ -133,6 +142,7 @@ mod tests {
             priority: message.priority.and_then(|priority| u8::try_from(priority).ok()),
             delay_key: Some(message.delay_key).filter(|key| !key.is_empty()),
             payload: message.payload,
+            report_begun: false,
         }
     }
 

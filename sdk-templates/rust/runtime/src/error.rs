@@ -45,7 +45,7 @@ pub enum Error {
     /// A payload is not the message that the contract says.
     #[error("{0}")]
     Decode(Arc<DecodeError>),
-    /// The client was closed, by `close` or because it gave up on reconnecting.
+    /// The client was closed, by `close`, because it gave up on reconnecting, or because its runtime has ended.
     #[error("the client is closed; connect a new one")]
     Closed,
 }
@@ -75,7 +75,36 @@ pub struct Refusal {
     pub retry_after: Option<Duration>,
 }
 
+/// A value rule of the contract that a message breaks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BrokenRule {
+    /// The path of the field, such as `lines[3].quantity`; empty for a rule of the whole message.
+    pub field: String,
+    /// The rule's id, such as `int64.gt`.
+    pub rule: String,
+    /// What the rule says to people.
+    pub message: String,
+}
+
 impl Refusal {
+    /// The value rules that the message breaks, 20 at most; a broker before 0.1.1 names only the first. Empty for other refusals.
+    #[must_use]
+    pub fn broken_rules(&self) -> Vec<BrokenRule> {
+        if self.known() != Some(ErrorCode::SchemaViolation) {
+            return Vec::new();
+        }
+        let broken = |number: usize| {
+            let detail = |name: &str| match number {
+                1 => self.detail(name).map(str::to_owned),
+                _ => self.detail(&format!("{name}.{number}")).map(str::to_owned),
+            };
+            let (field, message) = (detail("path").unwrap_or_default(), detail("rule_message").unwrap_or_default());
+            detail("rule").map(|rule| BrokenRule { field, rule, message })
+        };
+        (1..=self.details.len()).map_while(broken).collect()
+    }
+
     /// The code, if this version of the client knows it.
     #[must_use]
     pub fn known(&self) -> Option<ErrorCode> {
@@ -188,6 +217,12 @@ impl Error {
     #[must_use]
     pub fn offset(&self) -> Option<u64> {
         self.refusal().and_then(Refusal::offset)
+    }
+
+    /// See [`Refusal::broken_rules`]. Empty for other errors.
+    #[must_use]
+    pub fn broken_rules(&self) -> Vec<BrokenRule> {
+        self.refusal().map(Refusal::broken_rules).unwrap_or_default()
     }
 
     /// An error with one of the broker's codes, made on this side of the wire.

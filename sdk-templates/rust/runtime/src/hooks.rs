@@ -44,6 +44,7 @@ pub trait Hooks: Send + Sync + 'static {
 
     /// Called for each attempt of an app's worker. `next` calls the handler, and gives its failure; a payload that does not decode is one, too. What this
     /// returns settles the message: it may be another failure, and `next` need not be called at all. A panic is a failed attempt.
+    /// A snooze is no failure: `next` gives `Ok`, [`Ctx::snoozed`] has the delay, and `Ok` from here snoozes the message.
     fn handle<'a>(&'a self, ctx: &'a Ctx, next: Next<'a>) -> HandlerFuture<'a> {
         let _ = ctx;
         next.run()

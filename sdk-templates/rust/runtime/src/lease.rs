@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::delivery::Delivery;
-use crate::delivery_decoder::Arrival;
+use crate::delivery_decoder::{Arrival, Fetched};
 use crate::error::Error;
 use crate::outcome::Outcome;
 use crate::settlement::{LeaseId, NOTE_LEASES_MAX, Note, Say, Settlement};
@@ -94,6 +94,8 @@ enum Slot {
     Held(Held),
     /// The broker has taken it back, or it was settled by its id; its guard does not know yet.
     Lost,
+    /// The same, and the broker wants its handler cancelled, for this reason.
+    Cancelled(Arc<str>),
 }
 
 #[derive(Debug)]
@@ -136,6 +138,8 @@ pub(crate) struct Lease {
     lease: LeaseId,
     /// The program has the message, and the client waits for it when it closes.
     in_hand: bool,
+    /// The broker wants to hear when the program takes the message, and has not heard it yet.
+    must_report: bool,
 }
 
 /// Where the answer to a confirmed settlement will be.
@@ -160,8 +164,37 @@ impl Lease {
         self.leases.state.lock().is_lost(self.slot)
     }
 
+    /// Why the broker wants the message's handler cancelled, if it does.
+    pub(crate) fn cancellation(&self) -> Option<Arc<str>> {
+        let state = self.leases.state.lock();
+        if let Slot::Cancelled(why) = &state.slots[self.slot as usize] { Some(Arc::clone(why)) } else { None }
+    }
+
+    /// See [`Lease::report_begun`].
+    pub(crate) fn must_report(&self) -> bool {
+        self.must_report
+    }
+
+    /// Tells the broker that the message begins, if the broker has asked for that. Says whether there is something to write.
+    pub(crate) fn report_begun(&mut self) -> bool {
+        if !std::mem::take(&mut self.must_report) {
+            return false;
+        }
+        let mut state = self.leases.state.lock();
+        let Slot::Held(held) = &mut state.slots[self.slot as usize] else {
+            return false;
+        };
+        held.renewed_at = Instant::now();
+        let renewal = Say::Extend { length_ms: held.length_ms, waiting: false };
+        state.write(renewal, self.lease, false);
+        drop(state);
+        self.leases.wake_up.wake();
+        true
+    }
+
     /// The program gets the message now. Says whether the lease still runs.
     pub(crate) fn take(&mut self, taken: Taken) -> bool {
+        self.report_begun();
         let mut state = self.leases.state.lock();
         let Slot::Held(held) = &mut state.slots[self.slot as usize] else {
             return false;
@@ -184,7 +217,7 @@ impl Lease {
     pub(crate) fn renewed_until(&self) -> Instant {
         match self.leases.state.lock().slots[self.slot as usize] {
             Slot::Held(ref held) => held.granted_at + self.leases.max_lease,
-            Slot::Lost | Slot::Free => Instant::now(),
+            Slot::Lost | Slot::Cancelled(_) | Slot::Free => Instant::now(),
         }
     }
 
@@ -196,12 +229,17 @@ impl Lease {
 
     /// Settles without waiting. Says whether the lease still ran.
     pub(crate) fn settle(self, settlement: Settlement) -> bool {
-        self.end(settlement, false).is_ok()
+        self.settle_saying(Say::Settle(settlement))
+    }
+
+    /// The same for a settlement that may have a stack.
+    pub(crate) fn settle_saying(self, say: Say) -> bool {
+        self.end(say, false).is_ok()
     }
 
     /// Settles; the confirmation says when it is durable.
     pub(crate) fn settle_confirmed(self, settlement: Settlement) -> Result<Confirmation, Error> {
-        self.end(settlement, true).map(|confirmation| confirmation.expect("asked for"))
+        self.end(Say::Settle(settlement), true).map(|confirmation| confirmation.expect("asked for"))
     }
 
     /// Makes the lease end `length` from now, and every renewal as long; zero is the length that it was granted for.
@@ -224,7 +262,7 @@ impl Lease {
     }
 
     /// Frees the slot and writes the note under one lock.
-    fn end(mut self, settlement: Settlement, confirm: bool) -> Result<Option<Confirmation>, Error> {
+    fn end(mut self, say: Say, confirm: bool) -> Result<Option<Confirmation>, Error> {
         self.put_down();
         let slot = std::mem::replace(&mut self.slot, SETTLED);
         let mut state = self.leases.state.lock();
@@ -236,7 +274,7 @@ impl Lease {
             self.leases.wake_up.wake();
             return Err(Error::stale_lease());
         }
-        let confirmation = state.write(Say::Settle(settlement), self.lease, confirm);
+        let confirmation = state.write(say, self.lease, confirm);
         drop(state);
         self.leases.wake_up.wake();
         Ok(confirmation)
@@ -289,11 +327,24 @@ impl Leases {
                     renew,
                     stage,
                 };
-                Lease { leases: Arc::clone(self), slot: state.hold(held), lease, in_hand: false }
+                Lease { leases: Arc::clone(self), slot: state.hold(held), lease, in_hand: false, must_report: arrival.report_begun }
             });
             Delivery::new(Arc::clone(queue), arrival, lease)
         };
         arrivals.into_iter().map(deliver).collect()
+    }
+
+    /// Gives back uncounted the messages of a FETCHED frame that nobody waits for any more.
+    pub(crate) fn release_fetched(self: &Arc<Leases>, frame: &bytes::Bytes, now: Instant) -> Result<(), Error> {
+        for delivery in self.deliveries(&Arc::from(""), Fetched::decode(frame)?.arrivals, None, Keep::Detached, now) {
+            delivery.release()?;
+        }
+        Ok(())
+    }
+
+    /// Whether a settlement has been written down since the last [`Leases::take_notes`].
+    pub(crate) fn has_settlements(&self) -> bool {
+        self.state.lock().notes.iter().any(|note| note.say.settlement().is_some())
     }
 
     /// What has been written down since the last time.
@@ -378,10 +429,26 @@ impl Leases {
         settled.into_iter().for_each(|slot| state.lose_slot(slot));
     }
 
-    /// The broker wants these messages for an idle consumer. Gives back uncounted those that still wait.
+    /// The broker asks for these messages. Gives back uncounted those that still wait.
     pub(crate) fn recall(&self, leases: &[bytes::Bytes]) {
         let leases: HashSet<&[u8]> = leases.iter().map(|lease| &lease[..]).collect();
         self.state.lock().end_all(|held| held.is_waiting() && leases.contains(&held.lease[..]), |_| Settlement::Release);
+    }
+
+    /// The broker has ended these leases, so nothing is left to say about them. `cancel`: why it wants their handlers cancelled.
+    pub(crate) fn ended(&self, leases: &[bytes::Bytes], cancel: Option<&str>) {
+        let leases: HashSet<&[u8]> = leases.iter().map(|lease| &lease[..]).collect();
+        let mut state = self.state.lock();
+        for slot in 0..u32::try_from(state.slots.len()).expect("slots are numbered so") {
+            let is_begun = match &state.slots[slot as usize] {
+                Slot::Held(held) if leases.contains(&held.lease[..]) => matches!(held.stage, Stage::Taken(_)),
+                _ => continue,
+            };
+            state.lose_slot(slot);
+            if let Some(why) = cancel.filter(|_| is_begun) {
+                state.slots[slot as usize] = Slot::Cancelled(why.into());
+            }
+        }
     }
 
     /// The client closes: what the program has not asked for goes back uncounted, and what it dropped unsettled costs an attempt, now and
@@ -595,7 +662,7 @@ impl State {
                 self.let_end(slot);
                 self.slots[slot as usize] = Slot::Lost;
             }
-            Slot::Lost | Slot::Free => {}
+            Slot::Lost | Slot::Cancelled(_) | Slot::Free => {}
         }
     }
 

@@ -106,6 +106,7 @@ mod settlement;
 mod shared;
 mod shutdown;
 mod signals;
+mod socket;
 mod status;
 mod stored;
 mod subscription;
@@ -145,7 +146,7 @@ pub use dead_letter::{DeadLetter, DeadLetterInfo, DeadLetters};
 pub use dead_letters::{DeadLetterFilter, DeadLetterKind, DeadLetterKinds, DeadLetterPage, DeadLetterSelection, RedriveTo, Redriven};
 pub use delivery::{Delivery, LeaseId, Peeked, Settlement};
 pub use dial::{Dial, Stream};
-pub use error::{ConnectError, DecodeError, Error, Refusal};
+pub use error::{BrokenRule, ConnectError, DecodeError, Error, Refusal};
 pub use filters::{SearchStep, Searched};
 pub use group_change::{GroupChange, GroupEffect};
 pub use hooks::{HandlerFuture, Hooks, Next, PublishEnd, Publishing};
@@ -165,13 +166,13 @@ pub use subscription::{ConsumeOptions, StartAt, Subscription};
 pub use tokens::{Token, TokenList, TokenRight};
 pub use worker::body::Raw;
 pub use worker::ctx::{Ctx, FromCtx};
-pub use worker::failure::{Failure, IntoFailure};
+pub use worker::failure::{Failure, IntoFailure, Verdict};
 pub use worker::state::State;
 
 /// What the expansions of macros call; no part of the interface.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::macro_support::{Bound, ByCauses, BySaying, ByText, NotBound, Returned, joined, length, text};
+    pub use crate::macro_support::{Bound, ByCauses, ByDebug, BySaying, ByText, NotBound, NotDebug, Returned, joined, length, text};
     pub use crate::schema_type::is_same;
     pub use crate::worker::attempt::{Attempting, Outcome};
 }

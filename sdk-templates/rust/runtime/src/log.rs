@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::io::Write;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -31,6 +32,7 @@ const LINE_BYTES_MAX: usize = 4096;
 #[derive(Debug)]
 pub(crate) struct Log {
     to_stderr: bool,
+    has_said_that_snooze_counts: AtomicBool,
     lines: Unpoisoned<HashMap<String, Repeats>>,
 }
 
@@ -42,7 +44,7 @@ struct Repeats {
 
 impl Log {
     pub(crate) fn new(to_stderr: bool) -> Log {
-        Log { to_stderr, lines: Unpoisoned::default() }
+        Log { to_stderr, has_said_that_snooze_counts: AtomicBool::new(false), lines: Unpoisoned::default() }
     }
 
     pub(crate) fn warn(&self, text: fmt::Arguments<'_>) {
@@ -56,6 +58,18 @@ impl Log {
         let text = format_args!("handler {worker} of queue {} failed: {reason}", ctx.queue());
         if let Some(line) = self.unless_repeated(text, FAILURES_MAX) {
             self.write(&line, Some(ctx));
+        }
+    }
+
+    /// The broker has taken the message of a handler back.
+    pub(crate) fn cancelled(&self, worker: &str, ctx: &Ctx, why: &str) {
+        self.write(&one_line(&format!("handler {worker} of queue {} is cancelled: {why}", ctx.queue())), Some(ctx));
+    }
+
+    /// Says it once.
+    pub(crate) fn snooze_counts(&self) {
+        if !self.has_said_that_snooze_counts.swap(true, Ordering::Relaxed) {
+            self.warn(format_args!("the broker is older than 0.1.1, so each snooze counts an attempt; update the broker"));
         }
     }
 

@@ -1,12 +1,13 @@
 //! What the code of the attribute macros calls and nobody else should: it changes without notice. What the macros check with it is said in
 //! docs/rust.md.
 
+use std::any::Any;
 use std::error::Error;
-use std::fmt::Display;
+use std::fmt::{Debug, Display};
 use std::marker::PhantomData;
 
 use crate::contract::{Contract, ContractInfo};
-use crate::worker::failure::{Failure, IntoFailure};
+use crate::worker::failure::{Failure, IntoFailure, with_causes};
 
 /// How an error becomes a failure: by [`IntoFailure`] if it has it, else by its text and its causes, else by its text. A call of
 /// `failure_kind` on a reference picks the first trait that fits, since the compiler looks for a method on `&E` first, then for one on `&&E`,
@@ -68,10 +69,46 @@ pub struct Text;
 
 impl Text {
     /// The text, with the causes where the error's alternate form has them.
-    pub fn failure<E: Display>(self, error: E) -> Failure {
-        Failure::retry(format!("{error:#}"))
+    pub fn failure<E: Display + 'static>(self, error: E) -> Failure {
+        Failure::of_error(None, || {
+            // The text of a boxed error leaves its causes out, and a verdict may be among them.
+            let _ = boxed(&error).map(with_causes);
+            format!("{error:#}")
+        })
     }
 }
+
+fn boxed(error: &dyn Any) -> Option<&dyn Error> {
+    if let Some(error) = error.downcast_ref::<Box<dyn Error + Send + Sync>>() {
+        return Some(&**error);
+    }
+    if let Some(error) = error.downcast_ref::<Box<dyn Error + Send>>() {
+        return Some(&**error);
+    }
+    Some(&**error.downcast_ref::<Box<dyn Error>>()?)
+}
+
+/// The debug form of an error, if it has one; chosen as [`BySaying`] is. That of `anyhow` has the backtrace.
+pub trait ByDebug {
+    /// The first choice.
+    fn failure_debug(&self) -> String;
+}
+
+impl<E: Debug> ByDebug for E {
+    fn failure_debug(&self) -> String {
+        format!("{self:?}")
+    }
+}
+
+/// The last choice; see [`ByDebug`].
+pub trait NotDebug {
+    /// Nothing.
+    fn failure_debug(&mut self) -> String {
+        String::new()
+    }
+}
+
+impl<E> NotDebug for &E {}
 
 /// Finds a type's contract, if it has one: the constant of the type is found before that of [`NotBound`], where the bound holds.
 #[derive(Debug)]

@@ -290,6 +290,14 @@ impl<M> Typed<M> {
         self.delivery.nack_after(delay)
     }
 
+    /// See [`Delivery::snooze`].
+    ///
+    /// # Errors
+    /// See [`Delivery::snooze`].
+    pub fn snooze(self, delay: Duration) -> Result<(), Error> {
+        self.delivery.snooze(delay)
+    }
+
     /// See [`Delivery::reject`].
     ///
     /// # Errors

@@ -68,9 +68,12 @@ impl Resumable {
 
     /// Whether something waits that somebody wanted done.
     fn has_unsent(&self) -> bool {
-        self.has_unsent_publishes()
-            || !self.requests.is_empty()
-            || self.commands.iter().any(|command| matches!(command, Command::Settle(_)))
+        self.has_unsent_work() || !self.requests.is_empty()
+    }
+
+    /// Whether publishes or settlements wait. Unlike a request, they may have nobody who waits for their result.
+    pub(crate) fn has_unsent_work(&self) -> bool {
+        self.has_unsent_publishes() || self.commands.iter().any(|command| matches!(command, Command::Settle(_)))
     }
 
     /// The client is to be closed. Says whether nobody has wanted that before.

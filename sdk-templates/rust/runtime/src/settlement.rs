@@ -20,6 +20,12 @@ pub type LeaseId = [u8; LEASE_ID_BYTES];
 /// Leases of one frame at most.
 pub(crate) const NOTE_LEASES_MAX: usize = 4096;
 
+/// The reason of a snooze.
+pub(crate) const SNOOZED: &str = "snoozed";
+
+/// The same for a broker without the feature `0.1.1`.
+pub(crate) const SNOOZED_AND_COUNTED: &str = "snoozed, but this broker is older than 0.1.1 and counts an attempt";
+
 /// Protobuf field of `Settle.lease_ids`.
 const LEASE_IDS_FIELD: u32 = 1;
 
@@ -43,12 +49,19 @@ pub enum Settlement {
     },
     /// Not begun; back to the queue without counting an attempt.
     Release,
+    /// Not now; deliver it again after the delay. Counts no attempt, and the message keeps its ordering key. A broker before 0.1.1 counts one.
+    Snooze {
+        /// How long the message waits.
+        delay: Duration,
+    },
 }
 
 /// A settlement or a renewal, as a frame says it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Say {
     Settle(Settlement),
+    /// The settlement of a failed handler, and where it failed.
+    Failed(Settlement, String),
     Extend {
         length_ms: u64,
         /// The program has not taken these messages, so the broker may recall them.
@@ -57,13 +70,21 @@ pub(crate) enum Say {
 }
 
 impl Say {
-    pub(crate) fn opcode(&self) -> Opcode {
+    /// `None` for a renewal.
+    pub(crate) fn settlement(&self) -> Option<&Settlement> {
         match self {
-            Say::Settle(Settlement::Ack) => Opcode::Ack,
-            Say::Settle(Settlement::Nack { .. }) => Opcode::Nack,
-            Say::Settle(Settlement::Reject { .. }) => Opcode::Reject,
-            Say::Settle(Settlement::Release) => Opcode::Release,
-            Say::Extend { .. } => Opcode::ExtendVisibility,
+            Say::Settle(settlement) | Say::Failed(settlement, _) => Some(settlement),
+            Say::Extend { .. } => None,
+        }
+    }
+
+    pub(crate) fn opcode(&self) -> Opcode {
+        match self.settlement() {
+            Some(Settlement::Ack) => Opcode::Ack,
+            Some(Settlement::Nack { .. } | Settlement::Snooze { .. }) => Opcode::Nack,
+            Some(Settlement::Reject { .. }) => Opcode::Reject,
+            Some(Settlement::Release) => Opcode::Release,
+            None => Opcode::ExtendVisibility,
         }
     }
 }
@@ -95,13 +116,21 @@ impl Note {
 
     fn without_leases(&self) -> wire::Settle {
         let mut settle = wire::Settle { confirm: self.outcome.is_some(), ..wire::Settle::default() };
-        match &self.say {
-            Say::Settle(Settlement::Ack | Settlement::Release) => {}
-            Say::Settle(Settlement::Nack { delay, reason }) => {
+        match self.say.settlement() {
+            Some(Settlement::Ack | Settlement::Release) | None => {}
+            Some(Settlement::Nack { delay, reason }) => {
                 settle.delay_ms = delay.map(millis);
                 settle.reason.clone_from(reason);
             }
-            Say::Settle(Settlement::Reject { reason }) => settle.reason.clone_from(reason),
+            Some(Settlement::Reject { reason }) => settle.reason.clone_from(reason),
+            Some(Settlement::Snooze { delay }) => {
+                (settle.delay_ms, settle.snooze) = (Some(millis(*delay)), true);
+                SNOOZED.clone_into(&mut settle.reason);
+            }
+        }
+        match &self.say {
+            Say::Settle(_) => {}
+            Say::Failed(_, stack) => settle.stack.clone_from(stack),
             Say::Extend { length_ms, waiting } => (settle.visibility_timeout_ms, settle.waiting) = (*length_ms, *waiting),
         }
         settle

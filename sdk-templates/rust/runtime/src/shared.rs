@@ -4,7 +4,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use qwerq_proto::{FRAME_OVERHEAD_BYTES, MAX_FRAME_BYTES, Opcode, wire};
 use tokio::sync::{oneshot, watch};
@@ -54,6 +54,10 @@ pub(crate) struct Shared {
     /// How closing the client went, once that is over.
     closed_with: OnceLock<Result<(), Error>>,
     pub(crate) retry_keys: RetryKeys,
+    /// Wakes each worker when the broker wants a handler cancelled.
+    workers: Unpoisoned<Vec<Weak<WakeUp>>>,
+    /// The runtime has ended the connection's task.
+    has_lost_its_runtime: AtomicBool,
 }
 
 /// A queue and the contract that its publishers declare.
@@ -133,7 +137,36 @@ impl Shared {
             connection: watch::Sender::new(ConnectionState::Connected),
             closed_with: OnceLock::new(),
             retry_keys: RetryKeys::new(),
+            workers: Unpoisoned::default(),
+            has_lost_its_runtime: AtomicBool::new(false),
         }
+    }
+
+    /// What wakes a new worker at [`Shared::wake_workers`].
+    pub(crate) fn add_worker(&self) -> Arc<WakeUp> {
+        let (wake_up, mut workers) = (Arc::new(WakeUp::default()), self.workers.lock());
+        workers.retain(|worker| worker.strong_count() > 0);
+        workers.push(Arc::downgrade(&wake_up));
+        wake_up
+    }
+
+    /// The broker wants a handler cancelled. Its lease says which one.
+    pub(crate) fn wake_workers(&self) {
+        self.workers.lock().iter().filter_map(Weak::upgrade).for_each(|worker| worker.wake());
+    }
+
+    pub(crate) fn lose_runtime(&self) {
+        self.has_lost_its_runtime.store(true, Ordering::Relaxed);
+    }
+
+    /// Refuses a client whose runtime has ended. The error has no room for the cause, so the log gets it.
+    pub(crate) fn check_runtime(&self) -> Result<(), Error> {
+        if !self.has_lost_its_runtime.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        self.log
+            .warn(format_args!("the client is closed, because the runtime that connected it has ended; connect a client in each runtime"));
+        Err(Error::Closed)
     }
 
     /// Whether the program works on something.

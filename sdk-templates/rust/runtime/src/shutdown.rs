@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::reconnect::answer;
 
 /// How long a closing client waits for a broker that answers nothing.
-const CONFIRM_LIMIT: Duration = Duration::from_secs(5);
+pub(crate) const CONFIRM_LIMIT: Duration = Duration::from_secs(5);
 
 /// The client is to be closed.
 #[derive(Debug)]

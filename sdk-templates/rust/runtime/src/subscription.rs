@@ -136,7 +136,7 @@ impl ConsumeOptions {
             reads: None,
             adaptive: false,
             filter: String::new(),
-            follows_controls: false,
+            follows_controls: !serve && !self.tail,
         }
     }
 }
@@ -168,7 +168,8 @@ impl StartAt {
 }
 
 /// An open subscription. It is opened again after every reconnect; deliveries of the lost connection that nobody has taken yet vanish
-/// from it, since their leases have ended.
+/// from it, since their leases have ended. So do those that the broker takes back. Of the leased messages that wait, the one with the highest
+/// priority comes first, but none passes one with the same ordering key.
 ///
 /// However it ends, a message that was taken from it and dropped unsettled costs an attempt, and one that nobody has taken goes back
 /// uncounted. Dropping it unsubscribes as [`Subscription::drain`] does, without waiting.
@@ -254,7 +255,12 @@ impl Subscription {
                 return Some(Err(error));
             }
             turn::before_handler(self.client.shared(), 1).await;
+            self.sort_in();
             if self.is_next_suspect() {
+                self.settlements_written().await;
+            }
+            // The loop's body may block the thread that would write the report.
+            if self.ready.front_mut().is_some_and(Delivery::report_begun) {
                 self.settlements_written().await;
             }
             let mut delivery = self.pop();
@@ -265,10 +271,13 @@ impl Subscription {
     }
 
     /// As [`Subscription::next`], but the message still counts as waiting. A worker takes it when its handler begins.
-    pub(crate) async fn next_waiting(&mut self) -> Option<Result<Delivery, Error>> {
+    pub(crate) async fn next_waiting(&mut self, at_once: u32) -> Option<Result<Delivery, Error>> {
         if let Err(error) = self.refill().await? {
             return Some(Err(error));
         }
+        // An urgent message may have reached the socket while the last handler blocked the thread.
+        turn::before_handler(self.client.shared(), at_once).await;
+        self.sort_in();
         if self.is_next_suspect() {
             self.settlements_written().await;
         }
@@ -277,7 +286,15 @@ impl Subscription {
 
     /// The same, if there is a message that need not wait for anything.
     pub(crate) fn try_next_waiting(&mut self) -> Option<Delivery> {
+        self.sort_in();
         (!self.ready.is_empty() && !self.is_next_suspect()).then(|| self.pop())
+    }
+
+    /// Lets urgent messages that have arrived meanwhile pass those that are ready.
+    fn sort_in(&mut self) {
+        if self.buffer.has_priorities() {
+            self.buffer.clear().into_iter().for_each(|delivery| line_up(&mut self.ready, delivery));
+        }
     }
 
     fn is_next_suspect(&self) -> bool {
@@ -311,6 +328,7 @@ impl Subscription {
             if let Err(error) = self.refill().await? {
                 return Some(Err(error));
             }
+            self.sort_in();
             if self.ready.iter().any(|delivery| delivery.attempt > 1) {
                 self.settlements_written().await;
             }
@@ -331,6 +349,9 @@ impl Subscription {
         self.replenish(true);
         let refilled = std::future::poll_fn(|cx| self.buffer.poll_take(&mut self.ready, cx)).await;
         self.over |= !matches!(refilled, Some(Ok(())));
+        if self.buffer.has_priorities() {
+            std::mem::take(&mut self.ready).into_iter().for_each(|delivery| line_up(&mut self.ready, delivery));
+        }
         refilled
     }
 
@@ -375,6 +396,14 @@ impl Subscription {
         }
         self.client.unsubscribe(self.buffer.number, keep_leases).await
     }
+}
+
+/// Puts a message behind the last one that it must not pass: one that is at least as urgent, or one with its ordering key.
+fn line_up(waiting: &mut VecDeque<Delivery>, new: Delivery) {
+    let stays_ahead =
+        |other: &Delivery| other.priority >= new.priority || (new.ordering_key.is_some() && other.ordering_key == new.ordering_key);
+    let place = waiting.iter().rposition(stays_ahead).map_or(0, |ahead| ahead + 1);
+    waiting.insert(place, new);
 }
 
 impl Drop for Subscription {

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use qwerq_proto::wire::Searched;
@@ -16,6 +17,8 @@ pub(crate) struct SubscriptionBuffer<T> {
     pub(crate) queue: Arc<str>,
     /// The filter of a tail. Empty: it has none.
     pub(crate) filter: String,
+    /// Leased messages of different priorities have come, so the holder must sort them.
+    has_priorities: AtomicBool,
     state: Unpoisoned<State<T>>,
 }
 
@@ -30,6 +33,8 @@ struct State<T> {
     credit: Option<(u32, u64)>,
     /// What the filter could not evaluate.
     unevaluated: Searched,
+    /// That of the first leased message.
+    priority: Option<u8>,
 }
 
 #[derive(Debug)]
@@ -41,9 +46,29 @@ enum End {
 
 impl<T> SubscriptionBuffer<T> {
     pub(crate) fn new(number: u32, queue: Arc<str>) -> SubscriptionBuffer<T> {
-        let state =
-            State { items: VecDeque::new(), waker: None, end: End::Open, position: None, credit: None, unevaluated: Searched::default() };
-        SubscriptionBuffer { number, queue, filter: String::new(), state: Unpoisoned::new(state) }
+        let state = State {
+            items: VecDeque::new(),
+            waker: None,
+            end: End::Open,
+            position: None,
+            credit: None,
+            unevaluated: Searched::default(),
+            priority: None,
+        };
+        SubscriptionBuffer { number, queue, filter: String::new(), has_priorities: AtomicBool::new(false), state: Unpoisoned::new(state) }
+    }
+
+    /// Looks at the priorities of leased messages before they are added.
+    pub(crate) fn note_priorities(&self, mut priorities: impl Iterator<Item = u8>) {
+        let mut state = self.state.lock();
+        if priorities.any(|priority| *state.priority.get_or_insert(priority) != priority) {
+            self.has_priorities.store(true, Ordering::Release);
+        }
+    }
+
+    /// Whether the order of arrival may differ from that of the priorities.
+    pub(crate) fn has_priorities(&self) -> bool {
+        self.has_priorities.load(Ordering::Acquire)
     }
 
     /// Adds what arrived; `position` is the one after the last item.

@@ -64,21 +64,29 @@ pub(crate) async fn before_handler(shared: &Arc<Shared>, at_once: u32) -> Instan
             (turns.ended.notified(), std::mem::replace(&mut state.is_running, true))
         };
         if !is_running {
-            turns.runtime.spawn(run(Arc::clone(shared)));
+            turns.runtime.spawn(run(Turn(Arc::clone(shared))));
         }
         ended.await;
     }
 }
 
+/// Ends a turn when it is dropped. A runtime that has ended drops the turn's task without running it.
+struct Turn(Arc<Shared>);
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        let mut state = self.0.turns.state.lock();
+        (state.is_running, state.is_unused) = (false, true);
+        drop(state);
+        self.0.turns.ended.notify_waiters();
+    }
+}
+
 /// One turn. It is a task of its own, because those who wait for it can be cancelled.
-async fn run(shared: Arc<Shared>) {
+async fn run(turn: Turn) {
     // The runtime polls its timers, sockets and signals before it resumes a task that yields.
     tokio::task::yield_now().await;
-    let _ = ask(&shared, false).await;
-    let mut state = shared.turns.state.lock();
-    (state.is_running, state.is_unused) = (false, true);
-    drop(state);
-    shared.turns.ended.notify_waiters();
+    let _ = ask(&turn.0, false).await;
 }
 
 /// The receiver completes when the connection's task has run, and at once without a connection. With `until_written` it also waits until the

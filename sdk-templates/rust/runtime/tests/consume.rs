@@ -40,6 +40,7 @@ async fn options_reach_the_wire_and_the_answer_reaches_the_caller() {
         role: wire::Role::Consume.into(),
         contract: qwerq::Bytes::new(),
         reads: None,
+        follows_controls: true,
         ..wire::Consume::default()
     };
     assert_eq!(consume, expected);

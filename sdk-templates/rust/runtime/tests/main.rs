@@ -8,6 +8,7 @@ mod cluster;
 mod connection;
 mod consume;
 mod dead_letters;
+mod edges;
 mod filters;
 mod flow_control;
 mod handlers;

@@ -17,7 +17,8 @@ use qwerq::prost::encoding::{DecodeContext, WireType};
 use qwerq::prost::{self, DecodeError};
 use qwerq::{
     App, AppError, BatchError, CallContract, CallInfo, Client, ConnectionState, ConsumeOptions, Contract, Delivery, Error, ErrorCode,
-    Message, MessageId, PublishOptions, QueueOptions, Raw, Reconnect, ServeOptions, State, Status, Subscription,
+    Failure, FetchOptions, Message, MessageId, PublishOptions, QueueOptions, Raw, Reconnect, ServeOptions, State, Status, Subscription,
+    Verdict,
 };
 use serde_json::{Map, Value};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -169,6 +170,22 @@ impl Player {
                 let message = self.messages.borrow()[&word].clone().unwrap();
                 message.extend(milliseconds(&step["ms"])).await.map_err(name_of)?;
             }
+            "snooze" => {
+                let message = self.messages.borrow_mut().get_mut(&word).unwrap().take().unwrap();
+                Rc::into_inner(message).unwrap().snooze(milliseconds(&step["ms"])).map_err(name_of)?;
+            }
+            "abandon_fetch" => {
+                let (client, queue) = (self.client(), text(&what["queue"]));
+                let fetch = client.fetch(&queue, FetchOptions { wait: WAIT_TIMEOUT, ..FetchOptions::default() });
+                if tokio::time::timeout(milliseconds(&what["after_ms"]), fetch).await.is_ok() {
+                    return Err("the fetch ended by itself".to_owned());
+                }
+            }
+            "broken_rules" => {
+                let published = self.client().publish(&text(&what["queue"]), Message::new(text(&what["payload"]))).await;
+                let rules = published.err().ok_or("it was published")?.broken_rules();
+                return Ok(rules.iter().map(|broken| format!("{} {} {}", broken.field, broken.rule, broken.message)).collect());
+            }
             "leave" => {
                 let subscription = self.subscriptions.borrow_mut().remove(&word).unwrap();
                 subscription.drain().await.map_err(name_of)?;
@@ -310,10 +327,15 @@ impl Player {
     }
 
     fn handle(&self, what: &Value, stop: oneshot::Receiver<()>) -> impl Future<Output = Result<(), String>> + 'static {
-        assert_eq!(what["queue"], "orders", "the attribute of the handler names it");
         let wanted = reading(what);
         let options = |options| ConsumeOptions { concurrency: wanted.concurrency, prefetch: wanted.prefetch, ..options };
-        let mut app = App::new(self.client()).state(self.gates.clone()).worker_with(obey, options);
+        let app = App::new(self.client()).state(self.gates.clone());
+        // The attribute of a handler names its queue.
+        let mut app = match text(&what["queue"]).as_str() {
+            "orders" => app.worker_with(obey, options),
+            "mails" => app.worker_with(obey_mails, options),
+            other => panic!("no handler consumes {other}"),
+        };
         if let Some(timeout) = what.get("timeout_ms") {
             app = app.timeout(milliseconds(timeout));
         }
@@ -388,9 +410,25 @@ struct NoInvoice(#[source] NoCustomer);
 #[error("no customer")]
 struct NoCustomer;
 
+#[derive(Debug, thiserror::Error)]
+#[error("cannot bill")]
+struct Wrapper(#[source] Verdict);
+
 #[qwerq::consumer("orders")]
-async fn obey(Raw(payload): Raw, State(gates): State<Gates>) -> Result<(), NoInvoice> {
-    gates.obey(&String::from_utf8_lossy(&payload)).await
+async fn obey(Raw(payload): Raw, State(gates): State<Gates>) -> Result<(), Failure> {
+    gates.obey(&String::from_utf8_lossy(&payload)).await?;
+    if payload.starts_with(b"snooze") {
+        return Err(Failure::snooze(Duration::from_millis(1_500)));
+    }
+    if payload.starts_with(b"wrapped") {
+        return Err(Wrapper(Failure::reject("no such customer").into_error()).into());
+    }
+    Ok(())
+}
+
+#[qwerq::consumer("mails")]
+async fn obey_mails(mail: Raw, gates: State<Gates>) -> Result<(), Failure> {
+    obey(mail, gates).await
 }
 
 /// Typed messages; a `String` is `google.protobuf.StringValue`.

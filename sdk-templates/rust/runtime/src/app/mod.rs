@@ -53,6 +53,8 @@ use stop::{Stop, Stopper};
 #[must_use = "an app does nothing until it runs"]
 pub struct App {
     client: Client,
+    /// The app has connected the client itself.
+    owns_client: bool,
     states: States,
     workers: Vec<Worker>,
     methods: Vec<(Method, ServeOptions)>,
@@ -66,18 +68,26 @@ const WAIT: Duration = Duration::from_secs(30);
 
 impl App {
     /// An app with a connection of its own to the broker at `host:port`, for which it waits up to 30 s: an app and its broker may start in
-    /// any order.
+    /// any order. It closes the connection when it ends.
     ///
     /// # Errors
     /// See [`ClientBuilder::connect`](crate::ClientBuilder::connect).
     pub async fn connect(address: impl Into<String>) -> Result<App, Error> {
-        Ok(App::new(Client::builder(address).wait(WAIT).connect().await?))
+        Ok(App { owns_client: true, ..App::new(Client::builder(address).wait(WAIT).connect().await?) })
     }
 
-    /// An app on that connection, which it closes when it ends. Handlers that publish may hold clones of the client; what outlives the app
-    /// needs one of its own.
+    /// An app on that connection, which stays open after the app has ended if the program has another handle of it.
     pub fn new(client: Client) -> App {
-        App { client, states: States::default(), workers: Vec::new(), methods: Vec::new(), grace: None, timeout: None, ready: None }
+        App {
+            client,
+            owns_client: false,
+            states: States::default(),
+            workers: Vec::new(),
+            methods: Vec::new(),
+            grace: None,
+            timeout: None,
+            ready: None,
+        }
     }
 
     /// The app's connection.
@@ -196,7 +206,7 @@ impl App {
 
     async fn work(mut self, stopper: Stopper, stop: Stop) -> Result<(), AppError> {
         self.check()?;
-        let client = self.client.clone();
+        let (client, owns_client) = (self.client.clone(), self.owns_client);
         let ready = self.ready.take();
         let ended = tokio::select! {
             biased;
@@ -210,8 +220,12 @@ impl App {
                 Err(error) => Err(error),
             },
         };
-        // What outlasts a handler that was cut short has had its time.
-        let closed = if stop.is_abandoned() { client.close_within(Duration::ZERO).await } else { client.close().await };
+        let closed = match (owns_client || client.is_last(), stop.is_abandoned()) {
+            (false, _) => client.confirm_settlements().await,
+            // What outlasts a handler that was cut short has had its time.
+            (true, true) => client.close_within(Duration::ZERO).await,
+            (true, false) => client.close().await,
+        };
         ended.and(closed.map_err(AppError::Close))
     }
 

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use qwerq_proto::{ErrorCode, Opcode};
 use tokio::time::Instant;
@@ -120,6 +121,29 @@ impl Session {
         if let Some(shutdown) = self.resumable.shutdown {
             self.shared.closed_with(shutdown.finish(false));
         }
+    }
+
+    /// Whether a publish or a settlement of the program would be lost if the connection ended now.
+    pub(crate) fn has_work_at_risk(&mut self) -> bool {
+        let (commands, publish_queues) = self.shared.take();
+        self.resumable.commands.extend(commands);
+        self.resumable.publish_queues.extend(publish_queues);
+        let is_wanted = |batch: &Batch| batch.entries.iter().any(|entry| !batch.outcome.is_given_up(entry.index));
+        self.resumable.has_unsent_work()
+            || self.leases.has_settlements()
+            || self.settled > self.written
+            || self.sent.values().any(|sent| matches!(&sent.what, What::Publish(_, batch) if is_wanted(batch)))
+            || self.later.iter().any(|(_, later)| matches!(later, Later::Publish(..)))
+    }
+
+    /// Whether settlements were written that the broker has not confirmed.
+    pub(crate) fn has_unconfirmed(&self) -> bool {
+        self.unconfirmed
+    }
+
+    /// The client closes without waiting for the program.
+    pub(crate) fn close_now(&mut self) {
+        self.start_closing(Close { grace: Duration::ZERO, reply: None });
     }
 
     pub(super) fn is_closing(&self) -> bool {

@@ -15,12 +15,12 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::error::Error;
-use crate::feature::{self, Features};
+use crate::feature::{self, Feature, Features};
 use crate::lease::Leases;
 use crate::publish_batch::{Batch, PublishQueue};
 use crate::reconnect::{Opened, Resumable};
 use crate::request::Request;
-use crate::settlement::{Note, Say, Settlement};
+use crate::settlement::{Note, SNOOZED_AND_COUNTED, Say, Settlement};
 use crate::shared::{Command, Shared};
 use crate::watchdog::Watch;
 
@@ -302,18 +302,24 @@ impl Session {
         }
     }
 
-    fn say(&mut self, note: Note) {
+    fn say(&mut self, mut note: Note) {
+        if let Say::Settle(Settlement::Snooze { delay }) = note.say
+            && !self.agreed.features.has(Feature::V0_1_1)
+        {
+            self.shared.log.snooze_counts();
+            note.say = Say::Settle(Settlement::Nack { delay: Some(delay), reason: SNOOZED_AND_COUNTED.to_owned() });
+        }
         let id = note.outcome.is_some().then(|| self.shared.next_request());
         let before = self.out.len();
         note.encode(&mut self.out, id);
         self.queued += (self.out.len() - before) as u64;
-        if matches!(note.say, Say::Settle(_)) {
+        if note.say.settlement().is_some() {
             self.settled = self.queued;
         }
         if id.is_some() {
             (self.unconfirmed, self.unconfirmed_ack) = (false, false);
         } else {
-            self.unconfirmed |= matches!(note.say, Say::Settle(_));
+            self.unconfirmed |= note.say.settlement().is_some();
             self.unconfirmed_ack |= note.say == Say::Settle(Settlement::Ack);
         }
         if let Some(id) = id {

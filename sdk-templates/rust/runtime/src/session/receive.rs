@@ -9,9 +9,7 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use super::{Later, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Phase, Session, What, decode, expect, is_not_leader, is_overloaded};
-use crate::delivery_decoder::Fetched;
 use crate::error::Error;
-use crate::lease::Keep;
 use crate::publish_frame;
 use crate::reconnect::{answer, fail_note, resolve_all};
 use crate::request::Reply;
@@ -34,8 +32,7 @@ impl Session {
             (Opcode::Message, _) => self.on_message(frame, now),
             (Opcode::Call, _) => self.on_call(frame, now),
             (Opcode::Recall, _) => {
-                self.leases.recall(&decode::<wire::Recall>(frame)?.lease_ids);
-                self.resumable.open.values().for_each(|opened| opened.open.buffer.drop_stale());
+                self.on_recall(&decode::<wire::Recall>(frame)?);
                 Ok(())
             }
             (Opcode::Heartbeat | Opcode::SchemaChanged, _) => Ok(()),
@@ -101,12 +98,7 @@ impl Session {
     /// Messages that nobody fetches any more go back uncounted.
     fn on_orphan(&mut self, frame: Frame, now: Instant) -> Result<(), Error> {
         if frame.opcode == Opcode::Fetched as u8 {
-            let arrivals = Fetched::decode(&frame.payload)?.arrivals;
-            let unwanted = self.leases.deliveries(&Arc::from(""), arrivals, None, Keep::Detached, now);
-            for delivery in unwanted {
-                // The lease was granted a line ago.
-                let _ = delivery.release();
-            }
+            self.leases.release_fetched(&frame.payload, now)?;
         }
         Ok(())
     }

@@ -123,11 +123,27 @@ impl Session {
         let queue = buffer.map_or_else(|| Arc::from(""), |buffer| Arc::clone(&buffer.queue));
         let deliveries = self.leases.deliveries(&queue, arrivals, Some(number), Keep::Renewed, now);
         match buffer.filter(|_| opened.is_some_and(|opened| !opened.ending)) {
-            Some(buffer) => buffer.push(deliveries.into_iter(), next_position),
+            Some(buffer) => {
+                buffer
+                    .note_priorities(deliveries.iter().filter(|delivery| delivery.lease_id().is_some()).map(|delivery| delivery.priority));
+                buffer.push(deliveries.into_iter(), next_position);
+            }
             // They crossed an UNSUBSCRIBE.
             None => deliveries.into_iter().for_each(|delivery| drop(delivery.release())),
         }
         Ok(())
+    }
+
+    pub(super) fn on_recall(&mut self, recall: &wire::Recall) {
+        if recall.ended.is_empty() {
+            self.leases.recall(&recall.lease_ids);
+        } else {
+            self.leases.ended(&recall.lease_ids, recall.cancel.then_some(recall.ended.as_str()));
+        }
+        self.resumable.open.values().for_each(|opened| opened.open.buffer.drop_stale());
+        if recall.cancel {
+            self.shared.wake_workers();
+        }
     }
 
     pub(super) fn on_call(&mut self, frame: Frame, now: Instant) -> Result<(), Error> {

@@ -151,6 +151,7 @@ impl Parcel {
             priority: self.flow.priority,
             delay_key: self.flow.delay_key,
             payload: self.payload,
+            report_begun: false,
         };
         Ctx::new(Delivery::new(queue.into(), arrival, None), group.into(), states, stop)
     }

@@ -13,6 +13,9 @@ use crate::worker::{Consumer, States, Worker};
 /// Attempts that a queue makes when nobody says; the broker's default.
 const MAX_DELIVERIES_DEFAULT: u32 = 5;
 
+/// A message that is snoozed more often would be snoozed for ever, since no time passes.
+const SNOOZES_MAX: usize = 1000;
+
 /// The group of a consumer that names none.
 const GROUP_DEFAULT: &str = "default";
 
@@ -31,7 +34,7 @@ pub struct TestWorker {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Handled {
-    /// What the broker would be told: ack, nack with its delay and reason, or reject with its reason. An app also puts the
+    /// What the broker would be told: ack, nack with its delay and reason, snooze with its delay, or reject with its reason. An app also puts the
     /// type of an error in front of the reason.
     pub settlement: Settlement,
     /// The handler panicked; the text is in the reason.
@@ -114,11 +117,12 @@ impl TestWorker {
     }
 
     /// Makes attempts as a queue would, without its delays, until the message is settled for good. Each attempt, and how it ended.
+    /// After a snooze the same attempt is made again.
     ///
     /// # Panics
-    /// As [`TestWorker::deliver`].
+    /// As [`TestWorker::deliver`], and when the handler snoozes the message 1,000 times.
     pub async fn deliver_until_settled(&self, parcel: Parcel) -> (Vec<Handled>, Fate) {
-        let (mut parcel, mut attempts) = (parcel, Vec::new());
+        let (mut parcel, mut attempts, mut snoozes) = (parcel, Vec::new(), 0);
         loop {
             let handled = self.deliver(parcel.clone()).await;
             attempts.push(handled.clone());
@@ -126,6 +130,11 @@ impl TestWorker {
                 Settlement::Ack => Fate::Acked,
                 Settlement::Reject { reason } => Fate::Rejected(reason),
                 Settlement::Nack { reason, .. } if parcel.number() >= self.max_deliveries => Fate::OutOfAttempts(reason),
+                Settlement::Snooze { .. } => {
+                    snoozes += 1;
+                    assert!(snoozes < SNOOZES_MAX, "worker {} snoozes the message for ever; test it with `deliver`", self.worker.name);
+                    continue;
+                }
                 Settlement::Nack { .. } | Settlement::Release => {
                     parcel = parcel.next_attempt();
                     continue;

@@ -10,12 +10,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
 use crate::hooks::{HandlerFuture, HookList, Next};
-use crate::settlement::Settlement;
+use crate::settlement::{Say, Settlement};
 use crate::shared::Shared;
 use crate::turn;
 use crate::worker::ctx::Ctx;
 use crate::worker::failure::Failure;
-use crate::worker::{OnUndecodable, Worker};
+use crate::worker::{OnUndecodable, Worker, stack};
+
+/// The reason of an attempt that the app has cut short.
+pub(crate) const STOPPED: &str = "the service stopped before the handler was done";
 
 /// What a handler made of a message.
 #[derive(Debug)]
@@ -56,7 +59,14 @@ pub(crate) async fn run(worker: &Worker, hooks: &HookList, ctx: &Ctx) -> (End, R
             };
             match outcome {
                 Outcome::Done => Ok(()),
-                Outcome::Failed(failure) => Err(failure),
+                Outcome::Failed(failure) => match failure.snoozes() {
+                    // Hooks must not count it as a failure.
+                    Some(delay) => {
+                        ctx.note_snooze(delay);
+                        Ok(())
+                    }
+                    None => Err(failure),
+                },
                 Outcome::Undecodable(error) => {
                     undecodable.store(true, Ordering::Relaxed);
                     Err(not_decoded(worker, &error))
@@ -66,10 +76,10 @@ pub(crate) async fn run(worker: &Worker, hooks: &HookList, ctx: &Ctx) -> (End, R
     };
     let attempt = Next { hooks: hooks.as_slice(), ctx, handler: &handler };
     match caught(async { attempt.run().await }).await {
-        Ok(Ok(())) => (End::Done, Ok(())),
+        Ok(Ok(())) => (End::Done, ctx.snoozed().map_or(Ok(()), |delay| Err(Failure::snooze(delay)))),
         Ok(failed) if undecodable.load(Ordering::Relaxed) => (End::Undecodable, failed),
         Ok(failed) => (End::Failed, failed),
-        Err(text) => (End::Panicked, Err(Failure::retry(format!("the handler panicked: {text}")))),
+        Err(text) => (End::Panicked, Err(Failure::retry(format!("the handler panicked: {text}")).with_frames(stack::of_panic(&text)))),
     }
 }
 
@@ -87,18 +97,22 @@ fn not_decoded(worker: &Worker, error: &prost::DecodeError) -> Failure {
 /// Runs an attempt and settles the message. When the future is dropped after the handler has begun, the attempt counts as failed.
 pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
     let now = turn::before_handler(&shared, worker.at_once()).await;
+    if ctx.report_begun() {
+        // The handler may block the thread that would write the report.
+        let _ = turn::ask(&shared, false).await;
+    }
     // A signal may have come in that turn.
     if ctx.is_stopping() || !ctx.begin(now) {
-        ctx.settle(Settlement::Release);
+        ctx.settle(Say::Settle(Settlement::Release));
         return;
     }
-    let unfinished = Unfinished(&ctx);
+    let unfinished = Unfinished(&ctx, &worker);
     match run(&worker, &shared.settings.hooks, &ctx).await.1.map_err(Failure::with_error_type) {
         Ok(()) => {
-            ctx.settle(Settlement::Ack);
+            ctx.settle(Say::Settle(Settlement::Ack));
         }
         Err(failure) => {
-            if ctx.settle(failure.clone().into_settlement()) {
+            if ctx.settle(failure.clone().into_say(&worker)) && failure.snoozes().is_none() {
                 shared.log.failed(worker.name, &ctx, failure.reason());
             }
         }
@@ -107,11 +121,11 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
 }
 
 /// Gives a message back whose handler was cut short.
-struct Unfinished<'c>(&'c Ctx);
+struct Unfinished<'c>(&'c Ctx, &'c Worker);
 
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
-        self.0.settle(Failure::retry("the service stopped before the handler was done").into_settlement());
+        self.0.settle(Failure::retry(STOPPED).into_say(self.1));
     }
 }
 

@@ -16,8 +16,9 @@ use crate::error::Error;
 use crate::id::MessageId;
 use crate::lease::{Lease, Taken};
 use crate::message::Headers;
-use crate::settlement::Settlement;
+use crate::settlement::Say;
 use crate::unpoisoned::Unpoisoned;
+use crate::worker::Worker;
 use crate::worker::failure::Failure;
 use crate::worker::state::{MissingState, States};
 
@@ -35,7 +36,10 @@ struct Attempt {
     /// Taken when the message is settled.
     lease: Unpoisoned<Option<Lease>>,
     until: Option<Instant>,
+    /// The broker wants to hear when the handler begins.
+    must_report: bool,
     begun_at: OnceLock<Instant>,
+    snoozed: OnceLock<Duration>,
     is_settled: AtomicBool,
     /// Why the handler was cancelled.
     cancelled: OnceLock<String>,
@@ -48,12 +52,15 @@ impl Ctx {
     pub(crate) fn new(mut delivery: Delivery, group: Arc<str>, states: Arc<States>, stop: Stop) -> Ctx {
         let lease = delivery.take_lease();
         let until = lease.as_ref().map(Lease::renewed_until);
+        let must_report = lease.as_ref().is_some_and(Lease::must_report);
         let attempt = Attempt {
             delivery,
             group,
             lease: Unpoisoned::new(lease),
             until,
+            must_report,
             begun_at: OnceLock::new(),
+            snoozed: OnceLock::new(),
             is_settled: AtomicBool::new(false),
             cancelled: OnceLock::new(),
             cancellation: Notify::new(),
@@ -154,7 +161,7 @@ impl Ctx {
         self.attempt.until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()))
     }
 
-    /// Whether the lease has ended already, so that the message is delivered again: its connection was lost, or its time is over. A
+    /// Whether the lease has ended already, because its connection was lost, its time is over, or the broker has taken the message back. A
     /// handler whose work is not safe to do twice at once may want to look before it goes on.
     #[must_use]
     pub fn is_stale(&self) -> bool {
@@ -184,6 +191,26 @@ impl Ctx {
         self.attempt.stop.stopping().await;
     }
 
+    /// For hooks, after the handler has returned: the delay, if it has snoozed the message. Hooks get `Ok` then, although the message is not done.
+    #[must_use]
+    pub fn snoozed(&self) -> Option<Duration> {
+        self.attempt.snoozed.get().copied()
+    }
+
+    pub(crate) fn note_snooze(&self, delay: Duration) {
+        self.attempt.snoozed.get_or_init(|| delay);
+    }
+
+    /// See [`Lease::report_begun`].
+    pub(crate) fn report_begun(&self) -> bool {
+        self.attempt.must_report && self.attempt.lease.lock().as_mut().is_some_and(Lease::report_begun)
+    }
+
+    /// Why the broker wants the handler cancelled, if it does.
+    pub(crate) fn taken_back(&self) -> Option<Arc<str>> {
+        self.attempt.lease.lock().as_ref().and_then(Lease::cancellation)
+    }
+
     pub(crate) fn states(&self) -> &States {
         &self.attempt.states
     }
@@ -211,8 +238,8 @@ impl Ctx {
     }
 
     /// Fails the attempt and tells its handler. Returns false if the attempt had ended before.
-    pub(crate) fn cancel(&self, reason: &str) -> bool {
-        let is_first = self.settle(Failure::retry(reason).into_settlement());
+    pub(crate) fn cancel(&self, worker: &Worker, reason: &str) -> bool {
+        let is_first = self.settle(Failure::retry(reason).into_say(worker));
         if is_first {
             self.attempt.cancelled.get_or_init(|| reason.to_owned());
             self.attempt.cancellation.notify_waiters();
@@ -237,14 +264,14 @@ impl Ctx {
     }
 
     /// Says what becomes of the message. Only the first call counts, and returns true.
-    pub(crate) fn settle(&self, settlement: Settlement) -> bool {
+    pub(crate) fn settle(&self, say: Say) -> bool {
         if self.attempt.is_settled.swap(true, Ordering::AcqRel) {
             return false;
         }
         let lease = self.attempt.lease.lock().take();
         if let Some(lease) = lease {
             // If the lease has ended, the connection's task has logged why.
-            lease.settle(settlement);
+            lease.settle_saying(say);
         }
         true
     }

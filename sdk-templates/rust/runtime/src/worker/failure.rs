@@ -1,18 +1,27 @@
-//! What a handler says about a message that it could not handle: try again, try again later, or give it up.
+//! What a handler says about a message that it could not handle: try again, snooze it, or give it up.
 //!
 //! Knows no error type of users; they say by [`IntoFailure`] what their errors mean. Read on in `attempt` for what follows.
 
+use std::cell::RefCell;
 use std::fmt;
+use std::panic::Location;
 use std::time::Duration;
 
-use crate::settlement::Settlement;
+use crate::settlement::{SNOOZED, Say, Settlement};
+use crate::worker::{Worker, stack};
 
 /// Longest reason that is sent, in bytes, which is as much as the broker keeps of it: a chain of errors may be long.
 const REASON_BYTES_MAX: usize = 4096;
 
+thread_local! {
+    /// While [`Failure::of_error`] writes an error's text: the failures that are part of that text, the outermost first.
+    static DISPLAYED: RefCell<Option<Vec<Failure>>> = const { RefCell::new(None) };
+}
+
 /// Why a message was not handled, and what should become of it.
 ///
-/// Any error turns into one by `?`; the message is then delivered again after the queue's backoff.
+/// Any error turns into one by `?`; the message is then delivered again after the queue's backoff. A failure inside of that error still
+/// counts: see [`Failure::into_error`].
 ///
 /// ```
 /// use std::time::Duration;
@@ -36,6 +45,10 @@ pub struct Failure {
     then: Then,
     /// The path of the type of the error that it was made from.
     error_type: Option<&'static str>,
+    /// Where it was made.
+    place: &'static Location<'static>,
+    /// Lines of the stack that say more than `place`.
+    frames: String,
 }
 
 impl PartialEq for Failure {
@@ -49,22 +62,82 @@ impl PartialEq for Failure {
 enum Then {
     Retry { after: Option<Duration> },
     Reject,
+    Snooze { delay: Duration },
 }
 
 impl Failure {
     /// The message comes again after the queue's `retry_backoff`, until its `max_deliveries`.
+    #[track_caller]
     pub fn retry(reason: impl Into<String>) -> Failure {
-        Failure { reason: reason.into(), then: Then::Retry { after: None }, error_type: None }
+        Failure::new(reason.into(), Then::Retry { after: None })
     }
 
     /// The message comes again after `delay`, until the queue's `max_deliveries`.
+    #[track_caller]
     pub fn retry_after(delay: Duration, reason: impl Into<String>) -> Failure {
-        Failure { reason: reason.into(), then: Then::Retry { after: Some(delay) }, error_type: None }
+        Failure::new(reason.into(), Then::Retry { after: Some(delay) })
     }
 
     /// The message is hopeless: to failure handling at once, which is the dead letter queue unless the queue says otherwise.
+    #[track_caller]
     pub fn reject(reason: impl Into<String>) -> Failure {
-        Failure { reason: reason.into(), then: Then::Reject, error_type: None }
+        Failure::new(reason.into(), Then::Reject)
+    }
+
+    /// The message comes again after `delay`. That counts no attempt, and the message keeps its ordering key. Nothing is logged, and hooks get
+    /// `Ok`; see [`Ctx::snoozed`](crate::Ctx::snoozed).
+    #[track_caller]
+    pub fn snooze(delay: Duration) -> Failure {
+        Failure::new(SNOOZED.to_owned(), Then::Snooze { delay })
+    }
+
+    /// The failure as a standard error. It still decides about the message when it is the cause of the error that a handler returns, however
+    /// deep. `anyhow` also takes a failure as it is: `anyhow!(failure)`, or `.context(failure)`.
+    #[must_use]
+    pub fn into_error(self) -> Verdict {
+        Verdict(Box::new(self))
+    }
+
+    #[track_caller]
+    fn new(reason: String, then: Then) -> Failure {
+        Failure { reason, then, error_type: None, place: Location::caller(), frames: String::new() }
+    }
+
+    /// The failure for an error whose text `write` makes. If a failure is displayed meanwhile, that one decides. Downcasting would not find it:
+    /// `anyhow`, `io::Error` and transparent errors hide the type of what they wrap, but they all display it.
+    #[track_caller]
+    pub(crate) fn of_error(error_type: Option<&'static str>, write: impl FnOnce() -> String) -> Failure {
+        DISPLAYED.set(Some(Vec::new()));
+        let text = write();
+        match DISPLAYED.take().into_iter().flatten().next() {
+            Some(inner) if text.contains(&inner.reason) => Failure { reason: text, ..inner },
+            Some(inner) => Failure { reason: format!("{text}: {}", inner.reason), ..inner },
+            None => Failure { error_type, ..Failure::retry(text) },
+        }
+    }
+
+    /// What generated code says: the debug form of the error, which may have a backtrace.
+    #[doc(hidden)]
+    pub fn with_debug(self, debug: &str) -> Failure {
+        self.with_frames(stack::frames(debug))
+    }
+
+    pub(crate) fn with_frames(self, frames: String) -> Failure {
+        if frames.is_empty() { self } else { Failure { frames, ..self } }
+    }
+
+    /// The delay, if it is a snooze.
+    pub(crate) fn snoozes(&self) -> Option<Duration> {
+        if let Then::Snooze { delay } = self.then { Some(delay) } else { None }
+    }
+
+    /// What the broker is told when it is the failure of that worker's handler.
+    pub(crate) fn into_say(self, worker: &Worker) -> Say {
+        if self.snoozes().is_some() {
+            return Say::Settle(self.into_settlement());
+        }
+        let stack = if self.frames.is_empty() { stack::of(worker, &stack::line(self.place)) } else { stack::of(worker, &self.frames) };
+        Say::Failed(self.into_settlement(), stack)
     }
 
     /// One sentence for whoever looks at the dead letter.
@@ -88,21 +161,37 @@ impl Failure {
         match self.then {
             Then::Retry { after } => Settlement::Nack { delay: after, reason: self.reason },
             Then::Reject => Settlement::Reject { reason: self.reason },
+            Then::Snooze { delay } => Settlement::Snooze { delay },
         }
     }
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // A thread that ends has no variables any more, and runs no handler.
+        let _ = DISPLAYED.try_with(|displayed| displayed.borrow_mut().iter_mut().for_each(|failures| failures.push(self.clone())));
         f.write_str(&self.reason)
     }
 }
 
+/// A [`Failure`] as a standard error, which other errors can have as their cause. See [`Failure::into_error`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Verdict(Box<Failure>);
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, f)
+    }
+}
+
+impl std::error::Error for Verdict {}
+
 // Not an `Error` itself, so that all errors can be turned into it.
 impl<E: std::error::Error> From<E> for Failure {
     /// The reason has the error's text and those of its causes.
+    #[track_caller]
     fn from(error: E) -> Failure {
-        Failure { error_type: Some(std::any::type_name::<E>()), ..Failure::retry(with_causes(&error)) }
+        Failure::of_error(Some(std::any::type_name::<E>()), || with_causes(&error))
     }
 }
 
@@ -116,7 +205,7 @@ fn short_name(path: &str) -> String {
 }
 
 /// The texts of an error and of its causes, `outer: inner`. Many errors end with their cause's text already.
-fn with_causes(error: &dyn std::error::Error) -> String {
+pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -193,6 +282,19 @@ mod tests {
         assert_eq!(named(std::io::Error::other("refused").into()), "io::Error: refused");
         assert_eq!(named(std::sync::mpsc::SendError(fmt::Error).into()), "SendError: sending on a closed channel");
         assert_eq!(named(Failure::retry("later")), "later");
+    }
+
+    #[test]
+    fn a_verdict_counts_inside_of_other_errors() {
+        #[derive(Debug, thiserror::Error)]
+        #[error("cannot bill")]
+        struct Outer(#[source] std::io::Error);
+
+        let inside = |failure: Failure| Failure::from(Outer(std::io::Error::other(failure.into_error())));
+        assert_eq!(inside(Failure::reject("no customer")), Failure::reject("cannot bill: no customer"));
+        assert_eq!(inside(Failure::snooze(Duration::from_secs(3))).snoozes(), Some(Duration::from_secs(3)));
+        // A failure that was displayed earlier decides nothing.
+        assert_eq!(Failure::from(std::io::Error::other(Failure::reject("no").to_string())), Failure::retry("no"));
     }
 
     #[test]

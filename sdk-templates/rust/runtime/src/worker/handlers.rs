@@ -1,20 +1,24 @@
-//! The handlers of a worker that run, one task each, and their time limits: the worker's `timeout`, and the end of the last lease.
+//! The handlers of a worker that run, one task each, and their time limits: the worker's `timeout`, and the end of the last lease. The broker
+//! can cancel them too.
 //!
 //! The limits are kept here and not in the tasks, because a handler that blocks its thread cannot look at a timer. One timer serves all.
 
 use std::collections::HashMap;
+use std::future::poll_fn;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use tokio::task::{AbortHandle, Id, JoinSet};
 use tokio::time::{Instant, Sleep};
 
 use crate::shared::Shared;
+use crate::wake_up::WakeUp;
 use crate::wire_time::YEAR;
 use crate::worker::ctx::Ctx;
-use crate::worker::{Worker, attempt};
+use crate::worker::{Worker, attempt, stack};
 
 /// A handler that still runs so long after its cancellation is stuck.
 pub(crate) const STUCK_AFTER: Duration = Duration::from_secs(5);
@@ -32,6 +36,8 @@ pub(crate) struct Handlers {
     cancelled: HashMap<Id, (Handler, Instant)>,
     /// No limit is reached before it.
     timer: Pin<Box<Sleep>>,
+    /// Says that the broker wants a handler of this client cancelled.
+    taken_back: Arc<WakeUp>,
 }
 
 struct Handler {
@@ -59,8 +65,9 @@ impl Hasher for IdHasher {
 
 impl Handlers {
     pub(crate) fn new(worker: Arc<Worker>, shared: Arc<Shared>) -> Handlers {
-        let timer = Box::pin(tokio::time::sleep(YEAR));
-        Handlers { worker, shared, tasks: JoinSet::new(), running: HashMap::default(), cancelled: HashMap::new(), timer }
+        stack::note_panics();
+        let (timer, taken_back) = (Box::pin(tokio::time::sleep(YEAR)), shared.add_worker());
+        Handlers { worker, shared, tasks: JoinSet::new(), running: HashMap::default(), cancelled: HashMap::new(), timer, taken_back }
     }
 
     pub(crate) fn has_room(&self) -> bool {
@@ -81,7 +88,7 @@ impl Handlers {
         self.running.insert(task.id(), Handler { ctx, task });
     }
 
-    /// Waits until handlers have ended or the timer is due, and acts on that. Cancel safe.
+    /// Waits until handlers have ended, the timer is due or the broker has taken a message back, and acts on that. Cancel safe.
     pub(crate) async fn supervise(&mut self) {
         tokio::select! {
             biased;
@@ -99,11 +106,20 @@ impl Handlers {
                 }
             }
             () = &mut self.timer => {}
+            () = poll_fn(|cx| if self.taken_back.was_woken(cx) { Poll::Ready(()) } else { Poll::Pending }) => {}
         }
         let now = Instant::now();
         self.timer.as_mut().reset(now + YEAR);
         self.cancel_late(now);
         self.report_stuck(now);
+    }
+
+    /// Cuts all handlers short. One that blocks its thread does not notice, so its attempt fails here.
+    pub(crate) fn abort(&mut self) {
+        for Handler { ctx, .. } in self.running.values().filter(|handler| handler.ctx.begun_at().is_some()) {
+            ctx.cancel(&self.worker, attempt::STOPPED);
+        }
+        self.tasks.abort_all();
     }
 
     /// The tasks that have not ended.
@@ -124,6 +140,12 @@ impl Handlers {
                 next = next.min(now + LOOK_AGAIN);
                 return false;
             };
+            if let Some(why) = ctx.taken_back() {
+                if ctx.cancel(worker, &why) {
+                    self.shared.log.cancelled(worker.name, ctx, &why);
+                }
+                return true;
+            }
             let timeout_at = worker.timeout.map(|timeout| begun_at + timeout);
             let lease_ends_at = ctx.last_lease_ends_at(now);
             let reason = match worker.timeout {
@@ -136,7 +158,7 @@ impl Handlers {
                     return false;
                 }
             };
-            if ctx.cancel(&reason) {
+            if ctx.cancel(worker, &reason) {
                 self.shared.log.failed(worker.name, ctx, &reason);
             }
             true

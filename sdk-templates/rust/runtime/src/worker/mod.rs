@@ -2,9 +2,10 @@
 //! [`testing`](crate::testing) drives it without a broker.
 //!
 //! One attempt is `attempt`, many at once are `handlers`, and `running` feeds them; neither knows how a message was encoded. What handlers are given is `ctx`,
-//! `state` and `body`, what they say is `failure`.
+//! `state` and `body`, what they say is `failure`, and where they failed is `stack`.
 
 use std::fmt;
+use std::panic::Location;
 use std::time::Duration;
 
 use crate::contract::ContractInfo;
@@ -18,6 +19,7 @@ pub(crate) mod failure;
 pub(crate) mod handlers;
 pub(crate) mod handling;
 pub(crate) mod running;
+pub(crate) mod stack;
 pub(crate) mod state;
 
 #[doc(hidden)]
@@ -41,6 +43,8 @@ pub enum OnUndecodable {
 /// A handler and how its queue is consumed.
 pub struct Worker {
     pub(crate) name: &'static str,
+    /// Where its attribute stands.
+    pub(crate) place: &'static Location<'static>,
     pub(crate) queue: &'static str,
     pub(crate) contract: Option<ContractInfo>,
     pub(crate) options: ConsumeOptions,
@@ -55,14 +59,15 @@ impl Worker {
     /// What generated code says; see `#[qwerq::consumer]`.
     #[doc(hidden)]
     #[must_use]
+    #[track_caller]
     pub fn new(
         name: &'static str,
         queue: &'static str,
         check: fn(&States) -> Result<(), MissingState>,
         handle: fn(Ctx) -> Attempting,
     ) -> Worker {
-        let options = ConsumeOptions::default();
-        Worker { name, queue, contract: None, options, timeout: None, on_undecodable: OnUndecodable::default(), check, handle }
+        let (options, place) = (ConsumeOptions::default(), Location::caller());
+        Worker { name, place, queue, contract: None, options, timeout: None, on_undecodable: OnUndecodable::default(), check, handle }
     }
 
     #[doc(hidden)]

@@ -55,11 +55,10 @@ impl Running {
                 () = &mut abandoned => break,
             }
         }
-        let mut tasks = handlers.into_tasks();
         if stop.is_abandoned() {
-            tasks.abort_all();
+            handlers.abort();
         }
-        wait_briefly(tasks).await;
+        wait_briefly(handlers.into_tasks()).await;
         ended
     }
 
@@ -71,7 +70,7 @@ impl Running {
                 biased;
                 () = &mut stopping => return Ok(()),
                 () = handlers.supervise() => None,
-                next = self.subscription.next_waiting(), if has_room => match next {
+                next = self.subscription.next_waiting(self.worker.at_once()), if has_room => match next {
                     Some(delivery) => Some(delivery?),
                     None => return Ok(()),
                 },
