@@ -59,7 +59,7 @@ pub struct TypeScriptOptions {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ImportSuffix {
-    /// `./order_pb.js`: what Node and browsers load after compiling. Bundlers understand it too.
+    /// `./order_pb.js`: what Node and browsers load after compiling. Most bundlers understand it too.
     #[default]
     Js,
     /// `./order_pb.ts`: for Deno, Bun, and Node that strips types.

@@ -77,6 +77,28 @@ fn a_second_run_writes_nothing_and_check_says_so() {
 }
 
 #[test]
+fn imports_have_no_suffix_in_a_project_of_next_js() {
+    let broker = Broker::start(&[]);
+    register(&broker, "", &["-q", "everything", "-m", "kitchen.v1.Everything"]);
+    let index = |files: &[(&str, &str)], further: &[&str]| {
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        for (name, text) in files {
+            fs::write(folder.path().join(name), text).expect("the folder is ours");
+        }
+        let out = folder.path().join("src/queues");
+        assert!(generate(&broker, "", &out, further).status.success());
+        fs::read_to_string(out.join("index.ts")).expect("it was written")
+    };
+    let (bare, js) = ("\"./queues\"", "\"./queues.js\"");
+    let next = ("package.json", "\u{feff}{ \"dependencies\": { \"next\": \"16\" } }");
+    assert!(index(&[next], &[]).contains(bare));
+    assert!(index(&[("next.config.mjs", ""), ("tsconfig.json", "{} // not \"nodenext\"")], &[]).contains(bare));
+    assert!(index(&[next], &["--import-suffix", "js"]).contains(js));
+    assert!(index(&[next, ("tsconfig.json", r#"{ "compilerOptions": { "module": "NodeNext" } }"#)], &[]).contains(js));
+    assert!(index(&[("package.json", "{}")], &[]).contains(js));
+}
+
+#[test]
 fn the_commands_of_the_page_run_and_its_code_compiles() {
     // What the first block has made, for the others; and what the text calls by name.
     const GIVEN: &str = "import { connect } from \"./queues/index.js\";\nawait using q = await connect(\"localhost:9876\");\n\

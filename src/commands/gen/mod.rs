@@ -11,6 +11,7 @@ mod plan;
 mod proto_tree;
 mod push;
 pub(crate) mod repository;
+mod suffix;
 mod target;
 mod unnamed;
 mod verify;
@@ -84,8 +85,9 @@ struct RunArgs {
     #[arg(short = 'I', long = "include", value_name = "DIR", requires = "from")]
     includes: Vec<PathBuf>,
     /// TypeScript: the suffix of imports: js for Node and bundlers, ts for Deno, Bun and type stripping, none for bundlers that need it
-    #[arg(long, value_enum, default_value_t, value_name = "SUFFIX")]
-    import_suffix: Suffix,
+    /// [default: js; none in a Next.js project]
+    #[arg(long, value_enum, value_name = "SUFFIX")]
+    import_suffix: Option<Suffix>,
     /// TypeScript: write enums as constant objects, so that Node runs the files without a compiler; with --import-suffix ts
     #[arg(long)]
     erasable_syntax: bool,

@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use qwerq_codegen::config::{Addition, Config, LanguageName, OutputConfig, matches};
 use qwerq_codegen::contract::{GoOptions, ImportSuffix, Language, Runtime, TypeScriptOptions};
 
-use super::RunArgs;
+use super::{RunArgs, suffix};
 use crate::failure::Failure;
 use crate::input::text;
 
@@ -20,9 +20,8 @@ pub(super) enum Lang {
     TypeScript,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Suffix {
-    #[default]
     Js,
     Ts,
     None,
@@ -84,7 +83,7 @@ impl Target {
             Lang::Python => Language::Python(runtime.unwrap_or_default()),
             Lang::Rust => Language::Rust,
             Lang::TypeScript => Language::TypeScript(TypeScriptOptions {
-                import_suffix: args.import_suffix.into(),
+                import_suffix: args.import_suffix.map_or_else(|| suffix::default_for(out), ImportSuffix::from),
                 erasable_syntax: args.erasable_syntax,
                 files: BTreeMap::new(),
                 runtime: runtime.unwrap_or_default(),
@@ -127,7 +126,7 @@ impl Target {
             LanguageName::Python => Language::Python(output.runtime.unwrap_or_default()),
             LanguageName::Rust => Language::Rust,
             LanguageName::TypeScript => Language::TypeScript(TypeScriptOptions {
-                import_suffix: output.import_suffix.unwrap_or_default(),
+                import_suffix: output.import_suffix.unwrap_or_else(|| suffix::default_for(&out)),
                 erasable_syntax: output.erasable_syntax.unwrap_or_default(),
                 files: output.files.clone(),
                 runtime: output.runtime.unwrap_or_default(),

@@ -8,15 +8,17 @@ import { Admin } from "./admin.js";
 import { decodeFetched } from "./delivery_decoder.js";
 import type { ReconnectOptions } from "./backoff.js";
 import { type DeadLetter, type DeadLetterFilter, deadLetters } from "./dead_letters.js";
-import { type Decode, Delivery, headerMap, nack, raw, reject } from "./delivery.js";
+import { type Decode, Delivery, headerMap, nack, raw, reject, snooze } from "./delivery.js";
 import { type ConnectionState, Connection } from "./connection.js";
-import { type Fields, encode, millis } from "./encode.js";
+import { type Fields, checkMillis, encode, encodeExactly, millis } from "./encode.js";
 import { type QwerqError, UnavailableError, fromWire } from "./errors.js";
+import { reasonOf } from "./failure.js";
 import { checkKeyToCancel } from "./flow_control.js";
-import type { Say } from "./lease.js";
+import { type Say, oldSnooze } from "./lease.js";
 import type { Warner } from "./log.js";
 import { parseId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
+import { Outbox, watched } from "./outbox.js";
 import { type Identity, programIdentity } from "./identity.js";
 import { type HeadersInit, type Published, type PublishOptions, wireHeaders } from "./publish.js";
 import { type OutMessage, Publisher, type Receipt } from "./publisher.js";
@@ -57,7 +59,7 @@ export interface ConnectOptions {
   worker?: boolean;
   /** How long the first connection waits while no broker answers. Default: not at all; 30 s for a worker. */
   waitMs?: number;
-  /** How long `close` waits for handlers and loops to finish what they have begun. Default: 25 s. */
+  /** How long `close`, and `stop` of a worker, wait for handlers and loops to finish what they have begun. Default: 25 s. */
   graceMs?: number;
   /** The name that the broker shows for this client. Default: `OTEL_SERVICE_NAME`, or the name in package.json, or that of the program's file. */
   clientName?: string;
@@ -127,6 +129,7 @@ export interface Replied {
 export type Settlement =
   | { readonly ack: true }
   | { readonly nack: { readonly delayMs?: number; readonly reason?: string } }
+  | { readonly snoozeMs: number }
   | { readonly reject: string }
   | { readonly release: true }
   | { readonly extendMs: number };
@@ -138,6 +141,9 @@ export type Settlement =
  * one does but refuses the token.
  */
 export async function connectClient(address: string | readonly string[], options: ConnectOptions = {}): Promise<Client> {
+  for (const name of ["waitMs", "graceMs", "heartbeatMs", "connectTimeoutMs", "maxLeaseMs"] as const) {
+    checkMillis(name, options[name]);
+  }
   await prepareScopes();
   const client = new Client(addressesOf(address), options, await programIdentity());
   await client.connected(options.signal);
@@ -150,6 +156,8 @@ export class Client implements AsyncDisposable {
   readonly admin: Admin;
   /** @internal For workers. */
   readonly hooks: readonly Hooks[];
+  /** @internal For workers. */
+  readonly graceMs: number;
   readonly #connection: Connection;
   readonly #publisher: Publisher;
   readonly #fetched: Loop;
@@ -160,6 +168,7 @@ export class Client implements AsyncDisposable {
   /** @internal Use `connectClient`. */
   constructor(addresses: readonly string[], options: ConnectOptions, identity: Identity) {
     const window = new Window(options.publishWindow ?? 1024, options.publishWindowBytes ?? 16 * 1024 * 1024);
+    this.graceMs = options.graceMs ?? 25_000;
     this.#connection = new Connection(
       {
         addresses,
@@ -171,7 +180,7 @@ export class Client implements AsyncDisposable {
         maxLeaseMs: options.maxLeaseMs ?? 12 * 60 * 60 * 1000,
         reconnect: options.reconnect ?? {},
         waitMs: options.waitMs ?? (options.worker === true ? WORKER_WAIT_MS : 0),
-        graceMs: options.graceMs ?? 25_000,
+        graceMs: this.graceMs,
         onConnection: options.onConnection,
         logger: options.logger ?? console,
         dial: options.dial ?? dial,
@@ -201,6 +210,16 @@ export class Client implements AsyncDisposable {
     return this.#connection.stop.signal;
   }
 
+  /** @internal A worker has stopped. Has its work confirmed. The client stays open, but lets the process end when it has nothing to do. */
+  async workerStopped(): Promise<void> {
+    const connection = this.#connection;
+    // A WebSocket keeps the process alive until it is closed.
+    if (connection.stopped !== undefined || (!connection.loosen() && this.#isWorker && connection.work.receivers.size === 0)) {
+      return this.close();
+    }
+    await connection.confirm(this.#publisher.unanswered.allAnswered());
+  }
+
   /** Whether there is a connection at this moment. Without one, work waits. */
   get isConnected(): boolean {
     return this.#connection.session !== undefined;
@@ -218,29 +237,32 @@ export class Client implements AsyncDisposable {
   }
 
   /** Publishes one message and resolves when it is durable. Concurrent publishes share frames. */
-  async publish(queue: string, payload: Uint8Array, options: PublishOptions = {}, contract: Uint8Array = NO_CONTRACT): Promise<Published> {
-    const { result } = await this.#publisher.submit(queue, payload, options, contract);
-    return result;
+  publish(queue: string, payload: Uint8Array, options: PublishOptions = {}, contract: Uint8Array = NO_CONTRACT): Promise<Published> {
+    return watched(() => this.#publisher.submit(queue, payload, options, contract).then(({ result }) => result));
   }
 
   /** Hands one message in and resolves as soon as the window has room for it. */
   submit(queue: string, payload: Uint8Array, options: PublishOptions = {}, contract: Uint8Array = NO_CONTRACT): Promise<Receipt> {
-    return this.#publisher.submit(queue, payload, options, contract);
+    const watch = Outbox.watcher();
+    // A receipt may be dropped.
+    const failed = (error: unknown): void => this.#connection.work.log.warn("a submitted message has failed", { queue, why: reasonOf(error) });
+    const submitted = this.#publisher.submit(queue, payload, options, contract, failed);
+    return watch === undefined ? submitted : watch(submitted.then(({ result }) => ({ result: watch(result) })));
   }
 
   /** Publishes many, and throws a BatchError unless all went well; it says what became of each. One bad message does not fail its neighbours. */
   publishAll(queue: string, messages: Iterable<OutMessage | QwerqError>, contract: Uint8Array = NO_CONTRACT): Promise<Published[]> {
-    return this.#publisher.publishAll(queue, messages, contract);
+    return watched(() => this.#publisher.publishAll(queue, messages, contract));
   }
 
   /** As `publishAll`, but resolves with one result for each message: what was published, or the error. */
   publishBatch(queue: string, messages: Iterable<OutMessage | QwerqError>, contract: Uint8Array = NO_CONTRACT): Promise<(Published | QwerqError)[]> {
-    return this.#publisher.publishBatch(queue, messages, contract);
+    return watched(() => this.#publisher.publishBatch(queue, messages, contract));
   }
 
   /** Publishes all or none, in one frame. Throws the refusal of the first bad message. */
   publishAtomic(queue: string, messages: Iterable<OutMessage | QwerqError>, contract: Uint8Array = NO_CONTRACT): Promise<Published[]> {
-    return this.#publisher.publishAtomic(queue, messages, contract);
+    return watched(() => this.#publisher.publishAtomic(queue, messages, contract));
   }
 
   /**
@@ -264,7 +286,7 @@ export class Client implements AsyncDisposable {
     await this.#publisher.unanswered.answered(cancel.queue);
     // It is not safe to repeat: a second request would answer `false` for a message that the first one has removed.
     const options = { flowControl: "cancelling a delayed message" };
-    const { payload } = await this.#ask(Opcode.CancelDelayed, encode(CancelDelayedSchema, cancel), Opcode.DelayedCancelled, options);
+    const { payload } = await this.#ask(Opcode.CancelDelayed, encodeExactly(CancelDelayedSchema, cancel), Opcode.DelayedCancelled, options);
     return fromBinary(DelayedCancelledSchema, payload).removed;
   }
 
@@ -302,12 +324,12 @@ export class Client implements AsyncDisposable {
     decode: Decode<unknown> = raw,
   ): Promise<Delivery<unknown>[]> {
     const { group, max = 1, detached, startAt, reads } = options;
-    const fetch = encode(FetchSchema, {
+    const fetch = encodeExactly(FetchSchema, {
       queue,
       group,
       max,
-      waitMs: millis(options.waitMs),
-      visibilityTimeoutMs: millis(options.visibilityTimeoutMs),
+      waitMs: millis("waitMs", options.waitMs),
+      visibilityTimeoutMs: millis("visibilityTimeoutMs", options.visibilityTimeoutMs),
       detached,
       contract,
       startAt: startAt && wireStartAt(startAt),
@@ -329,6 +351,9 @@ export class Client implements AsyncDisposable {
   /** Settles or extends leases by their ids, detached ones above all. Resolves when that is durable, with those that were refused. */
   async settle(leaseIds: readonly Uint8Array[], settlement: Settlement): Promise<Settled> {
     const say = sayOf(settlement);
+    if (say.snooze === true && this.#connection.agreed?.snooze === false) {
+      return this.settle(leaseIds, { nack: { delayMs: Number(say.delayMs), reason: oldSnooze(this.#connection.work.log) } });
+    }
     const message = encode(SettleSchema, { ...say, leaseIds: [...leaseIds], confirm: true });
     const expect = say.opcode === Opcode.ExtendVisibility ? Opcode.ExtendVisibilityAck : Opcode.Settled;
     const asked = this.#ask(say.opcode, message, expect, {});
@@ -345,8 +370,8 @@ export class Client implements AsyncDisposable {
    * `timeout`), RefusedError when request or reply break the contract, or what the responder answered.
    */
   async call(queue: string, payload: Uint8Array, options: CallOptions = {}, contract: Uint8Array = NO_CONTRACT): Promise<Replied> {
-    const timeoutMs = Math.max(1, Math.round(options.timeoutMs ?? CALL_TIMEOUT_MS));
-    const call = encode(CallSchema, { queue, payload, headers: wireHeaders(options.headers), timeoutMs: BigInt(timeoutMs), contract });
+    const timeoutMs = Math.max(1, Number(millis("timeoutMs", options.timeoutMs ?? CALL_TIMEOUT_MS)));
+    const call = encodeExactly(CallSchema, { queue, payload, headers: wireHeaders(options.headers), timeoutMs: BigInt(timeoutMs), contract });
     const reply = await this.#ask(Opcode.Call, call, Opcode.CallResponse, {
       mayWait: true,
       signal: options.signal,
@@ -382,7 +407,7 @@ export class Client implements AsyncDisposable {
     safe: boolean,
     flowControl?: string,
   ): Promise<MessageShape<O>> {
-    const { payload } = await this.#ask(opcode, encode(schema, message), expect, { safe, flowControl });
+    const { payload } = await this.#ask(opcode, encodeExactly(schema, message), expect, { safe, flowControl });
     return fromBinary(reply, payload);
   }
 
@@ -464,13 +489,17 @@ interface AskOptions {
 
 function sayOf(settlement: Settlement): Say {
   if ("nack" in settlement) {
+    checkMillis("delayMs", settlement.nack.delayMs && Math.max(settlement.nack.delayMs, 0));
     return nack(settlement.nack);
+  }
+  if ("snoozeMs" in settlement) {
+    return snooze(settlement.snoozeMs);
   }
   if ("reject" in settlement) {
     return reject(settlement.reject);
   }
   if ("extendMs" in settlement) {
-    return { opcode: Opcode.ExtendVisibility, visibilityTimeoutMs: millis(settlement.extendMs) };
+    return { opcode: Opcode.ExtendVisibility, visibilityTimeoutMs: millis("extendMs", settlement.extendMs) };
   }
   return { opcode: "ack" in settlement ? Opcode.Ack : Opcode.Release };
 }

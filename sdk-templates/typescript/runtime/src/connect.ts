@@ -9,7 +9,7 @@ import { FRAME_BYTES_BEFORE_HELLO, type Frame, FrameDecoder, encodeFrame } from 
 import * as Opcode from "./opcode.js";
 import { onAbort } from "./abort.js";
 import { Route, leaderAddress, shown } from "./addresses.js";
-import type { Agreed } from "./session.js";
+import type { Agreed } from "./exchange.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
 import type { Dial, Transport, TransportEvents } from "./transport.js";
 import { ErrorSchema, HelloAckSchema, HelloSchema } from "./wire_pb.js";
@@ -31,6 +31,9 @@ const SOON_MS = 1_000;
 
 /** What this client would like of the broker: to know whether it is a node of a cluster. */
 const CLUSTER = "cluster";
+
+/** The feature for all that the release 0.1.1 adds to the protocol. */
+export const V0_1_1 = "0.1.1";
 
 /** What one attempt needs to know. */
 export interface HelloOptions {
@@ -171,7 +174,7 @@ async function sayHello(address: string, options: HelloOptions, signal: AbortSig
       clientName: options.clientName,
       clientVersion: options.clientVersion,
       token: options.token,
-      features: [CLUSTER, FLOW_CONTROL],
+      features: [CLUSTER, FLOW_CONTROL, V0_1_1],
       clientLanguage: "typescript",
     });
     transport.write(encodeFrame(Opcode.Hello, undefined, hello));
@@ -218,6 +221,7 @@ function agree(frame: Frame, wantedHeartbeatMs: number | undefined): Agreed {
     brokerVersion: ack.brokerVersion,
     cluster: ack.features.includes(CLUSTER),
     flowControl: ack.features.includes(FLOW_CONTROL),
+    snooze: ack.features.includes(V0_1_1),
   };
 }
 

@@ -5,14 +5,16 @@ import { Backoff, type ReconnectOptions } from "./backoff.js";
 import { Electing, type HelloOptions, type Link, connectAny, connectOne } from "./connect.js";
 import { optional } from "./delivery.js";
 import { ClosedError, ConnectError, DisconnectedError, ProtocolError, QwerqError, RefusedError } from "./errors.js";
+import type { Agreed } from "./exchange.js";
 import { reasonOf } from "./failure.js";
+import { KeepAlive } from "./keep_alive.js";
 import { Log, type Warner } from "./log.js";
 import * as Opcode from "./opcode.js";
 import type { Receiver, Request, Work } from "./request.js";
 import { RetryKeys } from "./retry_key.js";
 import { leaderAddress } from "./addresses.js";
-import { Running } from "./shutdown.js";
-import { type Agreed, type Exit, Session } from "./session.js";
+import { Running, background } from "./shutdown.js";
+import { type Exit, Session } from "./session.js";
 import { atExit } from "./signals.js";
 import { Turns } from "./turns.js";
 
@@ -80,7 +82,9 @@ export class Connection {
       closing: false,
       retryKeys: new RetryKeys(),
       log: new Log(options.logger),
+      keepAlive: new KeepAlive(() => this.work.receivers.size > 0 || this.#hasWork || this.#session?.isBusy === true),
     };
+    onAbort(this.stop.signal, () => this.work.keepAlive.end());
     this.#options = options;
     this.#onClosed = onClosed;
     this.#backoff = new Backoff(options.reconnect);
@@ -90,12 +94,14 @@ export class Connection {
   async connect(signal: AbortSignal | undefined): Promise<void> {
     signal?.throwIfAborted();
     const forget = onAbort(signal, () => this.stop.abort(signal?.reason));
+    this.work.keepAlive.hold();
     try {
       await this.#connect(this.stop.signal);
       if (!this.stop.signal.aborted) {
         onAbort(this.stop.signal, atExit(() => this.#exits()));
       }
     } catch (error) {
+      this.work.keepAlive.end();
       this.work.log.flush();
       throw error;
     } finally {
@@ -134,6 +140,9 @@ export class Connection {
     if (running.count > 0) {
       log.warn("the process exits while it works", { why: `${running.count} messages or calls are not finished` });
     }
+    if (this.#session?.isPublishing === true || this.work.batchers.some(({ empty }) => !empty)) {
+      log.warn("the process exits while it publishes", { why: "messages may be lost. Await the publishes, or `close()`, before the process exits." });
+    }
     log.flush();
   }
 
@@ -171,6 +180,7 @@ export class Connection {
 
   /** There is work. */
   wake(): void {
+    this.work.keepAlive.hold();
     this.#session?.wake();
   }
 
@@ -182,7 +192,8 @@ export class Connection {
       return () => {};
     }
     this.work.receivers.set(receiver.number, receiver);
-    this.#session?.open(receiver);
+    this.work.keepAlive.hold();
+    this.#session?.receivers.open(receiver);
     return onAbort(signal, receiver.stop);
   }
 
@@ -229,6 +240,33 @@ export class Connection {
     return this.#closing;
   }
 
+  /** From now on only work keeps the process alive. Says whether the transport allows that. */
+  loosen(): boolean {
+    this.work.keepAlive.loosen();
+    return this.#session?.unref() ?? true;
+  }
+
+  /** Resolves when the broker has confirmed those publishes and all settlements so far. Rejects when it has answered nothing for a while. */
+  confirm(publishes: Promise<unknown>): Promise<void> {
+    return new Promise((resolve, reject) => {
+      let timer: ReturnType<typeof setTimeout> | undefined;
+      const watch = (since: number): void => {
+        const answered = Math.max(since, this.#session?.answeredAt ?? 0);
+        const leftMs = answered + CLOSE_TIMEOUT_MS - performance.now();
+        if (leftMs > 0) {
+          timer = setTimeout(() => watch(answered), leftMs);
+        } else {
+          reject(new DisconnectedError(this.#session !== undefined));
+        }
+      };
+      watch(performance.now());
+      void Promise.all([publishes, this.#session?.confirm()]).then(() => {
+        clearTimeout(timer);
+        resolve();
+      });
+    });
+  }
+
   /** Calls that cross an UNSUBSCRIBE still come until it is answered. Says since when the broker has been silent, if it is. */
   #whenAllHasArrived(act: (since?: number) => void): void {
     const began = performance.now();
@@ -238,10 +276,10 @@ export class Connection {
       return;
     }
     const timer = setTimeout(() => {
-      session.whenEnded(() => {});
+      session.receivers.whenEnded(() => {});
       act(began);
     }, CLOSE_TIMEOUT_MS);
-    session.whenEnded(() => {
+    session.receivers.whenEnded(() => {
       clearTimeout(timer);
       act();
     });
@@ -299,6 +337,9 @@ export class Connection {
       this.#over(exit, named || link.address);
     });
     this.#session = session;
+    if (this.work.keepAlive.isLoose) {
+      session.unref();
+    }
     this.#successor = undefined;
     this.#agreed = link.agreed;
     this.#tell({ state: "connected", session: link.agreed.session, brokerVersion: link.agreed.brokerVersion });
@@ -422,14 +463,14 @@ function electionPause(pause: number, { pauseMs }: Electing): number {
   return Math.max(pauseMs, Math.min(pause, ELECTION_PAUSE_MS_MAX)) + Math.random() * pauseMs;
 }
 
-/** A pause that a signal ends. */
+/** A pause that a signal ends. `KeepAlive` decides whether the process waits for it. */
 function sleep(ms: number, signal: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     const abort = (): void => {
       clearTimeout(timer);
       reject(signal.reason);
     };
-    const timer = setTimeout(() => {
+    const timer = background(() => {
       forget();
       resolve();
     }, ms);

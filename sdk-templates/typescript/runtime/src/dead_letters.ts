@@ -34,6 +34,11 @@ export class DeadLetter<T> extends StoredMessage<T> {
     return this.headers.get("qwerq-error") ?? "";
   }
 
+  /** Where its handler failed, one call a line; empty if the consumer did not say. */
+  get stack(): string {
+    return this.headers.get("qwerq-stack") ?? "";
+  }
+
   /** The group that could not handle it; `undefined`: it never reached one. */
   get group(): string | undefined {
     return this.headers.get("qwerq-group");
@@ -68,8 +73,8 @@ export async function* deadLetters<T>(
     group,
     id: id === undefined ? id : parseId(id),
     reason,
-    sinceMs: millis(since?.getTime()),
-    untilMs: millis(until?.getTime()),
+    sinceMs: millis("since", since?.getTime()),
+    untilMs: millis("until", until?.getTime()),
   };
   for (let fromSeq: bigint | undefined = 0n; fromSeq !== undefined; ) {
     const page: { arrivals: Arrival[]; nextSeq: bigint | undefined } = await admin.deadLetterPage({ ...choice, fromSeq });

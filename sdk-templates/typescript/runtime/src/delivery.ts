@@ -1,7 +1,7 @@
 // A message on loan: its contents, and what its holder says about it in the end. The loan itself is kept in `lease`.
 
 import type { Arrival } from "./delivery_decoder.js";
-import { delay } from "./encode.js";
+import { checkMillis, delay } from "./encode.js";
 import { reasonOf } from "./failure.js";
 import { PRIORITY_DEFAULT } from "./flow_control.js";
 import type { Handlers, Run } from "./handlers.js";
@@ -102,18 +102,21 @@ export class StoredMessage<T> {
 }
 
 /**
- * A message that this consumer holds a lease on. Settle it: `ack`, `nack`, `reject` or `release`. The client renews the lease until then,
- * or until nothing refers to the delivery any more.
+ * A message that this consumer holds a lease on. Settle it: `ack`, `nack`, `snooze`, `reject` or `release`. The client renews the lease
+ * until then, or until nothing refers to the delivery any more.
  *
- * None of the four fails. When the lease has ended, with a lost connection for instance, they do nothing, and the message is delivered
+ * When the lease has ended, with a lost connection for instance, they do nothing, and the message is delivered
  * again. `ackConfirmed` and the like say so: they reject with `stale-lease`. A reader without leases (a stream without a group, or `tail`)
  * may settle too; nothing happens.
  */
 export class Delivery<T> extends StoredMessage<T> {
+  /** The broker wants to hear when the program takes it. */
+  readonly #reportsBegun: boolean;
   readonly #lease: Lease | undefined;
 
   constructor(queue: string, arrival: Arrival, decode: Decode<T>, lease: Lease | undefined) {
     super(queue, arrival, decode);
+    this.#reportsBegun = arrival.reportBegun === true;
     this.#lease = lease;
     lease?.leases.watch(this, lease);
   }
@@ -123,7 +126,7 @@ export class Delivery<T> extends StoredMessage<T> {
     return this.#lease?.id;
   }
 
-  /** Whether the lease is known to have ended, with its connection or its subscription. */
+  /** Whether the lease is known to have ended, with its connection, with its subscription, or because the broker took it back. */
   get stale(): boolean {
     return this.#lease?.state === "lost";
   }
@@ -152,6 +155,15 @@ export class Delivery<T> extends StoredMessage<T> {
     }
   }
 
+  /** @internal The program takes the message. Says whether the broker must hear of that at once. */
+  reportBegun(): boolean {
+    if (!this.#reportsBegun || this.#lease?.state !== "held") {
+      return false;
+    }
+    this.#lease.leases.reportBegun(this.#lease);
+    return true;
+  }
+
   /** @internal The call of the handler begins. It is cancelled when the lease runs out. */
   begun(run: Run): void {
     if (this.#lease?.state === "held") {
@@ -171,12 +183,27 @@ export class Delivery<T> extends StoredMessage<T> {
 
   /** The attempt failed; the message comes again after the queue's backoff, or after `delayMs`, 0 included. */
   nack(options: NackOptions = {}): void {
-    this.#settle(nack(options));
+    this.#settle(this.#nack(options));
   }
 
   /** As `nack`; resolves when that is durable. */
   nackConfirmed(options: NackOptions = {}): Promise<void> {
-    return this.#settleConfirmed(nack(options));
+    return this.#settleConfirmed(this.#nack(options));
+  }
+
+  /** The message comes again after `delayMs`, and this delivery counts no attempt. Throws a RefusedError for a delay that is negative or no number. */
+  snooze(delayMs: number): void {
+    this.#settle(snooze(delayMs));
+  }
+
+  /** As `snooze`; resolves when that is durable. */
+  snoozeConfirmed(delayMs: number): Promise<void> {
+    return this.#settleConfirmed(snooze(delayMs));
+  }
+
+  /** @internal A handler has failed at that place. */
+  failed(verdict: NackOptions | { reject: string }, stack: string): void {
+    this.#settle({ ...("reject" in verdict ? reject(verdict.reject) : this.#nack(verdict)), stack });
   }
 
   /** The message is hopeless: to failure handling at once, with a reason for whoever looks at the dead letter. */
@@ -202,6 +229,15 @@ export class Delivery<T> extends StoredMessage<T> {
     return this.#lease === undefined ? Promise.resolve() : optional(this.#lease.leases.extend(this.#lease, lengthMs));
   }
 
+  /** The attempt has failed whatever the delay is, so a wrong one is logged. */
+  #nack(options: NackOptions): Say {
+    const say = nack(options);
+    if (options.delayMs !== undefined && say.delayMs === undefined) {
+      this.#lease?.leases.warn(this.#lease, "the queue's retry_backoff applies", "the delay of a retry is no number");
+    }
+    return say;
+  }
+
   #settle(say: Say): void {
     this.#lease?.leases.settle(this.#lease, say);
   }
@@ -222,6 +258,12 @@ export interface NackOptions {
 /** What says so. It is written later, where nobody could be told of an error: whatever is given becomes something that can be written. */
 export function nack({ delayMs, reason }: NackOptions): Say {
   return { opcode: Opcode.Nack, delayMs: delay(delayMs), reason: reasonOf(reason ?? "") };
+}
+
+/** What says that a message is to come later. */
+export function snooze(delayMs: number): Say {
+  checkMillis("the delay of a snooze", delayMs ?? Number.NaN);
+  return { opcode: Opcode.Nack, delayMs: delay(delayMs), reason: "snoozed", snooze: true };
 }
 
 /** What says that a message is hopeless. */

@@ -18,6 +18,8 @@ export interface Arrival {
   priority?: number | undefined;
   delayKey?: string;
   payload: Uint8Array;
+  /** Of its frame: the broker wants to hear when the program takes the message. */
+  reportBegun?: boolean;
 }
 
 const NOTHING = new Uint8Array(0);
@@ -26,6 +28,7 @@ const NO_HEADERS: { name: string; value: string }[] = [];
 // Field numbers times eight, plus the wire type: 0 for varints, 2 for what has a length.
 const DELIVER_SUBSCRIPTION = 0x08;
 const DELIVER_MESSAGES = 0x12;
+const DELIVER_REPORT_BEGUN = 0x20;
 const FETCHED_MESSAGES = 0x0a;
 
 /** A MESSAGE: which subscription, and what. */
@@ -33,14 +36,20 @@ export function decodeDeliver(payload: Uint8Array): { subscription: number; mess
   const reader = new Reader(payload);
   const messages: Arrival[] = [];
   let subscription = 0;
+  let reportBegun = false;
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     if (tag === DELIVER_MESSAGES) {
       messages.push(readArrival(reader.message()));
     } else if (tag === DELIVER_SUBSCRIPTION) {
       subscription = reader.number();
+    } else if (tag === DELIVER_REPORT_BEGUN) {
+      reportBegun = reader.number() !== 0;
     } else {
       reader.skip(tag);
     }
+  }
+  if (reportBegun) {
+    messages.forEach((message) => (message.reportBegun = true));
   }
   return { subscription, messages };
 }

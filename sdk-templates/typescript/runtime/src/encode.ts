@@ -3,7 +3,7 @@
 import { create, toBinary } from "@bufbuild/protobuf";
 import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
 
-import { RefusedError } from "./errors.js";
+import { invalid } from "./errors.js";
 
 type OrUndefined<T> = { [P in keyof T]?: T[P] | undefined };
 
@@ -15,9 +15,43 @@ export function encode<D extends DescMessage>(schema: D, fields: Fields<D>): Uin
   return toBinary(schema, create(schema, fields as MessageInitShape<D>));
 }
 
-/** A time in whole milliseconds, if there is one. */
-export function millis(ms: number | undefined): bigint | undefined {
-  return ms === undefined ? undefined : BigInt(Math.round(ms));
+/** As `encode`, for the program's own text. Refuses text that the encoder would change. */
+export function encodeExactly<D extends DescMessage>(schema: D, fields: Fields<D>): Uint8Array {
+  const bytes = encode(schema, fields);
+  // The encoder writes U+FFFD for half a character, and that begins with this byte.
+  if (bytes.includes(0xef)) {
+    checkWellFormed(fields, schema.name);
+  }
+  return bytes;
+}
+
+/** Refuses half of a surrogate pair anywhere in the value, which `path` names. */
+export function checkWellFormed(value: unknown, path: string): void {
+  if (typeof value === "string" && /\p{Cs}/u.test(value)) {
+    throw invalid(`${path} has half of a surrogate pair, which UTF-8 cannot hold; cut text between characters, or call toWellFormed()`);
+  }
+  if (typeof value === "object" && value !== null && !ArrayBuffer.isView(value)) {
+    for (const [key, inner] of Object.entries(value)) {
+      checkWellFormed(key, `a key of ${path}`);
+      checkWellFormed(inner, `${path}.${key}`);
+    }
+  }
+}
+
+/** Refuses a time that is negative or no number. */
+export function checkMillis(name: string, ms: number | undefined): void {
+  if (ms !== undefined && !(ms >= 0)) {
+    throw invalid(`${name} is ${ms}; use a number of milliseconds from 0`);
+  }
+}
+
+/** A time in whole milliseconds, if there is one. A short one does not become 0, which often has a meaning of its own. */
+export function millis(name: string, ms: number | undefined): bigint | undefined {
+  checkMillis(name, ms);
+  if (ms !== undefined && ms >= 2 ** 64) {
+    throw invalid(`${name} is ${ms}, which is too long; use a smaller number of milliseconds`);
+  }
+  return ms === undefined ? undefined : BigInt(ms > 0 ? Math.max(Math.round(ms), 1) : 0);
 }
 
 /** Longer than anything waits, and few enough for the field. */
@@ -38,7 +72,7 @@ export function atOnce(name: string, value: number | undefined): number | undefi
 export function atOnce(name: string, value: number | undefined): number | undefined {
   const most = value && Math.min(value, AT_ONCE_MAX);
   if (most !== undefined && !(most >= 0 && Number.isInteger(most))) {
-    throw new RefusedError("invalid-argument", `${name} is ${value}, not a whole number from 0`, { number: 1001 });
+    throw invalid(`${name} is ${value}, not a whole number from 0`);
   }
   return most;
 }

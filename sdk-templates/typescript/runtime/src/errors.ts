@@ -41,10 +41,33 @@ export abstract class QwerqError extends Error {
     return Boolean(type);
   }
 
+  /** The value rules that a refused message breaks, 20 at most. Empty for other errors. */
+  get brokenRules(): readonly BrokenRule[] {
+    const rules: BrokenRule[] = [];
+    for (let suffix = ""; this.code === "schema-violation"; suffix = `.${rules.length + 1}`) {
+      const { [`path${suffix}`]: field = "", [`rule${suffix}`]: rule, [`rule_message${suffix}`]: message = "" } = this.details;
+      if (rule === undefined) {
+        break;
+      }
+      rules.push({ field, rule, message });
+    }
+    return rules;
+  }
+
   /** Whether the same request may succeed later. */
   get retryable(): boolean {
     return false;
   }
+}
+
+/** A value rule that a message breaks. */
+export interface BrokenRule {
+  /** The path of the field, such as `lines[3].quantity`. Empty for a rule of the whole message. */
+  readonly field: string;
+  /** The rule's id, such as `int64.gt`. */
+  readonly rule: string;
+  /** What the rule demands, in words. */
+  readonly message: string;
 }
 
 /** What an error knows beside its code and message. */
@@ -211,7 +234,11 @@ export function callLost(): UnavailableError {
 }
 
 /** The lease ended with its connection, its subscription or its time. */
-export function staleLease(): RefusedError {
-  const message = "the lease has ended; settle the next delivery of the message";
+export function staleLease(message = "the lease has ended; settle the next delivery of the message"): RefusedError {
   return new RefusedError("stale-lease", message, { number: 1012 });
+}
+
+/** The program has given a value that no broker takes. */
+export function invalid(message: string): RefusedError {
+  return new RefusedError("invalid-argument", message, { number: 1001 });
 }

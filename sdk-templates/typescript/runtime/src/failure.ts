@@ -1,10 +1,16 @@
-// What a failure is called in a dead letter, in the log, or in the answer to a call: its message and those of its causes.
+// What a failure is called in a dead letter, in the log, or in the answer to a call: its message and those of its causes, and its stack.
 
 /** As much as the broker keeps of it, in bytes. */
 const REASON_BYTES_MAX = 4096;
 
+/** As much as a dead letter keeps of a stack, in bytes. */
+const STACK_BYTES_MAX = 4096;
+
 /** A chain is followed so far: one that leads back to itself has no end. */
 const CAUSES_MAX = 16;
+
+/** The search for wrapped errors ends after so many. */
+const WRAPPED_MAX = 1_000;
 
 /**
  * The message of whatever was thrown, with the messages of its causes: `the charge failed: connect ECONNREFUSED`. It is as long as the broker keeps
@@ -30,9 +36,38 @@ export function framesOf(thrown: unknown): string[] {
   }
 }
 
+/** What was thrown, and the errors that it wraps, outermost first. Never throws. */
+export function errorsIn(thrown: unknown): unknown[] {
+  const found = new Set([thrown]);
+  for (const error of found) {
+    try {
+      if (isError(error) && found.size < WRAPPED_MAX) {
+        // An AggregateError has `errors`. A SuppressedError has `suppressed` and `error`.
+        const { cause, errors, suppressed, error: later } = error as Error & { errors?: unknown; suppressed?: unknown; error?: unknown };
+        [cause, suppressed, later, errors].flat().filter(isError).forEach((inner) => found.add(inner));
+      }
+    } catch {
+      // A getter may throw.
+    }
+  }
+  return [...found];
+}
+
+/** Where an error and its causes arose, for a dead letter: the innermost calls of each, without those of the runtime. Never throws. */
+export function stackOf(thrown: unknown): string {
+  // In a bundle the runtime has no files of its own.
+  const own = /([^ (@]+[/\\])failure\.[jt]s:/.exec(framesOf(new Error())[0] ?? "")?.[1];
+  const isOwn = (frame: string): boolean => frame.includes("node:") || (own !== undefined && frame.includes(own));
+  const stacks = errorsIn(thrown).slice(0, CAUSES_MAX).map((error, at) => {
+    const frames = framesOf(error).filter((frame) => !isOwn(frame));
+    return frames.length === 0 ? "" : [...(at === 0 ? [] : ["caused by:"]), ...frames].join("\n");
+  }).filter(Boolean);
+  return stacks.map((stack) => limited(stack, Math.floor(STACK_BYTES_MAX / stacks.length) - 1)).join("\n");
+}
+
 function readable(thrown: unknown, typed: boolean): string {
   try {
-    return limited(withCauses(thrown, typed));
+    return limited(withCauses(thrown, typed), REASON_BYTES_MAX);
   } catch {
     // It may be an object that leads back to itself, or have a getter that throws.
     return `unreadable ${typeof thrown}`;
@@ -63,9 +98,9 @@ function isError(thrown: unknown): thrown is Error {
   return thrown instanceof Error || Object.prototype.toString.call(thrown) === "[object Error]";
 }
 
-function limited(reason: string): string {
-  const { read } = new TextEncoder().encodeInto(reason, new Uint8Array(REASON_BYTES_MAX));
-  return reason.slice(0, read);
+function limited(text: string, bytesMax: number): string {
+  const { read } = new TextEncoder().encodeInto(text, new Uint8Array(bytesMax));
+  return text.slice(0, read);
 }
 
 function causeOf(thrown: unknown): unknown {

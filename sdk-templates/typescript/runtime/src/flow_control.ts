@@ -1,7 +1,7 @@
 // The feature `flow-control` of HELLO: what needs it, and the error when a broker lacks it. An older broker would ignore the new fields. Only the
 // connection that writes a frame knows its broker, so `session` checks for the feature each time that it sends.
 
-import { RefusedError } from "./errors.js";
+import { RefusedError, invalid } from "./errors.js";
 import type { PublishOptions } from "./publish.js";
 
 export const FLOW_CONTROL = "flow-control";
@@ -53,10 +53,6 @@ function checkText(what: string, text: string, bytesMax: number): void {
   if (bytes > bytesMax) {
     throw invalid(`the ${what} has ${bytes} bytes; use at most ${bytesMax}`);
   }
-}
-
-function invalid(message: string): RefusedError {
-  return new RefusedError("invalid-argument", message, { number: 1001 });
 }
 
 /** The broker lacks the feature, which `what` needs. With `maybeStored` an earlier connection has sent the request to a newer broker. */

@@ -2,45 +2,23 @@
 // its messages. `subscription` decides which messages a call gets.
 
 import { onAbort } from "./abort.js";
+import { Link } from "./chain.js";
 import type { Connection } from "./connection.js";
 import type { Delivery } from "./delivery.js";
-import { DecodeError, QwerqError, RefusedError, UnavailableError } from "./errors.js";
-import { reasonOf, typedReasonOf } from "./failure.js";
+import { DecodeError, type QwerqError, UnavailableError, invalid } from "./errors.js";
+import { reasonOf, stackOf, typedReasonOf } from "./failure.js";
 import { RAN_OUT } from "./lease.js";
 import type { About } from "./log.js";
+import { Outbox } from "./outbox.js";
 import { type Scope, scopes } from "./scope.js";
 import { background } from "./shutdown.js";
+import { RetryError, SnoozeError, checkReturned, is, verdictOf } from "./verdicts.js";
 
 /** A handler that still runs so long after its cancellation is stuck. */
 export const STUCK_MS = 5_000;
 
 /** So many cancelled handlers, and as many as may run at once, can still run before the subscription pauses. */
 const ABANDONED_MAX = 100;
-
-/** A handler throws it when its message is hopeless: it goes to failure handling at once, which is the dead letter queue by default. */
-export class RejectError extends QwerqError {
-  static override readonly qwerqKind: string = "RejectError";
-
-  constructor(reason: string, options: { cause?: unknown } = {}) {
-    super("rejected", reason, options);
-  }
-}
-
-/** A handler throws it when its message is to come again after `delayMs`, and not after the queue's `retry_backoff`. */
-export class RetryError extends QwerqError {
-  static override readonly qwerqKind: string = "RetryError";
-  /** How long to wait before the next attempt. */
-  readonly delayMs: number;
-
-  constructor(reason: string, options: { delayMs: number; cause?: unknown }) {
-    super("retry", reason, options);
-    this.delayMs = options.delayMs;
-  }
-
-  override get retryable(): boolean {
-    return true;
-  }
-}
 
 /** The time limit of a handler. */
 export interface HandlerLimit {
@@ -50,9 +28,12 @@ export interface HandlerLimit {
 
 /** Tells a handler to give up. */
 export interface Cancellation {
-  /** Aborted at `timeoutMs`, when the lease has run out after `maxLeaseMs`, and when the client has closed. Each call has its own. */
+  /** Aborted at `timeoutMs`, after `maxLeaseMs`, when an operator takes the message, and at the end of the grace period. Each call has its own. */
   readonly signal: AbortSignal;
 }
+
+/** What a handler returns: anything. With `unknown` here, the `resolve` of a `new Promise` in a handler would need an argument. */
+export type Returned = void | Promise<void> | NonNullable<unknown> | null | undefined;
 
 type Messages<T> = readonly Delivery<T>[];
 
@@ -65,6 +46,8 @@ export class Handlers {
   readonly #concurrency: number;
   readonly #timeoutMs: number;
   readonly #scope: Scope = scopes();
+  /** The calls that have begun and not returned. */
+  readonly #runs = new Link<Run>();
   #running = 0;
   #abandoned = 0;
 
@@ -90,8 +73,13 @@ export class Handlers {
     return this.#abandoned >= ABANDONED_MAX + this.#concurrency;
   }
 
+  /** Cancels the calls that run. */
+  cancelAll(reason: string): void {
+    this.#runs.values().forEach((run) => run.cancel(reason));
+  }
+
   /** Calls the handler, and settles what it has not settled itself. `done` is called when the handler has ended or is cancelled. Never rejects. */
-  async run<T>(given: Messages<T>, handler: (messages: Messages<T>, run: Run) => void | Promise<void>, done: () => void): Promise<void> {
+  async run<T>(given: Messages<T>, handler: (messages: Messages<T>, run: Run) => unknown, done: () => void): Promise<void> {
     const { turns, stop } = this.#connection;
     this.#running += 1;
     // The handler of another subscription may have run since the last turn.
@@ -100,10 +88,11 @@ export class Handlers {
     }
     // Those whose leases have ended come again.
     const messages = given.some(isStale) ? given.filter((message) => !message.stale) : given;
-    const run = new Run(stop.signal, (reason) => {
+    const run = new Run(messages, stop.signal, (reason) => {
       this.#abandon(messages, run, reason);
       done();
     });
+    const link = this.#runs.add(run);
     if (this.#timeoutMs !== Infinity) {
       run.cancelIn(this.#timeoutMs, `the handler did not finish within its timeout of ${this.#timeoutMs} ms`);
     }
@@ -112,7 +101,10 @@ export class Handlers {
         message.begun(run);
       }
       if (messages.length > 0) {
-        await this.#scope(() => handler(messages, run));
+        checkReturned(await this.#scope(() => run.outbox.run(() => handler(messages, run))));
+      }
+      if (run.outbox.isUsed) {
+        await run.outbox.sent();
       }
       for (const message of messages) {
         message.ack();
@@ -123,6 +115,7 @@ export class Handlers {
       }
     }
     run.end();
+    link.remove();
     if (run.isCancelled) {
       this.#abandoned -= 1;
       this.changed();
@@ -135,17 +128,21 @@ export class Handlers {
   #fail(messages: Messages<unknown>, thrown: unknown): void {
     const { log } = this.#connection.work;
     const about = this.#about(messages);
-    if (is(thrown, RejectError) || is(thrown, DecodeError)) {
-      const why = reasonOf(thrown);
-      messages.forEach((message) => message.reject(why));
-      log.warn("a message is rejected", { ...about, why });
-    } else if (is(thrown, RetryError)) {
-      const why = reasonOf(thrown);
-      messages.forEach((message) => message.nack({ reason: why, delayMs: thrown.delayMs }));
+    const verdict = verdictOf(thrown);
+    if (verdict instanceof SnoozeError) {
+      messages.forEach((message) => message.snooze(verdict.delayMs));
+      return;
+    }
+    const [why, stack] = [reasonOf(thrown), stackOf(thrown)];
+    if (verdict instanceof RetryError) {
+      messages.forEach((message) => message.failed({ reason: why, delayMs: verdict.delayMs }, stack));
       log.warn("a handler asks for a retry", { ...about, why });
+    } else if (verdict !== undefined || is(thrown, DecodeError)) {
+      messages.forEach((message) => message.failed({ reject: why }, stack));
+      log.warn("a message is rejected", { ...about, why });
     } else {
       const reason = typedReasonOf(thrown);
-      messages.forEach((message) => message.nack({ reason }));
+      messages.forEach((message) => message.failed({ reason }, stack));
       log.warn("a handler failed", { ...about, thrown });
     }
   }
@@ -170,6 +167,9 @@ export class Handlers {
 
 /** One call of a handler. It makes its signal and its timers only when they are needed. */
 export class Run implements Cancellation {
+  /** @internal */
+  readonly outbox: Outbox = new Outbox();
+  readonly #messages: Messages<unknown>;
   readonly #closed: AbortSignal;
   readonly #abandon: (reason: string) => void;
   #controller: AbortController | undefined;
@@ -177,7 +177,8 @@ export class Run implements Cancellation {
   #cleanUps: (() => void)[] | undefined;
   #isOver = false;
 
-  constructor(closed: AbortSignal, abandon: (reason: string) => void) {
+  constructor(messages: Messages<unknown>, closed: AbortSignal, abandon: (reason: string) => void) {
+    this.#messages = messages;
     this.#closed = closed;
     this.#abandon = abandon;
   }
@@ -199,10 +200,16 @@ export class Run implements Cancellation {
     return this.#cancelled !== undefined;
   }
 
+  /** @internal Whether all of its other messages have ended. */
+  holdsOnly(leaseId: Uint8Array): boolean {
+    return this.#messages.every((message) => !message.held || message.leaseId === leaseId);
+  }
+
   /** @internal Fails the attempt, and aborts the signal. */
-  cancel(reason: string = RAN_OUT): void {
+  cancel(reason: string = RAN_OUT, error?: QwerqError): void {
     if (this.#cancelled === undefined && !this.#isOver) {
-      this.#cancelled = new UnavailableError("timeout", reason, { number: 2003 });
+      this.#cancelled = error ?? new UnavailableError("timeout", reason, { number: 2003 });
+      this.outbox.close();
       this.#abandon(reason);
       this.#controller?.abort(this.#cancelled);
     }
@@ -222,6 +229,7 @@ export class Run implements Cancellation {
   /** @internal */
   end(): void {
     this.#isOver = true;
+    this.outbox.close();
     this.#cleanUps?.forEach((cleanUp) => cleanUp());
   }
 }
@@ -229,19 +237,10 @@ export class Run implements Cancellation {
 /** Refuses a time limit that no handler can keep. */
 export function checkLimit({ timeoutMs }: HandlerLimit): void {
   if (timeoutMs !== undefined && !(timeoutMs > 0)) {
-    throw new RefusedError("invalid-argument", `timeoutMs is ${timeoutMs}, not a time above 0`, { number: 1001 });
+    throw invalid(`timeoutMs is ${timeoutMs}, not a time above 0`);
   }
 }
 
 function isStale(message: Delivery<unknown>): boolean {
   return message.stale;
-}
-
-/** As `instanceof`, which can throw for a proxy or a getter. */
-function is<E>(thrown: unknown, type: new (...args: never[]) => E): thrown is E {
-  try {
-    return thrown instanceof type;
-  } catch {
-    return false;
-  }
 }

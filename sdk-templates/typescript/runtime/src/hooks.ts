@@ -3,7 +3,7 @@
 
 import type { Delivery } from "./delivery.js";
 import { QwerqError } from "./errors.js";
-import type { Published, PublishOptions } from "./publish.js";
+import { type Published, type PublishOptions, wireHeaders } from "./publish.js";
 import { type Publisher, refusalOf } from "./publisher.js";
 
 /** A message that is about to be published. */
@@ -36,7 +36,7 @@ export interface HookFunctions {
   publish?(publishing: Publishing): Done | void;
   /**
    * Called instead of a worker's handler; `next` calls that, and fails as it does. What this throws is what the worker is told: a hook can turn an
-   * error into another one, or leave out a message that was seen before.
+   * error into another one, or leave out a message that was seen before. `next` also rejects at a snooze, which `isSnooze` tells from a failure.
    */
   handle?(attempt: Attempt, next: () => Promise<void>): Promise<void>;
 }
@@ -52,9 +52,9 @@ export class Hooks {
   /** @internal Goes around all that the publisher does by now. */
   wrap(publisher: Publisher): Publisher {
     const { submit, publishAtomic } = publisher;
-    publisher.submit = async (queue, payload, options, contract) => {
+    publisher.submit = async (queue, payload, options, contract, failed) => {
       const begun = this.#publish(queue, options);
-      const sent = submit.call(publisher, queue, payload, begun.options, contract);
+      const sent = submit.call(publisher, queue, payload, begun.options, contract, failed);
       begun.tell(sent.then(({ result }) => result));
       return sent;
     };
@@ -83,7 +83,7 @@ export class Hooks {
   #publish(queue: string, options: PublishOptions = {}): { options: PublishOptions; tell: (result: Promise<Published>) => void } {
     const headers = {};
     const done = this.#functions.publish?.({ queue, headers }) ?? ((): void => {});
-    const given = options.headers instanceof Map ? Object.fromEntries(options.headers) : options.headers;
+    const given = Object.fromEntries(wireHeaders(options.headers).map(({ name, value }) => [name, value]));
     return {
       options: { ...options, headers: { ...headers, ...given } },
       tell(result) {

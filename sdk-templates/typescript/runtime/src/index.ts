@@ -22,6 +22,7 @@ export type { ConnectionState } from "./connection.js";
 export {
   AbortedError,
   BatchError,
+  type BrokenRule,
   ClosedError,
   ConnectError,
   DecodeError,

@@ -5,13 +5,13 @@
 
 import type { Arrival } from "./delivery_decoder.js";
 import { encode } from "./encode.js";
-import { DisconnectedError, RefusedError, staleLease } from "./errors.js";
+import { DisconnectedError, invalid, staleLease } from "./errors.js";
 import type { Handlers, Run } from "./handlers.js";
 import { type Log, seconds } from "./log.js";
 import { formatId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import type { Loop } from "./shutdown.js";
-import { SettleSchema } from "./wire_pb.js";
+import { type Recall, SettleSchema } from "./wire_pb.js";
 
 /** Leases of one frame at most. */
 const NOTE_LEASES_MAX = 4096;
@@ -31,6 +31,9 @@ const OVERDUE_MS_MIN = 2_000;
 /** Why an attempt fails that has outlasted its renewals. */
 export const RAN_OUT = "the lease ran out after max_lease";
 
+/** Why an attempt fails that has outlasted the grace period. */
+export const CONSUMER_ENDED = "the consumer ended before it had settled the message";
+
 /** `Settle.lease_ids`: the field's number times eight, plus 2. */
 const LEASE_IDS_FIELD_TAG = 0x0a;
 
@@ -42,6 +45,8 @@ export interface Say {
   readonly visibilityTimeoutMs?: bigint | undefined;
   /** No handler has begun the messages, so the broker may recall them. */
   readonly waiting?: boolean | undefined;
+  readonly snooze?: boolean | undefined;
+  readonly stack?: string | undefined;
 }
 
 /** A hold on a message. */
@@ -87,7 +92,7 @@ interface Waiter {
 }
 
 /** What is said about a message that the program had when it closed its client. */
-const UNSETTLED: Say = { opcode: Opcode.Nack, reason: "the consumer ended before it had settled the message" };
+const UNSETTLED: Say = { opcode: Opcode.Nack, reason: CONSUMER_ENDED };
 
 /** Stops the renewal of leases whose deliveries nobody can settle any more. */
 const forgotten = new FinalizationRegistry<Lease>((lease) => lease.leases.drop(lease));
@@ -178,7 +183,7 @@ export class Leases {
   drop(lease: Lease): void {
     if (this.#held.has(lease)) {
       this.#remove(lease, "dropped");
-      this.#warn(lease, "the program has dropped the message without settling it");
+      this.warn(lease, "the program has dropped the message without settling it");
     }
     leaveLoop(lease);
   }
@@ -219,7 +224,7 @@ export class Leases {
   extend(lease: Lease, lengthMs: number): Promise<void> {
     return new Promise((resolve, reject) => {
       if (!(lengthMs >= 0)) {
-        throw new RefusedError("invalid-argument", `a lease cannot last ${lengthMs} ms`, { number: 1001 });
+        throw invalid(`a lease cannot last ${lengthMs} ms`);
       }
       if (lease.state !== "held") {
         throw staleLease();
@@ -231,6 +236,12 @@ export class Leases {
       }
       this.#write({ opcode: Opcode.ExtendVisibility, visibilityTimeoutMs: BigInt(lease.lengthMs) }, lease.id, { resolve, reject });
     });
+  }
+
+  /** Tells the broker that the program has taken the message: by a renewal without `waiting`. */
+  reportBegun(lease: Lease): void {
+    lease.renewedAt = performance.now();
+    this.#write({ opcode: Opcode.ExtendVisibility, visibilityTimeoutMs: BigInt(lease.lengthMs), waiting: false }, lease.id, undefined);
   }
 
   /** A confirmation of nothing: it comes when all that was said before has been heard. */
@@ -283,18 +294,30 @@ export class Leases {
       lease.run.cancel();
     } else if (lease.holder === "program") {
       lease.renew = false;
-      this.#warn(lease, RAN_OUT);
+      this.warn(lease, RAN_OUT);
     } else {
       this.#withdraw(lease);
     }
   }
 
-  /** Another consumer is idle: it gets those of the messages that still wait. */
-  recall(ids: readonly Uint8Array[]): void {
-    const named = new Set(ids.map((id) => id.join()));
-    for (const lease of this.#held) {
-      if (isWaiting(lease) && named.has(lease.id.join())) {
-        this.#withdraw(lease);
+  /** The broker asks for those of the messages that still wait, or it has ended their leases. */
+  recall({ leaseIds, ended, cancel }: Recall): void {
+    const named = new Set(leaseIds.map((id) => id.join()));
+    const recalled = [...this.#held].filter((lease) => named.has(lease.id.join()));
+    if (ended === "") {
+      recalled.filter(isWaiting).forEach((lease) => this.#withdraw(lease));
+      return;
+    }
+    this.#hasWithdrawn = true;
+    for (const lease of recalled) {
+      const { run } = lease;
+      leaveLoop(lease);
+      // The other messages of a batch go on.
+      if (cancel && run?.holdsOnly(lease.id) === true) {
+        this.#remove(lease, "lost");
+        run.cancel(ended, staleLease(ended));
+      } else {
+        this.#lose(lease, ended);
       }
     }
   }
@@ -312,7 +335,7 @@ export class Leases {
     if (lease.renew && now - renewedAt > lengthMs) {
       const blocked = `the event loop was blocked for up to ${seconds(now - renewedAt)}, and a lease of the queue ${queue} lasts ${seconds(lengthMs)}`;
       const why = `${blocked}. Move long computations to a worker thread, or set a longer visibility timeout.`;
-      this.#warn(lease, renewedAt - lease.grantedAt + lengthMs / 3 >= this.#maxLeaseMs ? RAN_OUT : why);
+      this.warn(lease, renewedAt - lease.grantedAt + lengthMs / 3 >= this.#maxLeaseMs ? RAN_OUT : why);
     }
   }
 
@@ -320,13 +343,14 @@ export class Leases {
   #lose(lease: Lease, why: string): void {
     lease.run?.cancelIn(lease.grantedAt + this.#maxLeaseMs + lease.lengthMs - performance.now());
     if (!lease.detached && (lease.run !== undefined || lease.holder === "program")) {
-      this.#warn(lease, why);
+      this.warn(lease, why);
     }
     this.#remove(lease, "lost");
   }
 
-  #warn({ queue, messageId }: Lease, why: string): void {
-    this.#log.warn("a lease is lost", { queue, id: formatId(messageId), why });
+  /** Logs a line about a message. */
+  warn({ queue, messageId }: Lease, why: string, event = "a lease is lost"): void {
+    this.#log.warn(event, { queue, id: formatId(messageId), why });
   }
 
   /** The broker has taken back the leases of a subscription. */
@@ -445,7 +469,14 @@ export function leaveLoop(lease: Lease): void {
 }
 
 function sameSay(a: Say, b: Say): boolean {
-  return a.opcode === b.opcode && a.delayMs === b.delayMs && a.reason === b.reason && a.visibilityTimeoutMs === b.visibilityTimeoutMs && a.waiting === b.waiting;
+  const sameFailure = a.delayMs === b.delayMs && a.reason === b.reason && a.snooze === b.snooze && a.stack === b.stack;
+  return a.opcode === b.opcode && sameFailure && a.visibilityTimeoutMs === b.visibilityTimeoutMs && a.waiting === b.waiting;
+}
+
+/** An older broker takes a snooze for a retry. Logs that once, and gives the reason for the NACK. */
+export function oldSnooze(log: Log): string {
+  log.warnOnce("a snooze counts as an attempt", { why: "the broker is older than 0.1.1. Update the broker." });
+  return "snoozed, but this broker is older than 0.1.1 and counts an attempt";
 }
 
 /** Tells all who wait for a note why it was not heard. */

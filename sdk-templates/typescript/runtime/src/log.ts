@@ -39,6 +39,7 @@ interface Folded {
 export class Log {
   readonly #warner: Warner;
   readonly #folded = new Map<string, Folded>();
+  readonly #said = new Set<string>();
 
   constructor(warner: Warner) {
     this.#warner = warner;
@@ -61,6 +62,14 @@ export class Log {
     const line = escaped(`qwerq: ${event}${facts && ` (${facts})`}${why ? `: ${why}` : ""}`);
     this.#folded.set(key, { line: key === event ? `qwerq: ${event}` : line, repeats: 0, timer: background(() => this.#count(key), FOLD_MS) });
     this.#write([line, ...framesOf(about.thrown).map(escaped)].join("\n    "));
+  }
+
+  /** Writes a line only the first time. */
+  warnOnce(event: string, about: About): void {
+    if (!this.#said.has(event)) {
+      this.#said.add(event);
+      this.warn(event, about);
+    }
   }
 
   /** Writes the counts that are still open. */
@@ -97,6 +106,12 @@ export class Log {
       // A broken logger must not keep a message from being settled.
     }
   }
+}
+
+/** Says that the broker does not know the contract that the program was generated from. */
+export function warnOfContract(log: Log, queue: string): void {
+  const why = "it checks messages against the active version. Register the contract, or run `qwer-q gen` again.";
+  log.warn("the broker does not know the contract of this program", { queue, why });
 }
 
 /** A length of time for a line. */

@@ -3,6 +3,7 @@
 import { QwerqError } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { Hooks } from "./hooks.js";
+import { isSnooze } from "./verdicts.js";
 
 /** `console`, or whatever writes a line and its fields. */
 export interface Logger {
@@ -10,7 +11,7 @@ export interface Logger {
   warn(line: string, fields: Readonly<Record<string, unknown>>): void;
 }
 
-/** `published` and `handled` at the level debug, `publish failed` and `not handled` at the level warn. */
+/** `published`, `handled` and `snoozed` at the level debug, `publish failed` and `not handled` at the level warn. */
 export function logging(logger: Logger): Hooks {
   return new Hooks({
     publish({ queue }) {
@@ -31,7 +32,12 @@ export function logging(logger: Logger): Hooks {
       try {
         await next();
       } catch (error) {
-        logger.warn("not handled", { queue, group, ...which, duration_ms: since(began), error: reasonOf(error) });
+        const fields = { queue, group, ...which, duration_ms: since(began) };
+        if (isSnooze(error)) {
+          logger.debug("snoozed", fields);
+        } else {
+          logger.warn("not handled", { ...fields, error: reasonOf(error) });
+        }
         throw error;
       }
       logger.debug("handled", { queue, group, ...which, duration_ms: since(began) });

@@ -31,6 +31,8 @@ export interface Handled {
   readonly end: "acked" | "rejected" | "given-up";
   /** The attempts that failed, in their order. */
   readonly failures: readonly FailedAttempt[];
+  /** The delays of its snoozes in milliseconds, if it had any. */
+  readonly snoozes?: readonly number[];
 }
 
 /** A message on its way through a group. */
@@ -38,6 +40,7 @@ export interface Job {
   readonly message: Stored;
   readonly group: string;
   readonly failures: FailedAttempt[];
+  snoozes?: number[];
 }
 
 interface Waiting {
@@ -142,6 +145,11 @@ export class MemoryQueue {
     }
   }
 
+  snooze(job: Job, delayMs: number): void {
+    (job.snoozes ??= []).push(delayMs);
+    this.#of(job.group).push(job);
+  }
+
   reject(job: Job, reason: string): void {
     job.failures.push({ reason, delayMs: undefined });
     this.#end(job, "rejected");
@@ -153,8 +161,8 @@ export class MemoryQueue {
     return known !== undefined ? Promise.resolve(known.handled) : new Promise((resolve) => this.#waiting.push({ id, group, resolve }));
   }
 
-  #end({ message, group, failures }: Job, end: Handled["end"]): void {
-    const [id, handled] = [message.id.join(), { end, failures }];
+  #end({ message, group, failures, snoozes }: Job, end: Handled["end"]): void {
+    const [id, handled] = [message.id.join(), { end, failures, ...(snoozes && { snoozes }) }];
     this.#ended.push({ id, group, handled });
     const isTold = (waiting: Waiting): boolean => waiting.id === id && (waiting.group ?? group) === group;
     const told = this.#waiting.filter(isTold);

@@ -9,6 +9,7 @@ import { QwerqError } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { type Attempt, Hooks } from "./hooks.js";
 import { parseId } from "./message_id.js";
+import { isSnooze } from "./verdicts.js";
 
 /** What the header `traceparent` holds: version, trace, span, flags. */
 const TRACEPARENT = /^(?!ff)[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})/;
@@ -123,7 +124,7 @@ export function otel(api: OpenTelemetry): Hooks {
       try {
         await api.context.with(api.trace.setSpan(around, span), next);
       } catch (error) {
-        failure = fail(span, error);
+        failure = isSnooze(error) ? {} : fail(span, error);
         throw error;
       } finally {
         span.end();

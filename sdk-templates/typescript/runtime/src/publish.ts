@@ -3,7 +3,7 @@
 
 import { fromBinary } from "@bufbuild/protobuf";
 
-import { encode, millis } from "./encode.js";
+import { encode, encodeExactly, millis } from "./encode.js";
 import { type QwerqError, fromWire } from "./errors.js";
 import { needsFlowControl } from "./flow_control.js";
 import { formatId, parseId } from "./message_id.js";
@@ -29,7 +29,7 @@ export interface PublishOptions {
    * client does so by itself after a lost connection.
    */
   idempotencyKey?: string;
-  /** Deliver not before so long from now. */
+  /** Deliver not before so long from now. A negative delay has passed already. */
   delayMs?: number;
   /** Deliver not before that time. */
   deliverAt?: Date;
@@ -88,7 +88,7 @@ export function wireHeaders(headers: HeadersInit | undefined): { name: string; v
   if (headers === undefined) {
     return [];
   }
-  const pairs = headers instanceof Map ? [...headers] : Object.entries(headers);
+  const pairs = Symbol.iterator in headers ? [...headers] : Object.entries(headers);
   return pairs.map(([name, value]: [string, string]) => ({ name, value }));
 }
 
@@ -116,14 +116,14 @@ function encodeOptions(options: PublishOptions): Uint8Array {
     return NOTHING;
   }
   const { headers, orderingKey, idempotencyKey, delayMs, deliverAt, ttlMs, id, lane, priority, delayKey } = options;
-  return encode(PublishItemSchema, {
+  return encodeExactly(PublishItemSchema, {
     headers: wireHeaders(headers),
     orderingKey,
     idempotencyKey,
     id: id === undefined ? id : parseId(id),
-    delayMs: millis(delayMs && Math.max(delayMs, 0)),
-    deliverAtMs: millis(deliverAt?.getTime()),
-    ttlMs: millis(ttlMs),
+    delayMs: millis("delayMs", delayMs && Math.max(delayMs, 0)),
+    deliverAtMs: millis("deliverAt", deliverAt?.getTime()),
+    ttlMs: millis("ttlMs", ttlMs),
     lane,
     priority,
     delayKey,

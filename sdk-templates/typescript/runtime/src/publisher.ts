@@ -23,7 +23,7 @@ const SLOW_MS = 5_000;
 
 /** A message that was handed in; its result comes later. */
 export interface Receipt {
-  /** Resolves when the message is durable. It goes out whether or not anybody waits. */
+  /** Resolves when the message is durable. It goes out whether or not anybody waits, and the client logs a failure. */
   readonly result: Promise<Published>;
 }
 
@@ -50,8 +50,8 @@ export class Publisher {
     onAbort(connection.stop.signal, () => clearTimeout(this.#watch));
   }
 
-  /** Hands one message in and resolves as soon as the window has room for it. */
-  async submit(queue: string, payload: Uint8Array, options: PublishOptions, contract: Uint8Array): Promise<Receipt> {
+  /** Hands one message in and resolves as soon as the window has room for it. `failed` hears of a later failure. */
+  async submit(queue: string, payload: Uint8Array, options: PublishOptions, contract: Uint8Array, failed?: (error: unknown) => void): Promise<Receipt> {
     const { signal } = options;
     if (signal?.aborted === true) {
       throw new AbortedError(false, signal.reason);
@@ -71,8 +71,9 @@ export class Publisher {
       throw error;
     }
     const result = this.#enter(this.#batcher(queue, contract), item, cost, signal, generation);
-    // A receipt may be dropped.
-    result.catch(() => {});
+    if (failed !== undefined) {
+      result.catch(failed);
+    }
     return { result };
   }
 

@@ -6,9 +6,10 @@ import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/prot
 import type { Client, FetchOptions } from "./client.js";
 import type { DeadLetter, DeadLetterFilter } from "./dead_letters.js";
 import type { Decode, Delivery } from "./delivery.js";
-import { encode } from "./encode.js";
+import { encodeExactly } from "./encode.js";
 import { DecodeError, QwerqError } from "./errors.js";
 import { needsFlowControl } from "./flow_control.js";
+import { watched } from "./outbox.js";
 import type { Published, PublishOptions } from "./publish.js";
 import { type OutMessage, type Receipt, refusalOf, withPlaces } from "./publisher.js";
 import { cut, partsOf } from "./reads.js";
@@ -46,31 +47,31 @@ export class Queue<D extends DescMessage> {
   }
 
   /** Publishes one message and resolves when it is durable. Waits for room in the client's window. */
-  async publish(message: MessageInitShape<D>, options?: PublishOptions): Promise<Published> {
-    return this.#client.publish(this.contract.queue, encode(this.#schema, message), this.#known(options), this.#fingerprint);
+  publish(message: MessageInitShape<D>, options?: PublishOptions): Promise<Published> {
+    return watched(() => this.#client.publish(this.contract.queue, encodeExactly(this.#schema, message), this.#known(options), this.#fingerprint));
   }
 
   /** Hands one message in and resolves as soon as the window has room; the receipt's result may be awaited later. */
-  async submit(message: MessageInitShape<D>, options?: PublishOptions): Promise<Receipt> {
-    return this.#client.submit(this.contract.queue, encode(this.#schema, message), this.#known(options), this.#fingerprint);
+  submit(message: MessageInitShape<D>, options?: PublishOptions): Promise<Receipt> {
+    return watched(() => this.#client.submit(this.contract.queue, encodeExactly(this.#schema, message), this.#known(options), this.#fingerprint));
   }
 
   /**
    * Publishes many, and throws a BatchError unless all went well; it says what became of each. With an `idempotencyKey` for all, the first
    * message has it as it is, and the others add their place.
    */
-  async publishAll(messages: Iterable<BatchItem<D>>, options?: PublishOptions): Promise<Published[]> {
-    return this.#client.publishAll(this.contract.queue, this.#encoded(messages, options), this.#fingerprint);
+  publishAll(messages: Iterable<BatchItem<D>>, options?: PublishOptions): Promise<Published[]> {
+    return watched(() => this.#client.publishAll(this.contract.queue, this.#encoded(messages, options), this.#fingerprint));
   }
 
   /** As `publishAll`, but resolves with one result for each message: what was published, or the error. */
-  async publishBatch(messages: Iterable<BatchItem<D>>, options?: PublishOptions): Promise<(Published | QwerqError)[]> {
-    return this.#client.publishBatch(this.contract.queue, this.#encoded(messages, options), this.#fingerprint);
+  publishBatch(messages: Iterable<BatchItem<D>>, options?: PublishOptions): Promise<(Published | QwerqError)[]> {
+    return watched(() => this.#client.publishBatch(this.contract.queue, this.#encoded(messages, options), this.#fingerprint));
   }
 
   /** Publishes all or none, in one frame. Throws the refusal of the first bad message. */
-  async publishAtomic(messages: Iterable<BatchItem<D>>, options?: PublishOptions): Promise<Published[]> {
-    return this.#client.publishAtomic(this.contract.queue, this.#encoded(messages, options), this.#fingerprint);
+  publishAtomic(messages: Iterable<BatchItem<D>>, options?: PublishOptions): Promise<Published[]> {
+    return watched(() => this.#client.publishAtomic(this.contract.queue, this.#encoded(messages, options), this.#fingerprint));
   }
 
   /** Removes the delayed message with that delay key, and says whether there was one. See `Client.cancel`. */
@@ -130,7 +131,7 @@ export class Queue<D extends DescMessage> {
       const [init, own] = (Array.isArray(message) ? message : [message, {}]) as readonly [MessageInitShape<D>, PublishOptions];
       let encoded: OutMessage | QwerqError;
       try {
-        encoded = { payload: encode(this.#schema, init), options: this.#known({ ...options, ...own }) };
+        encoded = { payload: encodeExactly(this.#schema, init), options: this.#known({ ...options, ...own }) };
       } catch (error) {
         encoded = refusalOf(error);
       }

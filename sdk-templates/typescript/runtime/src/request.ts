@@ -4,6 +4,7 @@ import type { Arrival } from "./delivery_decoder.js";
 import type { Fields } from "./encode.js";
 import type { QwerqError } from "./errors.js";
 import type { Batcher } from "./publish_batch.js";
+import type { KeepAlive } from "./keep_alive.js";
 import type { Leases } from "./lease.js";
 import type { Log } from "./log.js";
 import type { RetryKeys } from "./retry_key.js";
@@ -80,4 +81,5 @@ export interface Work {
   /** Keys for publishes without one, where they may have to be retried. */
   readonly retryKeys: RetryKeys;
   readonly log: Log;
+  readonly keepAlive: KeepAlive;
 }

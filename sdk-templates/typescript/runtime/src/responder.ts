@@ -3,7 +3,7 @@
 import { onAbort } from "./abort.js";
 import { type Decode, headerMap, optional } from "./delivery.js";
 import type { Connection } from "./connection.js";
-import { atOnce, encode } from "./encode.js";
+import { atOnce, checkWellFormed, encode } from "./encode.js";
 import { ClosedError, DecodeError, QwerqError } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { STUCK_MS } from "./handlers.js";
@@ -86,6 +86,7 @@ export class Responder<I> implements AsyncDisposable {
   #running = 0;
   #wanted = 0;
   #over = false;
+  #finished: (() => void) | undefined;
   #readyDone: { resolve(): void; reject(error: unknown): void } | undefined;
   #closedDone: { resolve(): void; reject(error: unknown): void } | undefined;
 
@@ -130,7 +131,15 @@ export class Responder<I> implements AsyncDisposable {
     if (session === undefined || receiver === undefined) {
       return Promise.resolve();
     }
-    return optional(session.unsubscribe(receiver));
+    return optional(session.receivers.unsubscribe(receiver));
+  }
+
+  /** @internal Stops serving, and resolves when all calls are answered, also those that have crossed the UNSUBSCRIBE. */
+  async finish(): Promise<void> {
+    await this.close().catch(() => {});
+    if (this.#running > 0) {
+      await new Promise<void>((resolve) => (this.#finished = resolve));
+    }
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -204,7 +213,9 @@ export class Responder<I> implements AsyncDisposable {
       timer = setTimeout(expire, Math.max(0, Math.min(until - performance.now(), TIMER_MS_MAX)));
       const request = this.#decode(call.payload, `the request (queue ${this.queue})`);
       response.payload = await this.#scope(() => this.#handler(request, context));
-      response.headers = wireHeaders(context.replyHeaders);
+      const headers = wireHeaders(context.replyHeaders);
+      checkWellFormed(headers, "replyHeaders");
+      response.headers = headers;
     } catch (error) {
       response.error = wireError(error);
       if (response.error.name === "internal" && !waiting.signal.aborted) {
@@ -220,6 +231,7 @@ export class Responder<I> implements AsyncDisposable {
     }
     if (this.#running === 0 && this.#over) {
       this.#closedDone?.resolve();
+      this.#finished?.();
     }
     running.end();
   }

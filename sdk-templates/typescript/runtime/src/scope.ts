@@ -5,7 +5,19 @@ import { builtin } from "./builtin.js";
 
 interface AsyncHooks {
   readonly AsyncResource: new (type: string) => { runInAsyncScope<T>(act: () => T): T };
+  readonly AsyncLocalStorage: new <V>() => Storage<V>;
 }
+
+/** As much of AsyncLocalStorage as is used. */
+export interface Storage<V> {
+  run<T>(value: V, act: () => T): T;
+  getStore(): V | undefined;
+}
+
+const node = (globalThis as { process?: { versions?: { node?: string } } }).process?.versions?.node;
+
+/** From Node 24 on, an AsyncLocalStorage does not slow promises. */
+export const isStorageCheap: boolean = Number.parseInt(node ?? "", 10) >= 24;
 
 /** Calls a function in a new context. */
 export type Scope = <T>(act: () => T) => T;
@@ -14,9 +26,14 @@ let hooks: AsyncHooks | undefined;
 
 /** Loads what `scopes` needs, where it exists. */
 export async function prepareScopes(): Promise<void> {
-  if ((globalThis as { process?: { versions?: { node?: string } } }).process?.versions?.node !== undefined) {
+  if (node !== undefined) {
     hooks ??= await builtin<AsyncHooks>("async_hooks").catch(() => undefined);
   }
+}
+
+/** An AsyncLocalStorage, where that exists. */
+export function newStorage<V>(): Storage<V> | undefined {
+  return hooks && new hooks.AsyncLocalStorage<V>();
 }
 
 /** Each new context begins as a copy of the one in which this function was called. */

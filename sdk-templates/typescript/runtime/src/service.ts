@@ -3,7 +3,7 @@
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 
 import type { CallOptions, Client } from "./client.js";
-import { encode } from "./encode.js";
+import { encodeExactly } from "./encode.js";
 import { type ContractInfo, decoder, fingerprintBytes } from "./queue.js";
 import type { CallContext, Responder, ServeOptions } from "./responder.js";
 
@@ -31,13 +31,13 @@ export function makeService<I extends DescMessage, O extends DescMessage>(
   const fingerprint = fingerprintBytes(contract);
   const decodeReply = decoder(reply);
   const call = async (message: MessageInitShape<I>, options?: CallOptions): Promise<MessageShape<O>> => {
-    const { payload } = await client.call(contract.queue, encode(request, message), options, fingerprint);
+    const { payload } = await client.call(contract.queue, encodeExactly(request, message), options, fingerprint);
     return decodeReply(payload, `the reply (queue ${contract.queue})`);
   };
   const serve: Service<I, O>["serve"] = (handler, options = {}) =>
     client.serveAs(
       contract.queue,
-      async (message, context) => encode(reply, await handler(message, context)),
+      async (message, context) => encodeExactly(reply, await handler(message, context)),
       options,
       fingerprint,
       decoder(request),

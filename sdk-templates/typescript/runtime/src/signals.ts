@@ -1,5 +1,5 @@
-// SIGTERM and Ctrl-C for workers: the first one closes the clients, which lets handlers finish; the next one ends the program at once. Also
-// what clients do when the process exits.
+// SIGTERM and Ctrl-C for workers: the first one stops the workers, and closes the clients that have `worker: true`. Handlers can finish. The
+// next one ends the program at once. Also what clients do when the process exits.
 //
 // `timeout` and some shells send SIGTERM twice, and npm passes a Ctrl-C on to a program that the terminal has told already.
 
@@ -11,8 +11,11 @@ const TERMINATE_AGAIN_MS = 1_000;
 /** So does a Ctrl-C under npm. */
 const NPM_AGAIN_MS = 250;
 
-/** A program that is still there so long after its clients were closed is ended, as the signal asks, unless it listens to signals itself. */
+/** A program that is still there so long after its workers have stopped is ended, as the signal asks, unless it listens to signals itself. */
 const LEAVE_MS = 5_000;
+
+/** Before that its clients are closed, and it has so long to end by itself. */
+const LAST_MS = 1_000;
 
 type Signal = "SIGTERM" | "SIGINT";
 const EXIT_CODES = { SIGTERM: 143, SIGINT: 130 } as const;
@@ -28,6 +31,8 @@ interface Process {
 
 interface Closable {
   close(): Promise<void>;
+  /** Closes what it shares with the program, which is about to be ended. */
+  closeShared?(): Promise<void>;
 }
 
 const clients = new Set<Closable>();
@@ -78,16 +83,24 @@ function heard(signal: Signal): void {
   const now = performance.now();
   if (first === undefined) {
     first = { signal, at: now };
-    void Promise.allSettled([...clients].map((client) => client.close())).then(() => {
-      // Most programs end by themselves now.
-      background(() => process?.listenerCount(signal) === 1 && process.exit(EXIT_CODES[signal]), LEAVE_MS);
-    });
+    void leave([...clients], signal);
     return;
   }
   const isPassedOn = first.signal === "SIGINT" && process?.env["npm_lifecycle_event"] !== undefined;
   const sameMs = signal === "SIGTERM" ? TERMINATE_AGAIN_MS : isPassedOn ? NPM_AGAIN_MS : 0;
   if (now - first.at >= sameMs) {
     process?.exit(EXIT_CODES[signal]);
+  }
+}
+
+async function leave(all: readonly Closable[], signal: Signal): Promise<void> {
+  const process = processOf();
+  await Promise.allSettled(all.map((one) => one.close()));
+  // Most programs end by themselves now.
+  await new Promise<void>((resolve) => background(resolve, LEAVE_MS));
+  if (process?.listenerCount(signal) === 1) {
+    await Promise.allSettled(all.map((one) => one.closeShared?.()));
+    background(() => process.exit(EXIT_CODES[signal]), LAST_MS);
   }
 }
 

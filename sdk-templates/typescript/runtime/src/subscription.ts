@@ -3,9 +3,9 @@
 import type { Arrival } from "./delivery_decoder.js";
 import { type Decode, Delivery, optional } from "./delivery.js";
 import type { Connection } from "./connection.js";
-import { atOnce, encode, millis } from "./encode.js";
-import { ClosedError, type QwerqError } from "./errors.js";
-import { type Cancellation, type HandlerLimit, Handlers, checkLimit } from "./handlers.js";
+import { atOnce, encodeExactly, millis } from "./encode.js";
+import { ClosedError, type QwerqError, invalid } from "./errors.js";
+import { type Cancellation, type HandlerLimit, Handlers, type Returned, checkLimit } from "./handlers.js";
 import { type Leases, type Lease, leaveLoop } from "./lease.js";
 import type { Receiver } from "./request.js";
 import { Loop } from "./shutdown.js";
@@ -127,7 +127,9 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     this.#leaseless = options.tail === true;
     this.#concurrency = atOnce("concurrency", options.concurrency);
     this.#prefetch = atOnce("prefetch", options.prefetch) ?? Math.max(PREFETCH_DEFAULT, this.#concurrency ?? 0);
-    this.#prefetchBytes = options.prefetchBytes ?? PREFETCH_BYTES_DEFAULT;
+    this.#prefetchBytes = wholeNumber("prefetchBytes", options.prefetchBytes ?? PREFETCH_BYTES_DEFAULT);
+    // The frame is written later, where nobody could be told of a wrong option.
+    this.#consume();
     this.ready = new Promise((resolve, reject) => {
       this.#readyDone = { resolve, reject };
     });
@@ -210,10 +212,16 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
    * Works on `concurrency` messages at once, until the subscription ends. A message is acknowledged when the handler has returned and
    * nacked when it has thrown or reached `timeoutMs`; one that is no message of the contract is rejected. A handler that settles by itself is left
    * alone. Call it right after `consume`: then the prefetch adapts to lanes, priorities and limits, as that of a worker does.
+   *
+   * A handler whose second parameter has a default value, as in `bill(message, retries = 3)`, gets only the message.
    */
-  forEach(handler: (message: Delivery<T>, cancellation: Cancellation) => void | Promise<void>): Promise<void> {
+  forEach(handler: (message: Delivery<T>, cancellation: Cancellation) => Returned): Promise<void>;
+  forEach(handler: (message: Delivery<T>) => Returned): Promise<void>;
+  forEach(handler: (message: Delivery<T>, cancellation: Cancellation) => Returned): Promise<void> {
     const handlers = this.handlers();
-    const one = (messages: readonly Delivery<T>[], run: Cancellation): void | Promise<void> => handler(messages[0] as Delivery<T>, run);
+    const plain = takesOnlyTheMessage(handler) ? (handler as (message: Delivery<T>) => unknown) : undefined;
+    const one = (messages: readonly Delivery<T>[], run: Cancellation): unknown =>
+      plain === undefined ? handler(messages[0] as Delivery<T>, run) : plain(messages[0] as Delivery<T>);
     return this.feed(handlers, (message, done) => void handlers.run([message], one, done));
   }
 
@@ -267,8 +275,8 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   /** Changes how much the subscription may hold; 0 messages pause it. */
   setPrefetch(messages: number, bytes: number = PREFETCH_BYTES_DEFAULT): void {
     this.#prefetch = atOnce("prefetch", messages);
-    this.#prefetchBytes = bytes;
-    this.#connection.session?.credit(this.#number, this.#prefetch, bytes);
+    this.#prefetchBytes = wholeNumber("prefetchBytes", bytes);
+    this.#connection.session?.receivers.credit(this.#number, this.#prefetch, bytes);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -295,7 +303,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       return Promise.resolve();
     }
     // First, so that nothing of what is given back comes again.
-    const ended = session.unsubscribe(receiver);
+    const ended = session.receivers.unsubscribe(receiver);
     unread.forEach((delivery) => delivery?.release());
     if (!keepLeases) {
       session.leases.giveBack(this.#number);
@@ -330,6 +338,10 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       first.inHandler(by);
       this.#connection.work.running.begin();
     }
+    if (first.reportBegun()) {
+      // The program may block the event loop next.
+      this.#connection.session?.sayNow();
+    }
     this.#taken += 1;
     this.#takenBytes += first.payload.length;
     this.#grantMore(false);
@@ -345,7 +357,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     if (!this.#leaseless || this.#taken === 0 || this.#prefetch === 0 || !(half || aboutToWait)) {
       return;
     }
-    this.#connection.session?.credit(this.#number, this.#prefetch, this.#prefetchBytes);
+    this.#connection.session?.receivers.credit(this.#number, this.#prefetch, this.#prefetchBytes);
     this.#taken = 0;
     this.#takenBytes = 0;
   }
@@ -369,7 +381,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   #consume(): Uint8Array {
     const { group, visibilityTimeoutMs, startAt, tail, reads } = this.#options;
     const begin = this.#leaseless && this.#position !== undefined ? { offset: this.#position } : startAt;
-    return encode(ConsumeSchema, {
+    return encodeExactly(ConsumeSchema, {
       subscription: this.#number,
       queue: this.queue,
       group,
@@ -378,7 +390,8 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       prefetchBytes: BigInt(this.#prefetchBytes),
       concurrency: this.#concurrency,
       adaptive: this.#isAdaptive,
-      visibilityTimeoutMs: millis(visibilityTimeoutMs),
+      followsControls: tail !== true,
+      visibilityTimeoutMs: millis("visibilityTimeoutMs", visibilityTimeoutMs),
       role: tail === true ? TAIL : undefined,
       contract: this.#contract,
       startAt: begin && wireStartAt(begin),
@@ -391,7 +404,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     this.#taken = 0;
     this.#takenBytes = 0;
     if (this.#prefetch === 0) {
-      this.#connection.session?.credit(this.#number, 0, this.#prefetchBytes);
+      this.#connection.session?.receivers.credit(this.#number, 0, this.#prefetchBytes);
     }
     this.#readyDone?.resolve({ group: ack.group, groupExisted: ack.groupExisted, visibilityTimeoutMs: Number(ack.visibilityTimeoutMs) });
   }
@@ -401,9 +414,30 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     for (const arrival of messages) {
       const lease = arrival.leaseId.length === 0 ? undefined : leases.hold(this.queue, arrival, this.#number, false, now);
       this.#position = arrival.seq + 1n;
-      this.#items.push(new Delivery(this.queue, arrival, this.#decode, lease));
+      const message = new Delivery(this.queue, arrival, this.#decode, lease);
+      if (lease === undefined) {
+        this.#items.push(message);
+      } else {
+        this.#insert(message);
+      }
     }
-    this.#serve(false);
+    // The frames that were read together with this one may recall a message, or bring a more urgent one.
+    queueMicrotask(() => this.#serve(false));
+  }
+
+  /** A message passes those of a lower priority, but none with its ordering key. */
+  #insert(message: Delivery<T>): void {
+    const { priority, orderingKey } = message;
+    let at = this.#items.length;
+    while (at > this.#next) {
+      const last = this.#items[at - 1] as Delivery<T>;
+      if (last.priority >= priority || (orderingKey !== undefined && last.orderingKey === orderingKey)) {
+        break;
+      }
+      this.#items[at] = last;
+      at -= 1;
+    }
+    this.#items[at] = message;
   }
 
   #prune(): void {
@@ -453,7 +487,19 @@ export function wireStartAt(startAt: StartAt): Pick<WireStartAt, "at"> {
     return { at: { case: startAt, value: true } };
   }
   if ("offset" in startAt) {
-    return { at: { case: "offset", value: BigInt(startAt.offset) } };
+    return { at: { case: "offset", value: BigInt(wholeNumber("the offset", startAt.offset)) } };
   }
-  return { at: { case: "timeMs", value: BigInt(startAt.time.getTime()) } };
+  return { at: { case: "timeMs", value: BigInt(wholeNumber("the time to start at", startAt.time.getTime())) } };
+}
+
+function wholeNumber<N extends number | bigint>(name: string, value: N): N {
+  if (!(value >= 0 && Number.isInteger(Number(value)))) {
+    throw invalid(`${name} is ${value}, not a whole number from 0`);
+  }
+  return value;
+}
+
+/** `length` counts the parameters before the first one with a default value. One that takes `signal` apart wants the cancellation all the same. */
+function takesOnlyTheMessage(handler: (...args: never[]) => unknown): boolean {
+  return handler.length === 1 && !/^[^()]*\([^()]*,\s*\{\s*signal\b/.test(String(handler));
 }

@@ -57,7 +57,7 @@ export async function dialTcp(address: string, events: TransportEvents, signal: 
     socket.on(tls ? "secureConnect" : "connect", () => {
       open = true;
       forget();
-      resolve({ write: (frames) => socket.write(frames), close, destroy: () => socket.destroy() });
+      resolve({ write: (frames) => socket.write(frames), close, destroy: () => socket.destroy(), unref: () => socket.unref() });
     });
     socket.on("data", (chunk: Uint8Array) => events.received(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length)));
     socket.on("drain", () => events.drained());

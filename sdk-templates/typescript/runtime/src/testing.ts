@@ -9,6 +9,7 @@
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { fromBinary } from "@bufbuild/protobuf";
 
+import { V0_1_1 } from "./connect.js";
 import { type Fields, encode } from "./encode.js";
 import { FLOW_CONTROL } from "./flow_control.js";
 import { type Frame, FrameDecoder, encodeFrame } from "./frame.js";
@@ -192,6 +193,9 @@ class Line implements Transport {
     }
   }
 
+  /** It has no socket that keeps the process alive. */
+  unref(): void {}
+
   send<D extends DescMessage>(opcode: number, schema: D, message: Fields<D>, requestId?: number): void {
     const frame = encodeFrame(opcode, requestId, encode(schema, message));
     queueMicrotask(() => this.#isOpen && this.#events.received(frame));
@@ -256,7 +260,7 @@ class Line implements Transport {
   #receive({ opcode, requestId = 0, payload }: Frame): void {
     switch (opcode) {
       case Opcode.Hello: {
-        const ack = { protocol: 1, features: [FLOW_CONTROL], session: "test", brokerVersion: "test", heartbeatMs: FOREVER_MS };
+        const ack = { protocol: 1, features: [FLOW_CONTROL, V0_1_1], session: "test", brokerVersion: "test", heartbeatMs: FOREVER_MS };
         return this.send(Opcode.HelloAck, HelloAckSchema, ack);
       }
       case Opcode.Heartbeat:
@@ -325,7 +329,7 @@ class Line implements Transport {
   }
 
   #settle(opcode: number, requestId: number, payload: Uint8Array): void {
-    const { leaseIds, confirm, reason, delayMs } = fromBinary(SettleSchema, payload);
+    const { leaseIds, confirm, reason, delayMs, snooze } = fromBinary(SettleSchema, payload);
     const refused: { index: number }[] = [];
     leaseIds.forEach((id, index) => {
       const held = this.#leases.get(id.join());
@@ -333,7 +337,7 @@ class Line implements Transport {
         refused.push({ index });
       } else if (opcode !== Opcode.ExtendVisibility) {
         this.#leases.delete(id.join());
-        end(held, opcode, { reason, delayMs: delayMs === undefined ? undefined : Number(delayMs) });
+        end(held, opcode, { reason, delayMs: delayMs === undefined ? undefined : Number(delayMs) }, snooze);
       }
     });
     if (confirm) {
@@ -343,7 +347,7 @@ class Line implements Transport {
   }
 }
 
-function end({ queue, job, consumer }: Held, opcode: number, failure: { reason: string; delayMs: number | undefined }): void {
+function end({ queue, job, consumer }: Held, opcode: number, failure: { reason: string; delayMs: number | undefined }, snooze: boolean): void {
   if (consumer !== undefined) {
     consumer.held -= 1;
   }
@@ -351,7 +355,7 @@ function end({ queue, job, consumer }: Held, opcode: number, failure: { reason: 
     case Opcode.Ack:
       return queue.acknowledge(job);
     case Opcode.Nack:
-      return queue.fail(job, failure);
+      return snooze ? queue.snooze(job, failure.delayMs ?? 0) : queue.fail(job, failure);
     case Opcode.Reject:
       return queue.reject(job, failure.reason);
     default:

@@ -11,6 +11,8 @@ export interface Transport {
   close(): void;
   /** Closes at once. */
   destroy(): void;
+  /** From now on it does not keep the process alive. */
+  unref?(): void;
 }
 
 /** What a transport tells its user. Nothing comes after `ended`. */

@@ -47,6 +47,11 @@ export class Unanswered {
     return open.begin();
   }
 
+  /** Resolves when all publishes that have begun so far have their results. */
+  allAnswered(): Promise<unknown> {
+    return Promise.all([...this.#open.keys()].map((queue) => this.answered(queue)));
+  }
+
   /** Resolves when all publishes to the queue that have begun so far have their results. */
   answered(queue: string): Promise<void> | undefined {
     const answered = this.#open.get(queue)?.close();

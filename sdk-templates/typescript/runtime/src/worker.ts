@@ -6,18 +6,21 @@ import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { onAbort } from "./abort.js";
 import { type BatchLimits, Batches } from "./batches.js";
 import type { Client } from "./client.js";
-import type { Delivery } from "./delivery.js";
+import { type Delivery, optional } from "./delivery.js";
 import { atOnce } from "./encode.js";
-import { ClosedError, RefusedError, UnavailableError } from "./errors.js";
-import { type Cancellation, type Handlers, type Run, checkLimit } from "./handlers.js";
+import { ClosedError, UnavailableError, invalid } from "./errors.js";
+import { type Cancellation, type Handlers, type Returned, type Run, checkLimit } from "./handlers.js";
 import { handleWith } from "./hooks.js";
+import { CONSUMER_ENDED } from "./lease.js";
 import type { Queue } from "./queue.js";
 import type { ServeOptions } from "./responder.js";
 import type { Service } from "./service.js";
+import { TIMER_MS_MAX } from "./shutdown.js";
 import { closeOnSignals } from "./signals.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
+import { checkReturned } from "./verdicts.js";
 
-export { RejectError, RetryError } from "./handlers.js";
+export { RejectError, RetryError, SnoozeError, isSnooze } from "./verdicts.js";
 
 /** How a worker consumes a queue. */
 export type HandleOptions = Omit<ConsumeOptions, "signal" | "tail">;
@@ -59,14 +62,17 @@ interface Part {
   readonly ready: Promise<unknown>;
   /** Works until the worker stops; rejects with what ended it earlier. */
   work(): Promise<void>;
+  /** Takes nothing more. With `work` it has ended when what runs is done. */
+  stop(): Promise<void> | void;
 }
 
 /**
  * Handlers for queues, on one connection. `run` ends at SIGTERM or Ctrl-C: the worker takes nothing more, gives back what waits, finishes what
- * runs, and has all of it confirmed.
+ * runs, and has all of it confirmed. The client stays open for the rest of the program.
  *
  * A message is acknowledged when its handler returns. When it throws, the message comes again after the queue's `retry_backoff`, until
- * `max_deliveries`; a RetryError says when, a RejectError that there is no point. What is no message of the contract is rejected.
+ * `max_deliveries`; a RetryError says when, a RejectError that there is no point, and a SnoozeError costs no attempt. What is no message of the
+ * contract is rejected.
  */
 export class Worker {
   /** Resolves when every queue is open: the place for a readiness probe. */
@@ -77,6 +83,11 @@ export class Worker {
   readonly #handlers: Handlers[] = [];
   /** The handlers of calls that run, by the queues that they work for. */
   readonly #running = new Set<{ readonly queue: string }>();
+  /** The parts that were opened, and their work. */
+  readonly #open: { readonly part: Part; readonly working: Promise<void> }[] = [];
+  /** Aborted when the grace period has ended before the handlers. */
+  readonly #late = new AbortController();
+  #stopped: Promise<void> | undefined;
   #readyDone: { resolve(): void; reject(error: unknown): void } | undefined;
 
   /** For the queues of a generated client, or of an untyped one: `{ client }`. */
@@ -91,13 +102,13 @@ export class Worker {
   /** Handles the messages of a queue one by one, `concurrency` (1) at once. A queue without a contract is given by its name. */
   handle<D extends DescMessage>(
     queue: Queue<D>,
-    handler: (message: Delivery<MessageShape<D>>, context: HandlerContext) => void | Promise<void>,
+    handler: (message: Delivery<MessageShape<D>>, context: HandlerContext) => Returned,
     options?: HandleOptions,
   ): this;
-  handle(queue: string, handler: (message: Delivery<Uint8Array>, context: HandlerContext) => void | Promise<void>, options?: HandleOptions): this;
+  handle(queue: string, handler: (message: Delivery<Uint8Array>, context: HandlerContext) => Returned, options?: HandleOptions): this;
   handle(
     queue: Queue<DescMessage> | string,
-    handler: (message: Delivery<never>, context: HandlerContext) => void | Promise<void>,
+    handler: (message: Delivery<never>, context: HandlerContext) => Returned,
     options: HandleOptions = {},
   ): this {
     const one: Handling = (messages, context) => handler(messages[0] as Delivery<never>, context);
@@ -110,22 +121,22 @@ export class Worker {
    */
   handleBatch<D extends DescMessage>(
     queue: Queue<D>,
-    handler: (messages: readonly Delivery<MessageShape<D>>[], context: HandlerContext) => void | Promise<void>,
+    handler: (messages: readonly Delivery<MessageShape<D>>[], context: HandlerContext) => Returned,
     options?: BatchOptions,
   ): this;
   handleBatch(
     queue: string,
-    handler: (messages: readonly Delivery<Uint8Array>[], context: HandlerContext) => void | Promise<void>,
+    handler: (messages: readonly Delivery<Uint8Array>[], context: HandlerContext) => Returned,
     options?: BatchOptions,
   ): this;
   handleBatch(
     queue: Queue<DescMessage> | string,
-    handler: (messages: readonly Delivery<never>[], context: HandlerContext) => void | Promise<void>,
+    handler: (messages: readonly Delivery<never>[], context: HandlerContext) => Returned,
     { messages = 100, waitMs = 1_000, concurrency = 1, ...options }: BatchOptions = {},
   ): this {
     const limits = { messages: atOnce("messages", messages) || 1, waitMs, concurrency: atOnce("concurrency", concurrency) || 1 };
     if (!(waitMs >= 0)) {
-      throw new RefusedError("invalid-argument", `waitMs is ${waitMs}, not a time from 0`, { number: 1001 });
+      throw invalid(`waitMs is ${waitMs}, not a time from 0`);
     }
     const together = limits.messages * limits.concurrency;
     // While a batch is worked on, the next one gathers here.
@@ -153,56 +164,104 @@ export class Worker {
   ): this {
     this.#parts.push(() => {
       const responder = service.serve((request, context) => this.#run(service.contract.queue, () => handler(request, context)), options);
-      return { ready: responder.ready, work: () => responder.closed };
+      return { ready: responder.ready, work: () => responder.closed, stop: () => responder.finish() };
     });
     return this;
   }
 
   /**
-   * Works until it is told to stop, by a signal or by `stop`, and closes the client. Rejects with what ended it earlier, such as a queue that was
-   * deleted, and when a handler has not returned within `graceMs` of the client.
+   * Works until it is told to stop, by a signal, by `stop`, or by `close` of the client. Rejects with what ended it earlier, such as a queue that
+   * was deleted, and when a handler has not returned within `graceMs` of the client.
    */
   async run(): Promise<void> {
     if (this.#parts.length === 0) {
       throw new TypeError("the worker has nothing to do; give it a handler by `handle`");
     }
-    const forget = closeOnSignals({ close: () => this.stop() });
+    const forgetSignals = closeOnSignals({ close: () => this.stop(), closeShared: () => this.#client.close() });
+    const { ended } = this.#client;
+    // A client that closes has waited for the handlers as long as it does.
+    const forgetClient = onAbort(ended, () => ended.reason instanceof ClosedError && this.#giveUp());
     try {
-      const parts = this.#parts.map((open) => open());
-      await Promise.all(parts.map(({ ready }) => ready));
-      this.#readyDone?.resolve();
-      await Promise.race([Promise.all(parts.map((part) => part.work())), this.#outlasted()]);
+      await Promise.race([this.#work(), new Promise((_, reject) => onAbort(this.#late.signal, () => reject(this.#late.signal.reason)))]);
     } catch (error) {
       this.#readyDone?.reject(error);
       // A worker may be told to stop before it has begun.
       if (!(error instanceof ClosedError)) {
-        await this.stop().catch(() => {});
         throw error;
       }
     } finally {
-      forget();
+      await this.stop().catch(() => {});
+      forgetSignals();
+      forgetClient();
     }
     await this.stop();
   }
 
-  /** Takes nothing more, waits for what runs (`graceMs` of the client), and closes the client. */
+  /**
+   * Takes nothing more, waits for what runs (`graceMs` of the client), and has that confirmed. The client stays open. From now on it keeps the
+   * process alive only while it has work.
+   */
   stop(): Promise<void> {
+    this.#stopped ??= optional(this.#finish());
     this.#stop.abort();
-    return this.#client.close();
+    return this.#stopped;
   }
 
-  /** Rejects when the client has closed while handlers run: it has waited for them as long as it does. */
-  #outlasted(): Promise<never> {
-    const { ended } = this.#client;
-    return new Promise((_, reject) => {
-      onAbort(ended, () => {
-        const queues = [...new Set([...this.#handlers.filter(({ isBusy }) => isBusy), ...this.#running].map(({ queue }) => queue))];
-        if (queues.length > 0 && ended.reason instanceof ClosedError) {
-          const text = `the client has closed, and these queues have handlers that did not return in time: ${queues.join(", ")}`;
-          reject(new UnavailableError("timeout", text, { number: 2003 }));
-        }
-      });
+  async #work(): Promise<void> {
+    if (this.#stop.signal.aborted) {
+      throw new ClosedError();
+    }
+    let begin = (): void => {};
+    const begun = new Promise<void>((resolve) => (begin = resolve));
+    try {
+      for (const open of this.#parts) {
+        const part = open();
+        this.#open.push({ part, working: optional(begun.then(() => part.work())) });
+      }
+      await Promise.all(this.#open.map(({ part }) => part.ready));
+    } catch (error) {
+      // No handler begins unless all queues are open.
+      void this.stop();
+      throw error;
+    } finally {
+      begin();
+    }
+    this.#readyDone?.resolve();
+    await Promise.all(this.#open.map(({ working }) => working));
+  }
+
+  async #finish(): Promise<void> {
+    if (typeof this.#client.workerStopped !== "function") {
+      // The client of an older output keeps the process alive until it is closed.
+      return this.#client.close();
+    }
+    const ends = this.#open.flatMap(({ part, working }) => [part.stop(), working]);
+    await new Promise<void>((resolve) => {
+      const over = (): void => {
+        clearTimeout(timer);
+        resolve();
+      };
+      const timer = setTimeout(() => {
+        this.#giveUp();
+        this.#handlers.forEach((handlers) => handlers.cancelAll(CONSUMER_ENDED));
+        over();
+      }, Math.min(this.#client.graceMs, TIMER_MS_MAX));
+      void Promise.allSettled(ends).then(over);
+      if (this.#late.signal.aborted) {
+        over();
+      }
+      onAbort(this.#late.signal, over);
     });
+    await this.#client.workerStopped();
+  }
+
+  /** The grace period is over. `run` fails if handlers still run. */
+  #giveUp(): void {
+    const queues = [...new Set([...this.#handlers.filter(({ isBusy }) => isBusy), ...this.#running].map(({ queue }) => queue))];
+    if (queues.length > 0) {
+      const text = `the worker has stopped, and these queues have handlers that did not return in time: ${queues.join(", ")}`;
+      this.#late.abort(new UnavailableError("timeout", text, { number: 2003 }));
+    }
   }
 
   /** Calls a handler, and knows meanwhile that it runs. */
@@ -232,6 +291,7 @@ export class Worker {
       this.#handlers.push(handlers);
       return {
         ready: subscription.ready,
+        stop: () => void subscription.drain(),
         work: async () => {
           const { group } = await subscription.ready;
           const attempt: Attempting = (messages, handler, done) =>
@@ -248,7 +308,11 @@ export class Worker {
     return handleWith(this.#client.hooks, { queue, group, messages }, async () => {
       // Decoded here, so that hooks hear of what is no message.
       messages.forEach((message) => message.body);
-      await handler(messages, new Context(group, this.#stop.signal, run));
+      checkReturned(await handler(messages, new Context(group, this.#stop.signal, run)));
+      // The client of an older output has no outbox.
+      if (run.outbox?.isUsed) {
+        await run.outbox.sent();
+      }
       if (run.isCancelled) {
         // Hooks hear that the attempt has failed, though the handler has returned.
         throw run.signal.reason;
@@ -258,7 +322,7 @@ export class Worker {
 }
 
 type Messages = readonly Delivery<unknown>[];
-type Handling = (messages: Messages, context: HandlerContext) => void | Promise<void>;
+type Handling = (messages: Messages, context: HandlerContext) => Returned;
 type Attempting = (messages: Messages, handler: Handling, done: () => void) => void;
 
 function decodes(message: Delivery<unknown>): boolean {

@@ -60,3 +60,32 @@ test("a_second_ctrl_c_ends_a_worker_at_once", async (t) => {
   process.kill("SIGINT");
   assert.equal(await patiently("the process ends", ended), 130);
 });
+
+for (const how of ["signal", "signal_without_a_broker", "stop"]) {
+  test(`a_program_with_only_a_worker_ends_by_${how}_though_nobody_closes_its_client`, async (t) => {
+    const broker = await ScriptedBroker.listen();
+    t.after(() => broker.close());
+    const worker = spawn(process.execPath, [fileURLToPath(new URL("support/shared_client.js", import.meta.url)), broker.address]);
+    t.after(() => worker.kill("SIGKILL"));
+    const ended = new Promise((resolve) => worker.on("exit", (code, signal) => resolve(code ?? signal)));
+    const lines = new Mailbox<string>();
+    createInterface(worker.stdout).on("line", (line) => lines.put(line));
+    const peer = await broker.accept();
+    const { subscription } = await agree(peer);
+    assert.deepEqual([await lines.take(), await lines.take()], ["connected", "ready"]);
+    if (how === "signal_without_a_broker") {
+      await broker.close();
+      assert.equal(await lines.take(), "lost");
+      worker.kill("SIGTERM");
+    } else {
+      void (how === "stop" ? deliver(peer, subscription, [1]) : worker.kill("SIGTERM"));
+      peer.send(Opcode.SubscriptionEnded, SubscriptionEndedSchema, { subscription }, (await peer.expect(Opcode.Unsubscribe, UnsubscribeSchema)).id);
+      let ack = await peer.expect(Opcode.Ack, SettleSchema);
+      ack = ack.message.confirm ? ack : await peer.expect(Opcode.Ack, SettleSchema);
+      peer.send(Opcode.Settled, SettledSchema, {}, ack.id);
+      await peer.acceptPublish();
+      assert.equal(await lines.take("the program publishes after its worker"), "published");
+    }
+    assert.equal(await patiently("the process ends", ended), 0);
+  });
+}

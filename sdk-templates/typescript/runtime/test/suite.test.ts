@@ -23,6 +23,7 @@ import {
   makeQueue,
 } from "../src/index.js";
 import { formatId } from "../src/message_id.js";
+import { RejectError, SnoozeError, Worker } from "../src/worker.js";
 import { block } from "./support/block.js";
 import { Mailbox } from "./support/broker.js";
 import { patiently } from "./support/patience.js";
@@ -46,6 +47,7 @@ interface Options {
   prefetch?: number;
   messages?: (Options & { payload: string })[];
   timeout_ms?: number;
+  after_ms?: number;
   wait_ms?: number;
   grace_ms?: number;
   max_lease_ms?: number;
@@ -233,6 +235,17 @@ class Player {
         return message().ackConfirmed();
       case "extend":
         return message().extend(step.ms ?? 0);
+      case "snooze":
+        return message().snooze(step.ms ?? 0);
+      case "abandon_fetch": {
+        const signal = AbortSignal.timeout(options.after_ms ?? 0);
+        return assert.rejects(this.#ready.fetch(options.queue ?? "", { waitMs: 60_000, signal }), { name: "TimeoutError" });
+      }
+      case "broken_rules":
+        return this.#ready.publish(options.queue ?? "", bytes(options.payload ?? "")).then(
+          () => assert.fail("it is published"),
+          ({ brokenRules }: QwerqError) => brokenRules.map(({ field, rule, message }) => `${field} ${rule} ${message}`),
+        );
       case "leave":
         return void (await have(this.#subscriptions.get(word)).return());
       case "handle":
@@ -300,13 +313,12 @@ class Player {
   }
 
   #handle(name: string, options: Options): void {
-    const stop = new AbortController();
-    const subscription = this.#ready.consume(options.queue ?? "", { ...reading(options), signal: stop.signal });
-    const done = subscription.forEach((message, { signal }) => this.#work(text(message.payload), signal));
+    const worker = new Worker({ client: this.#ready });
+    const done = worker.handle(options.queue ?? "", (message, { signal }) => this.#work(text(message.payload), signal), reading(options)).run();
     done.catch(() => {});
-    this.#stops.set(name, () => {
-      stop.abort();
-      return done;
+    this.#stops.set(name, async () => {
+      await worker.stop();
+      await done;
     });
   }
 
@@ -344,6 +356,12 @@ class Player {
     }
     if (payload.startsWith("panic")) {
       throw undefined;
+    }
+    if (payload.startsWith("snooze")) {
+      throw new SnoozeError(1_500);
+    }
+    if (payload.startsWith("wrapped")) {
+      throw new Error("no invoice", { cause: new RejectError("no such customer") });
     }
     if (payload.startsWith("fail")) {
       throw new Error("no invoice", { cause: new Error("no customer") });

@@ -1,0 +1,51 @@
+// Decides whether a client keeps its process alive. It does so until it is closed. After one of its workers has stopped, it does so only while
+// it has work: a worker does not close its client, and a program that only runs a worker must end.
+
+import { TIMER_MS_MAX } from "./shutdown.js";
+
+/** How often a client that may let the process end looks for work. */
+const LOOK_MS = 50;
+
+/** The one timer of an idle client that the process waits for. */
+export class KeepAlive {
+  readonly #isBusy: () => boolean;
+  #state: "always" | "while-busy" | "over" = "always";
+  #timer: ReturnType<typeof setTimeout> | undefined;
+
+  constructor(isBusy: () => boolean) {
+    this.#isBusy = isBusy;
+  }
+
+  /** Whether the process may end while the client is open. */
+  get isLoose(): boolean {
+    return this.#state === "while-busy";
+  }
+
+  /** There is work. */
+  hold(): void {
+    if (this.#timer === undefined && this.#state !== "over") {
+      this.#timer = setTimeout(() => this.#look(), this.isLoose ? LOOK_MS : TIMER_MS_MAX);
+    }
+  }
+
+  /** From now on only work keeps the process alive. */
+  loosen(): void {
+    if (this.#state === "always") {
+      this.#state = "while-busy";
+      this.#look();
+    }
+  }
+
+  end(): void {
+    this.#state = "over";
+    this.#look();
+  }
+
+  #look(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    if (!this.isLoose || this.#isBusy()) {
+      this.hold();
+    }
+  }
+}

@@ -1,0 +1,118 @@
+// The publishes that one call of a handler has begun. Its messages are acknowledged only after them. If one fails and the program has not
+// awaited it, the attempt fails.
+//
+// An AsyncLocalStorage says which call publishes. Before Node 24 that slows every promise of the program, so it begins with the first publish
+// during a call. Without it, a publish that nobody awaits counts for all calls that run.
+
+import { Link } from "./chain.js";
+import { type Storage, isStorageCheap, newStorage } from "./scope.js";
+import { defer } from "./turns.js";
+
+let storage: Storage<Outbox> | undefined;
+/** The calls that run without the storage, and the one that has not reached its first `await`. */
+const untraced = new Link<Outbox>();
+let calling: Outbox | undefined;
+
+/** A promise that knows whether the program has asked for its result. */
+class Watched<T> extends Promise<T> {
+  isHeard = false;
+
+  static override get [Symbol.species](): PromiseConstructor {
+    return Promise;
+  }
+
+  override then<A = T, B = never>(
+    resolved?: ((value: T) => A | PromiseLike<A>) | null,
+    rejected?: ((error: unknown) => B | PromiseLike<B>) | null,
+  ): Promise<A | B> {
+    this.isHeard = true;
+    return super.then(resolved, rejected);
+  }
+}
+
+interface Publish {
+  readonly given: Watched<unknown>;
+  /** Resolves with the error, if there is one. */
+  readonly outcome: Promise<{ error: unknown } | undefined>;
+  /** It is known which call has begun it. */
+  readonly isCertain: boolean;
+}
+
+/** The publishes of one call that have not succeeded yet. */
+export class Outbox {
+  #publishes: Set<Publish> | undefined;
+  #link: Link<Outbox> | undefined;
+  #isOpen = true;
+
+  /** Whether `sent` has anything to do. */
+  get isUsed(): boolean {
+    return this.#publishes !== undefined;
+  }
+
+  /** Calls the handler. */
+  run<T>(handler: () => T): T {
+    if (isStorageCheap) {
+      storage ??= newStorage();
+    }
+    if (storage !== undefined) {
+      return storage.run(this, handler);
+    }
+    this.#link = untraced.add(this);
+    calling = this;
+    try {
+      return handler();
+    } finally {
+      calling = undefined;
+    }
+  }
+
+  /** The handler has returned. Waits for its publishes, and throws the error of one that the program has not heard of. */
+  async sent(): Promise<void> {
+    this.#link?.remove();
+    for (const publish of this.#publishes ?? []) {
+      const failure = publish.isCertain || !publish.given.isHeard ? await publish.outcome : undefined;
+      this.#publishes?.delete(publish);
+      if (failure !== undefined && !publish.given.isHeard) {
+        throw new Error("the handler did not await a publish, and it failed", { cause: failure.error });
+      }
+      // Whoever awaits it may publish more, or end the process with its error.
+      await new Promise<void>(defer);
+    }
+  }
+
+  /** The call is over. */
+  close(): void {
+    this.#isOpen = false;
+    this.#link?.remove();
+  }
+
+  /** Gives what the program gets in place of a publish that begins now; `undefined` outside of handlers. */
+  static watcher(): (<T>(promise: Promise<T>) => Promise<T>) | undefined {
+    const own = calling ?? storage?.getStore();
+    if (own === undefined ? untraced.isAlone : !own.#isOpen) {
+      return undefined;
+    }
+    storage ??= newStorage();
+    const owners = own === undefined ? untraced.values() : [own];
+    return <T>(promise: Promise<T>): Promise<T> => {
+      const given = new Watched<T>((resolve, reject) => void promise.then(resolve, reject));
+      const succeeded = (): undefined => void owners.forEach((owner) => owner.#publishes?.delete(publish));
+      const publish: Publish = { given, outcome: given.then(succeeded, (error) => ({ error })), isCertain: own !== undefined };
+      given.isHeard = false;
+      owners.forEach((owner) => (owner.#publishes ??= new Set()).add(publish));
+      return given;
+    };
+  }
+}
+
+/** Begins a publish, for which the handler that runs will wait. What `begin` throws rejects the promise. */
+export function watched<T>(begin: () => Promise<T>): Promise<T> {
+  const watch = Outbox.watcher();
+  let promise: Promise<T>;
+  try {
+    promise = begin();
+  } catch (error) {
+    promise = Promise.reject(error);
+  }
+  return watch?.(promise) ?? promise;
+}

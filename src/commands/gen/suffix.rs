@@ -1,0 +1,33 @@
+//! The suffix of TypeScript's imports, where neither a flag nor qwerq.toml names one.
+//!
+//! Node needs `.js`, and most bundlers find `order.ts` by that name. Next.js does not, unless its project resolves modules as Node does.
+
+use std::path::Path;
+
+use qwerq_codegen::contract::ImportSuffix;
+
+use crate::input::text;
+
+/// The suffix for an output in that folder.
+pub(super) fn default_for(out: &Path) -> ImportSuffix {
+    let Ok(out) = std::path::absolute(out) else { return ImportSuffix::Js };
+    let project = out.ancestors().find(|folder| folder.join("package.json").is_file() || folder.join("tsconfig.json").is_file());
+    match project {
+        Some(project) if uses_next(project) && !resolves_as_node(project) => ImportSuffix::None,
+        _ => ImportSuffix::Js,
+    }
+}
+
+fn uses_next(project: &Path) -> bool {
+    let has_config = ["js", "mjs", "ts", "mts"].iter().any(|extension| project.join(format!("next.config.{extension}")).is_file());
+    let package = text::file(&project.join("package.json")).unwrap_or_default();
+    let package: serde_json::Value = serde_json::from_str(&package).unwrap_or_default();
+    has_config || package.pointer("/dependencies/next").is_some() || package.pointer("/devDependencies/next").is_some()
+}
+
+/// tsconfig.json may have comments, so it is no JSON.
+fn resolves_as_node(project: &Path) -> bool {
+    let config = text::file(&project.join("tsconfig.json")).unwrap_or_default().to_lowercase();
+    let mut code = config.lines().filter_map(|line| line.split("//").next());
+    code.any(|line| ["\"nodenext\"", "\"node16\"", "\"node18\"", "\"node20\""].iter().any(|name| line.contains(*name)))
+}
