@@ -88,22 +88,24 @@ func Hooks(options ...Option) qwerq.Hooks {
 				}
 			}
 			ctx, span := tracer.Start(ctx, "process "+attempt.Queue, start...)
-			var err error
 			ended := false
-			finish := func() {
+			finish := func(err error) {
+				if qwerq.IsSnooze(err) {
+					span.SetAttributes(attribute.Bool("qwerq.snoozed", true))
+					err = nil
+				}
 				facts := append(facts, end(span, err)...)
 				meter.processed(ctx, time.Since(began), len(attempt.Messages), facts)
 			}
 			defer func() {
 				if !ended {
 					// The handler panicked; the client says what follows.
-					err = errPanic
-					finish()
+					finish(errPanic)
 				}
 			}()
-			err = next(ctx)
+			err := next(ctx)
 			ended = true
-			finish()
+			finish(err)
 			return err
 		},
 	}

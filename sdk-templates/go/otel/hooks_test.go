@@ -118,6 +118,18 @@ func TestFailuresAreOnTheSpans(t *testing.T) {
 	}
 }
 
+func TestASnoozeIsNoFailure(t *testing.T) {
+	s := begin(t)
+	s.work(s.client.Handler("orders", func(context.Context, *qwerq.Delivery) error { return qwerq.Snooze(time.Minute) }))
+	if handled := s.broker.Deliver("orders", qwerqtest.Message{}); handled.Settlement != qwerqtest.Snoozed {
+		t.Errorf("%+v", handled)
+	}
+	process := s.span("process orders")
+	if about := attributes(process); process.Status.Code != codes.Unset || about["error.type"] != "" || about["qwerq.snoozed"] != "true" {
+		t.Errorf("%+v", process)
+	}
+}
+
 func TestABatchHasLinksToTheSpansOfItsMessages(t *testing.T) {
 	s := begin(t)
 	s.work(s.client.BatchHandler("orders", func(context.Context, []*qwerq.Delivery) error { return nil }, qwerq.Batch(2, time.Hour)))

@@ -47,6 +47,9 @@ func (c *Client) call(ctx context.Context, to destination, payload []byte, optio
 	for _, option := range options {
 		option(&o)
 	}
+	if err := o.headers.check(); err != nil {
+		return Reply{}, err
+	}
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		var cancel context.CancelFunc
@@ -103,6 +106,7 @@ func (s *Subscription) serveCalls(ctx context.Context, handler func(context.Cont
 	handling, cancel := c.handling(ctx)
 	defer cancel()
 	defer context.AfterFunc(ctx, s.leave)()
+	defer c.awaitWrite()
 	var handlers sync.WaitGroup
 	defer handlers.Wait()
 	defer func() {
@@ -178,6 +182,7 @@ func (s *Subscription) nextCall() (*incomingCall, bool) {
 
 type incomingCall struct {
 	session  *session
+	work     *share
 	wire     *wireCall
 	deadline time.Time
 	over     bool // answered, or nobody waits for the answer
@@ -188,7 +193,7 @@ func (i *incomingCall) forget(c *Client) {
 	if !i.over {
 		i.over = true
 		i.session.calls--
-		c.work.end()
+		i.work.end()
 		c.ring()
 	}
 }
@@ -211,7 +216,7 @@ func (i *incomingCall) serve(ctx context.Context, c *Client, queue string, handl
 	request := &Request{queue, i.wire.Payload, fromWireHeaders(i.wire.Headers), i.wire.SchemaVersion}
 	reply, err := handler(ctx, request)
 	answered = true
-	if err = readable(err); err != nil {
+	if err = cmp.Or(readable(err), checkReply(reply)); err != nil {
 		said := toWireError(err)
 		if Code(said.Code) == ErrInternal {
 			c.log.say(failure(line{queue: queue, why: withType(err)}, err))
@@ -220,6 +225,14 @@ func (i *incomingCall) serve(ctx context.Context, c *Client, queue string, handl
 		return
 	}
 	i.reply(c, &wireCallResponse{Payload: reply.Payload, Headers: toWireHeaders(reply.Headers)})
+}
+
+// checkReply fails as a handler does: the request of the caller is not to blame.
+func checkReply(reply Reply) error {
+	if err := reply.Headers.check(); err != nil {
+		return fmt.Errorf("the reply cannot be sent: %v", err)
+	}
+	return nil
 }
 
 func (i *incomingCall) reply(c *Client, response *wireCallResponse) {

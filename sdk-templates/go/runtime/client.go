@@ -17,6 +17,7 @@ type Client struct {
 	window   *window
 	work     *work
 	log      *logger
+	dump     dump
 	// Rings when there is work for the session.
 	wakeUp chan struct{}
 	// Ends dialling when a closing client needs no further connection, and everything when Close has no more time.
@@ -26,7 +27,7 @@ type Client struct {
 	abort          context.CancelFunc
 	// Closed when the client's goroutine has ended.
 	ended chan struct{}
-	// Hooks that are told results of publishes.
+	// Hooks that are told results of publishes, and lines for the log that Close waits for.
 	telling sync.WaitGroup
 
 	mu               sync.Mutex
@@ -48,6 +49,8 @@ type Client struct {
 	retryKeys        *retryKeys
 	closing          bool
 	unconfirmed      error // what a closing client could not confirm
+	untold           error // the client gave up with submitted messages, and no Close has said so yet
+	warnedOfSnooze   bool
 	err              error // why there is no connection any more
 }
 
@@ -187,13 +190,14 @@ func (c *Client) fail(err error) {
 	}
 	asked := c.closing
 	c.beginClosing()
-	unsent, maybeStored := false, false
+	unsent, submitted, maybeStored := false, false, false
 	for _, l := range c.listed {
 		for _, b := range l.batches {
 			if b.sweep(); len(b.entries) == 0 {
 				continue
 			}
 			unsent = true
+			submitted = submitted || slices.ContainsFunc(b.entries, func(e entry) bool { return e.receipt.submittedTo != "" })
 			// What had been sent on an earlier connection may be stored, whatever became of the later ones.
 			if b.lostAt.IsZero() {
 				c.resolveAll(b, err)
@@ -229,6 +233,18 @@ func (c *Client) fail(err error) {
 	if asked && unsent && c.unconfirmed == nil {
 		c.unconfirmed = &DisconnectedError{MaybeStored: maybeStored}
 	}
+	if !asked && submitted {
+		c.untold = &DisconnectedError{MaybeStored: maybeStored}
+	}
+}
+
+// sayBeforeClose logs a line that must not get lost when the program ends after Close. Under the lock.
+func (c *Client) sayBeforeClose(l line) {
+	c.telling.Add(1)
+	go func() {
+		defer c.telling.Done()
+		c.log.say(l)
+	}()
 }
 
 // ask sends a request and waits for its reply. What repeats may be sent again after a lost connection, because twice is like once.
@@ -239,6 +255,9 @@ func (c *Client) ask(ctx context.Context, op opcode, message any, repeats bool) 
 // await sends r with that message, and waits for its reply.
 func (c *Client) await(ctx context.Context, r *request, message any) (answer, error) {
 	if err := ctx.Err(); err != nil {
+		return answer{}, err
+	}
+	if err := checkTexts(message); err != nil {
 		return answer{}, err
 	}
 	payload := marshal(message)

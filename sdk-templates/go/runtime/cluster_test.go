@@ -86,7 +86,7 @@ func TestANodeThatDoesNotLeadSendsTheClientToTheOneThatDoes(t *testing.T) {
 	p := leader.acceptBare()
 	var hello wireHello
 	p.expect(opHello, &hello)
-	if !slices.Equal(hello.Features, []string{"cluster", "flow-control"}) {
+	if !slices.Equal(hello.Features, []string{"cluster", "flow-control", "0.1.1"}) {
 		t.Errorf("features %q", hello.Features)
 	}
 	p.send(opHelloAck, 0, &leader.ack)

@@ -118,9 +118,6 @@ func appendValue(buf []byte, number protowire.Number, v reflect.Value) []byte {
 	}
 }
 
-// textOf is a string as protobuf has it: UTF-8. The broker closes the connection over another one, such as a file name in Latin-1.
-func textOf(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
-
 func sortedKeys(m map[string]string) []string {
 	keys := make([]string, 0, len(m))
 	for key := range m {

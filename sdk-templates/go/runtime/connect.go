@@ -26,6 +26,8 @@ const (
 	electionPauseMax = 500 * time.Millisecond
 	// What this client would like of the broker: to know whether it is a node of a cluster.
 	featureCluster = "cluster"
+	// All that brokers know from this version on.
+	featureV011 = "0.1.1"
 )
 
 // link is a connection on which HELLO has been said and answered.
@@ -46,6 +48,7 @@ type agreed struct {
 	version        string        // the broker's
 	cluster        bool          // the broker is a node of a cluster, so that another one may take over
 	flowControl    bool          // the broker knows lanes, priorities, limits and delay keys
+	v011           bool          // the broker has the feature `0.1.1`
 }
 
 // refusedHello is the broker's answer no, which another attempt would not change.
@@ -190,7 +193,8 @@ func (c *Client) connectTo(ctx context.Context, limit time.Duration, address str
 func (c *Client) hello(address string, conn net.Conn) (*link, error) {
 	hello := wireHello{
 		MinProtocol: protocolVersion, MaxProtocol: protocolVersion, Token: *c.settings.token,
-		ClientName: c.settings.name, ClientVersion: c.settings.version, ClientLanguage: "go", Features: []string{featureCluster, featureFlowControl},
+		ClientName: c.settings.name, ClientVersion: c.settings.version, ClientLanguage: "go",
+		Features: []string{featureCluster, featureFlowControl, featureV011},
 	}
 	if _, err := conn.Write(appendFrame(nil, opHello, 0, marshal(&hello))); err != nil {
 		return nil, err
@@ -252,6 +256,7 @@ func agree(ack *wireHelloAck, wanted time.Duration) agreed {
 		maxFrameBytes: ack.MaxFrameBytes, windowRequests: orMax(ack.PublishWindowRequests), windowBytes: orMax(ack.PublishWindowBytes),
 		heartbeat: heartbeat, silence: 2 * heartbeat, cluster: slices.Contains(ack.Features, featureCluster),
 		flowControl: slices.Contains(ack.Features, featureFlowControl),
+		v011:        slices.Contains(ack.Features, featureV011),
 		version:     ack.BrokerVersion,
 	}
 	if a.maxFrameBytes == 0 {

@@ -3,6 +3,7 @@
 package qwerq
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -22,8 +23,9 @@ type consumeOptions struct {
 	contract       []byte
 	reads          *wireReads
 	// Of a handler only.
-	timeout  time.Duration
-	adaptive bool
+	timeout      time.Duration
+	adaptive     bool
+	handlerPlace string
 	// Of a handler of batches only.
 	inBatches bool
 	batchSize int
@@ -34,8 +36,9 @@ type consumeOptions struct {
 }
 
 // newHandlerOptions are those of a handler. Its prefetch adapts to lanes, priorities and limits, unless the user has chosen one, or batches.
-func newHandlerOptions(options []ConsumeOption) *consumeOptions {
+func newHandlerOptions(handler any, options []ConsumeOption) *consumeOptions {
 	o := newConsumeOptions(options)
+	definedAs(handler)(o)
 	o.concurrency = max(o.concurrency, 1)
 	o.adaptive = !o.prefetchChosen && !o.inBatches
 	return o
@@ -56,6 +59,10 @@ func newConsumeOptions(options []ConsumeOption) *consumeOptions {
 		o.prefetch = o.concurrency
 	}
 	return o
+}
+
+func (o *consumeOptions) check() error {
+	return cmp.Or(checkDuration("visibility timeout", &o.visibility), checkDuration("timeout", &o.timeout))
 }
 
 const (

@@ -42,6 +42,12 @@ type DeadLetter struct {
 	DelayKey string
 }
 
+// Stack is where the handler failed in the last attempt; empty: the consumer did not say.
+func (l *DeadLetter) Stack() string {
+	stack, _ := l.Headers.Get("qwerq-stack")
+	return stack
+}
+
 // DeadLetterFilter chooses dead letters. What is zero does not narrow the choice.
 type DeadLetterFilter struct {
 	// Group is the consumer group that they belong to.

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Delivery is a message that this consumer holds a lease on. Settle it: Ack, Nack, Reject or Release.
+// Delivery is a message that this consumer holds a lease on. Settle it: Ack, Nack, Snooze, Reject or Release.
 //
 // Until then the client renews its lease. One that is forgotten unsettled is left to its lease when the garbage collector finds it: it
 // occupies a place of the prefetch until the visibility timeout ends it, and then an attempt is counted. When the client closes before, the
@@ -87,7 +87,8 @@ func (d *Delivery) LeaseID() []byte {
 	return d.lease.id
 }
 
-// Stale reports whether the lease is known to have ended: settled, or with its connection, its subscription or by being refused.
+// Stale reports whether the lease is known to have ended: settled, taken back by the broker, or ended with its connection or its
+// subscription.
 func (d *Delivery) Stale() bool {
 	if d.lease == nil {
 		return false
@@ -109,22 +110,47 @@ func (d *Delivery) AckConfirmed(ctx context.Context) error {
 
 // Nack: the attempt failed. The message comes again after the queue's backoff; the reason, which may be empty, is for its dead letter.
 func (d *Delivery) Nack(reason string) error {
-	return d.settle(say{op: opNack, reason: reasonOf(reason)})
+	return d.settle(say{op: opNack, reason: reasonOf(reason), stack: d.stackInHandler()})
 }
 
-// NackAfter: the attempt failed. The message comes again after delay, which may be zero.
+// NackAfter: the attempt failed. The message comes again after delay, which may be zero. A negative delay is zero, with a warning in the log.
 func (d *Delivery) NackAfter(delay time.Duration, reason string) error {
-	return d.settle(say{op: opNack, hasDelay: true, delayMS: milliseconds(delay), reason: reasonOf(reason)})
+	d.warnIfNegative(delay)
+	return d.settle(say{op: opNack, hasDelay: true, delayMS: milliseconds(delay), reason: reasonOf(reason), stack: d.stackInHandler()})
+}
+
+// warnIfNegative: a refusal would leave the message unsettled, so the delay of a failed attempt is never refused.
+func (d *Delivery) warnIfNegative(delay time.Duration) {
+	if delay < 0 && d.lease != nil {
+		d.client.log.say(line{event: "the delay of a retry is negative, so the message comes again at once", queue: d.Queue, id: d.ID})
+	}
+}
+
+// Snooze: try later. The message comes again after delay, keeps its ordering key, and loses no attempt. A broker before 0.1.1 counts one. A
+// negative delay is an error, and the message then stays unsettled.
+func (d *Delivery) Snooze(delay time.Duration) error {
+	if err := checkDuration("delay of the snooze", &delay); err != nil {
+		return err
+	}
+	return d.settle(snoozed(delay).say())
+}
+
+// stackInHandler is the caller's stack if a handler has the message.
+func (d *Delivery) stackInHandler() string {
+	if d.lease == nil || d.lease.run.Load() == nil {
+		return ""
+	}
+	return here().stack()
 }
 
 // Reject: the message is hopeless. It goes to failure handling at once, with the reason for whoever looks at the dead letter.
 func (d *Delivery) Reject(reason string) error {
-	return d.settle(say{op: opReject, reason: reasonOf(reason)})
+	return d.settle(say{op: opReject, reason: reasonOf(reason), stack: d.stackInHandler()})
 }
 
 // RejectConfirmed is Reject; returns when that is durable.
 func (d *Delivery) RejectConfirmed(ctx context.Context, reason string) error {
-	return d.settleConfirmed(ctx, say{op: opReject, reason: reasonOf(reason)})
+	return d.settleConfirmed(ctx, say{op: opReject, reason: reasonOf(reason), stack: d.stackInHandler()})
 }
 
 // Release gives the message back as if it had not been delivered.

@@ -60,6 +60,29 @@ func (e *Error) Unwrap() error { return e.cause }
 // Path is the path of the field that breaks the contract, such as lines[3].price.units.
 func (e *Error) Path() string { return e.Details["path"] }
 
+// BrokenRule is a value rule of the contract that a message breaks.
+type BrokenRule struct {
+	// Field is the path of the field, such as lines[3].quantity; empty for a rule of the whole message.
+	Field string
+	// Rule is the id of the rule, such as int64.gt.
+	Rule string
+	// Message says what the rule demands.
+	Message string
+}
+
+// BrokenRules lists the value rules that a refused message breaks, 20 at most. A broker before 0.1.1 names only the first. The list is empty for
+// other errors.
+func (e *Error) BrokenRules() (rules []BrokenRule) {
+	for suffix := ""; e.Code == ErrSchemaViolation; suffix = "." + strconv.Itoa(len(rules)+1) {
+		rule := BrokenRule{e.Details["path"+suffix], e.Details["rule"+suffix], e.Details["rule_message"+suffix]}
+		if rule.Rule == "" && rule.Message == "" {
+			break
+		}
+		rules = append(rules, rule)
+	}
+	return rules
+}
+
 // Offset is where in the payload the contract breaks, in bytes from its start.
 func (e *Error) Offset() (uint64, bool) {
 	offset, err := strconv.ParseUint(e.Details["offset"], 10, 64)
@@ -252,5 +275,5 @@ func milliseconds(d time.Duration) uint64 {
 	if d <= 0 {
 		return 0
 	}
-	return uint64((d + time.Millisecond - 1) / time.Millisecond)
+	return uint64((d-1)/time.Millisecond) + 1
 }

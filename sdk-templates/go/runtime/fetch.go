@@ -8,8 +8,12 @@ import (
 )
 
 // Fetch pulls up to limit messages; with Wait it waits for the first one. None is no error. Settle each, as with a subscription.
+// When ctx ends first, the client gives back what arrives all the same.
 func (c *Client) Fetch(ctx context.Context, queue string, limit int, options ...ConsumeOption) ([]*Delivery, error) {
 	o := newConsumeOptions(options)
+	if err := o.check(); err != nil {
+		return nil, err
+	}
 	fetch := &wireFetch{
 		Queue: queue, Group: o.group, Max: uint32(max(limit, 1)), WaitMS: milliseconds(o.wait), VisibilityTimeoutMS: milliseconds(o.visibility),
 		Detached: o.detached, StartAt: o.start.toWire(), Contract: o.contract, Reads: o.reads,
@@ -25,13 +29,14 @@ func (c *Client) Fetch(ctx context.Context, queue string, limit int, options ...
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastFetch++
+	work := c.work.share()
 	deliveries := make([]*Delivery, len(fetched.Messages))
 	for i, d := range fetched.Messages {
 		var l *lease
 		if len(d.LeaseID) > 0 {
 			l = a.session.hold(d.LeaseID, 0, duration(d.LeaseMS), !o.detached, time.Now())
 			l.fetch = c.lastFetch
-			c.take(l)
+			c.take(l, work)
 		}
 		deliveries[i] = c.newDelivery(queue, d, l)
 	}

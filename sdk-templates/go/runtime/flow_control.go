@@ -17,36 +17,24 @@ const (
 )
 
 // Lane sets the lane, such as a tenant: lanes take turns. At most 128 bytes. A queue with lane_by takes the lane from the payload instead.
-func Lane(name string) PublishOption { return func(o *publishOptions) { o.lane = keyText(name) } }
+func Lane(name string) PublishOption { return func(o *publishOptions) { o.lane = name } }
 
 // Priority is from 0 to 9, and a higher one goes first. Without this option it is 4. A publish with another number fails.
 func Priority(priority int) PublishOption { return func(o *publishOptions) { o.priority = &priority } }
 
 // DelayKey names a delayed message. It replaces the delayed message with the same key, and Cancel removes it. At most 256 bytes.
-func DelayKey(key string) PublishOption { return func(o *publishOptions) { o.delayKey = keyText(key) } }
+func DelayKey(key string) PublishOption { return func(o *publishOptions) { o.delayKey = key } }
 
 // needFlowControl reports whether a broker that ignores the options would do something else. The default values mean the same to every broker.
 func (o *publishOptions) needFlowControl() bool {
 	return o.lane != "" || o.delayKey != "" || o.priority != nil && *o.priority != priorityDefault
 }
 
-// check refuses what no broker takes.
-func (o *publishOptions) check() error {
-	if o.priority != nil && (*o.priority < 0 || *o.priority > priorityMax) {
-		advice := fmt.Sprintf("use a whole number from 0 to %d, where %[1]d goes first", priorityMax)
-		return Fail(ErrInvalidArgument, fmt.Sprintf("the priority is %d; %s", *o.priority, advice))
-	}
-	if err := checkLength("lane", o.lane, laneBytesMax); err != nil {
-		return err
-	}
-	return checkLength("delay key", o.delayKey, delayKeyBytesMax)
-}
-
 func checkLength(what, text string, bytesMax int) error {
 	if len(text) > bytesMax {
 		return Fail(ErrInvalidArgument, fmt.Sprintf("the %s has %d bytes; use at most %d", what, len(text), bytesMax))
 	}
-	return nil
+	return checkText(what, text)
 }
 
 func (d *wireDelivered) priority() int {

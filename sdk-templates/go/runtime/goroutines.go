@@ -9,8 +9,8 @@ import (
 
 type goroutines struct {
 	take func() ([]*Delivery, error)
-	// Reports whether the goroutine still has its place. leave gives the place to a new goroutine.
-	work func(deliveries []*Delivery, leave func()) bool
+	// Reports whether the goroutine still has its place. leave gives the place to a new goroutine; title finds its stack.
+	work func(deliveries []*Delivery, leave func(), title string) bool
 
 	all sync.WaitGroup
 	mu  sync.Mutex
@@ -37,7 +37,7 @@ func (g *goroutines) begin() {
 	g.waiting++
 	g.all.Add(1)
 	go func() {
-		leave := sync.OnceFunc(g.replace)
+		leave, title := sync.OnceFunc(g.replace), goroutineTitle()
 		atWork := false
 		defer func() {
 			if atWork {
@@ -52,7 +52,7 @@ func (g *goroutines) begin() {
 				return
 			}
 			atWork = true
-			if !g.work(deliveries, leave) {
+			if !g.work(deliveries, leave, title) {
 				return
 			}
 			atWork = false

@@ -7,15 +7,16 @@ import (
 	"context"
 	"fmt"
 	"runtime/debug"
+	"slices"
 )
 
 // Handle gives each message of a queue to a function, at most Concurrency (1) at once, and settles it: nil acknowledges, an error made by
-// Reject rejects, one made by RetryAfter has it delivered again after that time, another nacks with its type and text as the reason. It runs until ctx
-// ends, whose error it then returns, or the subscription ends. When ctx ends Handle takes no further messages, and returns after the last call of
+// Reject rejects, one made by RetryAfter or Snooze has it delivered again after that time, another nacks with its type and text as the reason. It runs
+// until ctx ends, whose error it then returns, or the subscription ends. When ctx ends Handle takes no further messages, and returns after the last call of
 // the function that was not cancelled (Timeout) has. The function's own context goes on for 25 s after that (WithGrace). A Worker runs several functions, and outlives their panics.
 func (c *Client) Handle(ctx context.Context, queue string, handler func(context.Context, *Delivery) error, options ...ConsumeOption) error {
 	h := eachMessage(handler)
-	s, err := c.subscribe(ctx, queue, newHandlerOptions(options), false)
+	s, err := c.subscribe(ctx, queue, newHandlerOptions(handler, options), false)
 	if err != nil {
 		return err
 	}
@@ -42,7 +43,7 @@ func eachMessage(handler func(context.Context, *Delivery) error) *handling {
 
 // run calls the function until ctx or the subscription ends: with the error of either.
 func (h *handling) run(ctx context.Context, s *Subscription) error {
-	defer s.leave()
+	defer s.finish()
 	// What waits here goes to other consumers, however long the running functions take.
 	defer context.AfterFunc(ctx, s.leave)()
 	graceful, cancel := s.client.handling(ctx)
@@ -52,8 +53,8 @@ func (h *handling) run(ctx context.Context, s *Subscription) error {
 			s.awaitRoom()
 			return h.take(ctx, s)
 		},
-		work: func(deliveries []*Delivery, leave func()) bool {
-			return h.settle(ctx, graceful, &run{subscription: s, deliveries: deliveries, leave: leave})
+		work: func(deliveries []*Delivery, leave func(), title string) bool {
+			return h.settle(ctx, graceful, &run{subscription: s, deliveries: deliveries, leave: leave, goroutine: title})
 		},
 	}
 	return workers.run(s.options.concurrency)
@@ -62,18 +63,19 @@ func (h *handling) run(ctx context.Context, s *Subscription) error {
 // settle calls the function and says what follows. It reports false if the call was cancelled.
 func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 	s := r.subscription
-	s.client.work.begin()
+	s.work.begin()
 	err := errGoexit
 	defer func() {
 		if counts = r.finish(); !counts {
 			return
 		}
 		what := verdict(ctx, graceful, err)
-		r.settle(what)
-		if err != nil && what.op != opRelease {
-			s.client.log.say(failure(r.line("", what.reason), err))
+		if what.op == opAck || what.op == opRelease || what.snooze {
+			r.settle(what)
+		} else {
+			r.fail(what, err)
 		}
-		s.client.work.end()
+		s.work.end()
 	}()
 	var own context.Context
 	if s.options.timeout > 0 {
@@ -89,7 +91,16 @@ func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 			d.lease.run.Store(r)
 		}
 	}
-	err = h.call(own, s, r.deliveries)
+	// The broker may have taken messages back while the batch was filled. A handler of batches may change its slice.
+	deliveries := r.deliveries
+	if s.options.inBatches || deliveries[0].isEnded() {
+		deliveries = slices.DeleteFunc(slices.Clone(deliveries), (*Delivery).isEnded)
+	}
+	if len(deliveries) == 0 {
+		err = nil
+		return
+	}
+	err = h.call(own, s, deliveries)
 	return
 }
 

@@ -14,7 +14,7 @@ type Hooks struct {
 	Publish func(ctx context.Context, publishing *Publishing) func(Result)
 	// Handle is called for each call of a function by a Worker or by Handle, with a context that lasts as long as the function's. It calls next, which
 	// calls the function with the context that it is given, and returns its error. What Handle returns settles the messages: it may return another error,
-	// and it may not call next at all. A payload that does not decode is an error of next.
+	// and it may not call next at all. A payload that does not decode is an error of next. So is a snooze, which is no failure: see IsSnooze.
 	Handle func(ctx context.Context, attempt *Attempt, next func(context.Context) error) error
 }
 

@@ -35,7 +35,8 @@ type lease struct {
 	fetch        uint64 // which FETCH; 0: it came by subscription
 	detached     bool   // it outlives the connection
 	taken        bool   // the program has got the message
-	awaited      bool   // a stop waits until the program has settled it
+	reportBegun  bool   // the broker wants to know at once when it is taken
+	awaited      *share // a stop waits until the program has settled it; nil: it does not
 	grantedAt    time.Time
 	renewedAt    time.Time
 	granted      time.Duration // how long it was at first
@@ -46,6 +47,8 @@ type lease struct {
 	message      MessageID
 	// The call of a handler that has begun the message.
 	run atomic.Pointer[run]
+	// The broker has said that it has ended the lease.
+	ended atomic.Bool
 	// What whoever takes the message waits for first; nil: nothing.
 	turn chan struct{}
 }
@@ -64,6 +67,8 @@ type say struct {
 	delayMS  uint64
 	lengthMS uint64
 	reason   string
+	stack    string
+	snooze   bool
 	waiting  bool // nobody has taken the messages, so the broker may recall them
 }
 
@@ -79,7 +84,7 @@ func (n *note) payload() []byte {
 	for _, id := range n.leases {
 		buf = appendBytes(buf, 1, id)
 	}
-	rest := wireSettle{Confirm: n.waiters != nil, Reason: n.reason, VisibilityTimeoutMS: n.lengthMS, Waiting: n.waiting}
+	rest := wireSettle{Confirm: n.waiters != nil, Reason: n.reason, VisibilityTimeoutMS: n.lengthMS, Waiting: n.waiting, Snooze: n.snooze, Stack: n.stack}
 	if n.hasDelay {
 		rest.DelayMS = &n.delayMS
 	}
@@ -246,33 +251,26 @@ func (s *session) partWith(subscription uint32, taken bool) (said []settlement) 
 	return said
 }
 
-func setOf(ids [][]byte) map[string]bool {
-	set := make(map[string]bool, len(ids))
+// named gives the leases with these ids, the oldest first.
+func (s *session) named(ids [][]byte) []*lease {
+	wanted := make(map[string]bool, len(ids))
 	for _, id := range ids {
-		set[string(id)] = true
+		wanted[string(id)] = true
 	}
-	return set
-}
-
-// recall: another consumer is idle, and gets those of the messages that still wait.
-func (s *session) recall(ids [][]byte) {
-	named := setOf(ids)
-	for _, l := range oldestFirst(s.leases) {
-		if l.waits() && named[string(l.id)] {
-			s.client.release(l)
+	named := make(map[*lease]struct{}, len(ids))
+	for l := range s.leases {
+		if wanted[string(l.id)] {
+			named[l] = struct{}{}
 		}
 	}
-	s.client.prune()
+	return oldestFirst(named)
 }
 
 // settled: the program has settled leases by their ids.
 func (s *session) settled(ids [][]byte) {
-	named := setOf(ids)
-	for l := range s.leases {
-		if named[string(l.id)] {
-			s.client.stopAwaiting(l)
-			s.drop(l)
-		}
+	for _, l := range s.named(ids) {
+		s.client.stopAwaiting(l)
+		s.drop(l)
 	}
 }
 
@@ -291,18 +289,22 @@ func (s *session) drop(l *lease) {
 }
 
 // take: the program has got the message. Under the lock.
-func (c *Client) take(l *lease) {
+func (c *Client) take(l *lease, work *share) {
 	if !l.detached {
-		l.taken, l.awaited = true, true
-		c.work.begin()
+		l.taken, l.awaited = true, work
+		work.begin()
+	}
+	if l.reportBegun {
+		l.session.write(say{op: opExtendVisibility, lengthMS: milliseconds(l.length)}, l.id, false)
+		c.ring()
 	}
 }
 
 // stopAwaiting: a stop waits for the message no longer. Under the lock.
 func (c *Client) stopAwaiting(l *lease) {
-	if l.awaited {
-		l.awaited = false
-		c.work.end()
+	if l.awaited != nil {
+		l.awaited.end()
+		l.awaited = nil
 	}
 }
 
@@ -313,6 +315,13 @@ func (c *Client) settle(l *lease, what say, confirm bool) (chan error, error) {
 	c.stopAwaiting(l)
 	if !l.held {
 		return nil, staleLease()
+	}
+	if what.snooze && !l.session.agreed.v011 {
+		what.reason = snoozedOnOldBroker
+		if !c.warnedOfSnooze {
+			c.warnedOfSnooze = true
+			c.sayBeforeClose(line{event: "a snooze counts an attempt; update the broker", queue: l.queue, why: what.reason})
+		}
 	}
 	l.session.drop(l)
 	waiter := l.session.write(what, l.id, confirm)

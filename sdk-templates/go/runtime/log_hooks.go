@@ -37,7 +37,11 @@ func LogHooks(log *slog.Logger) Hooks {
 				d := attempt.Messages[0]
 				facts = append(facts, "id", d.ID.String(), "seq", d.Seq, "attempt", d.Attempt)
 			}
-			say(ctx, "handled", "not handled", err, began, facts...)
+			if IsSnooze(err) {
+				say(ctx, "snoozed", "", nil, began, facts...)
+			} else {
+				say(ctx, "handled", "not handled", err, began, facts...)
+			}
 			return err
 		},
 	}

@@ -3,6 +3,7 @@
 package qwerq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 )
@@ -31,9 +32,9 @@ func (c *Client) Publish(ctx context.Context, queue string, payload []byte, opti
 
 // Submit hands one message in and returns as soon as the window has room; the receipt may be waited for later, or not at all. Messages
 // that one goroutine submits to one queue are stored in that order, as long as the broker does not answer `overloaded`, which sends them
-// a second time.
+// a second time. A message that fails is also logged. Call Close before the program ends: it sends what waits.
 func (c *Client) Submit(ctx context.Context, queue string, payload []byte, options ...PublishOption) (*Receipt, error) {
-	return c.submit(ctx, destination{queue: queue}, Outgoing{payload, options})
+	return c.submit(ctx, destination{queue: queue}, Outgoing{payload, options}, unattended)
 }
 
 // PublishAll publishes many and waits for all. When some are not accepted the others are stored all the same, and the error is a *BatchError
@@ -57,24 +58,29 @@ func (c *Client) publish(ctx context.Context, to destination, message Outgoing) 
 	if err := ctx.Err(); err != nil {
 		return Published{}, notSent(ctx, err)
 	}
-	receipt, err := c.submit(ctx, to, message)
+	receipt, err := c.submit(ctx, to, message, attended)
 	if err != nil {
 		return Published{}, notSent(ctx, err)
 	}
 	return c.confirm(ctx, receipt)
 }
 
-func (c *Client) submit(ctx context.Context, to destination, message Outgoing) (*Receipt, error) {
+// attendance says whether the caller waits for the result of a message.
+type attendance bool
+
+const attended, unattended attendance = true, false
+
+func (c *Client) submit(ctx context.Context, to destination, message Outgoing, is attendance) (*Receipt, error) {
 	message, end := c.beforePublish(ctx, to.queue, message)
-	receipt, err := c.handIn(ctx, to, message, end)
+	receipt, err := c.handIn(ctx, to, message, is, end)
 	if err != nil && end != nil {
 		end(Result{Err: err})
 	}
 	return receipt, err
 }
 
-func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, end func(Result)) (*Receipt, error) {
-	encoded, err := message.encode()
+func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, is attendance, end func(Result)) (*Receipt, error) {
+	encoded, err := message.encode(to)
 	if err != nil {
 		return nil, err
 	}
@@ -95,6 +101,9 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, e
 	item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
 	receipt := l.push(item, keyed, retry, cost, c.frameRoom)
 	receipt.end, receipt.needsFlowControl = end, encoded.needsFlowControl
+	if is == unattended {
+		receipt.submittedTo = to.queue
+	}
 	l.track(receipt)
 	c.list(l)
 	c.watchPublishes()
@@ -111,7 +120,7 @@ func (c *Client) publishBatch(ctx context.Context, to destination, count int, me
 			err = notSent(ctx, ctx.Err())
 		}
 		if err == nil {
-			receipts[i], err = c.submit(ctx, to, outgoing)
+			receipts[i], err = c.submit(ctx, to, outgoing, attended)
 			err = notSent(ctx, err)
 		}
 		results[i].Err = err
@@ -163,7 +172,7 @@ func (c *Client) handInTogether(ctx context.Context, to destination, messages []
 	all := make([]encoded, len(messages))
 	for i := range messages {
 		var err error
-		if all[i], err = messages[i].encode(); err != nil {
+		if all[i], err = messages[i].encode(to); err != nil {
 			return nil, err
 		}
 	}
@@ -242,12 +251,12 @@ type encoded struct {
 	needsFlowControl bool
 }
 
-func (m *Outgoing) encode() (encoded, error) {
+func (m *Outgoing) encode(to destination) (encoded, error) {
 	var o publishOptions
 	for _, option := range m.Options {
 		option(&o)
 	}
-	if err := o.check(); err != nil {
+	if err := cmp.Or(checkText("queue", to.queue), o.check()); err != nil {
 		return encoded{}, err
 	}
 	item := make([]byte, 0, len(m.Payload)+64)

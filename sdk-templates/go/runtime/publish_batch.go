@@ -65,6 +65,7 @@ type Receipt struct {
 	end              func(Result) // what the hooks want to know the result by; nil: nothing
 	generation       *generation
 	needsFlowControl bool
+	submittedTo      string // the queue, if the program may never ask for the result
 }
 
 // Wait waits for the result. When ctx ends first, the message goes out all the same.
@@ -176,6 +177,9 @@ func (c *Client) resolve(b *batch, result func(position int) (Published, error))
 			// To its caller a message that the client sent twice was published once.
 			e.receipt.published.Duplicate = false
 			c.retryKeys.settle(e.retry)
+		}
+		if r := e.receipt; r.err != nil && r.submittedTo != "" {
+			c.sayBeforeClose(line{event: "a submitted message is not confirmed", queue: r.submittedTo, why: r.err.Error(), isError: true})
 		}
 		c.tell(e.receipt)
 		messages += e.messages

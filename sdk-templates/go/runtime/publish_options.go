@@ -3,6 +3,7 @@
 package qwerq
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/base32"
 	"encoding/hex"
@@ -31,11 +32,31 @@ type publishOptions struct {
 	each           func(place int) []PublishOption
 }
 
+// check refuses what no broker takes, and what would not arrive as it is.
+func (o *publishOptions) check() error {
+	if o.priority != nil && (*o.priority < 0 || *o.priority > priorityMax) {
+		advice := fmt.Sprintf("use a whole number from 0 to %d, where %[1]d goes first", priorityMax)
+		return Fail(ErrInvalidArgument, fmt.Sprintf("the priority is %d; %s", *o.priority, advice))
+	}
+	return cmp.Or(
+		o.headers.check(), checkText("ordering key", o.orderingKey), checkLength("lane", o.lane, laneBytesMax),
+		checkLength("delay key", o.delayKey, delayKeyBytesMax), checkDuration("delay", o.delay), checkDuration("time to live", o.ttl),
+	)
+}
+
+// checkDuration refuses a negative duration; nil is one that is not set.
+func checkDuration(what string, d *time.Duration) error {
+	if d != nil && *d < 0 {
+		return Fail(ErrInvalidArgument, fmt.Sprintf("the %s is %v; give one that is not negative", what, *d))
+	}
+	return nil
+}
+
 // Header is one of a message's headers.
 type Header struct {
 	// Name is unique within the message; names that start with qwerq- are the broker's.
 	Name string
-	// Value is any text.
+	// Value is any text in UTF-8. A publish with other bytes fails.
 	Value string
 }
 
@@ -64,7 +85,7 @@ func OrderingKey(key string) PublishOption { return func(o *publishOptions) { o.
 
 // IdempotencyKey: a second publish with the same key within the queue's dedup window stores nothing. It also makes the publish safe
 // to repeat, so that the client does so by itself after a lost connection. For a batch the first message gets the key, the others key#1,
-// key#2 and so on.
+// key#2 and so on. A key that is no UTF-8, such as a hash, is the same key as its hexadecimal digits.
 func IdempotencyKey(key string) PublishOption {
 	return func(o *publishOptions) { o.idempotencyKey = key }
 }
@@ -109,7 +130,7 @@ func checkBatchKey(batch []PublishOption, count int) error {
 // keyBytesMax is how long an idempotency key may be.
 const keyBytesMax = 1024
 
-// Delay: deliver no sooner than so long from now.
+// Delay: deliver no sooner than so long from now. A publish with a negative delay fails; DeliverAt takes a time that may have passed.
 func Delay(delay time.Duration) PublishOption {
 	return func(o *publishOptions) { o.delay = &delay }
 }
@@ -117,7 +138,7 @@ func Delay(delay time.Duration) PublishOption {
 // DeliverAt: deliver no sooner than then.
 func DeliverAt(at time.Time) PublishOption { return func(o *publishOptions) { o.deliverAt = at } }
 
-// TTL: expire so long after falling due; 0: never. One that has passed, as in time.Until(t), is the shortest.
+// TTL: expire so long after falling due; 0: never. A publish with a negative one fails.
 func TTL(ttl time.Duration) PublishOption { return func(o *publishOptions) { o.ttl = &ttl } }
 
 // ID sets the publisher's own id; without one the broker makes a ULID.
@@ -202,10 +223,10 @@ func appendItem(buf, payload []byte, o *publishOptions) []byte {
 		buf = appendBytes(buf, itemPayload, payload)
 	}
 	for _, header := range o.headers {
-		entry := appendString(nil, 1, textOf(header.Name))
-		buf = appendBytes(buf, itemHeaders, appendString(entry, 2, textOf(header.Value)))
+		entry := appendString(nil, 1, header.Name)
+		buf = appendBytes(buf, itemHeaders, appendString(entry, 2, header.Value))
 	}
-	buf = appendString(buf, itemOrderingKey, keyText(o.orderingKey))
+	buf = appendString(buf, itemOrderingKey, o.orderingKey)
 	buf = appendString(buf, itemIdempotencyKey, keyText(o.idempotencyKey))
 	if o.delay != nil {
 		buf = appendVarint(buf, itemDelay, milliseconds(*o.delay))
@@ -214,7 +235,7 @@ func appendItem(buf, payload []byte, o *publishOptions) []byte {
 		buf = appendVarint(buf, itemDeliverAt, epochMilliseconds(o.deliverAt))
 	}
 	if o.ttl != nil {
-		buf = appendVarint(buf, itemTTL, ttlMilliseconds(*o.ttl))
+		buf = appendVarint(buf, itemTTL, milliseconds(*o.ttl))
 	}
 	if o.id != nil {
 		buf = appendBytes(buf, itemID, o.id[:])
@@ -226,20 +247,12 @@ func appendItem(buf, payload []byte, o *publishOptions) []byte {
 	return appendString(buf, itemDelayKey, o.delayKey)
 }
 
-// keyText is a key as text. A key of other bytes, such as a hash, is written in hexadecimal digits: different keys stay different.
+// keyText is an idempotency key as text. No consumer reads it, so a key of other bytes is written in hexadecimal digits.
 func keyText(key string) string {
 	if utf8.ValidString(key) {
 		return key
 	}
 	return hex.EncodeToString([]byte(key))
-}
-
-// ttlMilliseconds: to the broker 0 is no limit.
-func ttlMilliseconds(ttl time.Duration) uint64 {
-	if ttl < 0 {
-		return 1
-	}
-	return milliseconds(ttl)
 }
 
 func appendString(buf []byte, number protowire.Number, value string) []byte {

@@ -8,27 +8,6 @@ import (
 	"time"
 )
 
-func TestAPublishIsWrittenWhateverItsOptionsAre(t *testing.T) {
-	c, p := newScripted(t).dial()
-	publishing := in(func() error {
-		_, err := c.Publish(ctx, "orders", nil, AddHeader("file", "gr\xf6\xdfe"), IdempotencyKey("\xff\x01"), OrderingKey("\xfe"), Delay(-time.Second), TTL(-time.Second))
-		return err
-	})
-	var frame wirePublish
-	p.acceptPublish(p.expect(opPublish, &frame), &frame, 0)
-	if err := <-publishing; err != nil {
-		t.Fatal(err)
-	}
-	item := frame.Items[0]
-	if item.Headers[0].Value != "gr\uFFFDe" || item.IdempotencyKey != "ff01" || item.OrderingKey != "fe" {
-		t.Errorf("%+v", item)
-	}
-	// A limit of 0 would be none.
-	if *item.DelayMS != 0 || *item.TtlMS != 1 {
-		t.Error(*item.DelayMS, *item.TtlMS)
-	}
-}
-
 func TestAPublishCarriesItsOptionsAndGivesTheReceipt(t *testing.T) {
 	b := newScripted(t)
 	c, p := b.dial()

@@ -68,7 +68,7 @@ func (q *Queue[M]) Submit(ctx context.Context, message M, options ...PublishOpti
 	if err != nil {
 		return nil, err
 	}
-	return q.client.submit(ctx, q.to, Outgoing{payload, options})
+	return q.client.submit(ctx, q.to, Outgoing{payload, options}, unattended)
 }
 
 // PublishAll publishes many and waits for all. When some are not accepted the others are stored all the same, and the error is a *BatchError
@@ -115,7 +115,7 @@ func (q *Queue[M]) Consume(ctx context.Context, options ...ConsumeOption) iter.S
 			yield(nil, err)
 			return
 		}
-		defer s.leave()
+		defer s.finish()
 		for {
 			m, err := s.Next(ctx)
 			if errors.Is(err, ErrEnded) || !s.loop(m.delivery(), func() bool { return yield(m, err) }) || m == nil {

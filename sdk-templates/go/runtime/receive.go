@@ -323,6 +323,7 @@ func (s *session) onMessage(f frame, now time.Time) error {
 		var l *lease
 		if len(d.LeaseID) > 0 {
 			l = s.hold(d.LeaseID, deliver.Subscription, duration(d.LeaseMS), true, now)
+			l.reportBegun = deliver.ReportBegun
 		}
 		if sub == nil || sub.over || sub.ending || sub.serve {
 			s.client.release(l) // it crossed an UNSUBSCRIBE
@@ -332,21 +333,12 @@ func (s *session) onMessage(f frame, now time.Time) error {
 			next := d.Seq + 1
 			sub.position = &next
 		}
-		sub.items = append(sub.items, s.client.newDelivery(sub.queue, d, l))
+		sub.add(s.client.newDelivery(sub.queue, d, l))
 	}
 	if sub != nil {
 		sub.ring()
 	}
 	s.client.ring() // for the renewals
-	return nil
-}
-
-func (s *session) onRecall(f frame) error {
-	var recall wireRecall
-	if err := f.decode(opRecall, &recall); err != nil {
-		return err
-	}
-	s.recall(recall.LeaseIDs)
 	return nil
 }
 
@@ -357,8 +349,13 @@ func (s *session) onCall(f frame, now time.Time) error {
 	}
 	incoming := &incomingCall{session: s, wire: &call, deadline: now.Add(duration(call.TimeoutMS))}
 	s.calls++
-	s.client.work.begin()
 	sub := s.client.subscriptions[call.Subscription]
+	if sub != nil {
+		incoming.work = sub.work
+	} else {
+		incoming.work = s.client.work.share()
+	}
+	incoming.work.begin()
 	if sub == nil || sub.over || !sub.serve {
 		incoming.answer(s.client, notStarted())
 		return nil

@@ -4,6 +4,7 @@
 package qwerq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,8 @@ type run struct {
 	deliveries   []*Delivery
 	// Gives the place of the handler's goroutine to a new one.
 	leave func()
+	// The title of that goroutine in a dump.
+	goroutine string
 	// Ends the handler's context.
 	stop context.CancelCauseFunc
 	// The handler has returned or is cancelled: whichever came first settles the messages.
@@ -66,7 +69,7 @@ func (r *run) cancel(reason error) {
 		return
 	}
 	s := r.subscription
-	r.settle(say{op: opNack, reason: reason.Error()})
+	r.settle(say{op: opNack, reason: reason.Error(), stack: r.whereItHangs()})
 	r.stop(reason)
 	s.client.log.say(r.line("a handler is cancelled", reason.Error()))
 	r.unlessReturned(returnTimeout, func() {
@@ -79,7 +82,32 @@ func (r *run) cancel(reason error) {
 		s.client.log.say(line{event: "no message is taken until a stuck handler returns", queue: s.queue, why: why, isError: true})
 	}
 	r.leave()
-	s.client.work.end()
+	s.work.end()
+}
+
+// whereItHangs is the stack of a handler that is cancelled; empty if no message is left to fail.
+func (r *run) whereItHangs() string {
+	c, o := r.subscription.client, r.subscription.options
+	c.mu.Lock()
+	holds := r.holdsLease()
+	c.mu.Unlock()
+	if !holds {
+		return ""
+	}
+	// An older dump could be from before this call.
+	age := min(cmp.Or(o.timeout, c.settings.maxLease)/2, time.Second)
+	return cmp.Or(c.dump.stackOf(r.goroutine, age), o.handlerPlace)
+}
+
+// fail settles the messages of a handler that has returned an error, and logs it.
+func (r *run) fail(what say, err error) {
+	s := r.subscription
+	what.stack = stackOfFailure(err, s.options.handlerPlace)
+	r.settle(what)
+	s.client.log.say(failure(r.line("", what.reason), err))
+	if later := new(delayed); what.hasDelay && errors.As(err, &later) {
+		r.deliveries[0].warnIfNegative(later.delay)
+	}
 }
 
 // unlessReturned acts if the handler still runs after so long. It replaces what was planned before.

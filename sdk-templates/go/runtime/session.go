@@ -213,6 +213,11 @@ func (s *session) nextTurn(suspect bool) chan struct{} {
 	if !suspect && now-s.caughtUp < turnEvery {
 		return nil
 	}
+	return s.nextWrite()
+}
+
+// nextWrite is closed after the next write, or at the end of the connection. Under the client's lock.
+func (s *session) nextWrite() chan struct{} {
 	if s.turn == nil {
 		s.turn = make(chan struct{})
 		s.client.ring()

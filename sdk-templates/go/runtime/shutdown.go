@@ -4,6 +4,7 @@ package qwerq
 
 import (
 	"context"
+	"math"
 	"runtime"
 	"slices"
 	"sync/atomic"
@@ -25,8 +26,6 @@ const (
 type work struct {
 	running  atomic.Int64
 	stopping atomic.Bool
-	// Something runs that has had its time, and ignores that it is over.
-	late atomic.Bool
 	// Rings when nothing is running any more after a stop.
 	idle chan struct{}
 	// Ends when running work has no more time.
@@ -48,10 +47,63 @@ func (w *work) end() {
 	}
 }
 
+// share is the part of the work that belongs to one subscription or one fetch.
+type share struct {
+	all     *work
+	running atomic.Int64 // negative: a stop waits for it no longer
+}
+
+func (w *work) share() *share { return &share{all: w} }
+
+func (s *share) begin() {
+	if s.running.Add(1) > 0 {
+		s.all.begin()
+	}
+}
+
+func (s *share) end() {
+	if s.running.Add(-1) >= 0 {
+		s.all.end()
+	}
+}
+
+// giveUp ends a subscription whose handlers have had their time. Their attempts fail, and a stop waits only for the work of others.
+func (s *Subscription) giveUp() {
+	c := s.client
+	c.mu.Lock()
+	if c.session != nil {
+		for _, said := range c.session.partWith(s.number, true) {
+			c.session.write(said.say, said.lease, false)
+		}
+	}
+	c.mu.Unlock()
+	for range s.work.running.Swap(math.MinInt64 / 2) {
+		c.work.end()
+	}
+	c.awaitWrite()
+}
+
+// awaitWrite waits until the connection has taken what was said so far.
+func (c *Client) awaitWrite() {
+	c.mu.Lock()
+	if c.session == nil {
+		c.mu.Unlock()
+		return
+	}
+	written := c.session.nextWrite()
+	c.mu.Unlock()
+	limit := time.NewTimer(closeTimeout)
+	defer limit.Stop()
+	select {
+	case <-written:
+	case <-limit.C:
+	}
+}
+
 // finish waits until nothing is running, as long as the grace period and ctx allow.
 func (w *work) finish(ctx context.Context, grace time.Duration, ended <-chan struct{}) {
 	defer w.cut()
-	if w.running.Load() == 0 || w.late.Load() {
+	if w.running.Load() == 0 {
 		return
 	}
 	over := time.NewTimer(grace)
@@ -102,17 +154,19 @@ func (c *Client) handling(ctx context.Context) (context.Context, context.CancelF
 // Running handlers can publish and call meanwhile; after that everything gets ErrClosed. When ctx ends first the connection is cut. The
 // error says that something may not have been confirmed.
 func (c *Client) Close(ctx context.Context) error {
+	defer c.telling.Wait()
 	c.mu.Lock()
 	select {
 	case <-c.ended:
-		c.mu.Unlock()
-		return nil
+		defer c.mu.Unlock()
+		untold := c.untold
+		c.untold = nil
+		return untold
 	default:
 	}
 	c.stopTaking()
 	c.mu.Unlock()
 	c.work.finish(ctx, c.settings.grace, c.ended)
-	defer c.telling.Wait()
 	return c.leave(ctx)
 }
 

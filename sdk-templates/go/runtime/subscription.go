@@ -4,6 +4,7 @@
 package qwerq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -32,6 +33,8 @@ type Subscription struct {
 	// Cancelled handlers that still run, and what rings when one has returned.
 	abandoned atomic.Int64
 	returned  chan struct{}
+	// What a stop waits for of its messages, calls and handlers.
+	work *share
 
 	// Guarded by the client's lock.
 	items      []*Delivery
@@ -57,7 +60,10 @@ func (c *Client) Subscribe(ctx context.Context, queue string, options ...Consume
 func (c *Client) subscribe(ctx context.Context, queue string, options *consumeOptions, serve bool) (*Subscription, error) {
 	s := &Subscription{
 		client: c, queue: queue, options: options, serve: serve, arrived: make(chan struct{}, 1), opened: make(chan error, 1),
-		leaving: make(chan struct{}), done: make(chan struct{}), returned: make(chan struct{}, 1), suspects: suspects,
+		leaving: make(chan struct{}), done: make(chan struct{}), returned: make(chan struct{}, 1), suspects: suspects, work: c.work.share(),
+	}
+	if err := cmp.Or(options.check(), checkTexts(s.toWire())); err != nil {
+		return nil, err
 	}
 	c.mu.Lock()
 	if c.work.stopping.Load() {
@@ -95,7 +101,7 @@ func (c *Client) Consume(ctx context.Context, queue string, options ...ConsumeOp
 			yield(nil, err)
 			return
 		}
-		defer s.leave()
+		defer s.finish()
 		for {
 			d, err := s.Next(ctx)
 			if errors.Is(err, ErrEnded) || !s.loop(d, func() bool { return yield(d, err) }) || err != nil {
@@ -137,11 +143,26 @@ func (s *Subscription) GroupExisted() bool {
 // Next waits for the next delivery. ErrEnded says that the subscription was closed; another error ended it, or is that of ctx. A lost
 // connection is not an end.
 func (s *Subscription) Next(ctx context.Context) (*Delivery, error) {
-	d, err := next(ctx, s, s.takeNext)
-	if err == nil {
-		d.awaitTurn(ctx)
+	for {
+		d, err := next(ctx, s, s.takeNext)
+		if err != nil {
+			return nil, err
+		}
+		if d.awaitTurn(ctx); !d.isEnded() {
+			return d, nil
+		}
 	}
-	return d, err
+}
+
+// add lets a leased message pass those of a lower priority, but none with its ordering key. Under the client's lock.
+func (s *Subscription) add(d *Delivery) {
+	at := len(s.items)
+	for ; d.lease != nil && at > 0; at-- {
+		if before := s.items[at-1]; before.Priority >= d.Priority || d.OrderingKey != "" && before.OrderingKey == d.OrderingKey {
+			break
+		}
+	}
+	s.items = slices.Insert(s.items, at, d)
 }
 
 // takeNext takes the next delivery that is here and whose lease has not ended. Under the client's lock.
@@ -158,9 +179,9 @@ func (s *Subscription) takeNext() (*Delivery, bool) {
 			if d.Attempt > 1 {
 				s.suspects = suspects
 			}
-			d.lease.turn = d.lease.session.nextTurn(s.suspects > 0)
+			s.client.take(d.lease, s.work)
+			d.lease.turn = d.lease.session.nextTurn(s.suspects > 0 || d.lease.reportBegun)
 			s.suspects = max(s.suspects-1, 0)
-			s.client.take(d.lease)
 			return d, true
 		}
 	}
@@ -243,6 +264,12 @@ func (s *Subscription) Drain(ctx context.Context) error {
 // leave is Drain without waiting.
 func (s *Subscription) leave() { s.client.unsubscribe(s, true) }
 
+// finish is leave at the end of a loop or a worker. The program may end next, so it waits until the last settlements are written.
+func (s *Subscription) finish() {
+	s.leave()
+	s.client.awaitWrite()
+}
+
 func (s *Subscription) ring() { ring(s.arrived) }
 
 // prune frees the messages that have gone back before anybody took them. Under the client's lock.
@@ -303,6 +330,8 @@ func (s *Subscription) toWire() *wireConsume {
 		consume.Role = roleServe
 	case o.tail:
 		consume.Role = roleTail
+	default:
+		consume.FollowsControls = true
 	}
 	// A reader that keeps its own position goes on there after a reconnect.
 	if s.position != nil && (o.tail || o.group == "") {

@@ -116,6 +116,7 @@ type options struct {
 	DelayMs        int    `json:"delay_ms"`
 	TimeoutMs      int    `json:"timeout_ms"`
 	WaitMs         int    `json:"wait_ms"`
+	AfterMs        int    `json:"after_ms"`
 	GraceMs        int    `json:"grace_ms"`
 	MaxLeaseMs     int    `json:"max_lease_ms"`
 }
@@ -295,8 +296,17 @@ func (p *player) run(s *step) (any, error) {
 		}
 		p.messages[s.As] = message
 		return string(message.Payload), nil
-	case "ack", "nack", "reject", "release", "ack_confirmed", "extend":
+	case "ack", "nack", "reject", "release", "ack_confirmed", "extend", "snooze":
 		return nil, p.settle(ctx, s.verb, p.messages[word], milliseconds(s.Ms))
+	case "abandon_fetch":
+		patience, cancel := context.WithTimeout(ctx, milliseconds(o.AfterMs))
+		defer cancel()
+		if messages, err := p.client.Fetch(patience, o.Queue, 1, qwerq.Wait(time.Minute)); !errors.Is(err, context.DeadlineExceeded) {
+			return nil, fmt.Errorf("the fetch ended with %d messages and the error %v", len(messages), err)
+		}
+		return nil, nil
+	case "broken_rules":
+		return p.brokenRules(ctx, &o)
 	case "leave":
 		return nil, p.streams[word].Drain(ctx)
 	case "handle", "serve":
@@ -417,6 +427,18 @@ func (p *player) publishMany(ctx context.Context, verb string, o *options) (any,
 	return results, nil
 }
 
+func (p *player) brokenRules(ctx context.Context, o *options) (any, error) {
+	var refused *qwerq.Error
+	if _, err := p.client.Publish(ctx, o.Queue, []byte(o.Payload)); !errors.As(err, &refused) {
+		return nil, fmt.Errorf("the publish is not refused: %v", err)
+	}
+	rules := []any{}
+	for _, rule := range refused.BrokenRules() {
+		rules = append(rules, rule.Field+" "+rule.Rule+" "+rule.Message)
+	}
+	return rules, nil
+}
+
 func (p *player) settle(ctx context.Context, verb string, m *qwerq.Delivery, length time.Duration) error {
 	switch verb {
 	case "ack":
@@ -427,6 +449,8 @@ func (p *player) settle(ctx context.Context, verb string, m *qwerq.Delivery, len
 		return m.Reject("never")
 	case "release":
 		return m.Release()
+	case "snooze":
+		return m.Snooze(length)
 	case "extend":
 		return m.Extend(ctx, length)
 	default:
@@ -468,6 +492,10 @@ func (p *player) handle(ctx context.Context, payload string) error {
 		return fmt.Errorf("no invoice: %w", errors.New("no customer"))
 	case strings.HasPrefix(payload, "panic"):
 		panic(payload)
+	case strings.HasPrefix(payload, "snooze"):
+		return qwerq.Snooze(1500 * time.Millisecond)
+	case strings.HasPrefix(payload, "wrapped"):
+		return fmt.Errorf("no invoice: %w", qwerq.Reject(errors.New("no such customer")))
 	case strings.HasPrefix(payload, "busy"):
 		time.Sleep(20 * time.Millisecond)
 	case strings.HasPrefix(payload, "block"):

@@ -8,7 +8,8 @@ import (
 )
 
 // Handler makes a handler for a Worker. The message is settled by what the function returns: nil acknowledges, an error made by Reject rejects, one
-// made by RetryAfter has it delivered again after that time, another one after the queue's backoff. What does not decode is rejected.
+// made by RetryAfter has it delivered again after that time, another one after the queue's backoff. Snooze costs no attempt. What
+// does not decode is rejected.
 func (q *Queue[M]) Handler(handler func(context.Context, *Message[M]) error, options ...ConsumeOption) Handler {
 	untyped, options := q.untyped(handler, options)
 	return q.client.Handler(q.contract.Queue, untyped, options...)
@@ -38,7 +39,7 @@ func (q *Queue[M]) BatchHandler(handler func(context.Context, []*Message[M]) err
 		}
 		return handler(ctx, messages)
 	}
-	return q.client.BatchHandler(q.contract.Queue, untyped, options...)
+	return q.client.BatchHandler(q.contract.Queue, untyped, append(options, definedAs(handler))...)
 }
 
 func (q *Queue[M]) untyped(
@@ -48,10 +49,10 @@ func (q *Queue[M]) untyped(
 	return func(ctx context.Context, d *Delivery) error {
 		m, err := typed[M](d, q.contract.MessageType, read)
 		if err != nil {
-			return Reject(err)
+			return &rejection{error: err} // The handler has not run, so there is no stack.
 		}
 		return handler(ctx, m)
-	}, options
+	}, append(options, definedAs(handler))
 }
 
 // Handler makes a handler for a Worker that answers calls: see Serve.

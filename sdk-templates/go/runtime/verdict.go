@@ -3,6 +3,7 @@
 package qwerq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,11 +14,32 @@ import (
 
 // Reject makes an error that a message is rejected for: it goes to failure handling at once, which is the dead letter queue unless the queue
 // says otherwise. Without an error it is rejected all the same, with no reason.
-func Reject(err error) error { return &rejection{reasonFor(err)} }
+func Reject(err error) error { return &rejection{reasonFor(err), here()} }
 
 // RetryAfter makes an error after which a message is delivered again when so much time has passed, instead of the queue's backoff. The error is the
-// reason, and may be nil.
-func RetryAfter(delay time.Duration, err error) error { return &delayed{reasonFor(err), delay} }
+// reason, and may be nil. A negative delay is zero, with a warning in the log.
+func RetryAfter(delay time.Duration, err error) error { return &delayed{reasonFor(err), delay, here()} }
+
+// Snooze makes the result of a handler that means "try later". The message comes again after delay, keeps its ordering key, and loses no attempt.
+// A broker before 0.1.1 counts one. A negative delay gives an error that fails the attempt.
+func Snooze(delay time.Duration) error {
+	return cmp.Or[error](checkDuration("delay of the snooze", &delay), snoozed(delay))
+}
+
+// IsSnooze reports whether the result of a handler snoozes its messages, which is no failure. A Reject or a RetryAfter in the same error goes first.
+func IsSnooze(err error) bool {
+	return err != nil && errors.As(err, new(snoozed)) && !errors.As(err, new(*rejection)) && !errors.As(err, new(*delayed))
+}
+
+const snoozedOnOldBroker = "snoozed, but this broker is older than 0.1.1 and counts an attempt"
+
+type snoozed time.Duration
+
+func (s snoozed) Error() string { return "snoozed for " + time.Duration(s).String() }
+
+func (s snoozed) say() say {
+	return say{op: opNack, snooze: true, hasDelay: true, delayMS: milliseconds(time.Duration(s)), reason: "snoozed"}
+}
 
 var errNoReason = errors.New("")
 
@@ -28,13 +50,17 @@ func reasonFor(err error) error {
 	return readable(err)
 }
 
-type rejection struct{ error }
+type rejection struct {
+	error
+	at callers
+}
 
 func (r *rejection) Unwrap() error { return r.error }
 
 type delayed struct {
 	error
 	delay time.Duration
+	at    callers
 }
 
 func (d *delayed) Unwrap() error { return d.error }
@@ -56,18 +82,9 @@ func failure(l line, err error) line {
 	case errors.As(err, new(*delayed)):
 		l.event = "a handler asks for a retry"
 	default:
-		l.event, l.stack, l.isError = "a handler failed", stackOf(err), true
+		l.event, l.stack, l.isError = "a handler failed", reasonOf(detailsOf(err)), true
 	}
 	return l
-}
-
-// stackOf is the stack of an error that has one. Packages such as pkg/errors print it for %+v.
-func stackOf(err error) string {
-	var detailed fmt.Formatter
-	if !errors.As(err, &detailed) {
-		return ""
-	}
-	return reasonOf(fmt.Sprintf("%+v", detailed))
 }
 
 // withType is the text of an error after the first type in its chain that says something: `net.OpError: dial tcp: connection refused`.
@@ -88,11 +105,14 @@ func verdict(ctx, graceful context.Context, err error) say {
 	}
 	var rejected *rejection
 	var later *delayed
+	var snooze snoozed
 	switch {
 	case errors.As(err, &rejected):
 		return say{op: opReject, reason: reasonOf(err.Error())}
 	case errors.As(err, &later):
 		return say{op: opNack, hasDelay: true, delayMS: milliseconds(later.delay), reason: reasonOf(err.Error())}
+	case errors.As(err, &snooze):
+		return snooze.say()
 	case graceful.Err() == nil && ctx.Err() != nil && errors.Is(err, ctx.Err()):
 		// It did not want to begin after the stop.
 		return say{op: opRelease}
@@ -128,6 +148,4 @@ var errUnknown = errors.New("unknown")
 const reasonBytesMax = 4096
 
 // reasonOf is a text as the protocol can carry it.
-func reasonOf(text string) string {
-	return strings.ToValidUTF8(text[:min(len(text), reasonBytesMax)], "")
-}
+func reasonOf(text string) string { return cutText(text, reasonBytesMax) }

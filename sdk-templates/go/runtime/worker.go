@@ -32,7 +32,8 @@ type Handler struct {
 
 // Run subscribes to all queues, and then handles what comes until ctx ends: see StopOnSignal. Then nothing further is taken, what waits here goes
 // to other consumers uncounted, and Run returns nil when the last function has returned. Their own context goes on for 25 s (WithGrace). Close the
-// client after it: that has the last settlements confirmed. When a function has not returned 5 s after the end of its context, Run returns an error.
+// client after it: that has the last settlements confirmed. When a function has not returned 5 s after the end of its context, its attempt fails
+// and Run returns an error. Run never closes the client, so other workers and publishers go on.
 //
 // When a subscription ends with an error, because its queue was deleted or the broker refuses it, all others stop in the same way, and Run returns
 // that error.
@@ -52,7 +53,7 @@ func (w *Worker) Run(ctx context.Context) error {
 		}
 		// One that runs leaves by itself.
 		defer subscription.leave()
-		runs[i] = func() error { return subscription.client.runInTime(running, run) }
+		runs[i] = func() error { return subscription.runInTime(running, run) }
 	}
 	if w.OnReady != nil {
 		w.OnReady()
@@ -71,7 +72,8 @@ func (w *Worker) Run(ctx context.Context) error {
 }
 
 // runInTime runs the functions of a handler until they have returned, or have ignored the end of their context for a while.
-func (c *Client) runInTime(ctx context.Context, run func(context.Context) error) error {
+func (s *Subscription) runInTime(ctx context.Context, run func(context.Context) error) error {
+	c := s.client
 	ended := make(chan error, 1)
 	go func() { ended <- run(ctx) }()
 	grace := c.settings.grace
@@ -89,7 +91,7 @@ func (c *Client) runInTime(ctx context.Context, run func(context.Context) error)
 	case err := <-ended:
 		return err
 	case <-late.C:
-		c.work.late.Store(true)
+		s.giveUp()
 		return errLate
 	}
 }
@@ -110,14 +112,14 @@ func (w *Worker) ended(ctx context.Context, errs []error) error {
 
 // Handler makes a handler for a Worker: see Handle for what its result means.
 func (c *Client) Handler(queue string, handler func(context.Context, *Delivery) error, options ...ConsumeOption) Handler {
-	return c.handler(queue, eachMessage(handler), newHandlerOptions(options))
+	return c.handler(queue, eachMessage(handler), newHandlerOptions(handler, options))
 }
 
 // BatchHandler makes a handler for a Worker that gets up to 100 messages at once, or what came within 1 s after the first one (Batch). Its result
 // is for all messages that it has not settled itself.
 func (c *Client) BatchHandler(queue string, handler func(context.Context, []*Delivery) error, options ...ConsumeOption) Handler {
 	options = append(options[:len(options):len(options)], inBatches())
-	return c.handler(queue, eachBatch(handler), newHandlerOptions(options))
+	return c.handler(queue, eachBatch(handler), newHandlerOptions(handler, options))
 }
 
 func (c *Client) handler(queue string, h *handling, o *consumeOptions) Handler {

@@ -68,7 +68,7 @@ func TestAWorkerSettlesByTheResultOfItsHandler(t *testing.T) {
 		delayMS uint64
 	}{
 		{1, opAck, "", 0}, {2, opNack, "later", 0}, {3, opReject, "billing: hopeless", 0}, {4, opNack, "busy", 3000},
-		{5, opNack, "the handler panicked: at the disco", 0}, {6, opNack, strings.Repeat("x", 4095), 0}, {7, opReject, "", 0}, {8, opNack, "", 1000},
+		{5, opNack, "the handler panicked: at the disco", 0}, {6, opNack, "\uFFFD" + strings.Repeat("x", 4093), 0}, {7, opReject, "", 0}, {8, opNack, "", 1000},
 		{9, opNack, "the handler returned a nil *qwerq.invalid", 0}, {10, opReject, "the handler returned a nil *qwerq.invalid", 0},
 		{11, opNack, "the handler returned a *fmt.wrapError that cannot be read", 0},
 		{12, opNack, "the handler returned a *qwerq.invalid that cannot be read", 0},

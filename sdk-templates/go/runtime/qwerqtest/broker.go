@@ -94,6 +94,8 @@ const (
 	Acked Settlement = "acked"
 	// Nacked: the attempt failed; a broker delivers the message again.
 	Nacked Settlement = "nacked"
+	// Snoozed: a broker delivers the message again after RetryAfter, and counts no attempt.
+	Snoozed Settlement = "snoozed"
 	// Rejected: it is hopeless; a broker makes it a dead letter.
 	Rejected Settlement = "rejected"
 	// Released: it goes back as if it had not been delivered.

@@ -30,6 +30,8 @@ func billing(c *qwerq.Client) *qwerq.Worker {
 			switch tenant, _ := m.Headers.Get("tenant"); {
 			case tenant == "":
 				return qwerq.Reject(errors.New("no tenant"))
+			case tenant == "busy":
+				return qwerq.Snooze(0)
 			case m.Attempt < 2:
 				return qwerq.RetryAfter(time.Minute, errors.New("not yet"))
 			}
@@ -79,6 +81,7 @@ func TestAHandlerIsDrivenWithoutABroker(t *testing.T) {
 		{qwerqtest.Message{Body: wrapperspb.String("tea"), Headers: tenant, Attempt: 2}, "acked: "},
 		{qwerqtest.Message{Body: wrapperspb.String("gold"), Headers: tenant, Attempt: 2}, "nacked: invalid-argument (1001): not for sale"},
 		{qwerqtest.Message{Payload: []byte{0xff}}, "rejected: qwerq: the payload (queue orders, seq 4) is not a google.protobuf.StringValue"},
+		{qwerqtest.Message{Headers: map[string]string{"tenant": "busy"}}, "snoozed: snoozed after 0s"},
 	} {
 		handled := broker.Deliver("orders", given.message)
 		got := fmt.Sprintf("%s: %s", handled.Settlement, handled.Reason)
@@ -156,7 +159,7 @@ func TestDelayedMessagesAreReplacedAndCancelled(t *testing.T) {
 	broker := qwerqtest.NewBroker(t)
 	queue := qwerq.NewQueue[*text](dial(t, broker), &orders)
 	var last qwerq.Published
-	for i, key := range []string{"a", "a", "\xff", "c"} {
+	for i, key := range []string{"a", "a", "b", "c"} {
 		var err error
 		options := []qwerq.PublishOption{qwerq.Delay(time.Hour), qwerq.DelayKey(key), qwerq.Lane("acme"), qwerq.Priority(i - i%2)}
 		if last, err = queue.Publish(t.Context(), wrapperspb.String(fmt.Sprint(i)), options...); err != nil || last.Replaced != (i == 1) {
@@ -164,7 +167,7 @@ func TestDelayedMessagesAreReplacedAndCancelled(t *testing.T) {
 		}
 	}
 	for _, want := range []bool{true, false} {
-		if removed, err := queue.Cancel(t.Context(), "\xff"); removed != want || err != nil {
+		if removed, err := queue.Cancel(t.Context(), "b"); removed != want || err != nil {
 			t.Errorf("by key: %v, %v", removed, err)
 		}
 		if removed, err := queue.CancelByID(t.Context(), last.ID); removed != want || err != nil {

@@ -160,7 +160,7 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 	defer b.mu.Unlock()
 	switch op {
 	case opHello:
-		ack := bytes(number(nil, 1, 1), 2, []byte("flow-control"))
+		ack := bytes(bytes(number(nil, 1, 1), 2, []byte("flow-control")), 2, []byte("0.1.1"))
 		for field, value := range []uint64{3: 16 << 20, 4: 1 << 20, 5: 64, 6: 16 << 20, 7: 60_000} {
 			ack = number(ack, protowire.Number(field), value)
 		}
@@ -237,6 +237,9 @@ func (c *connection) onSettle(op byte, request uint32, m fields) {
 		handled.RetryAfter = &after
 	}
 	handled.Settlement = map[byte]Settlement{opAck: Acked, opNack: Nacked, opReject: Rejected, opRelease: Released}[op]
+	if m.number(7) != 0 {
+		handled.Settlement = Snoozed
+	}
 	settled := uint64(0)
 	for _, lease := range m.all(1) {
 		if c.broker.settle(lease, handled) {
