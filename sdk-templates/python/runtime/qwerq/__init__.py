@@ -15,6 +15,7 @@ from .dead_letters import DeadLetter, DeadLetterFilter, Redriven
 from .delivery import Message, StoredMessage
 from .errors import (
     BatchError,
+    BrokenRule,
     CallError,
     ClosedError,
     ConnectError,
@@ -27,7 +28,7 @@ from .errors import (
     UnavailableError,
     UnconfirmedError,
 )
-from .failure import Reject, Retry
+from .failure import Reject, Retry, Snooze
 from .handling import Handling
 from .hooks import Attempt, Hooks, Publishing
 from .message_id import MessageId
@@ -47,6 +48,7 @@ __all__ = [
     "Admin",
     "Attempt",
     "BatchError",
+    "BrokenRule",
     "CallContract",
     "CallError",
     "CallHandler",
@@ -85,6 +87,7 @@ __all__ = [
     "Responder",
     "Retry",
     "Service",
+    "Snooze",
     "StoredMessage",
     "Subscription",
     "SyncAdmin",

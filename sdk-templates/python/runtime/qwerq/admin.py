@@ -10,8 +10,10 @@ from .codec import decode, encode
 from .delivery import Source, StoredMessage
 from .delivery_decoder import decode_fetched, read_message
 from .durations import Duration, milliseconds
+from .errors import checked_count
 from .request import Request
 from .subscription import StartAt, wire_start_at
+from .unawaited import watched
 from .wire import CommitOffset, Done, GroupRequest, Peek, Purged, QueueCreate, QueueName, QueueOptions
 from .wire import QueueInfo as WireQueueInfo
 
@@ -59,6 +61,7 @@ class Admin:
         payload, _ = await self._connection.request(request)
         return payload
 
+    @watched
     async def create_queue(
         self,
         name: str,
@@ -98,34 +101,41 @@ class Admin:
         message = QueueCreate(name, options)
         return _info(await self.ask(opcode.QUEUE_CREATE, message, opcode.QUEUE_INFO_RESPONSE, WireQueueInfo, repeats=True, flow_control=needs))
 
+    @watched
     async def delete_queue(self, name: str) -> None:
         """Deletes a queue with all that it holds."""
         await self.ask(opcode.QUEUE_DELETE, QueueName(name), opcode.DONE, Done)
 
+    @watched
     async def purge_queue(self, name: str) -> int:
         """Deletes all messages of a queue, and says how many there were."""
         purged = await self.ask(opcode.QUEUE_PURGE, QueueName(name), opcode.QUEUE_PURGED, Purged)
         return purged.messages
 
+    @watched
     async def queue_info(self, name: str) -> QueueInfo:
         """Tells about a queue."""
         return _info(await self.ask(opcode.QUEUE_INFO, QueueName(name), opcode.QUEUE_INFO_RESPONSE, WireQueueInfo, repeats=True))
 
+    @watched
     async def create_group(self, queue: str, group: str, *, start_at: StartAt = "beginning") -> None:
         """Creates a consumer group that begins there."""
         await self.ask(opcode.GROUP_CREATE, GroupRequest(queue, group, wire_start_at(start_at)), opcode.DONE, Done)
 
+    @watched
     async def seek(self, stream: str, group: str, to: StartAt) -> None:
         """Makes a group of a stream go on there; its leases and attempts end."""
         await self.ask(opcode.SEEK, GroupRequest(stream, group, wire_start_at(to)), opcode.DONE, Done, repeats=True)
 
+    @watched
     async def ack_through(self, stream: str, group: str, offset: int) -> None:
         """Settles all messages of a stream for a group, up to and including that offset."""
         await self.ask(opcode.COMMIT_OFFSET, CommitOffset(stream, group, offset), opcode.DONE, Done, repeats=True)
 
+    @watched
     async def peek(self, queue: str, *, from_seq: int = 0, limit: int = 1) -> list[StoredMessage[bytes]]:
         """Reads stored messages from a position on, without leases and without a group."""
-        request = Request(opcode.PEEK, encode(Peek(queue, from_seq, max(1, limit))), opcode.FETCHED, repeats=True)
+        request = Request(opcode.PEEK, encode(Peek(queue, from_seq, checked_count(limit, "the limit of a peek"))), opcode.FETCHED, repeats=True)
         payload = await self.send(request)
         source = Source(queue)
         messages: list[StoredMessage[bytes]] = []

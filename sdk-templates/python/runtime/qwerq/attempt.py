@@ -11,12 +11,14 @@ from typing import Any, TypeVar
 from .delivery import Message
 from .errors import DecodeError
 from .event_loop import running_loop
-from .failure import Reject, Retry, say_of
+from .failure import say_of, verdict_of
 from .hooks import Attempt, Hooks
 from .lease import ACK
 from .report import warn
 from .signals import exit_at_once, exit_code
+from .stack import stack_of_error
 from .threads import Threads, in_thread
+from .unawaited import Calls, current_calls
 
 __all__ = ["attempt", "attempt_batch", "awaited", "checked_handler", "describe", "ends_task", "fields", "log_failure", "raise_if_fatal"]
 
@@ -39,17 +41,36 @@ def awaited(function: Callable[[Any], Any], threads: Threads | None = None) -> C
     is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
 
     async def call(argument: Any) -> Any:
-        result = await (function(argument) if is_async else in_thread(threads, function, argument))
-        if result is None:
-            return None
-        # What is wrapped, such as by functools.partial or a decorator, may turn out to be a coroutine.
-        if inspect.isawaitable(result):
-            result = await result
-        if inspect.isgenerator(result) or inspect.isasyncgen(result):
-            raise TypeError("the handler has a `yield`, so the call has run nothing; a handler returns")
+        calls = Calls()
+        token = current_calls.set(calls)
+        try:
+            result = await (function(argument) if is_async else in_thread(threads, function, argument))
+            if result is not None:
+                result = await _unwrapped(result)
+        except Exception as error:
+            if calls.made is not None and verdict_of(error) is not None:
+                calls.check()
+            raise
+        finally:
+            calls.is_over = True
+            try:
+                current_calls.reset(token)
+            except ValueError:
+                pass  # the garbage collector closes this coroutine, in another context
+        if calls.made is not None:
+            calls.check(result)
         return result
 
     return call
+
+
+async def _unwrapped(result: Any) -> Any:
+    """What is wrapped, such as by functools.partial or a decorator, may turn out to be a coroutine."""
+    if inspect.isawaitable(result):
+        result = await result
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError("the handler has a `yield`, so the call has run nothing; a handler returns")
+    return result
 
 
 async def attempt(
@@ -68,9 +89,10 @@ async def attempt(
             exit_at_once(exit_code(error))  # a child that the handler has forked
         say = say_of(error)
         # Whoever has settled the messages and cancelled the handler has said why.
-        if not isinstance(error, asyncio.CancelledError) or any(message.is_held for message in messages):
-            # What a handler says on purpose needs no stack.
-            log_failure(group, messages, say.reason, None if isinstance(error, (Reject, Retry, DecodeError)) else error)
+        if not say.snooze and (not isinstance(error, asyncio.CancelledError) or any(message.is_held for message in messages)):
+            say = say._replace(stack=stack_of_error(error))
+            # What a handler says on purpose needs no stack in the log.
+            log_failure(group, messages, say.reason, None if isinstance(error, DecodeError) or verdict_of(error) is error else error)
         for message in messages:
             message._settle(say)
         raise_if_fatal(error)

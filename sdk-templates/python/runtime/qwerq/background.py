@@ -15,7 +15,7 @@ from .errors import ClosedError, ConnectError
 from .event_loop import call_soon, refuse_callers, release_callers, result_of
 from .green import new_wakeup, start_thread
 
-__all__ = ["Background"]
+__all__ = ["Background", "Borrowed"]
 
 T = TypeVar("T")
 
@@ -138,6 +138,31 @@ class Background:
             await self.client._connection.settle_all()
         elif self._ending is not None:
             await self._ending
+
+
+class Borrowed(Background):
+    """A client in an event loop of the program. Whoever has made it closes it."""
+
+    def __init__(self, client: Client) -> None:
+        self.client = client
+        self.loop = client._loop
+
+    def run(self, act: Callable[[Client], Awaitable[T]], timeout: Duration | None = None) -> T:
+        """See `Background`."""
+        if self.client is None or self.client.state == "closed":
+            raise ClosedError()
+        if not self.loop.is_running():
+            raise RuntimeError("the event loop of the client does not run")
+        return super().run(act, timeout)
+
+    def begin_close(self) -> None:
+        """The client stays open."""
+
+    def wait_until_closed(self) -> None:
+        """The client stays open."""
+
+    def drop(self) -> None:
+        """The client stays open."""
 
 
 async def _cancel_others() -> None:

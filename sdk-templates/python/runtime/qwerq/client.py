@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypedDict, TypeVar, overload
@@ -28,6 +29,7 @@ from .request import Work
 from .service import Service
 from .signals import stop_on_signals
 from .tls import Tls
+from .unawaited import watched
 from .version import VERSION
 
 if TYPE_CHECKING:
@@ -133,6 +135,7 @@ class Client:
         self._hooks = list(options.get("hooks", ()))
         self._publisher = Publisher(self._connection, self._hooks)
         self._loop = asyncio.get_running_loop()
+        self._process = os.getpid()
         self._last_number = 0
         self.admin = Admin(self._connection)
 
@@ -157,14 +160,17 @@ class Client:
         """The queue with that name to call or to serve, or the one that a contract of generated code names."""
         return Service(self, queue)
 
+    @watched
     async def ack_leases(self, *ids: bytes) -> list[QwerqError | None]:
         """Acknowledges leases by their ids, such as detached ones, and waits until that is durable; one result each, None when it went well."""
         return await self._settle_leases(ACK, ids)
 
+    @watched
     async def release_leases(self, *ids: bytes) -> list[QwerqError | None]:
         """Gives messages back by their leases' ids, without counting an attempt; one result each."""
         return await self._settle_leases(RELEASE, ids)
 
+    @watched
     async def reject_leases(self, reason: str, *ids: bytes) -> list[QwerqError | None]:
         """Rejects messages by their leases' ids; one result each."""
         return await self._settle_leases(Say(opcode.REJECT, limited(reason)), ids)
@@ -193,6 +199,7 @@ class Client:
         self._connection.halt()
         call_soon(self._loop, self._connection.begin_close)
 
+    @watched
     async def close(self) -> None:
         """Takes no further messages and calls, and gives those back that nobody had taken.
 

@@ -35,6 +35,9 @@ SOON = 1.0
 CLUSTER = "cluster"
 """What this client would like of the broker: to know whether it is a node of a cluster."""
 
+V0_1_1 = "0.1.1"
+"""The feature for all that brokers know from that version on."""
+
 
 @dataclass(frozen=True)
 class Greeting:
@@ -165,7 +168,7 @@ def _hello(greeting: Greeting) -> Hello:
         client_name=greeting.name,
         client_version=greeting.version,
         token=greeting.token,
-        features=[CLUSTER, FLOW_CONTROL],
+        features=[CLUSTER, FLOW_CONTROL, V0_1_1],
         client_language="python",
     )
 
@@ -192,6 +195,7 @@ def _agree(frame: Frame, wanted: float | None) -> Agreed:
         broker_version=ack.broker_version,
         is_cluster=CLUSTER in ack.features,
         has_flow_control=FLOW_CONTROL in ack.features,
+        has_snooze=V0_1_1 in ack.features,
     )
 
 

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import atexit
+import os
 import random
 from collections.abc import Sequence
 from time import monotonic
+from weakref import WeakKeyDictionary
 
 from . import opcode
 from .backoff import Backoff, Reconnect
@@ -42,6 +45,11 @@ SLOW_PUBLISH = 5.0
 FRAME_OVERHEAD = 64 << 10
 """What a frame needs beside payload and headers of a message: see max_message_bytes in docs/protocol.md."""
 
+ENDS_UNCONFIRMED = "the program ends, and the broker has not confirmed the last acks or submitted messages. Close the client before the end"
+
+# With the process that has made each.
+_connections: WeakKeyDictionary[Connection, int] = WeakKeyDictionary()
+
 
 class Connection:
     """The connection of one client, through all its sessions."""
@@ -71,6 +79,8 @@ class Connection:
         self._ended = asyncio.Event()
         self._is_unconfirmed = False
         self._is_watching_publishes = False
+        self._is_loop_ending = False
+        _connections[self] = os.getpid()
 
     @property
     def session(self) -> Session | None:
@@ -81,7 +91,7 @@ class Connection:
     @property
     def state(self) -> str:
         """`connected`, `reconnecting` or `closed`."""
-        if self._ended.is_set():
+        if self._ended.is_set() or self._loop.is_closed():
             return "closed"
         return "reconnecting" if self.session is None else "connected"
 
@@ -162,6 +172,12 @@ class Connection:
         self.wake()
         try:
             return await request.reply
+        except asyncio.CancelledError:
+            if request.reply.done() and not request.reply.cancelled() and request.reply.exception() is None:
+                # The reply and the cancellation have come in the same turn of the event loop.
+                payload, session = request.reply.result()
+                session.orphaned(request.expect, payload)
+            raise
         finally:
             if not request.reply.done() or request.reply.cancelled():
                 self._cancel(request)
@@ -198,12 +214,35 @@ class Connection:
         except Exception as error:
             log.exception("the client gives up: it has failed")
             self._end(FaultError("internal", f"the client has failed: {error!r}"))
-        except BaseException:
+        except BaseException as error:
             # The event loop is ending.
-            if self.session is not None:
-                self.session.lose("the program ends")
-            self._end(ClosedError())
+            try:
+                if isinstance(error, asyncio.CancelledError) and not self._ended.is_set() and not self._is_loop_ending:
+                    await self._end_with_loop()
+            finally:
+                if self.session is not None:
+                    self.session.lose("the program ends")
+                self._end(ClosedError())
             raise
+
+    async def _end_with_loop(self) -> None:
+        """`asyncio.run` has cancelled all tasks, and waits for them. So what was settled or submitted can still go out."""
+        self._is_loop_ending = self.work.running.is_stopping = True
+        session = self.session
+        if session is None:
+            self._end(ClosedError())
+        else:
+            self._running = self._loop.create_task(self._run(session), name="qwerq connection")
+            for receiver in list(self.work.receivers.values()):
+                receiver.stop_taking()
+            # The other cancelled tasks settle what they have.
+            await asyncio.sleep(0)
+            try:
+                await self._leave(monotonic())
+            except DisconnectedError:
+                pass  # only the log is left to hear of it
+        if self._is_unconfirmed:
+            warn(ENDS_UNCONFIRMED)
 
     async def _follow(self, session: Session) -> str | None:
         """Waits until the session ends. Gives whom to try first then; None: the client is done."""
@@ -378,3 +417,14 @@ class Connection:
         self._is_unconfirmed = self._is_unconfirmed or is_unsent
         self._ended.set()
         flush()
+
+
+@atexit.register
+def _warn_at_exit() -> None:
+    """An event loop that was only stopped has cancelled no task, and sends nothing more."""
+    for connection, process in list(_connections.items()):
+        session = connection.session
+        if process != os.getpid() or connection._ended.is_set() or connection._loop.is_running():
+            continue
+        if not connection.work.window.is_empty or (session is not None and session.leases.has_notes):
+            warn(ENDS_UNCONFIRMED)

@@ -57,6 +57,11 @@ class DeadLetter(StoredMessage[T], Generic[T]):
         return self.headers.get("qwerq-error", "")
 
     @property
+    def stack(self) -> str:
+        """Where the handler has failed; empty: not known."""
+        return self.headers.get("qwerq-stack", "")
+
+    @property
     def group(self) -> str:
         """The consumer group that it belongs to; empty: none."""
         return self.headers.get("qwerq-group", "")

@@ -9,14 +9,15 @@ from time import monotonic
 from typing import Any, Generic, TypeVar
 
 from . import opcode, varint
-from .durations import Duration, date, delay_milliseconds, seconds
+from .durations import Duration, date, delay_milliseconds, milliseconds, seconds
 from .errors import DecodeError
 from .event_loop import DONE, call_soon, confirmed
 from .failure import limited
 from .flow_control import PRIORITY_DEFAULT
-from .lease import ACK, HELD, LOST, RELEASE, Lease, Say
+from .lease import ACK, HELD, LOST, RELEASE, Lease, Say, snoozed
 from .message_id import MessageId
 from .report import warn
+from .unawaited import check_calls
 
 __all__ = ["Decode", "Message", "Source", "StoredMessage", "raw"]
 
@@ -114,9 +115,9 @@ class StoredMessage(Generic[T]):
 
 
 class Message(StoredMessage[T]):
-    """A message that this consumer holds a lease on. Settle it: `ack`, `nack`, `reject` or `release`. A worker does so by itself.
+    """A message that this consumer holds a lease on. Settle it: `ack`, `nack`, `snooze`, `reject` or `release`. A worker does so by itself.
 
-    None of the four fails or waits. When the lease has ended, with a lost connection for instance, they do nothing, and the message is delivered
+    None of them waits. When the lease has ended, with a lost connection for instance, they do nothing, and the message is delivered
     again. `ack_confirmed` and the like say so. Until the message is settled the client renews its lease, or until nothing refers to the message
     any more.
 
@@ -137,16 +138,21 @@ class Message(StoredMessage[T]):
 
     @property
     def is_stale(self) -> bool:
-        """Whether the lease is known to have ended before it was settled: the message is delivered again."""
+        """Whether the lease is known to have ended before it was settled."""
         return self._lease is not None and self._lease.state == LOST
 
     def ack(self) -> None:
         """The message is done."""
+        check_calls()
         self._settle(ACK)
 
     def nack(self, reason: str = "", *, delay: Duration | None = None) -> None:
         """The attempt failed. The message comes again after `delay`, or after the queue's backoff. The reason is for its dead letter."""
         self._settle(Say(opcode.NACK, limited(reason), None if delay is None else delay_milliseconds(delay)))
+
+    def snooze(self, delay: Duration) -> None:
+        """The message comes again after `delay`, and keeps its ordering key until then. That costs no attempt."""
+        self._settle(snoozed(milliseconds(delay)))
 
     def reject(self, reason: str = "") -> None:
         """The message is hopeless: it goes to the dead letters at once, with the reason for whoever looks at them."""
@@ -158,6 +164,7 @@ class Message(StoredMessage[T]):
 
     def ack_confirmed(self) -> Awaitable[None]:
         """`await` it: the message is done, and that is durable. Raises `stale-lease` when the lease has ended."""
+        check_calls()
         return self._settle_confirmed(ACK)
 
     def reject_confirmed(self, reason: str = "") -> Awaitable[None]:
@@ -184,8 +191,14 @@ class Message(StoredMessage[T]):
             call_soon(leases.loop, self._settle, say)
             return
         if (monotonic() > lease.ends_at if lease.state == HELD else lease.state == LOST) and say is not RELEASE:
-            warn(f"message {self.id}, attempt {self.attempt}: settled too late, so it is delivered again: {lease.why_lost()}", queue=self.queue)
+            self._log_too_late(lease)
         leases.settle(lease, say)
+
+    def _log_too_late(self, lease: Lease) -> None:
+        if not lease.is_logged:
+            lease.is_logged = lease.is_ended
+            what = "its result does not count" if lease.is_ended else "settled too late, so it is delivered again"
+            warn(f"message {self.id}, attempt {self.attempt}: {what}: {lease.why_lost()}", queue=self.queue)
 
     def _settle_confirmed(self, say: Say) -> Awaitable[None]:
         lease = self._lease

@@ -21,6 +21,8 @@ class Deliver(NamedTuple):
     subscription: int
     messages: list[tuple[int, int]]
     """Where each begins and ends."""
+    report_begun: bool
+    """The broker wants to know at once when the program takes one of them."""
 
 
 class Fetched(NamedTuple):
@@ -33,7 +35,7 @@ class Fetched(NamedTuple):
 
 def decode_deliver(data: bytes) -> Deliver:
     """To whom the messages go, and where they are."""
-    subscription = 0
+    subscription = report_begun = 0
     messages: list[tuple[int, int]] = []
     at, end = 0, len(data)
     while at < end:
@@ -44,10 +46,12 @@ def decode_deliver(data: bytes) -> Deliver:
             at += size
         elif tag == 0x08:
             subscription, at = varint.read(data, at + 1)
+        elif tag == 0x20:
+            report_begun, at = varint.read(data, at + 1)
         else:
             tag, at = varint.read(data, at)
             at = skip(data, at, tag)
-    return Deliver(subscription, messages)
+    return Deliver(subscription, messages, report_begun != 0)
 
 
 def decode_fetched(data: bytes) -> Fetched:

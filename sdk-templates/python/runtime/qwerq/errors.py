@@ -7,7 +7,7 @@ The caller changes the request (RefusedError), or tries again (UnavailableError,
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .codes import NUMBERS
 from .wire import Error as WireError
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "BatchError",
+    "BrokenRule",
     "CallError",
     "ClosedError",
     "ConnectError",
@@ -29,11 +30,23 @@ __all__ = [
     "UnavailableError",
     "UnconfirmedError",
     "call_lost",
+    "checked_count",
     "from_wire",
     "invalid",
     "stale_lease",
     "too_large",
 ]
+
+
+class BrokenRule(NamedTuple):
+    """A value rule of the contract that a message breaks."""
+
+    field: str
+    """The path of the field, such as `lines[3].quantity`; empty for a rule of the whole message."""
+    rule: str
+    """The id of the rule, such as `int64.gt`."""
+    message: str
+    """What the rule demands, for people."""
 
 
 class QwerqError(Exception):
@@ -77,6 +90,16 @@ class QwerqError(Exception):
     def retryable(self) -> bool:
         """Whether the same request may succeed later."""
         return False
+
+    @property
+    def broken_rules(self) -> list[BrokenRule]:
+        """The value rules that the refused message breaks, 20 at most. Empty for other errors."""
+        rules: list[BrokenRule] = []
+        details, suffix = self.details, ""
+        while self.code == "schema-violation" and f"rule{suffix}" in details:
+            rules.append(BrokenRule(details.get(f"path{suffix}", ""), details[f"rule{suffix}"], details.get(f"rule_message{suffix}", "")))
+            suffix = f".{len(rules) + 1}"
+        return rules
 
 
 def _restore(kind: type[QwerqError], args: tuple[Any, ...], state: dict[str, Any]) -> QwerqError:
@@ -245,6 +268,13 @@ def from_wire(error: WireError) -> QwerqError:
 def invalid(message: str) -> RefusedError:
     """The caller gave a value that no broker would take."""
     return RefusedError("invalid-argument", message)
+
+
+def checked_count(count: int, what: str) -> int:
+    """Refuses a count below 1."""
+    if count < 1:
+        raise invalid(f"{what} cannot be {count}; use 1 or more")
+    return count
 
 
 def too_large(size: int, limit: int) -> RefusedError:

@@ -45,7 +45,7 @@ def result_of(loop: asyncio.AbstractEventLoop, act: Callable[[], Awaitable[T]]) 
     It takes no lock that another call takes, so a signal handler may call it too.
     """
     if running_loop() is loop:
-        raise RuntimeError("the event loop of the client cannot wait for itself; hooks of a blocking client run there")
+        raise RuntimeError("the event loop of the client cannot wait for itself; in an `async def` and in a hook use the client for asyncio")
     wakeup = new_wakeup()
     tasks: list[asyncio.Task[T]] = []
 

@@ -7,12 +7,25 @@ from collections.abc import Iterator, Sequence
 from typing import cast
 
 from . import opcode
-from .durations import Duration, delay_milliseconds
-from .errors import DecodeError, QwerqError
-from .lease import ACK, Say
+from .durations import Duration, delay_milliseconds, milliseconds
+from .errors import CallError, DecodeError, QwerqError
+from .lease import ACK, Say, snoozed
 from .wire import Error
 
-__all__ = ["CANCELLED", "INTERNAL", "Reject", "Retry", "limited", "reason_of", "say_of", "wire_error"]
+__all__ = [
+    "CANCELLED",
+    "INTERNAL",
+    "Reject",
+    "Retry",
+    "Snooze",
+    "cause_of",
+    "limited",
+    "members_of",
+    "reason_of",
+    "say_of",
+    "verdict_of",
+    "wire_error",
+]
 
 REASON_BYTES_MAX = 4096
 """As much as the broker keeps of a reason."""
@@ -27,6 +40,9 @@ CANCELLED = "the handler was cancelled before it was done"
 
 GROUPS_MAX = 3
 """Groups of errors within each other are read so far."""
+
+NESTING_MAX = 8
+"""A verdict is looked for in so many groups within each other."""
 
 
 class Reject(Exception):
@@ -48,22 +64,75 @@ class Retry(Exception):
         self.after = after
 
 
+class Snooze(Exception):
+    """Raised by a handler: the message comes again after `delay`. That is no failure, and it costs no attempt."""
+
+    delay: Duration = 0
+
+    def __init__(self, delay: Duration) -> None:
+        super().__init__(delay)
+        milliseconds(delay)  # whoever raises it hears what is wrong
+        self.delay = delay
+
+    def __str__(self) -> str:
+        return "snoozed"
+
+
+Verdict = Reject | Retry | Snooze
+
+
+def verdict_of(error: BaseException | None, depth: int = 0) -> Verdict | None:
+    """What the handler has said on purpose: by the error itself, in its group, or by the cause that `raise .. from` names."""
+    for _ in range(CAUSES_MAX):
+        if error is None or isinstance(error, (Reject, Retry, Snooze)):
+            return error
+        if depth < NESTING_MAX and (verdict := _strongest([verdict_of(one, depth + 1) for one in members_of(error) if one is not error])):
+            return verdict
+        error = error.__cause__
+    return None
+
+
+def _strongest(verdicts: Sequence[Verdict | None]) -> Verdict | None:
+    """Reject comes before Retry, and a longer delay before a shorter one. A Snooze must not hide another task's failure."""
+    for verdict in verdicts:
+        if isinstance(verdict, Reject):
+            return verdict
+    waits: Sequence[Retry | Snooze] = [verdict for verdict in verdicts if isinstance(verdict, Retry)]
+    if not waits and None not in verdicts:
+        waits = [verdict for verdict in verdicts if isinstance(verdict, Snooze)]
+    return max(waits, key=lambda verdict: _delay_of(verdict) or 0, default=None)
+
+
 def say_of(error: BaseException | None) -> Say:
     """What is said to the broker about the message whose handler raised that. There is an answer for every error, however odd."""
     if error is None:
         return ACK
-    if isinstance(error, (Reject, DecodeError)):
-        return Say(opcode.REJECT, reason_of(error))
-    if isinstance(error, Retry):
-        return Say(opcode.NACK, reason_of(error, with_types=True), delay_ms=_delay_of(error))
+    verdict = verdict_of(error)
+    if isinstance(verdict, Snooze):
+        return snoozed(_delay_of(verdict) or 0)
+    if isinstance(verdict, Reject) or isinstance(error, DecodeError):
+        return Say(opcode.REJECT, reason_of(_ungrouped(error)))
+    if verdict is not None:
+        return Say(opcode.NACK, reason_of(_ungrouped(error), with_types=True), delay_ms=_delay_of(verdict))
     if isinstance(error, asyncio.CancelledError):
         return Say(opcode.NACK, CANCELLED)
     return Say(opcode.NACK, reason_of(error, with_types=True))
 
 
-def _delay_of(error: Retry) -> int | None:
+def _ungrouped(error: BaseException) -> BaseException:
+    """The only member of a group says more than the group."""
+    for _ in range(NESTING_MAX):
+        members = members_of(error)
+        if len(members) != 1:
+            break
+        [error] = members
+    return error
+
+
+def _delay_of(verdict: Retry | Snooze) -> int | None:
+    delay = verdict.after if isinstance(verdict, Retry) else verdict.delay
     try:
-        return None if error.after is None else delay_milliseconds(error.after)
+        return None if delay is None else delay_milliseconds(delay)
     except (QwerqError, TypeError):  # it was changed after it was made
         return None
 
@@ -85,21 +154,33 @@ def _chain(error: BaseException) -> Iterator[BaseException]:
         if cause is None:
             return
         yield cause
-        cause = cause.__cause__ or (None if cause.__suppress_context__ else cause.__context__)
+        cause = cause_of(cause)
+
+
+def cause_of(error: BaseException) -> BaseException | None:
+    """The error that Python would print before this one."""
+    return error.__cause__ or (None if error.__suppress_context__ else error.__context__)
+
+
+def members_of(error: BaseException) -> list[BaseException]:
+    """The errors of a group, by Python or by a package. Other errors may have something else under that name."""
+    try:
+        several: object = getattr(error, "exceptions", ())
+    except Exception:  # a user's property
+        return []
+    listed = cast(Sequence[object], several) if isinstance(several, (list, tuple)) else ()
+    return [one for one in listed if isinstance(one, BaseException)]
 
 
 def _text(error: BaseException, with_types: bool, depth: int = 0) -> str:
     try:
         text = str(error)
-        several: object = getattr(error, "exceptions", ())
     except Exception:  # a user's __str__
         return type(error).__name__
-    is_own = isinstance(error, (Reject, Retry, QwerqError))
+    is_own = isinstance(error, (Reject, Retry, Snooze, QwerqError))
     if isinstance(error, KeyError) or (with_types and text and not is_own and type(error) is not Exception):
         text = f"{type(error).__name__}: {text}"
-    # A group of errors, by Python or by a package. Other errors may have something else under that name.
-    listed = cast(Sequence[object], several)[:CAUSES_MAX] if isinstance(several, (list, tuple)) else ()
-    members = [one for one in listed if isinstance(one, BaseException)]
+    members = members_of(error)[:CAUSES_MAX]
     if members and depth < GROUPS_MAX:
         return f"{text}: " + "; ".join(_text(one, with_types, depth + 1) for one in members)
     return text or ("" if is_own else type(error).__name__)
@@ -107,6 +188,8 @@ def _text(error: BaseException, with_types: bool, depth: int = 0) -> str:
 
 def wire_error(error: BaseException) -> Error:
     """What a caller gets when the handler raised that: a code of the protocol as it is, everything else as `internal` with its text."""
+    if isinstance(only := _ungrouped(error), CallError):
+        error = only
     if isinstance(error, DecodeError):
         return Error(1101, "schema-violation", _valid(error.message))
     try:
@@ -119,10 +202,10 @@ def wire_error(error: BaseException) -> Error:
 
 
 def _valid(text: object) -> str:
-    """Text that can be sent. Names of files may have what is no Unicode."""
-    return str(text).encode("utf-8", "replace").decode()
+    """Text that can be sent. Names of files may have what is no Unicode: it becomes an escape."""
+    return str(text).encode("utf-8", "backslashreplace").decode()
 
 
 def limited(reason: str) -> str:
     """A reason as long as the broker keeps it, in valid Unicode."""
-    return reason.encode("utf-8", "replace")[:REASON_BYTES_MAX].decode("utf-8", "ignore")
+    return reason.encode("utf-8", "backslashreplace")[:REASON_BYTES_MAX].decode("utf-8", "ignore")

@@ -16,6 +16,7 @@ __all__ = [
     "FLOW_OPTIONS",
     "LANE_BYTES_MAX",
     "PRIORITY_DEFAULT",
+    "PRIORITY_MAX",
     "checked_priority",
     "checked_text",
     "needs_flow_control",

@@ -21,12 +21,14 @@ from .abandoned import STUCK_AFTER, Abandoned
 from .attempt import attempt, attempt_batch, awaited, describe, log_failure
 from .delivery import Message
 from .errors import ClosedError
-from .failure import CANCELLED
+from .failure import CANCELLED, limited
 from .hooks import Hooks
 from .lease import MAX_LEASE_OVER, SETTLED, Say
 from .report import warn
+from .stack import stack_of_task
 from .subscription import Opened, Subscription
 from .threads import Threads
+from .unawaited import watched
 
 if TYPE_CHECKING:
     from .connection import Connection
@@ -92,6 +94,7 @@ class Handling:
         self._watch_at = inf
         self._ended = asyncio.Event()
         self._error: Exception | None = None
+        connection.work.cancellers.add(self._cancel_taken)
         self._begin()
 
     async def ready(self) -> Opened:
@@ -108,6 +111,7 @@ class Handling:
         if self._error is not None:
             raise self._error
 
+    @watched
     async def stop(self) -> None:
         """Takes nothing further, and waits until what runs is done: 25 s at most (`grace`), then it is cancelled, which costs an attempt."""
         self._subscription.leave()
@@ -117,9 +121,9 @@ class Handling:
         if cancelled := self._cut():
             # They may still need what the caller closes next.
             await asyncio.wait(cancelled, timeout=STUCK_AFTER)
-            if self._abandoned.running and self._timeout == inf:
-                text = "a cancelled handler is stuck, and the program cannot end before it returns. Give the handler a timeout"
-                warn(text, queue=self._subscription.queue)
+        if self._abandoned.running and self._timeout == inf:
+            text = "a cancelled handler is stuck, and the program cannot end before it returns. Give the handler a timeout"
+            warn(text, queue=self._subscription.queue)
         await self.wait()
 
     def halt(self) -> None:
@@ -156,6 +160,7 @@ class Handling:
             if self._watch is not None:
                 self._watch.cancel()
             self._threads.close()
+            self._connection.work.cancellers.discard(self._cancel_taken)
             self._ended.set()
 
     def _failed(self, task: Task[None]) -> None:
@@ -221,29 +226,44 @@ class Handling:
 
     async def _batch(self, batching: Batching) -> list[Message[Any]]:
         """What comes within the time, up to the size. Empty: the subscription has ended."""
-        subscription = self._subscription
         async with batching.filling:
-            first = await subscription.next()
-            if first is None:
-                return []
-            messages = [first]
-            until = monotonic() + batching.wait
-            is_open = False
-            try:
-                while len(messages) < batching.size:
-                    if (message := subscription.take()) is not None:
-                        messages.append(message)
-                    elif (left := until - monotonic()) <= 0 or not await subscription.more(left):
-                        break
-                is_open = not subscription.is_over
-            finally:
-                if not is_open:
-                    # Nobody has begun with them.
-                    for message in messages:
-                        message.release()
-            return messages if is_open else []
+            while (first := await self._subscription.next()) is not None:
+                if messages := await self._fill(batching, first):
+                    return messages
+            return []
 
-    # Time limits.
+    async def _fill(self, batching: Batching, first: Message[Any]) -> list[Message[Any]]:
+        """The batch that begins with that message, without those whose leases end meanwhile. Empty also if the subscription ends."""
+        subscription = self._subscription
+        messages = [first]
+        until = monotonic() + batching.wait
+        is_open = False
+        try:
+            while len(messages) < batching.size:
+                if (message := subscription.take()) is not None:
+                    messages.append(message)
+                elif (left := until - monotonic()) <= 0 or not await subscription.more(left):
+                    break
+            is_open = not subscription.is_over
+        finally:
+            for message in messages:
+                if not is_open or message.is_stale:
+                    # Nobody has begun with it.
+                    message.release()
+        return [message for message in messages if not message.is_stale] if is_open else []
+
+    # Cancelling: time limits, and operators.
+
+    def _cancel_taken(self) -> None:
+        """Cancels each handler from which an operator has taken a message, if it holds no other."""
+        for task, work in list(self._tasks.items()):
+            if work is None or any(message.is_held for message in work[0]):
+                continue
+            ended = [message._lease for message in work[0] if message._lease is not None and message._lease.is_ended]
+            if why := next((lease.lost_because for lease in ended if lease.cancels), ""):
+                for lease in ended:
+                    lease.is_logged = True
+                self._abandon(task, work[0], f"the handler is cancelled: {why}")
 
     def _watch_until(self, at: float) -> None:
         """One timer serves all handlers. It is set to the earliest limit."""
@@ -273,7 +293,7 @@ class Handling:
     def _abandon(self, task: Task[None], messages: Sequence[Message[Any]], reason: str) -> None:
         """Fails the attempt, and goes on without waiting for the handler."""
         log_failure(self._subscription.group, messages, reason, None)
-        say = Say(opcode.NACK, reason)
+        say = Say(opcode.NACK, limited(reason), stack=stack_of_task(task))
         for message in messages:
             message._settle(say)
         task.cancel(reason)

@@ -49,7 +49,7 @@ class Hooks:
         return None
 
     async def handle(self, attempt: Attempt, next: Callable[[], Awaitable[None]]) -> None:
-        """Around each call of a handler: `await next()` calls it, and raises what it raises.
+        """Around each call of a handler: `await next()` calls it, and raises what it raises. A `Snooze` is no failure; let it pass.
 
         What this returns or raises is what became of the attempt. So a hook may turn an error into another one, or into none, or not call the
         handler at all, as for a message that was seen before.

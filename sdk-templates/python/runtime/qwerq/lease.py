@@ -19,9 +19,10 @@ from .durations import milliseconds
 from .errors import DisconnectedError, QwerqError, stale_lease
 from .report import warn
 from .shutdown import Running
+from .unawaited import watched
 from .varint import write
 
-__all__ = ["ACK", "MAX_LEASE_OVER", "RELEASE", "Grant", "Lease", "Leases", "Note", "Say"]
+__all__ = ["ACK", "MAX_LEASE_OVER", "RELEASE", "Grant", "Lease", "Leases", "Note", "Say", "snoozed"]
 
 NOTE_LEASES_MAX = 4096
 """Leases of one frame at most."""
@@ -52,6 +53,15 @@ class Say(NamedTuple):
     length_ms: int = 0
     waiting: bool = False
     """Of a renewal: the program has not taken the messages, so the broker may recall them."""
+    snooze: bool = False
+    """Of a NACK: the delivery counts no attempt."""
+    stack: str = ""
+    """Where the handler has failed."""
+
+
+def snoozed(delay_ms: int) -> Say:
+    """What is said about a message that is to come again later."""
+    return Say(opcode.NACK, "snoozed", delay_ms, snooze=True)
 
 
 ACK = Say(opcode.ACK)
@@ -69,9 +79,9 @@ DROPPED = 3
 class Grant:
     """What the leases of one frame have in common."""
 
-    __slots__ = ("at", "detached", "leases", "length", "renewed_until", "source")
+    __slots__ = ("at", "detached", "leases", "length", "renewed_until", "reports_begun", "source")
 
-    def __init__(self, leases: Leases, source: int | object, length: float, detached: bool) -> None:
+    def __init__(self, leases: Leases, source: int | object, length: float, detached: bool, reports_begun: bool) -> None:
         self.leases = leases
         # The number of a subscription, or a fetch.
         self.source = source
@@ -79,6 +89,8 @@ class Grant:
         # In seconds. A detached one outlives the connection and ends by its time.
         self.length = length
         self.detached = detached
+        # The broker wants to know at once when the program takes a message.
+        self.reports_begun = reports_begun
         self.renewed_until = self.at + leases.max_lease
 
 
@@ -96,6 +108,12 @@ class Lease:
 
     lost_because: str = ""
     """Why it is LOST."""
+    is_ended: bool = False
+    """The broker has ended it, so the message may not come again."""
+    cancels: bool = False
+    """The broker wants its handler cancelled."""
+    is_logged: bool = False
+    """The log has said that the broker has ended it."""
 
     def __init__(self, id: bytes, grant: Grant, ends_at: float) -> None:
         self.id = id
@@ -151,6 +169,11 @@ class Note:
             rest += b"\x28" + write(self.say.length_ms)
         if self.say.waiting:
             rest += b"\x30\x01"
+        if self.say.snooze:
+            rest += b"\x38\x01"
+        if self.say.stack:
+            stack = self.say.stack.encode()
+            rest += b"\x42" + write(len(stack)) + stack
         return b"\x0a\x18".join(out) + rest
 
     def agree(self) -> None:
@@ -192,9 +215,9 @@ class Leases:
         """Something is to be said."""
         return bool(self._notes)
 
-    def hold(self, ids: Iterable[bytes], source: int | object, length: float, detached: bool = False) -> list[Lease]:
+    def hold(self, ids: Iterable[bytes], source: int | object, length: float, detached: bool = False, reports_begun: bool = False) -> list[Lease]:
         """Takes down leases that have just arrived together. Detached ones are not renewed."""
-        grant = Grant(self, source, length, detached)
+        grant = Grant(self, source, length, detached, reports_begun)
         ends_at = inf if detached or length <= 0 else grant.at + length
         leases = [Lease(id, grant, ends_at) for id in ids]
         if self._closed_because:
@@ -213,6 +236,11 @@ class Leases:
         if not lease.grant.detached:
             lease.is_awaited = True
             self._running.count += 1
+
+    def report_begun(self, lease: Lease) -> None:
+        """A renewal without `waiting` tells the broker that the program has the message."""
+        lease.renew(monotonic(), lease.grant.length)
+        self._write(Say(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(lease.grant.length)), lease.id)
 
     def stop_awaiting(self, lease: Lease) -> None:
         """A client that closes does not wait for the message any longer."""
@@ -243,6 +271,7 @@ class Leases:
         note.leases.append(lease.id)
         return True
 
+    @watched
     async def settle_confirmed(self, lease: Lease, say: Say) -> None:
         """Settles, and returns when that is durable. Raises `stale-lease` when the lease has ended."""
         self.stop_awaiting(lease)
@@ -325,8 +354,16 @@ class Leases:
             self._lose(lease, "its lease ended with its subscription")
 
     def recall(self, ids: Iterable[bytes]) -> None:
-        """Another consumer is idle: gives back those of the messages that the program has not taken."""
+        """Gives back those of the messages that the program has not taken."""
         self.release([id for id in dict.fromkeys(ids) if id in self._held and not self._held[id].is_taken])
+
+    def end(self, ids: Iterable[bytes], why: str, cancels: bool) -> None:
+        """The broker has ended these leases. Nothing more is said about them."""
+        for id in ids:
+            lease = self._held.get(id)
+            if lease is not None:
+                lease.is_ended, lease.cancels = True, cancels
+                self._lose(lease, why)
 
     def give_back(self, subscription: int | None = None, *, counts: bool = True) -> None:
         """Gives back what the program does not settle any more: of one subscription, or everything that is not detached.

@@ -64,7 +64,8 @@ class Metrics(Hooks):
             raise
         finally:
             self._handle_seconds[labels].observe(monotonic() - began)
-            outcome = OUTCOMES.get(say_of(error).opcode, "retried")
+            say = say_of(error)
+            outcome = "snoozed" if say.snooze else OUTCOMES.get(say.opcode, "retried")
             what_became = (*labels, ("outcome", outcome))
             self._handled[what_became] += len(attempt.messages)
 

@@ -12,6 +12,7 @@ from time import monotonic
 from typing import Any
 
 from .errors import QwerqError
+from .failure import Snooze, verdict_of
 from .hooks import Attempt, Done, Hooks, Publishing
 from .publish import Published
 from .version import VERSION
@@ -91,8 +92,9 @@ class OpenTelemetry(Hooks):
             try:
                 await next()
             except BaseException as raised:
-                error = raised
-                span.record_exception(raised)
+                if not isinstance(verdict_of(raised), Snooze):
+                    error = raised
+                    span.record_exception(raised)
                 raise
             finally:
                 measured = {**attributes, **self._failed(span, error)}

@@ -137,11 +137,14 @@ def _encode_options(options: PublishOptions, retry_key: str | None) -> bytes:
     for name, value in (options.get("headers") or {}).items():
         header = _bytes_field(0x0A, utf8(name, "the name of a header")) + _bytes_field(0x12, utf8(value, f"the header `{name}`"))
         out.append(_bytes_field(0x12, header))
-    if ordering_key := options.get("ordering_key"):
+    if (ordering_key := options.get("ordering_key")) is not None and ordering_key != "":
         out.append(_bytes_field(0x1A, utf8(ordering_key, "the ordering key")))
-    if options.get("idempotency_key") == "":
+    key = options.get("idempotency_key")
+    if key == "":
         warnings.warn("an empty idempotency key is none: it prevents no duplicates", RuntimeWarning, stacklevel=2)
-    if key := options.get("idempotency_key") or retry_key:
+    if key is None or key == "":
+        key = retry_key
+    if key is not None:
         out.append(_bytes_field(0x22, utf8(key, "the idempotency key")))
     delay, deliver_at, ttl = options.get("delay"), options.get("deliver_at"), options.get("ttl")
     if delay is not None:

@@ -13,6 +13,7 @@ from typing import Any
 from .codec import utf8
 from .errors import QwerqError
 from .publish import Published
+from .report import warn
 from .varint import write
 
 __all__ = ["BATCH_BYTES_MAX", "Batch", "PublishQueue", "Receipt"]
@@ -56,6 +57,7 @@ class Receipt:
         "_when_resolved",
         "cost",
         "group",
+        "is_submitted",
         "is_unwanted",
         "item",
         "keyed",
@@ -69,6 +71,8 @@ class Receipt:
 
     def __init__(self, queue: PublishQueue, item: bytes, keyed: bool, retry: int, cost: int) -> None:
         self.queue = queue
+        # The program has the receipt, and may never ask it.
+        self.is_submitted = False
         self.item = item
         # It has an idempotency key, so that it may go out twice; and the number of that key, if it is the client's own.
         self.keyed = keyed
@@ -106,6 +110,8 @@ class Receipt:
             waiter = self._waiter
             if waiter is not None and not waiter.done():
                 waiter.set_result(None)
+            elif self.is_submitted and isinstance(result, QwerqError):
+                warn(f"a submitted message has failed: {result}", queue=self.queue.name)
             if self._when_resolved is not None:
                 self._when_resolved(result)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from asyncio import Future, get_running_loop
 from collections import deque
 
-from .errors import ClosedError, QwerqError
+from .errors import ClosedError, QwerqError, checked_count
 
 __all__ = ["Window"]
 
@@ -14,8 +14,8 @@ class Window:
     """The room for publishes that have no answer yet."""
 
     def __init__(self, messages: int, size: int) -> None:
-        self.messages_max = max(1, messages)
-        self.bytes_max = max(1, size)
+        self.messages_max = checked_count(messages, "publish_window")
+        self.bytes_max = checked_count(size, "publish_window_bytes")
         self._messages = 0
         self._bytes = 0
         self._line: deque[tuple[int, int, Future[None]]] = deque()

@@ -6,7 +6,7 @@ What waits to be sent is in `publish_batch`, how it is written in `publish`.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .codec import utf8
@@ -52,16 +52,16 @@ class Publisher:
             if isinstance(result, QwerqError):
                 raise result
             return result
-        receipt = await self.submit(queue, contract, payload, options)
+        receipt = await self._submit(self._queue(queue, contract), payload, options)
         try:
             return await receipt
         except asyncio.CancelledError:
             self._give_up(receipt)
             raise
 
-    async def submit(self, queue: str, contract: bytes, payload: bytes, options: PublishOptions) -> Receipt:
+    def submit(self, queue: str, contract: bytes, payload: bytes, options: PublishOptions) -> Awaitable[Receipt]:
         """Hands one message in and returns as soon as the window has room for it."""
-        return await self._submit(self._queue(queue, contract), payload, options)
+        return self._submit(self._queue(queue, contract), payload, options, True)
 
     async def answered(self, queue: str) -> None:
         """Returns when all that was published to the queue so far has its results, under any contract."""
@@ -78,7 +78,7 @@ class Publisher:
             found = self._queues[queue, contract] = PublishQueue(queue, contract)
         return found
 
-    async def _submit(self, queue: PublishQueue, payload: bytes, options: PublishOptions) -> Receipt:
+    async def _submit(self, queue: PublishQueue, payload: bytes, options: PublishOptions, is_submitted: bool = False) -> Receipt:
         receipt = self._receipt(queue, payload, options)
         try:
             if not self._window.try_take(1, receipt.cost):
@@ -86,6 +86,7 @@ class Publisher:
         except BaseException as error:
             self._forgo(receipt, error)
             raise
+        receipt.is_submitted = is_submitted
         queue.push(receipt)
         if not queue.is_listed:
             self._work.list(queue)

@@ -14,7 +14,7 @@ from .dead_letters import DeadLetter, DeadLetterFilter, Redriven, dead_letters, 
 from .delivery import Message, Source, raw
 from .delivery_decoder import decode_fetched, read_message
 from .durations import Duration, milliseconds, seconds
-from .errors import QwerqError, invalid
+from .errors import QwerqError, checked_count, invalid
 from .flow_control import DELAY_KEY_BYTES_MAX, checked_text
 from .handling import Batching, Handling
 from .message_id import MessageId
@@ -23,6 +23,7 @@ from .publish_batch import Receipt
 from .publisher import Outgoing, all_of, with_places
 from .request import Request
 from .subscription import ConsumeOptions, StartAt, Subscription, wire_start_at
+from .unawaited import watched
 from .wire import CancelDelayed, DelayedCancelled, Fetch, Reads
 
 if TYPE_CHECKING:
@@ -68,6 +69,7 @@ class Queue(Generic[T]):
             self._encode = payload_of
             self._message_type = "message"
 
+    @watched
     async def publish(self, message: T, *, timeout: Duration | None = None, **options: Unpack[PublishOptions]) -> Published:
         """Publishes one message and returns when it is durable. Concurrent publishes share frames.
 
@@ -76,10 +78,12 @@ class Queue(Generic[T]):
         payload = self._encode(message)
         return await self._client._publisher.publish(self.name, self._fingerprint, payload, options or NO_OPTIONS, timeout)
 
+    @watched
     async def submit(self, message: T, **options: Unpack[PublishOptions]) -> Receipt:
-        """Hands one message in and returns as soon as the window has room. `await receipt` gives the result later; nobody need wait for it."""
+        """Hands one message in and returns when the window has room. `await receipt` gives the result later. Else a failure is logged."""
         return await self._client._publisher.submit(self.name, self._fingerprint, self._encode(message), options or NO_OPTIONS)
 
+    @watched
     async def publish_all(
         self, messages: Iterable[BatchItem[T]], *, timeout: Duration | None = None, **options: Unpack[PublishOptions]
     ) -> list[Published]:
@@ -89,6 +93,7 @@ class Queue(Generic[T]):
         """
         return all_of(await self.publish_batch(messages, timeout=timeout, **options))
 
+    @watched
     async def publish_batch(
         self, messages: Iterable[BatchItem[T]], *, timeout: Duration | None = None, **options: Unpack[PublishOptions]
     ) -> list[Published | QwerqError]:
@@ -96,6 +101,7 @@ class Queue(Generic[T]):
         outgoing = self._outgoing(messages, options)
         return await self._client._publisher.publish_batch(self.name, self._fingerprint, outgoing, timeout)
 
+    @watched
     async def publish_atomic(self, messages: Iterable[BatchItem[T]], **options: Unpack[PublishOptions]) -> list[Published]:
         """Publishes all or none, in one frame. Raises the refusal of the message that was to blame."""
         return await self._client._publisher.publish_atomic(self.name, self._fingerprint, self._outgoing(messages, options))
@@ -112,6 +118,7 @@ class Queue(Generic[T]):
                 outgoing = error if isinstance(error, QwerqError) else invalid(str(error))
             yield outgoing
 
+    @watched
     async def cancel(self, delay_key: str) -> bool:
         """Removes the delayed message with that delay key. True: it is removed, and nobody gets it. False: there is none, or it is due already.
 
@@ -122,6 +129,7 @@ class Queue(Generic[T]):
             raise invalid("the delay key is empty; give the key that the message was published with")
         return await self._cancel(CancelDelayed(self.name, delay_key=delay_key))
 
+    @watched
     async def cancel_by_id(self, id: MessageId | UUID | str) -> bool:
         """As `cancel`, for the delayed message with that id. The broker searches for it, so a delay key is faster."""
         return await self._cancel(CancelDelayed(self.name, id=MessageId.of(id)))
@@ -174,6 +182,7 @@ class Queue(Generic[T]):
         subscription = self._subscribe(options, adaptive=batching is None and options.get("prefetch") is None)
         return Handling(self._client._connection, subscription, handler, self._client._hooks, concurrency, batching, limit)
 
+    @watched
     async def fetch(
         self,
         limit: int = 1,
@@ -193,7 +202,7 @@ class Queue(Generic[T]):
         message = Fetch(
             queue=self.name,
             group=group or "",
-            max=max(1, limit),
+            max=checked_count(limit, "the limit of a fetch"),
             wait_ms=milliseconds(wait),
             visibility_timeout_ms=milliseconds(visibility_timeout or 0),
             detached=detached,
@@ -220,6 +229,7 @@ class Queue(Generic[T]):
         """The queue's dead letters, oldest first: `async for letter in queue.dead_letters(group="billing")`."""
         return dead_letters(self._client.admin, self._source(None), chosen)
 
+    @watched
     async def redrive(self, **chosen: Unpack[DeadLetterFilter]) -> Redriven:
         """Sends dead letters back to the group that each comes from, with their attempts counted anew."""
         return await redrive(self._client.admin, self.name, chosen)

@@ -7,6 +7,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, TypeVar
 
 from .client import Client, Connecting, ConnectOptions, connect
+from .unawaited import watched
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -32,6 +33,7 @@ class Queues:
 
         return Connecting(make)
 
+    @watched
     async def close(self) -> None:
         """Closes the client; see `Client.close`."""
         await self.client.close()

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from asyncio import Future, get_running_loop
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
 from . import opcode
+from .delivery_decoder import Deliver
 from .errors import DisconnectedError, ProtocolError, QwerqError, call_lost
 from .frame import Frame
 from .publish_batch import PublishQueue
@@ -58,7 +60,7 @@ class Receiver(Protocol):
     def opened(self, ack: ConsumeAck) -> None:
         """The broker has agreed, for the first time or again."""
 
-    def delivered(self, session: Session, data: bytes, messages: list[tuple[int, int]]) -> None:
+    def delivered(self, session: Session, data: bytes, deliver: Deliver) -> None:
         """Messages have arrived."""
 
     def called(self, session: Session, call: Call) -> None:
@@ -90,6 +92,10 @@ class Work:
         self.publish_queues: list[PublishQueue] = []
         self.receivers: dict[int, Receiver] = {}
         self.running = Running()
+        # Each cancels those of its handlers whose messages an operator has taken. They run on after their subscription has ended.
+        self.cancellers: set[Callable[[], None]] = set()
+        # The log has said that the broker knows no snooze.
+        self.is_warned_of_snooze = False
         # The client is closing, and nothing runs any more: nothing new comes.
         self.is_closing = False
         self.retry_keys = RetryKeys()
@@ -138,7 +144,7 @@ class Request:
         """See `Sent`."""
         expect(frame, self.expect)
         if self.reply.done():
-            session.orphaned(frame)
+            session.orphaned(frame.opcode, frame.payload)
         else:
             self.reply.set_result((frame.payload, session))
 

@@ -14,11 +14,13 @@ from .abandoned import Abandoned
 from .attempt import awaited, ends_task, raise_if_fatal
 from .codec import utf8
 from .delivery import Decode
+from .delivery_decoder import Deliver
 from .errors import ClosedError, DecodeError, QwerqError
 from .failure import INTERNAL, wire_error
 from .report import warn
 from .subscription import PREFETCH_MAX, TURN, checked
 from .threads import Threads
+from .unawaited import watched
 from .wire import ROLE_SERVE, Call, CallResponse, Consume, ConsumeAck, Error, Header
 
 if TYPE_CHECKING:
@@ -116,6 +118,7 @@ class Responder:
             await asyncio.wait(self._running)
         self._threads.close()
 
+    @watched
     async def stop(self) -> None:
         """Stops serving. Calls that a handler works on are still answered, 25 s at most (`grace`); others go to other responders."""
         heard = self.leave()
@@ -157,7 +160,7 @@ class Responder:
         if not self._ready.done():
             self._ready.set_result(None)
 
-    def delivered(self, session: Session, data: bytes, messages: list[tuple[int, int]]) -> None:
+    def delivered(self, session: Session, data: bytes, deliver: Deliver) -> None:
         """A responder gets no messages."""
 
     def called(self, session: Session, call: Call) -> None:

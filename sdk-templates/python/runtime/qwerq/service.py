@@ -16,6 +16,7 @@ from .queue import payload_of
 from .request import Request as Asked
 from .responder import Request, Responder, headers_of
 from .time_limit import limited
+from .unawaited import watched
 from .wire import Call, CallResponse
 
 if TYPE_CHECKING:
@@ -51,6 +52,7 @@ class Service(Generic[I, O]):
             self._encode = (payload_of, payload_of)
             self._decode = (raw, raw)
 
+    @watched
     async def __call__(self, request: I, *, timeout: Duration = CALL_TIMEOUT, headers: Mapping[str, str] | None = None) -> O:
         """Asks whoever serves the queue and returns the reply.
 

@@ -60,6 +60,8 @@ ASK_AFTER = 1.0
 
 REQUEST_ID_MAX = (1 << 32) - 1
 
+SNOOZE_COUNTS = "snoozed, but this broker is older than 0.1.1 and counts an attempt"
+
 
 @dataclass(frozen=True)
 class Agreed:
@@ -80,6 +82,8 @@ class Agreed:
     """The broker is a node of a cluster, so that another one may take over."""
     has_flow_control: bool
     """The broker knows lanes, priorities, limits and delay keys."""
+    has_snooze: bool
+    """The broker counts no attempt for a snooze."""
 
 
 @dataclass(frozen=True)
@@ -305,6 +309,11 @@ class Session(asyncio.Protocol):
         self._arm()
 
     def _say(self, note: Note) -> None:
+        if note.say.snooze and not self.agreed.has_snooze:
+            note.say = note.say._replace(reason=SNOOZE_COUNTS)
+            if not self.work.is_warned_of_snooze:
+                self.work.is_warned_of_snooze = True
+                warn(f"a message was {SNOOZE_COUNTS}; update the broker")
         payload = note.payload()
         if note.waiters is not None:
             self._send(note.say.opcode, payload, _SentNote(note))
@@ -418,15 +427,13 @@ class Session(asyncio.Protocol):
                 # They crossed an UNSUBSCRIBE.
                 self._release(frame.payload, deliver.messages)
             else:
-                receiver.delivered(self, frame.payload, deliver.messages)
+                receiver.delivered(self, frame.payload, deliver)
         elif code == opcode.ERROR:
             self._on_error(id, decode(WireError, frame.payload))
         elif code == opcode.CALL:
             self._on_call(decode(Call, frame.payload))
         elif code == opcode.RECALL:
-            self.leases.recall(decode(Recall, frame.payload).lease_ids)
-            for receiver in self.work.receivers.values():
-                receiver.recalled()
+            self._on_recall(decode(Recall, frame.payload))
         elif code == opcode.GOAWAY:
             away = decode(GoAway, frame.payload)
             if self._drain_until is None:
@@ -439,7 +446,7 @@ class Session(asyncio.Protocol):
         elif id is not None:
             sent = self._forget(id)
             if sent is None:
-                self.orphaned(frame)
+                self.orphaned(code, frame.payload)
             else:
                 sent.answered(self, frame)
         elif code == opcode.SUBSCRIPTION_ENDED:
@@ -452,13 +459,23 @@ class Session(asyncio.Protocol):
         self.wake()
         return self._sent.pop(id, None)
 
-    def orphaned(self, frame: Frame) -> None:
+    def orphaned(self, code: int, payload: bytes) -> None:
         """A reply that nobody waits for any more. Messages go back uncounted."""
-        if frame.opcode == opcode.FETCHED:
-            self._release(frame.payload, decode_fetched(frame.payload).messages)
+        if code == opcode.FETCHED:
+            self._release(payload, decode_fetched(payload).messages)
 
     def _release(self, data: bytes, messages: list[tuple[int, int]]) -> None:
         self.leases.release(lease_ids(data, messages))
+
+    def _on_recall(self, recall: Recall) -> None:
+        if recall.ended:
+            self.leases.end(recall.lease_ids, recall.ended, recall.cancel)
+        else:
+            self.leases.recall(recall.lease_ids)
+        for receiver in self.work.receivers.values():
+            receiver.recalled()
+        for cancel in list(self.work.cancellers) if recall.ended else ():
+            cancel()
 
     def _on_error(self, id: int | None, wire: WireError) -> None:
         error = from_wire(wire)

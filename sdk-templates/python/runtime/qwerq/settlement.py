@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from . import opcode
+from .lease import Say
+
+if TYPE_CHECKING:
+    from .stand_in import Sent
 
 __all__ = ["Outcome", "outcome_of"]
 
@@ -14,11 +20,15 @@ class Outcome:
     """What the broker is told about a message."""
 
     settlement: str
-    """`acked`, `retried`, `rejected` or `released`."""
+    """`acked`, `retried`, `snoozed`, `rejected` or `released`."""
     reason: str = ""
     """Why, as it would stand in the dead letter."""
     delay: float | None = None
-    """Of a retry: seconds until the message comes again; None: the queue's `retry_backoff`."""
+    """Of a retry or a snooze: seconds until the message comes again; None: the queue's `retry_backoff`."""
+    stack: str = field(default="", compare=False, repr=False)
+    """Where the handler has failed."""
+    published: Sequence[Sent] = field(default=(), compare=False, repr=False)
+    """Of `testing.handle` and `handle_batch`: what was published while the handler ran."""
 
     @property
     def acked(self) -> bool:
@@ -31,6 +41,11 @@ class Outcome:
         return self.settlement == "retried"
 
     @property
+    def snoozed(self) -> bool:
+        """The message comes again, and that costs no attempt."""
+        return self.settlement == "snoozed"
+
+    @property
     def rejected(self) -> bool:
         """The message goes to the dead letters."""
         return self.settlement == "rejected"
@@ -39,6 +54,7 @@ class Outcome:
 _SETTLEMENTS = {opcode.ACK: "acked", opcode.NACK: "retried", opcode.REJECT: "rejected", opcode.RELEASE: "released"}
 
 
-def outcome_of(code: int, reason: str, delay_ms: int | None) -> Outcome:
-    """What the frame with that opcode says."""
-    return Outcome(_SETTLEMENTS[code], reason, None if delay_ms is None else delay_ms / 1000)
+def outcome_of(say: Say, published: Sequence[Sent] = ()) -> Outcome:
+    """What the client has said."""
+    delay = None if say.delay_ms is None else say.delay_ms / 1000
+    return Outcome("snoozed" if say.snooze else _SETTLEMENTS[say.opcode], say.reason, delay, say.stack, published)

@@ -6,6 +6,7 @@ import asyncio
 import os
 from asyncio import Future
 from collections.abc import Callable, Mapping, Sequence
+from contextvars import ContextVar
 from dataclasses import dataclass
 from time import time
 from types import TracebackType
@@ -23,13 +24,18 @@ from .failure import wire_error
 from .flow_control import PRIORITY_DEFAULT
 from .frame import FRAME_BYTES_DEFAULT, Frame, FrameDecoder, encode_frame
 from .hooks import Hooks
+from .lease import Say
 from .session import Agreed
 from .settlement import Outcome, outcome_of
 from .varint import write
+from .worker import client_in_test
 
-__all__ = ["Sent", "StandIn"]
+__all__ = ["Sent", "StandIn", "current_stand_in"]
 
 M = TypeVar("M", bound=MessageType)
+
+current_stand_in: ContextVar[StandIn | None] = ContextVar("qwerq stand-in", default=None)
+"""The one whose `async with` the test is in."""
 
 
 @dataclass(frozen=True)
@@ -53,7 +59,7 @@ class Sent:
 
 
 class StandIn:
-    """`async with testing.StandIn() as broker`: `broker.client` is a client of it."""
+    """`async with testing.StandIn() as broker`: `broker.client` is a client of it. So is `worker.client` of a worker that does not run."""
 
     client: Client
 
@@ -77,11 +83,14 @@ class StandIn:
         link = Link()
         link.transport = self._transport
         link.address = "stand-in"
-        link.agreed = Agreed(FRAME_BYTES_DEFAULT, float("inf"), float("inf"), 3600.0, 7200.0, "stand-in", "", False, True)
+        link.agreed = Agreed(FRAME_BYTES_DEFAULT, float("inf"), float("inf"), 3600.0, 7200.0, "stand-in", "", False, True, True)
         self.client._connection.take_over(link)
+        self._outer = current_stand_in.get()
+        _make_current(self)
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        _make_current(self._outer)
         await self.client.close()
 
     @property
@@ -193,7 +202,7 @@ class StandIn:
             for lease in settle.lease_ids:
                 lent = self._lent.get(lease)
                 if lent is not None and not lent.done():
-                    lent.set_result(outcome_of(frame.opcode, settle.reason, settle.delay_ms))
+                    lent.set_result(outcome_of(Say(frame.opcode, settle.reason, settle.delay_ms, snooze=settle.snooze, stack=settle.stack)))
         if settle.confirm:
             answer = opcode.EXTEND_VISIBILITY_ACK if frame.opcode == opcode.EXTEND_VISIBILITY else opcode.SETTLED
             self._transport.say(answer, frame.request_id, encode(wire.Settled(len(settle.lease_ids))))
@@ -210,6 +219,12 @@ class StandIn:
         except Exception as error:
             response.error = wire_error(error)
         self._transport.say(opcode.CALL_RESPONSE, id, encode(response))
+
+
+def _make_current(broker: StandIn | None) -> None:
+    """A fixture may end in another context than it began in, so this uses no token."""
+    current_stand_in.set(broker)
+    client_in_test.set(None if broker is None else broker.client)
 
 
 class _Transport(asyncio.Transport):

@@ -16,10 +16,12 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Generic, Literal, TypedDict, TypeVar
 
 from .delivery import Message, Source
-from .delivery_decoder import read_message
+from .delivery_decoder import Deliver, read_message
 from .durations import Duration, epoch_milliseconds, milliseconds
 from .errors import ClosedError, QwerqError, invalid
+from .flow_control import PRIORITY_MAX
 from .lease import HELD, Lease
+from .unawaited import watched
 from .wire import ROLE_CONSUME, ROLE_TAIL, Call, Consume, ConsumeAck, Reads
 from .wire import StartAt as WireStartAt
 
@@ -247,11 +249,20 @@ class Subscription(Generic[T]):
                 self._taken_bytes += len(message.payload)
                 self._grant_more()
             elif lease.state == HELD:
-                lease.grant.leases.take(lease)
+                grant = lease.grant
+                grant.leases.take(lease)
+                if grant.reports_begun:
+                    self._report_begun(lease)
             else:
                 continue
             return message
         return None
+
+    def _report_begun(self, lease: Lease) -> None:
+        """It is written now, because the program may block."""
+        lease.grant.leases.report_begun(lease)
+        if (session := self._connection.session) is not None:
+            session.catch_up()
 
     def _write_acks(self, following: Message[T]) -> None:
         self._careful = CAREFUL_COUNT if following.attempt > 1 else self._careful - 1
@@ -275,12 +286,14 @@ class Subscription(Generic[T]):
         self._takers[taker] = None
         return taker
 
+    @watched
     async def drain(self) -> None:
         """Ends the subscription. Messages that were handed out keep their leases until they are settled; the others go back uncounted."""
         left = self.leave()
         if left is not None:
             await left
 
+    @watched
     async def close(self) -> None:
         """Ends the subscription and all its leases: a message that was handed out and not settled costs an attempt."""
         left = self.leave()
@@ -352,6 +365,7 @@ class Subscription(Generic[T]):
             role=ROLE_TAIL if options.get("tail") else ROLE_CONSUME,
             contract=self._contract,
             reads=None if reads is None else Reads(list(reads)),
+            follows_controls=not options.get("tail"),
         )
 
     def opened(self, ack: ConsumeAck) -> None:
@@ -365,23 +379,43 @@ class Subscription(Generic[T]):
         if not self._ready.done():
             self._ready.set_result(Opened(ack.group, ack.group_existed, ack.visibility_timeout_ms / 1000))
 
-    def delivered(self, session: Session, data: bytes, messages: list[tuple[int, int]]) -> None:
+    def delivered(self, session: Session, data: bytes, deliver: Deliver) -> None:
         """See `request.Receiver`."""
         source = self._source
         arrived: list[Message[T]] = []
-        for at, end in messages:
+        for at, end in deliver.messages:
             message: Message[T] = Message(source)
             read_message(message, data, at, end)
             arrived.append(message)
         if arrived and arrived[0]._lease_id:
             for length_ms, alike in groupby(arrived, attrgetter("_lease_ms")):
                 part = list(alike)
-                for message, lease in zip(part, session.leases.hold([one._lease_id for one in part], self.number, length_ms / 1000)):
+                leases = session.leases.hold([one._lease_id for one in part], self.number, length_ms / 1000, reports_begun=deliver.report_begun)
+                for message, lease in zip(part, leases):
                     message._lease = lease
+            self._line_up(arrived)
         elif arrived:
             self._position = arrived[-1].seq + 1
-        self._items.extend(arrived)
+            self._items.extend(arrived)
         self._wake_takers(len(arrived))
+
+    def _line_up(self, arrived: list[Message[T]]) -> None:
+        """A message passes waiting ones of a lower priority, but none with its ordering key."""
+        items = self._items
+        last = items[-1].priority if items else PRIORITY_MAX
+        for message in arrived:
+            priority = message.priority
+            if priority <= last or not items:
+                last = priority
+                items.append(message)
+                continue
+            key, place = message.ordering_key, len(items)
+            for waiting in reversed(items):
+                if waiting.priority >= priority or (key and waiting.ordering_key == key):
+                    break
+                place -= 1
+            items.insert(place, message)
+            last = items[-1].priority
 
     def called(self, session: Session, call: Call) -> None:
         """Nobody calls a consumer."""

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar,
 from uuid import UUID
 
 from .admin import Admin
-from .background import Background
+from .background import Background, Borrowed
 from .client import Client, ConnectOptions
 from .contract import CallContract, Contract, MessageType
 from .dead_letters import DeadLetter, DeadLetterFilter, Redriven
@@ -46,13 +46,21 @@ Q = TypeVar("Q", bound="SyncQueues")
 class SyncClient:
     """A connection to a broker: `with SyncClient("localhost:9876") as client`. The options are those of `qwerq.connect`."""
 
-    def __init__(self, address: str | Iterable[str] = "localhost:9876", **options: Unpack[ConnectOptions]) -> None:
-        """Connects. Raises what `qwerq.connect` raises."""
-        self._address = address if isinstance(address, str) else list(address)
+    def __init__(self, address: str | Iterable[str] | Client = "localhost:9876", **options: Unpack[ConnectOptions]) -> None:
+        """Connects. Raises what `qwerq.connect` raises.
+
+        With a client instead of an address, such as `worker.client` in a plain handler, it uses that connection and leaves it open.
+        """
+        self._address = address if isinstance(address, (str, Client)) else list(address)
         self._options = options
         # By process id. After a fork the thread and the connection are the parent's, and the child must neither use nor free them.
         self._backgrounds: dict[int, Background] = {}
         self._is_closed = False
+        if isinstance(address, Client):
+            if options:
+                raise TypeError(f"a client that is given has its options already; leave out {', '.join(sorted(options))}")
+            self._backgrounds[address._process] = Borrowed(address)
+            return
         try:
             self._background().run(_nothing)
         except BaseException:
@@ -67,6 +75,8 @@ class SyncClient:
         if background is None:
             if self._is_closed:
                 raise ClosedError()
+            if isinstance(self._address, Client):
+                raise RuntimeError("the client belongs to the parent process; connect by an address after a fork")
             started = Background(self._address, self._options)
             background = self._backgrounds.setdefault(process, started)
             if background is not started:
@@ -303,8 +313,8 @@ class SyncQueues:
         """The client without types, for queues by name."""
 
     @classmethod
-    def connect(cls: type[Q], address: str | Iterable[str] = "localhost:9876", **options: Unpack[ConnectOptions]) -> Q:
-        """Connects to the broker at `host:port`: `with connect(..) as q`."""
+    def connect(cls: type[Q], address: str | Iterable[str] | Client = "localhost:9876", **options: Unpack[ConnectOptions]) -> Q:
+        """Connects to the broker at `host:port`: `with connect(..) as q`. A plain handler gives `worker.client` instead."""
         return cls(SyncClient(address, **options))
 
     def close(self) -> None:

@@ -4,14 +4,17 @@
     assert outcome.rejected and outcome.reason == "no customer"
 
 The payload is encoded and decoded, hooks run, errors mean what they mean in a worker. No time passes: a delay is told, not waited for. A handler can
-also be called as any other function, with `testing.message(Order(id="o-1"))`. One that publishes or calls gets the client of a `StandIn`.
+also be called as any other function, with `testing.message(Order(id="o-1"))`.
+
+`worker.client` is the client of the `StandIn` around the test, or else of a new one. `outcome.published` has what the handler has published.
 """
 
 from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from time import monotonic, time
 from typing import Any, TypeVar, cast
 
@@ -27,7 +30,7 @@ from .lease import Leases, Say
 from .responder import Request
 from .settlement import Outcome, outcome_of
 from .shutdown import Running
-from .stand_in import Sent, StandIn
+from .stand_in import Sent, StandIn, current_stand_in
 
 __all__ = ["Outcome", "Sent", "StandIn", "call", "handle", "handle_batch", "message"]
 
@@ -71,7 +74,7 @@ async def handle(
     """Gives a handler one message. `about` is what `message` takes: `attempt=3`, `headers={..}`."""
     made = _message(body, kind, **about)
     call = awaited(handler)
-    [outcome] = await _settled([made], lambda: run_attempt(hooks, "test", [made], call, made))
+    [outcome] = await _settled([made], hooks, lambda: run_attempt(hooks, "test", [made], call, made))
     return outcome
 
 
@@ -80,14 +83,25 @@ async def handle_batch(
 ) -> list[Outcome]:
     """Gives a handler of batches several messages. One outcome each."""
     made = [_message(body, kind) for body in bodies]
-    return await _settled(made, lambda: attempt_batch(hooks, "test", made, awaited(handler)))
+    return await _settled(made, hooks, lambda: attempt_batch(hooks, "test", made, awaited(handler)))
 
 
 def _message(body: Any, kind: type[Any] | None, **about: Any) -> Message[Any]:
     return body if issubclass(body.__class__, Message) else message(body, kind=kind, **about)
 
 
-async def _settled(messages: Sequence[Message[Any]], act: Callable[[], Any]) -> list[Outcome]:
+@asynccontextmanager
+async def _broker(hooks: Sequence[Hooks] = ()) -> AsyncGenerator[StandIn]:
+    """The one around the test, or a new one."""
+    current = current_stand_in.get()
+    if current is not None and current.client.state != "closed":
+        yield current
+    else:
+        async with StandIn(hooks=hooks) as broker:
+            yield broker
+
+
+async def _settled(messages: Sequence[Message[Any]], hooks: Sequence[Hooks], act: Callable[[], Any]) -> list[Outcome]:
     """Lends the messages to a handler, and reads what was said about them."""
     said: dict[bytes, Say] = {}
 
@@ -102,15 +116,16 @@ async def _settled(messages: Sequence[Message[Any]], act: Callable[[], Any]) -> 
     leases = Leases(Running(), float("inf"), lambda: loop.call_soon(hear))
     for made, lease in zip(messages, leases.hold([made._id for made in messages], 1, 0.0)):
         made._lease = lease
-    await act()
+    async with _broker(hooks) as broker:
+        before = len(broker.published)
+        await act()
+        # What the handler has submitted goes out.
+        await asyncio.sleep(0)
     hear()
-    outcomes: list[Outcome] = []
-    for made in messages:
-        say = said[made._id]
-        outcomes.append(outcome_of(say.opcode, say.reason, say.delay_ms))
-    return outcomes
+    return [outcome_of(said[made._id], broker.published[before:]) for made in messages]
 
 
 async def call(handler: Callable[[Request[Any]], Any], body: Any, *, headers: Mapping[str, str] | None = None, timeout: float = 30.0) -> Any:
     """Gives a handler of calls a request, and returns its reply. Raises what it raises."""
-    return await awaited(handler)(Request("test", body, dict(headers or {}), 0, monotonic() + timeout))
+    async with _broker():
+        return await awaited(handler)(Request("test", body, dict(headers or {}), 0, monotonic() + timeout))

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sys
 import threading
 from asyncio import Future
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from queue import SimpleQueue
+from types import FrameType
 from typing import Any
 
 from .event_loop import call_soon
 from .signals import exit_at_once, exit_code
 
-__all__ = ["Threads", "in_thread"]
+__all__ = ["Threads", "frames_in_thread", "in_thread"]
 
 Job = Callable[[], None]
 Result = tuple[Any, BaseException | None]
@@ -108,6 +110,21 @@ async def in_thread(threads: Threads | None, function: Callable[[Any], Any], arg
         raise error
     finally:
         del error  # its trace refers to this call
+
+
+def frames_in_thread(waiting: FrameType) -> list[FrameType]:
+    """If that is a frame of `in_thread`: the frames of the function that it waits for, the innermost last."""
+    if waiting.f_code is in_thread.__code__:
+        argument = waiting.f_locals["argument"]
+        for innermost in sys._current_frames().values():
+            frames: list[FrameType] = []
+            frame: FrameType | None = innermost
+            while frame is not None:
+                if frame.f_code is _result.__code__ and frame.f_locals.get("argument") is argument:
+                    return frames[::-1]
+                frames.append(frame)
+                frame = frame.f_back
+    return []
 
 
 def _result(function: Callable[[Any], Any], argument: Any) -> Result:

@@ -6,6 +6,7 @@ import asyncio
 import threading
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from contextvars import ContextVar
 from functools import partial
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar, overload
@@ -25,7 +26,7 @@ from .subscription import ConsumeOptions
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-__all__ = ["CallHandler", "CallHandlers", "Worker", "call_handler"]
+__all__ = ["CallHandler", "CallHandlers", "Worker", "call_handler", "client_in_test"]
 
 M = TypeVar("M", bound=MessageType)
 R = TypeVar("R", bound=MessageType)
@@ -35,6 +36,9 @@ O = TypeVar("O")  # noqa: E741
 
 WAIT = 30.0
 """How many seconds a worker waits for its broker when it starts: both may start in any order."""
+
+client_in_test: ContextVar[Client | None] = ContextVar("qwerq client in a test", default=None)
+"""The client of a worker that does not run. `testing` sets it."""
 
 
 class CallHandler(NamedTuple):
@@ -104,10 +108,14 @@ class Worker:
 
     @property
     def client(self) -> Client:
-        """The worker's connection, for handlers that publish or call. It is there while the worker runs."""
-        if self._client is None:
+        """The worker's connection, for handlers that publish or call. It is there while the worker runs, and in `testing`.
+
+        Its calls need `await`. A plain function makes a blocking client of it: `sync.connect(worker.client)`.
+        """
+        client = self._client or client_in_test.get()
+        if client is None:
             raise RuntimeError("the worker does not run; its client is there from the lifespan on")
-        return self._client
+        return client
 
     @property
     def is_stopping(self) -> bool:
@@ -130,6 +138,7 @@ class Worker:
         | returns | is acknowledged |
         | raises `Reject` | goes to the dead letters at once |
         | raises `Retry(after=60)` | comes again after a minute |
+        | raises `Snooze(60)` | the same, and it costs no attempt |
         | raises anything else | comes again after the queue's `retry_backoff`, until its `max_deliveries` |
         | runs for longer than `timeout` | the same; the function is cancelled |
         | is not called, since the payload does not decode | goes to the dead letters at once |

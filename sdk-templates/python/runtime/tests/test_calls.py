@@ -55,7 +55,7 @@ ANSWERS: list[tuple[str, dict[str, Any]]] = [
     ("socket", {"error": {"name": "internal", "message": "the database is silent"}}),
     ("own", {"error": {"name": "internal"}}),
     ("details", {"error": {"name": "invalid-argument", "message": "no", "details": {"n": "1"}}}),
-    ("text", {"error": {"name": "invalid-argument", "message": "no file ?"}}),
+    ("text", {"error": {"name": "invalid-argument", "message": "no file \\udcff"}}),
     ("long", {"error": {"name": "message-too-large"}}),
     ("large", {"error": {"name": "message-too-large"}}),
     ("header", {"error": {"name": "internal", "message": "the header `n` is a int; it must be text (str)"}}),

@@ -206,6 +206,18 @@ class Player:
     async def do_extend(self, name: str, step: dict[str, Any]) -> None:
         await self.messages[name].extend(step["ms"] / 1000)
 
+    async def do_snooze(self, name: str, step: dict[str, Any]) -> None:
+        self.messages[name].snooze(step["ms"] / 1000)
+
+    async def do_abandon_fetch(self, o: dict[str, Any], _: dict[str, Any]) -> None:
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(self.connected().queue(o["queue"]).fetch(wait=60), o["after_ms"] / 1000)
+
+    async def do_broken_rules(self, o: dict[str, Any], _: dict[str, Any]) -> list[str]:
+        with pytest.raises(qwerq.RefusedError) as refused:
+            await self.connected().queue(o["queue"]).publish(o["payload"].encode())
+        return [f"{broken.field} {broken.rule} {broken.message}" for broken in refused.value.broken_rules]
+
     async def do_leave(self, name: str, _: dict[str, Any]) -> None:
         await self.loops[name].drain()
 
@@ -234,6 +246,10 @@ class Player:
             raise RuntimeError("no invoice") from RuntimeError("no customer")
         if payload.startswith("panic"):
             raise Panic
+        if payload.startswith("snooze"):
+            raise qwerq.Snooze(1.5)
+        if payload.startswith("wrapped"):
+            raise RuntimeError("no invoice") from qwerq.Reject("no such customer")
         self.block(payload)
 
     def block(self, payload: str) -> None:

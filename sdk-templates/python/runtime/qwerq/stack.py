@@ -1,0 +1,79 @@
+"""Where a handler has failed or hangs, as text for its dead letter. The frames of this package are left out."""
+
+from __future__ import annotations
+
+import linecache
+import os
+from asyncio import Task
+from collections.abc import Iterable
+from traceback import walk_tb
+from types import FrameType
+from typing import Any
+
+from .failure import cause_of, limited, members_of
+from .threads import frames_in_thread
+
+__all__ = ["stack_of_error", "stack_of_task"]
+
+STACK_BYTES_MAX = 4096
+"""As much as the broker keeps of a stack."""
+
+ERRORS_MAX = 6
+"""Of an error, its causes and the members of its groups, so many are shown."""
+
+SOURCE_MAX = 160
+"""Characters of a line of code, and of the name of an error."""
+
+_OWN = os.path.dirname(__file__) + os.sep
+
+Place = tuple[FrameType, int]
+
+
+def stack_of_error(error: BaseException) -> str:
+    """The frames of an error, then those of the errors within it. Their texts are in the reason."""
+    errors = [("", error)]
+    for _, outer in errors:
+        within = [("Caused by ", cause_of(outer)), *(("In the group: ", member) for member in members_of(outer))]
+        for relation, inner in within:
+            if inner is not None and len(errors) < ERRORS_MAX and not any(inner is seen for _, seen in errors):
+                errors.append((relation, inner))
+    parts = [(relation + type(one).__name__[:SOURCE_MAX], _foreign(walk_tb(one.__traceback__))) for relation, one in errors]
+    parts = [(title, places) for title, places in parts if places]
+    # The short ones come first, and leave the room that they do not need to the others.
+    texts, room = [""] * len(parts), STACK_BYTES_MAX
+    for done, at in enumerate(sorted(range(len(parts)), key=lambda at: len(parts[at][1]))):
+        texts[at] = _text(*parts[at], room // (len(parts) - done) - 1)
+        room -= len(texts[at].encode()) + 1
+    return "\n".join(texts)
+
+
+def stack_of_task(task: Task[None]) -> str:
+    """Where the handler in that task waits, or where its thread is."""
+    frames: list[FrameType] = []
+    awaited: Any = task.get_coro()
+    while (frame := getattr(awaited, "cr_frame", None)) is not None:
+        frames += [frame, *frames_in_thread(frame)]
+        awaited = awaited.cr_await
+    places = _foreign((frame, frame.f_lineno) for frame in frames)
+    return _text("The handler was here", places, STACK_BYTES_MAX) if places else ""
+
+
+def _foreign(places: Iterable[Place]) -> list[Place]:
+    return [place for place in places if not place[0].f_code.co_filename.startswith(_OWN)]
+
+
+def _text(title: str, places: list[Place], room: int) -> str:
+    """As many of the innermost frames as fit into so many bytes."""
+    head, gap = limited(f"{title} (most recent call last):"), "\n  ..."
+    left = room - len(head.encode()) - len(gap)
+    shown: list[str] = []
+    for frame, line in reversed(places):
+        code = frame.f_code
+        source = linecache.getline(code.co_filename, line or 0).strip()[:SOURCE_MAX]
+        text = limited(f'\n  File "{code.co_filename}", line {line}, in {code.co_name}' + (f"\n    {source}" if source else ""))
+        left -= len(text.encode())
+        if left < 0 and shown:
+            shown.append(gap)
+            break
+        shown.append(text)
+    return (head + "".join(reversed(shown))).encode()[:room].decode("utf-8", "ignore")

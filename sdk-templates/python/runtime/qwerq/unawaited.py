@@ -1,0 +1,93 @@
+"""Finds calls of the client that a handler has made and not awaited. Such a call does nothing, so the attempt must fail.
+
+A call counts when it has not begun and nothing refers to it any more. One that a task or the program keeps may still run.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import sys
+import weakref
+from collections.abc import Callable, Coroutine
+from contextvars import ContextVar
+from functools import wraps
+from types import CoroutineType
+from typing import Any, TypeVar, cast
+
+__all__ = ["Calls", "check_calls", "current_calls", "watched"]
+
+F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
+
+KEPT_MIN = 64
+"""So many calls are listed before those that have begun leave the list."""
+
+
+class Calls:
+    """The calls of one attempt. Most attempts make none, so the class has the defaults."""
+
+    made: list[CoroutineType[Any, Any, Any]] | None = None
+    is_over = False
+    """The handler has ended. Tasks that it has left behind still find this in their context."""
+    _forgotten = ""
+    _sort_at = KEPT_MIN
+
+    def add(self, call: CoroutineType[Any, Any, Any]) -> None:
+        """Lists a call that was just made."""
+        if self.made is None:
+            self.made = []
+        elif len(self.made) >= self._sort_at:
+            self._sort_out()
+        self.made.append(call)
+
+    def check(self, result: object = None) -> None:
+        """Raises RuntimeError if a call was forgotten. Nobody awaits those in a list that the handler returns as its `result`."""
+        self._sort_out()
+        for returned in cast("list[object]", result) if isinstance(result, (list, tuple)) else ():
+            if inspect.iscoroutine(returned) and returned in (self.made or ()):
+                self._forgotten = returned.__qualname__
+        if self._forgotten:
+            raise RuntimeError(
+                f"the handler has called `{self._forgotten}` without `await`, so the call has done nothing. "
+                "Await it in an `async def`. In a plain `def` use the blocking client, `sync.connect(worker.client)`"
+            ) from None
+
+    def _sort_out(self) -> None:
+        made, self.made = self.made or [], []
+        waiting = [(weakref.ref(call), call.__qualname__) for call in made if inspect.getcoroutinestate(call) == inspect.CORO_CREATED]
+        made.clear()
+        for reference, name in waiting:
+            if (call := reference()) is None:
+                self._forgotten = self._forgotten or name
+            else:
+                self.made.append(call)
+        self._sort_at = max(KEPT_MIN, 2 * len(self.made))
+
+
+current_calls: ContextVar[Calls | None] = ContextVar("qwerq calls", default=None)
+
+
+def check_calls() -> None:
+    """Raises RuntimeError if this is a handler that has forgotten a call."""
+    calls = current_calls.get()
+    if calls is not None and calls.made is not None and not calls.is_over:
+        calls.check()
+
+
+def watched(method: F) -> F:
+    """A decorator for each `async def` that a program can call."""
+
+    @wraps(method)
+    def call(*arguments: Any, **named: Any) -> Any:
+        coroutine: Any = method(*arguments, **named)
+        calls = current_calls.get()
+        if calls is not None and not calls.is_over:
+            calls.add(coroutine)
+        return coroutine
+
+    # `unittest.mock` and frameworks ask whether a function is async.
+    if sys.version_info >= (3, 12):
+        inspect.markcoroutinefunction(call)
+    else:
+        vars(call)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
+    return cast(F, call)
