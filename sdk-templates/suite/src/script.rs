@@ -243,7 +243,7 @@ impl Script {
             let open = open.clone();
             match self.next(STEP_TIMEOUT)? {
                 Next::Frame(frame) => self.reply(&frame)?,
-                Next::Gone => {}
+                Next::Gone => ensure!(self.leases.end(&open).is_some(), "no step `deliver` has delivered `{open}`"),
                 Next::Silence => bail!("the client neither settled `{open}` nor closed the connection for {} s", STEP_TIMEOUT.as_secs()),
             }
         }
