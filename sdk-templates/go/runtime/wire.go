@@ -772,6 +772,7 @@ type wireMessageState struct {
 	NextTryMS       *uint64              `wire:"9,next_try_ms"`
 	Failures        []*wireFailedAttempt `wire:"10,failures"`
 	ConsumerAddress string               `wire:"11,consumer_address"`
+	WaitsInClient   bool                 `wire:"12,waits_in_client"`
 }
 
 type wireFailedAttempt struct {
