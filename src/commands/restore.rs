@@ -22,7 +22,7 @@ The result is the data of a broker that runs alone. A cluster can begin with it.
 
 Examples:
   qwer-q restore --from shop.qwerq --check
-  qwer-q restore --from shop.qwerq --data-dir /var/lib/qwerq --schedules from-now
+  qwer-q restore --from shop.qwerq --data-dir data --schedules from-now
   zstd -dc shop.qwerq.zst | qwer-q restore --from - --data-dir /var/lib/qwerq --schedules pause";
 
 #[derive(Debug, Args)]

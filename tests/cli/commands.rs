@@ -404,8 +404,8 @@ fn an_empty_directory_is_small_and_a_message_survives_a_kill() {
         entries.map(|path| if path.is_dir() { files_bytes(&path) } else { path.metadata().map_or(0, |file| file.len()) }).sum()
     }
     let mut broker = Broker::start(&[]);
-    let bytes = files_bytes(broker.data());
-    assert!(bytes <= 32 << 20, "{bytes} bytes of files");
+    let bytes = files_bytes(broker.data()) - broker.data().join("reserve").metadata().expect("the reserve is there").len();
+    assert!(bytes <= 32 << 20, "{bytes} bytes of files besides the reserve");
     let receipt = json_lines(&broker, &["publish", "-q", "kept", "--body", "still here", "--json"]).remove(0);
     broker.kill();
     broker.restart();

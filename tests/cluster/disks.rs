@@ -6,8 +6,8 @@ use crate::nodes::Nodes;
 use crate::session::{Ended, Session};
 use crate::support::disk::SmallDisk;
 
-/// Less than the reserve of a small disk, which publishes may not touch.
-const LEFT: u64 = 30 << 20;
+/// Less than the reserve of a small disk, which publishes may not touch, also after the node has deleted its spare segment.
+const LEFT: u64 = 24 << 20;
 
 /// Three nodes, of which node 1 leads; some have a small disk of their own. `None`: this user can mount none.
 fn formed(small: &[u64]) -> Option<Nodes> {

@@ -151,12 +151,12 @@ pub(crate) fn use_everything(broker: &Broker) {
     );
     assert!(keyed.status.success(), "{keyed:?}");
     raw.consume("orders", "billing", 1);
+    let mut message = raw.take_one();
     for _ in 0..5 {
-        let message = raw.take_one();
-        raw.ack(&message);
+        // The next message may come before the ack is confirmed.
+        message = raw.ack(&message).pop().unwrap_or_else(|| raw.take_one());
     }
-    let rejected = raw.take_one();
-    raw.settle(qwerq_proto::Opcode::Reject, &rejected, qwerq_proto::wire::Settle::default());
+    raw.settle(qwerq_proto::Opcode::Reject, &message, qwerq_proto::wire::Settle::default());
     done(broker, &["group", "create", "-q", "events", "audit"]);
 }
 

@@ -185,13 +185,13 @@ fn names_in(text: &str) -> BTreeSet<String> {
     text.split(|c| !word(c)).filter(|name| name.starts_with("qwerq_")).map(str::to_owned).collect()
 }
 
-/// A name as the page has it: a histogram's series go by the family.
+/// A name as the page has it: the series of a histogram or a summary go by the family.
 fn family_of(name: &str, families: &BTreeMap<String, String>) -> Option<String> {
     if families.contains_key(name) {
         return Some(name.to_owned());
     }
     let family = ["_bucket", "_sum", "_count"].iter().find_map(|suffix| name.strip_suffix(suffix))?;
-    (families.get(family).map(String::as_str) == Some("histogram")).then(|| family.to_owned())
+    matches!(families.get(family).map(String::as_str), Some("histogram" | "summary")).then(|| family.to_owned())
 }
 
 #[test]

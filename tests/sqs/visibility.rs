@@ -22,6 +22,7 @@ fn every_receive_counts_and_there_is_no_limit_and_no_backoff() {
     queue.send("again");
     let first = queue.one()["Attributes"].take();
     for count in 2..=12 {
+        until("the message is visible", || queue.counts() == [1, 0, 0]);
         let [got] = &queue.receive_with(json!({"VisibilityTimeout": count % 2 * 60}))[..] else {
             panic!("receive {count} gets one message")
         };

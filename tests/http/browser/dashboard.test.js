@@ -156,32 +156,41 @@ const PAGES = {
   login: "/login",
 };
 
-for (const scheme of ["light", "dark"]) {
-  for (const width of [1280, 360]) {
-    test(`every page is accessible and fits, ${scheme}, ${width} px`, async (t) => {
-      // The page that is not there is a 404 to the browser as well.
-      const { page } = await visit(t, "/", { scheme, width, height: 800, refusals: [404] });
-      for (const [name, path] of Object.entries(PAGES)) {
-        await page.goto(path);
-        // A few of a kind are enough.
-        await page.evaluate(() => [...document.querySelectorAll("main details")].slice(0, 3).forEach((details) => (details.open = true)));
-        // axe is slow; what it finds depends on the colours and on the width, but hardly on both at once.
-        if ((scheme === "light") === (width === 1280)) assert.deepEqual(await axeViolations(page), [], name);
-        assert.ok((await sidewaysScroll(page)) <= 0, `${name} scrolls sideways`);
-        assert.ok(!(await page.title()).startsWith("hacked"), name);
-        await screenshot(page, `${name}-${scheme}-${width}`);
-      }
-    });
-  }
+/** The rules of axe that depend on the colours or on the width. */
+const RULES_OF_LOOKS = ["color-contrast", "link-in-text-block", "scrollable-region-focusable"];
+
+/** Lets an open page look as it does at this width and in these colours. That is much cheaper than to load it again. */
+async function restyle(page, width, colorScheme) {
+  await page.setViewportSize({ width, height: 800 });
+  await page.emulateMedia({ colorScheme });
+  // Charts follow their width in the next frame.
+  await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
 }
+
+test("every page is accessible and fits, wide and light, and narrow and dark", async (t) => {
+  // The page that is not there is a 404 to the browser as well.
+  const { page } = await visit(t, "/", { refusals: [404] });
+  for (const [name, path] of Object.entries(PAGES)) {
+    await page.goto(path);
+    // A few of a kind are enough.
+    await page.evaluate(() => [...document.querySelectorAll("main details")].slice(0, 3).forEach((details) => (details.open = true)));
+    for (const [width, scheme, rules] of [[1280, "light"], [360, "dark", RULES_OF_LOOKS]]) {
+      await restyle(page, width, scheme);
+      assert.deepEqual(await axeViolations(page, rules), [], `${name}, ${scheme}`);
+      assert.ok((await sidewaysScroll(page)) <= 0, `${name} scrolls sideways at ${width} px`);
+      await screenshot(page, `${name}-${scheme}-${width}`);
+    }
+    assert.ok(!(await page.title()).startsWith("hacked"), name);
+  }
+});
 
 test("pages fit whatever the width is", async (t) => {
   const { page } = await visit(t, "/");
-  // On both sides of every width at which the style sheet changes, and in between.
-  for (const width of [800, 801, 1000, 1180, 1181]) {
-    await page.setViewportSize({ width, height: 800 });
-    for (const name of ["queues", "streams", "contracts", "connections", "queue", "messages", "dead-letters", "contract", "stream"]) {
-      await page.goto(PAGES[name]);
+  for (const name of ["queues", "streams", "contracts", "connections", "queue", "messages", "dead-letters", "contract", "stream"]) {
+    await page.goto(PAGES[name]);
+    // On both sides of every width at which the style sheet changes, and in between.
+    for (const width of [800, 801, 1000, 1180, 1181]) {
+      await restyle(page, width, "light");
       assert.ok((await sidewaysScroll(page)) <= 0, `${name} scrolls sideways at ${width} px`);
     }
   }

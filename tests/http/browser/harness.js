@@ -109,14 +109,14 @@ export async function leads(page, act) {
   await loaded;
 }
 
-/** What axe-core finds wrong with the page as it is now: one line for each place. */
-export async function axeViolations(page) {
-  const source = await readFile(require.resolve("axe-core/axe.min.js"), "utf8");
+/** What axe-core finds wrong with the page as it is now: one line for each place. Without `rules` it checks all. */
+export async function axeViolations(page, rules) {
   // Colours that are on their way to others are nobody's.
   await page.evaluate(() => Promise.allSettled(document.getAnimations().map((animation) => animation.finished)));
   // By way of the debugger, which the page's content security policy does not concern.
-  await page.evaluate(source);
-  const { violations } = await page.evaluate(() => globalThis.axe.run());
+  if (await page.evaluate(() => globalThis.axe === undefined)) await page.evaluate(await readFile(require.resolve("axe-core/axe.min.js"), "utf8"));
+  // Describing and sending the elements that pass would take most of the time.
+  const violations = await page.evaluate(async (runOnly) => (await globalThis.axe.run({ runOnly, resultTypes: ["violations"] })).violations, rules);
   return violations.flatMap(({ id, help, nodes }) => nodes.map(({ html, failureSummary }) => `${id}: ${help}: ${html} ${failureSummary}`));
 }
 

@@ -11,6 +11,8 @@ pub(crate) enum Form {
     Short,
     /// Also what is slow and seldom changes.
     Full,
+    /// The part of the full form that needs a release build.
+    Release,
 }
 
 /// Why only the full form has a test.

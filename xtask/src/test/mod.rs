@@ -41,16 +41,20 @@ pub(crate) struct Args {
     /// Adds the slow tests: load and memory, packages and image, the corpus, comparisons with other tools.
     #[arg(long)]
     full: bool,
-    /// Runs only the tests that --full adds.
+    /// Runs only the tests that --full adds and that need no release build.
     #[arg(long, conflicts_with = "full")]
     slow: bool,
+    /// Runs only the tests that need a release build: load and memory, packages and image.
+    #[arg(long, conflicts_with = "full")]
+    release: bool,
 }
 
 impl Args {
     fn has(&self, form: Form) -> bool {
         match form {
-            Form::Short => !self.slow,
+            Form::Short => !self.slow && !self.release,
             Form::Full => self.full || self.slow,
+            Form::Release => self.full || self.release,
         }
     }
 
@@ -87,6 +91,10 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         if args.has_all_of("contracts") {
             report.add(trial("conformance", conformance::suite));
         }
+    }
+    if args.has(Form::Release) {
+        let steps = load_steps(&tests, &mut report)?;
+        pool::run(steps, &mut report);
         if args.area.is_none() {
             report.add(trial("image", |tally| image::run(&image::Args::default(), tally).map(drop)));
             report.add(trial("packages", release::test));
@@ -120,22 +128,21 @@ fn short_steps(args: &Args, tests: &[&Test]) -> Vec<Step> {
     steps
 }
 
-/// The steps that the full form adds, after the builds that they need.
+/// The tests of load and memory, after the release build that they get.
+fn load_steps(tests: &[&Test], report: &mut Report) -> Result<Vec<Step>> {
+    let tests: Vec<_> = tests.iter().filter(|test| forms::slow(test) == Some(Slow::Load)).collect();
+    if tests.is_empty() {
+        return Ok(Vec::new());
+    }
+    let release = report.time("release build", release::build_for_tests)?;
+    Ok(tests.iter().flat_map(|test| steps_of(test, Some(&release))).collect())
+}
+
+/// The other steps that the full form adds. Those that run cargo come first, because each is long.
 fn slow_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Result<Vec<Step>> {
-    let release = target_dir().join("release/qwer-q");
-    if tests.iter().any(|test| forms::slow(test) == Some(Slow::Load)) {
-        report.time("release build", release::build_for_tests)?;
-    }
-    let mut steps = Vec::new();
-    for test in tests {
-        match forms::slow(test) {
-            None => {}
-            Some(Slow::Load) => steps.extend(steps_of(test, Some(&release))),
-            Some(Slow::Cargo | Slow::Packages | Slow::Corpus | Slow::Comparison | Slow::WebServer | Slow::Sdk | Slow::Shipping) => {
-                steps.extend(steps_of(test, None))
-            }
-        }
-    }
+    let mut slow: Vec<_> = tests.iter().filter_map(|test| Some((forms::slow(test).filter(|slow| *slow != Slow::Load)?, test))).collect();
+    slow.sort_by_key(|(slow, _)| *slow != Slow::Cargo);
+    let mut steps: Vec<Step> = slow.iter().flat_map(|(_, test)| steps_of(test, None)).collect();
     for (name, seeds) in simulate::NEW_SEEDS {
         let simulations = tests.iter().filter(|test| test.name() == name);
         steps.extend(simulations.map(|test| simulate::with_new_seeds(test.step(" (new seeds)"), seeds)));

@@ -76,6 +76,7 @@ impl Client {
         request: Message,
         timeout: Duration,
     ) -> Result<Replied, Error> {
+        self.shared().yield_without_runtime().await;
         self.check(&request)?;
         let patience = if timeout.is_zero() { TIMEOUT_DEFAULT } else { timeout.min(TIMEOUT_MAX) };
         let call = wire::Call {

@@ -320,6 +320,7 @@ impl Client {
         message: &impl prost::Message,
         repeat: Repeat,
     ) -> Result<Reply, Error> {
+        self.shared().yield_without_runtime().await;
         let payload = message.encode_to_vec();
         self.check_frame(payload.len())?;
         let (reply, answer) = oneshot::channel();
@@ -352,6 +353,7 @@ impl Client {
     }
 
     async fn subscribe(&self, open: Open) -> Result<wire::ConsumeAck, Error> {
+        self.shared().yield_without_runtime().await;
         self.shared().check_runtime()?;
         let (reply, opened) = oneshot::channel();
         self.shared().command(Command::Subscribe(open, reply))?;

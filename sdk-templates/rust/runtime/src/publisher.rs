@@ -86,6 +86,7 @@ impl Publisher {
     /// # Errors
     /// [`Error::Closed`], `invalid-argument` for a wrong lane, priority or delay key, or `message-too-large` for what no frame can carry.
     pub async fn submit(&self, mut message: Message) -> Result<Receipt, Error> {
+        self.client.shared().yield_without_runtime().await;
         let window = self.client.window();
         let cost = window.cost(message.payload.len());
         let end = self.client.hooks().publish(self.queue(), &mut message);
@@ -121,6 +122,7 @@ impl Publisher {
     }
 
     async fn enter_many(&self, messages: impl IntoIterator<Item = Message>, receipt: &mut BatchReceipt) {
+        self.client.shared().yield_without_runtime().await;
         let window = self.client.window();
         let chunk_messages = window.messages_max().min(CHUNK_MESSAGES_MAX) as usize;
         let chunk_bytes = window.bytes_max().min(CHUNK_BYTES_MAX);
@@ -226,6 +228,7 @@ impl Publisher {
     /// # Errors
     /// `message-too-large` when one frame cannot carry them all; [`Error::Closed`].
     pub async fn submit_atomic(&self, messages: impl IntoIterator<Item = Message>) -> Result<BatchReceipt, Error> {
+        self.client.shared().yield_without_runtime().await;
         let (mut ends, mut wrong) = (Vec::new(), None);
         let messages = messages.into_iter().map(|mut message| {
             wrong = wrong.take().or_else(|| message.options.flow()?.check().err());

@@ -159,6 +159,13 @@ impl Shared {
         self.has_lost_its_runtime.store(true, Ordering::Relaxed);
     }
 
+    /// Yields if the client's runtime has ended. Each request then fails at once, and a loop that tries again would block the shutdown.
+    pub(crate) async fn yield_without_runtime(&self) {
+        if self.has_lost_its_runtime.load(Ordering::Relaxed) {
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Refuses a client whose runtime has ended. The error has no room for the cause, so the log gets it.
     pub(crate) fn check_runtime(&self) -> Result<(), Error> {
         if !self.has_lost_its_runtime.load(Ordering::Relaxed) {

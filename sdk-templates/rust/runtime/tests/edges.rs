@@ -66,6 +66,21 @@ fn a_client_whose_runtime_has_ended_is_closed() {
     });
 }
 
+#[test]
+fn a_loop_that_tries_again_with_such_a_client_lets_other_tasks_run() {
+    let (client, _peer, _broker) = runtime().block_on(connected());
+    runtime().block_on(async {
+        let publishing = async { while client.publish("orders", message("tea")).await.is_err() {} };
+        let fetching = async { while client.fetch("orders", FetchOptions::default()).await.is_err() {} };
+        tokio::select! {
+            biased;
+            () = publishing => panic!("a closed client has published"),
+            () = fetching => panic!("a closed client has fetched"),
+            () = std::future::ready(()) => assert_eq!(client.state(), ConnectionState::Closed),
+        }
+    });
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_urgent_message_passes_those_that_have_waited_since_before_it_came() {
     let (client, mut peer, _broker) = connected().await;
