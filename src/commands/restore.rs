@@ -23,7 +23,7 @@ The result is the data of a broker that runs alone. A cluster can begin with it.
 Examples:
   qwer-q restore --from shop.qwerq --check
   qwer-q restore --from shop.qwerq --data-dir data --schedules from-now
-  zstd -dc shop.qwerq.zst | qwer-q restore --from - --data-dir /var/lib/qwerq --schedules pause";
+  zstdcat shop.zst | qwer-q restore --from - --data-dir data --schedules pause";
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {

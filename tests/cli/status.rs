@@ -126,7 +126,7 @@ fn a_healthy_broker_says_so_and_an_unknown_queue_is_an_error() {
 
     let folder = tempfile::tempdir().expect("a temporary directory");
     done(&broker, &["backup", "--to", folder.path().join("backup").to_str().expect("UTF-8")]);
-    until("the backup is known", || done(&broker, &["status"]).ends_with(" ago\n"));
+    until("the backup is known", || done(&broker, &["status"]).contains(" ago; "));
 }
 
 #[test]
