@@ -147,14 +147,21 @@ fn restore(args: &RestoreArgs) -> Result<Contents, Failure> {
     if is_file {
         let needed = check(&args.from)?.disk_bytes;
         restore.check_room(needed).map_err(|error| failure(error, ""))?;
-        output::note(format!("writing {}", bytes(needed)));
+        announce(format!("writing {}", bytes(needed)));
     }
     read(&args.from, "restoring", |backup, progress| {
         if !is_file {
-            output::note(format!("the data takes at least {}", bytes(restore::least_disk_bytes(&backup.manifest))));
+            announce(format!("the data takes at least {}", bytes(restore::least_disk_bytes(&backup.manifest))));
         }
         restore.fill(backup, args.schedules.into(), progress)
     })
+}
+
+/// Tells a person what comes. A script finds the size in the summary or in the error, and may take text on stderr for a failure.
+fn announce(text: impl AsRef<str>) {
+    if io::stderr().is_terminal() {
+        output::note(text);
+    }
 }
 
 /// Opens the backup, and has `work` read it with a progress bar.
