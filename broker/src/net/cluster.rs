@@ -6,17 +6,17 @@ use qwerq_proto::{ErrorCode, Opcode, wire};
 
 use crate::cluster;
 use crate::metrics::is_denial;
-use crate::session::{Asker, Caller, action_of_change};
+use crate::session::{Caller, Requester, action_of_change};
 use crate::shard::Command;
 
 use super::Shared;
 use super::requests::reply;
 
 /// Answers CLUSTER_STATUS.
-pub(super) fn status(shared: &Shared, asker: Asker) {
+pub(super) fn status(shared: &Shared, requester: Requester) {
     match &shared.cluster {
-        Some(cluster) => reply(shared, asker, Opcode::ClusterStatusResponse, &cluster.status().to_wire()),
-        None => reply(shared, asker, Opcode::Error, &cluster::runs_alone()),
+        Some(cluster) => reply(shared, requester, Opcode::ClusterStatusResponse, &cluster.status().to_wire()),
+        None => reply(shared, requester, Opcode::Error, &cluster::runs_alone()),
     }
 }
 
@@ -24,15 +24,20 @@ pub(super) fn status(shared: &Shared, asker: Asker) {
 ///
 /// # Errors
 /// `correlation-required`: replies behind it would wait.
-pub(super) fn change(shared: &Arc<Shared>, asker: Asker, caller: &Arc<Caller>, change: wire::ClusterChange) -> Result<(), wire::Error> {
-    if asker.request_id.is_none() {
+pub(super) fn change(
+    shared: &Arc<Shared>,
+    requester: Requester,
+    caller: &Arc<Caller>,
+    change: wire::ClusterChange,
+) -> Result<(), wire::Error> {
+    if requester.request_id.is_none() {
         return Err(ErrorCode::CorrelationRequired.with("CLUSTER_CHANGE must carry a request id; set the flag CORRELATED"));
     }
     let (shared, caller) = (Arc::clone(shared), Arc::clone(caller));
     tokio::spawn(async move {
         match carry_out(&shared, caller, change).await {
-            Ok(()) => reply(&shared, asker, Opcode::Done, &wire::Done::default()),
-            Err(error) => reply(&shared, asker, Opcode::Error, &error),
+            Ok(()) => reply(&shared, requester, Opcode::Done, &wire::Done::default()),
+            Err(error) => reply(&shared, requester, Opcode::Error, &error),
         }
     });
     Ok(())

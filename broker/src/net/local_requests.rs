@@ -16,7 +16,7 @@ use qwerq_proto::{ErrorCode, Opcode, wire};
 use crate::limits::{ANNEX_BYTES_MAX, ITEM_MEMORY_BYTES, MESSAGE_BYTES_MAX};
 use crate::policies::QueueView;
 use crate::session::local::{self, LocalRequest, MoveStep, QueueChange, QueueNames, Receive, ReceivedFields, Redeem};
-use crate::session::{Asker, Caller, Claim, Room, action_of};
+use crate::session::{Caller, Claim, Requester, Room, action_of};
 use crate::shard::{ATTEMPTS, CONTRACT_QUEUE, Command, FIRST_FAILED_AT, PublishCommand, REDEEMED, SOURCE_QUEUE, WithReceipts};
 use crate::timestamp;
 use crate::token::Right;
@@ -106,7 +106,7 @@ impl LocalSession {
     /// # Errors
     /// Those of PUBLISH. If the queue does not exist, the result of each item is `queue-not-found`, and so is the error.
     pub async fn publish_existing(&mut self, publish: wire::Publish) -> Result<wire::PublishAck, wire::Error> {
-        let asker = self.permit(Opcode::Publish, local::claim(Right::Publish, &publish.queue))?;
+        let requester = self.permit(Opcode::Publish, local::claim(Right::Publish, &publish.queue))?;
         let (items, bytes) = (publish.items.len(), publish.encoded_len());
         check_count("messages", items, MESSAGES_PER_ENTRY_MAX)?;
         if bytes > MESSAGE_BYTES_MAX as usize || publish.items.iter().any(|item| item.annex.len() > ANNEX_BYTES_MAX) {
@@ -117,7 +117,7 @@ impl LocalSession {
         let mut place = self.client.enter_window(bytes as u64)?;
         // Whoever has read the request into memory has found room for it.
         place.keep(Room::none(&shared.budget.requests), bytes as u64 + items as u64 * ITEM_MEMORY_BYTES);
-        let mut command = PublishCommand::new(asker, publish, Some(place), Instant::now());
+        let mut command = PublishCommand::new(requester, publish, Some(place), Instant::now());
         command.may_create = false;
         requests::hand_over(shared, &self.client, command).await;
         let ack: wire::PublishAck = decode_answer(Opcode::Publish, self.answer(Opcode::Publish).await?.payload)?;
@@ -130,14 +130,14 @@ impl LocalSession {
     /// # Errors
     /// Those of FETCH.
     pub async fn receive(&mut self, receive: Receive) -> Result<Vec<Received>, wire::Error> {
-        let asker = self.permit(Opcode::Fetch, local::consuming(&receive.queue, &receive.group))?;
+        let requester = self.permit(Opcode::Fetch, local::consuming(&receive.queue, &receive.group))?;
         let Receive { queue, group, max, wait_ms, visibility_timeout_ms, runs } = receive;
         check_count("messages", max as usize, RUN_MAX)?;
         let with = WithReceipts { runs, hides_nothing: visibility_timeout_ms == Some(0) };
         let visibility_timeout_ms = visibility_timeout_ms.unwrap_or(0);
         let fetch = wire::Fetch { queue, group, max, wait_ms, visibility_timeout_ms, detached: true, ..wire::Fetch::default() };
-        self.broker.shared.send(Command::Receive(asker, Box::new(fetch), with));
-        let mut waiting = Waiting((wait_ms > 0).then(|| self.broker.clone()), asker.session, asker.request_id.unwrap_or(0));
+        self.broker.shared.send(Command::Receive(requester, Box::new(fetch), with));
+        let mut waiting = Waiting((wait_ms > 0).then(|| self.broker.clone()), requester.session, requester.request_id.unwrap_or(0));
         let answer = self.answer(Opcode::Fetch).await;
         waiting.0 = None;
         decode_answer::<Encoded>(Opcode::Fetch, answer?.payload)?.messages.into_iter().map(Received::decode).collect()
@@ -163,12 +163,12 @@ impl LocalSession {
 
     /// `like` is the request of the protocol under whose name the audit trail notes a refusal.
     async fn request<Answer: Message + Default>(&mut self, like: Opcode, request: LocalRequest) -> Result<Answer, wire::Error> {
-        let asker = self.permit(like, request.claim())?;
-        self.broker.shared.send(Command::Local(asker, Box::new(request)));
+        let requester = self.permit(like, request.claim())?;
+        self.broker.shared.send(Command::Local(requester, Box::new(request)));
         decode_answer(like, self.answer(like).await?.payload)
     }
 
-    fn permit(&mut self, like: Opcode, claim: Claim<'_>) -> Result<Asker, wire::Error> {
+    fn permit(&mut self, like: Opcode, claim: Claim<'_>) -> Result<Requester, wire::Error> {
         let place = (self.client.session, Some(self.next_request()));
         self.caller().permit(place, claim).inspect_err(|error| self.broker.shared.denied(self.caller(), &action_of(like), error))
     }

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use crate::limits::{ALLOWANCE_BYTES, ENTRY_MEMORY_BYTES, ITEM_MEMORY_BYTES, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
 use crate::metrics::Sender;
-use crate::session::{Asker, Caller, Claim, Encoded, Operation, Place, Request, Room, Window, action_of, lists, publish};
+use crate::session::{Caller, Claim, Encoded, Operation, Place, Request, Requester, Room, Window, action_of, lists, publish};
 use crate::shard::{
     ActivateCommand, Check, Command, FieldLanes, FilterErrors, Protected, PublishCommand, RegisterCommand, Traced, compare, for_each_item,
 };
@@ -88,17 +88,17 @@ struct Ask<'a> {
 impl Ask<'_> {
     /// Decodes a request, and checks that its caller may make it.
     #[inline]
-    fn read<M>(self, request: Encoded<M>) -> Result<(Asker, M), Refused> {
+    fn read<M>(self, request: Encoded<M>) -> Result<(Requester, M), Refused> {
         self.permit((request.decode)(request.payload), request.claim)
     }
 
     /// Checks that a request was decoded, and that its caller may make it.
     #[inline]
-    fn permit<M>(self, decoded: Result<M, DecodeError>, claim: fn(&M) -> Claim<'_>) -> Result<(Asker, M), Refused> {
+    fn permit<M>(self, decoded: Result<M, DecodeError>, claim: fn(&M) -> Claim<'_>) -> Result<(Requester, M), Refused> {
         let message = decoded.map_err(|error| self.malformed(&error))?;
         let claim = claim(&message);
         match self.client.caller.permit((self.client.session, self.request_id), claim) {
-            Ok(asker) => Ok((asker, message)),
+            Ok(requester) => Ok((requester, message)),
             Err(error) => Err(self.denied(claim.action, error)),
         }
     }
@@ -164,31 +164,31 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
         | Request::Reject(request)
         | Request::Release(request)
         | Request::ExtendVisibility(request) => {
-            let (asker, settle) = ask.read(request)?;
-            Command::Settle(asker, opcode, settle)
+            let (requester, settle) = ask.read(request)?;
+            Command::Settle(requester, opcode, settle)
         }
         Request::Call(request) => {
-            let (asker, call) = ask.read(request)?;
+            let (requester, call) = ask.read(request)?;
             let began = Instant::now();
-            shared.calls.call(asker.session, asker.request_id, client.sender(), call)?;
+            shared.calls.call(requester.session, requester.request_id, client.sender(), call)?;
             client.pace.worked_since(began).await;
             return Ok(());
         }
         Request::CallResponse(request) => {
-            let (asker, response) = ask.read(request)?;
+            let (requester, response) = ask.read(request)?;
             let began = Instant::now();
-            shared.calls.respond(asker.session, asker.request_id, client.sender(), response);
+            shared.calls.respond(requester.session, requester.request_id, client.sender(), response);
             client.pace.worked_since(began).await;
             return Ok(());
         }
         Request::Consume(request) => {
-            let (asker, consume) = ask.read(request)?;
+            let (requester, consume) = ask.read(request)?;
             filters::compile(shared, &consume.queue, &consume.filter).await;
-            Command::Consume(asker, Box::new(consume))
+            Command::Consume(requester, Box::new(consume))
         }
         Request::Fetch(request) => {
-            let (asker, fetch) = ask.read(request)?;
-            Command::Fetch(asker, Box::new(may_wait(asker, fetch)?))
+            let (requester, fetch) = ask.read(request)?;
+            Command::Fetch(requester, Box::new(may_wait(requester, fetch)?))
         }
         Request::Cancel(request) => {
             let (_, cancel) = ask.read(request)?;
@@ -200,29 +200,29 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
         }
         Request::Credit(request) => Command::Credit(session, ask.read(request)?.1),
         Request::Unsubscribe(request) => {
-            let (asker, unsubscribe) = ask.read(request)?;
-            Command::Unsubscribe(asker, unsubscribe)
+            let (requester, unsubscribe) = ask.read(request)?;
+            Command::Unsubscribe(requester, unsubscribe)
         }
         Request::SchemaRegister(request) => {
-            let (asker, register) = ask.read(request)?;
-            return Ok(register_schema(shared, asker, register).await?);
+            let (requester, register) = ask.read(request)?;
+            return Ok(register_schema(shared, requester, register).await?);
         }
         Request::SchemaActivate(request) => {
-            let (asker, select) = ask.read(request)?;
-            return Ok(activate_schema(shared, asker, select).await?);
+            let (requester, select) = ask.read(request)?;
+            return Ok(activate_schema(shared, requester, select).await?);
         }
         Request::ClusterStatus(request) => {
             cluster::status(shared, ask.read(request)?.0);
             return Ok(());
         }
         Request::ClusterChange(request) => {
-            let (asker, change) = ask.read(request)?;
-            return Ok(cluster::change(shared, asker, &client.caller, change)?);
+            let (requester, change) = ask.read(request)?;
+            return Ok(cluster::change(shared, requester, &client.caller, change)?);
         }
         Request::Status(request) => {
-            let (asker, status) = ask.read(request)?;
+            let (requester, status) = ask.read(request)?;
             // Boxed, so that the future of every other request stays small.
-            Box::pin(answer_status(shared, asker, &client.caller, status)).await;
+            Box::pin(answer_status(shared, requester, &client.caller, status)).await;
             return Ok(());
         }
         Request::Hello(_) => {
@@ -233,20 +233,20 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
                 let text = format!("{} must carry a request id; set the flag CORRELATED", opcode.name());
                 return Err(ErrorCode::CorrelationRequired.with(text).into());
             }
-            let (asker, operation) = ask.read(request)?;
+            let (requester, operation) = ask.read(request)?;
             let expressions = filters::expressions_of(&operation);
             let has_filter = !expressions.is_empty();
             for expression in expressions {
                 filters::compile(shared, operation.queue(), expression).await;
             }
             if operation.has_large_reply() {
-                return wait_for_large_reply(shared, asker, operation).await;
+                return wait_for_large_reply(shared, requester, operation).await;
             }
             if has_filter {
-                filters::send_and_wait(shared, Command::Operation(asker, operation)).await;
+                filters::send_and_wait(shared, Command::Operation(requester, operation)).await;
                 return Ok(());
             }
-            Command::Operation(asker, operation)
+            Command::Operation(requester, operation)
         }
     };
     shared.send(command);
@@ -254,34 +254,34 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
 }
 
 /// Asks for something that may be large, and returns when the answer is made: what follows on this connection waits for it.
-async fn wait_for_large_reply(shared: &Shared, asker: Asker, operation: Box<Operation>) -> Result<(), Refused> {
+async fn wait_for_large_reply(shared: &Shared, requester: Requester, operation: Box<Operation>) -> Result<(), Refused> {
     let (taken, made) = oneshot::channel();
-    shared.send(Command::LargeReply(asker, operation, taken));
+    shared.send(Command::LargeReply(requester, operation, taken));
     // The shard drops the sender when the answer is made, and when it ends.
     let _ = made.await;
     Ok(())
 }
 
 /// Answers STATUS. What follows on this connection waits for it, so a client has one in progress at most.
-async fn answer_status(shared: &Arc<Shared>, asker: Asker, caller: &Caller, status: wire::Status) {
+async fn answer_status(shared: &Arc<Shared>, requester: Requester, caller: &Caller, status: wire::Status) {
     shared.budget.answers.until_not_full().await;
     match Broker::new(Arc::clone(shared)).status(caller, &status).await {
-        Ok(status) => reply(shared, asker, Opcode::StatusResponse, &status),
-        Err(error) => reply(shared, asker, Opcode::Error, &error),
+        Ok(status) => reply(shared, requester, Opcode::StatusResponse, &status),
+        Err(error) => reply(shared, requester, Opcode::Error, &error),
     }
 }
 
 /// A FETCH that waits would hold up the replies behind it, unless it is correlated.
-fn may_wait(asker: Asker, fetch: wire::Fetch) -> Result<wire::Fetch, wire::Error> {
-    if fetch.wait_ms > 0 && asker.request_id.is_none() {
+fn may_wait(requester: Requester, fetch: wire::Fetch) -> Result<wire::Fetch, wire::Error> {
+    if fetch.wait_ms > 0 && requester.request_id.is_none() {
         return Err(ErrorCode::CorrelationRequired.with("FETCH with wait_ms must carry a request id; set the flag CORRELATED"));
     }
     Ok(fetch)
 }
 
 /// Answers a request that was permitted.
-pub(super) fn reply(shared: &Shared, asker: Asker, opcode: Opcode, message: &impl Message) {
-    answer(shared, (asker.session, asker.request_id), opcode, message);
+pub(super) fn reply(shared: &Shared, requester: Requester, opcode: Opcode, message: &impl Message) {
+    answer(shared, (requester.session, requester.request_id), opcode, message);
 }
 
 /// Answers by way of the shard, so that the reply keeps its place.
@@ -309,8 +309,8 @@ async fn publish(
         Some(room) => place.keep(room, memory),
         None => place.take_room(&shared.budget.requests, memory).await,
     }
-    let (asker, publish) = ask.permit(publish::decode(request.payload, items), request.claim)?;
-    hand_over(shared, ask.client, PublishCommand::new(asker, publish, Some(place), received)).await;
+    let (requester, publish) = ask.permit(publish::decode(request.payload, items), request.claim)?;
+    hand_over(shared, ask.client, PublishCommand::new(requester, publish, Some(place), received)).await;
     Ok(())
 }
 
@@ -372,20 +372,20 @@ async fn check(shared: &Shared, client: &Client, contract: &QueueContract, comma
     Ok(())
 }
 
-async fn register_schema(shared: &Arc<Shared>, asker: Asker, register: wire::SchemaRegister) -> Result<(), wire::Error> {
+async fn register_schema(shared: &Arc<Shared>, requester: Requester, register: wire::SchemaRegister) -> Result<(), wire::Error> {
     let wire::SchemaRegister { queue, descriptor_set, message_type, reply_type, sources, force, dry_run, compatibility_for, rules } =
         register;
     let protected = Protected::of_request(&compatibility_for)?;
     let rules = match Some(rules).filter(|word| !word.is_empty()).map(|word| excerpt(&word).parse()).transpose() {
         Ok(rules) => rules,
         Err::<_, UnknownWord>(error) => {
-            reply(shared, asker, Opcode::Error, &ErrorCode::InvalidArgument.with(error.to_string()));
+            reply(shared, requester, Opcode::Error, &ErrorCode::InvalidArgument.with(error.to_string()));
             return Ok(());
         }
     };
     if let Some(long) = sources.iter().find(|source| source.path.len() > PATH_BYTES_MAX) {
         let text = format!("the path `{}` has {} bytes; shorten it to at most {PATH_BYTES_MAX}", excerpt(&long.path), long.path.len());
-        reply(shared, asker, Opcode::Error, &ErrorCode::InvalidArgument.with(text));
+        reply(shared, requester, Opcode::Error, &ErrorCode::InvalidArgument.with(text));
         return Ok(());
     }
     let compile = move || {
@@ -405,27 +405,37 @@ async fn register_schema(shared: &Arc<Shared>, asker: Asker, register: wire::Sch
             };
             let command = |check| {
                 let (queue, contract, sources) = (queue.clone(), Arc::clone(&contract), Arc::clone(&sources));
-                Command::Register(Box::new(RegisterCommand { asker, queue, contract, sources, force, dry_run, rules, protected, check }))
+                Command::Register(Box::new(RegisterCommand {
+                    requester,
+                    queue,
+                    contract,
+                    sources,
+                    force,
+                    dry_run,
+                    rules,
+                    protected,
+                    check,
+                }))
             };
-            checked(shared, asker, Some(own), filters::errors_under(shared, &queue, &contract).await, command).await;
+            checked(shared, requester, Some(own), filters::errors_under(shared, &queue, &contract).await, command).await;
         }
-        Ok(Err(error)) => reply(shared, asker, Opcode::Error, &error.code().with(error.to_string())),
+        Ok(Err(error)) => reply(shared, requester, Opcode::Error, &error.code().with(error.to_string())),
         Err(panic) => {
             tracing::error!(%panic, "a descriptor set made the compiler panic");
-            reply(shared, asker, Opcode::Error, &ErrorCode::SchemaInvalid.with("the descriptor set cannot be compiled"));
+            reply(shared, requester, Opcode::Error, &ErrorCode::SchemaInvalid.with("the descriptor set cannot be compiled"));
         }
     }
     Ok(())
 }
 
-async fn activate_schema(shared: &Arc<Shared>, asker: Asker, select: wire::SchemaSelect) -> Result<(), wire::Error> {
+async fn activate_schema(shared: &Arc<Shared>, requester: Requester, select: wire::SchemaSelect) -> Result<(), wire::Error> {
     let protected = Protected::of_request(&select.compatibility_for)?;
-    let command = |check| Command::SchemaActivate(Box::new(ActivateCommand { asker, select: select.clone(), protected, check }));
+    let command = |check| Command::SchemaActivate(Box::new(ActivateCommand { requester, select: select.clone(), protected, check }));
     let filters = match shared.registry.get(&select.queue).and_then(|contract| contract.version(select.version).cloned()) {
         Some(version) => filters::errors_under(shared, &select.queue, &version.contract).await,
         None => Arc::default(),
     };
-    checked(shared, asker, None, filters, command).await;
+    checked(shared, requester, None, filters, command).await;
     Ok(())
 }
 
@@ -433,7 +443,7 @@ async fn activate_schema(shared: &Arc<Shared>, asker: Asker, select: wire::Schem
 /// became active in between, which others can do only so often.
 async fn checked(
     shared: &Arc<Shared>,
-    asker: Asker,
+    requester: Requester,
     own: Option<Candidate>,
     filters: Arc<FilterErrors>,
     command: impl Fn(Check) -> Command,
@@ -449,10 +459,10 @@ async fn checked(
         let compared = tokio::task::spawn_blocking(move || compare(&comparison, own.as_ref().as_ref())).await;
         verdict = match compared {
             Ok(Ok(compared)) => Some(compared),
-            Ok(Err(error)) => return reply(shared, asker, Opcode::Error, &error.code().with(error.to_string())),
+            Ok(Err(error)) => return reply(shared, requester, Opcode::Error, &error.code().with(error.to_string())),
             Err(panic) => {
                 tracing::error!(%panic, "two versions of a contract made the comparison panic");
-                return reply(shared, asker, Opcode::Error, &ErrorCode::Internal.with("the versions cannot be compared"));
+                return reply(shared, requester, Opcode::Error, &ErrorCode::Internal.with("the versions cannot be compared"));
             }
         };
     }

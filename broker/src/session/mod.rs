@@ -23,7 +23,7 @@ pub use caller::{Caller, Way};
 pub(crate) use headers::{RESERVED_HEADER, check_headers};
 pub use outbox::Outbox;
 pub(crate) use outbox::{DirectWrite, Fence};
-pub use permission::{Asker, Claim, Need};
+pub use permission::{Claim, Need, Requester};
 pub use request::{Action, Encoded, Operation, Request};
 pub(crate) use request::{action_of, action_of_change, action_of_control};
 pub(crate) use subscription::wire_number;

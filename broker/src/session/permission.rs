@@ -1,6 +1,6 @@
 //! The check of rights that every request passes, from a client of the protocol and from HTTP.
 //!
-//! The shard takes a request only with an [`Asker`], and only this check makes one. It does not know the requests: `request.rs` makes the
+//! The shard takes a request only with an [`Requester`], and only this check makes one. It does not know the requests: `request.rs` makes the
 //! [`Claim`] of each. docs/security.md has a table of the rights, which a test compares with the broker.
 
 use qwerq_core::SessionId;
@@ -12,7 +12,7 @@ use super::Caller;
 
 /// A request that its caller may make: who asked, and how to answer.
 #[derive(Debug, Clone, Copy)]
-pub struct Asker {
+pub struct Requester {
     /// The connection.
     pub session: SessionId,
     /// The request id of a correlated request.
@@ -61,10 +61,10 @@ impl Caller {
     ///
     /// # Errors
     /// `forbidden` without the right, `unauthorized` when the token has ended.
-    pub fn permit(&self, (session, request_id): (SessionId, Option<u32>), claim: Claim<'_>) -> Result<Asker, wire::Error> {
+    pub fn permit(&self, (session, request_id): (SessionId, Option<u32>), claim: Claim<'_>) -> Result<Requester, wire::Error> {
         self.who.check()?;
         self.demand(claim).map_err(|error| wire::Error { subscription: claim.subscription, ..error })?;
-        Ok(Asker { session, request_id, _permitted: Permitted })
+        Ok(Requester { session, request_id, _permitted: Permitted })
     }
 
     fn demand(&self, Claim { need, queue, group, besides, .. }: Claim<'_>) -> Result<(), wire::Error> {
@@ -83,9 +83,9 @@ impl Caller {
 }
 
 #[cfg(test)]
-impl Asker {
+impl Requester {
     /// One that a test needs no permission for.
-    pub(crate) const fn in_tests(session: SessionId, request_id: Option<u32>) -> Asker {
-        Asker { session, request_id, _permitted: Permitted }
+    pub(crate) const fn in_tests(session: SessionId, request_id: Option<u32>) -> Requester {
+        Requester { session, request_id, _permitted: Permitted }
     }
 }

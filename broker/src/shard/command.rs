@@ -14,7 +14,7 @@ use crate::journal::{JournalError, Spare, Synced};
 use crate::metrics::{GroupsOf, QueueStats, Stats};
 use crate::policies::QueueView;
 use crate::session::local::{LocalRequest, QueueNames};
-use crate::session::{Asker, Caller, Operation, Outbox, Place};
+use crate::session::{Caller, Operation, Outbox, Place, Requester};
 use crate::store::{Checkpoint, Checkpointed, StoreError};
 use crate::troubles::Trouble;
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict};
@@ -27,7 +27,7 @@ use super::monitoring::traces::Traced;
 #[derive(Debug)]
 pub struct PublishCommand {
     /// Who asked.
-    pub asker: Asker,
+    pub requester: Requester,
     /// The request.
     pub publish: wire::Publish,
     /// Its place in the window and in memory; none: it takes none.
@@ -53,9 +53,9 @@ pub struct PublishCommand {
 impl PublishCommand {
     /// A publish of which nothing is checked yet.
     #[inline]
-    pub(crate) fn new(asker: Asker, publish: wire::Publish, place: Option<Place>, received: Instant) -> Box<PublishCommand> {
+    pub(crate) fn new(requester: Requester, publish: wire::Publish, place: Option<Place>, received: Instant) -> Box<PublishCommand> {
         Box::new(PublishCommand {
-            asker,
+            requester,
             publish,
             place,
             schema_version: 0,
@@ -101,7 +101,7 @@ pub struct FieldLanes {
 #[derive(Debug)]
 pub struct RegisterCommand {
     /// Who asked.
-    pub asker: Asker,
+    pub requester: Requester,
     /// The queue.
     pub queue: String,
     /// The compiled contract.
@@ -124,7 +124,7 @@ pub struct RegisterCommand {
 #[derive(Debug)]
 pub struct ActivateCommand {
     /// Who asked.
-    pub asker: Asker,
+    pub requester: Requester,
     /// The request.
     pub select: wire::SchemaSelect,
     /// Whom a break must hit to refuse it.
@@ -218,7 +218,7 @@ pub enum Command {
     /// The shard drops the sender when it reaches this command. So a connection learns that its earlier commands are handled.
     Mark(oneshot::Sender<()>),
     /// A request whose answer may be large. It waits until there is room for the answer; when the answer is made, the sender is dropped.
-    LargeReply(Asker, Box<Operation>, oneshot::Sender<()>),
+    LargeReply(Requester, Box<Operation>, oneshot::Sender<()>),
     /// A frame that the connection has made itself and that must keep its place among the replies.
     Reply {
         /// The connection.
@@ -229,23 +229,23 @@ pub enum Command {
     /// PUBLISH.
     Publish(Box<PublishCommand>),
     /// CONSUME.
-    Consume(Asker, Box<wire::Consume>),
+    Consume(Requester, Box<wire::Consume>),
     /// FETCH.
-    Fetch(Asker, Box<wire::Fetch>),
+    Fetch(Requester, Box<wire::Fetch>),
     /// A front end's FETCH with receipts.
-    Receive(Asker, Box<wire::Fetch>, WithReceipts),
+    Receive(Requester, Box<wire::Fetch>, WithReceipts),
     /// Another request that only a front end can make.
-    Local(Asker, Box<LocalRequest>),
+    Local(Requester, Box<LocalRequest>),
     /// CANCEL.
     Cancel(SessionId, wire::Cancel),
     /// CREDIT.
     Credit(SessionId, wire::Credit),
     /// UNSUBSCRIBE.
-    Unsubscribe(Asker, wire::Unsubscribe),
+    Unsubscribe(Requester, wire::Unsubscribe),
     /// ACK, NACK, REJECT, RELEASE or EXTEND_VISIBILITY.
-    Settle(Asker, Opcode, wire::Settle),
+    Settle(Requester, Opcode, wire::Settle),
     /// A request that the connection passes on as it is.
-    Operation(Asker, Box<Operation>),
+    Operation(Requester, Box<Operation>),
     /// A change outside of the shard that belongs in the audit trail.
     Audited(Arc<Caller>, Box<wire::AuditRecord>),
     /// SCHEMA_REGISTER, compiled.
@@ -290,24 +290,24 @@ pub enum Command {
 
 impl Command {
     /// The command of an operation.
-    pub(crate) fn operation(asker: Asker, operation: Operation) -> Command {
-        Command::Operation(asker, Box::new(operation))
+    pub(crate) fn operation(requester: Requester, operation: Operation) -> Command {
+        Command::Operation(requester, Box::new(operation))
     }
 
     /// Who waits for an answer, if somebody does.
-    pub(super) fn asker(&self) -> Option<Asker> {
+    pub(super) fn requester(&self) -> Option<Requester> {
         match self {
-            Command::Publish(command) => Some(command.asker),
-            Command::Register(command) => Some(command.asker),
-            Command::SchemaActivate(command) => Some(command.asker),
-            Command::Settle(asker, _, settle) => settle.confirm.then_some(*asker),
-            Command::Consume(asker, _)
-            | Command::Fetch(asker, _)
-            | Command::Receive(asker, ..)
-            | Command::Local(asker, _)
-            | Command::Unsubscribe(asker, _)
-            | Command::LargeReply(asker, ..)
-            | Command::Operation(asker, _) => Some(*asker),
+            Command::Publish(command) => Some(command.requester),
+            Command::Register(command) => Some(command.requester),
+            Command::SchemaActivate(command) => Some(command.requester),
+            Command::Settle(requester, _, settle) => settle.confirm.then_some(*requester),
+            Command::Consume(requester, _)
+            | Command::Fetch(requester, _)
+            | Command::Receive(requester, ..)
+            | Command::Local(requester, _)
+            | Command::Unsubscribe(requester, _)
+            | Command::LargeReply(requester, ..)
+            | Command::Operation(requester, _) => Some(*requester),
             Command::Opened { .. }
             | Command::Closed { .. }
             | Command::Heartbeat(_)
@@ -350,8 +350,8 @@ impl Command {
             | Command::Reply { session, .. }
             | Command::Cancel(session, _)
             | Command::Credit(session, _)
-            | Command::Settle(Asker { session, .. }, ..) => Some(*session),
-            other => other.asker().map(|asker| asker.session),
+            | Command::Settle(Requester { session, .. }, ..) => Some(*session),
+            other => other.requester().map(|requester| requester.session),
         }
     }
 
@@ -361,7 +361,7 @@ impl Command {
         match self {
             Command::Publish(_) | Command::Reply { .. } => true,
             Command::Operation(_, operation) if matches!(**operation, Operation::CancelDelayed(_)) => true,
-            other => other.asker().is_some_and(|asker| asker.request_id.is_none()),
+            other => other.requester().is_some_and(|requester| requester.request_id.is_none()),
         }
     }
 }

@@ -8,7 +8,7 @@ use qwerq_proto::{ErrorCode, excerpt, name, wire};
 
 use super::clock::Clock;
 
-/// A queue by name, or the error that its asker gets.
+/// A queue by name, or the error that its requester gets.
 pub(super) fn queue_of<'a>(state: &'a State, name: &str) -> Result<&'a Queue, wire::Error> {
     state.queue_named(name).ok_or_else(|| queue_not_found(name))
 }
@@ -21,7 +21,7 @@ pub(crate) fn queue_not_found(name: &str) -> wire::Error {
         .detail("queue", name)
 }
 
-/// A queue and one of its groups by name, or the error that the asker gets.
+/// A queue and one of its groups by name, or the error that the requester gets.
 pub(super) fn group_of<'a>(state: &'a State, queue: &str, group: &str) -> Result<(&'a Queue, GroupId), wire::Error> {
     let queue = queue_of(state, queue)?;
     let found = queue.group(group).ok_or_else(|| {

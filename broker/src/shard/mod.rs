@@ -93,7 +93,7 @@ use publish::rules::RuleTime;
 use replication::InCluster;
 use storage::backup::Backups;
 use storage::checkpoint::{Checkpoints, Syncs};
-use storage::first_reads::FirstReads;
+use storage::cold_reads::ColdReads;
 use storage::free_space::FreeSpace;
 use storage::payloads::Payloads;
 use timers::{Stage, Timeout};
@@ -143,7 +143,7 @@ pub struct Shard {
     /// Publishes that wait for a checkpoint, and what their connections sent after them.
     held: VecDeque<Command>,
     new_queues: NewQueues,
-    first_reads: FirstReads,
+    cold_reads: ColdReads,
     rule_time: RuleTime,
     /// More delayed messages are due than the last turn moved.
     more_due: bool,
@@ -289,17 +289,17 @@ impl Shard {
             self.held.push_back(command);
             return Ok(());
         }
-        let Some(command) = self.first_reads.wait_behind(command) else { return Ok(()) };
+        let Some(command) = self.cold_reads.wait_behind(command) else { return Ok(()) };
         let Some(command) = self.wait_behind(command)? else { return Ok(()) };
         let Some(command) = self.wait_for_disk(command) else { return Ok(()) };
-        let (deed, replies) = (audit::deed(&command), self.admin().replies_made());
+        let (audit_action, replies) = (audit::audit_action(&command), self.admin().replies_made());
         match self.refusal_for_room(&command) {
             Some(refusal) => self.replies.push(refusal),
             None => self.carry_out(command)?,
         }
         self.note_first_use();
-        if let Some(deed) = deed {
-            self.admin().note_refusal(deed, replies);
+        if let Some(audit_action) = audit_action {
+            self.admin().note_refusal(audit_action, replies);
         }
         Ok(())
     }
@@ -316,19 +316,19 @@ impl Shard {
             Command::Heartbeat(_) | Command::Mark(_) => {}
             Command::Unheard(session) => self.dispatch.stop_listening(session),
             Command::Listening(session) => self.dispatch.listen(self.clock.now(), session),
-            Command::LargeReply(asker, operation, taken) => self.reply_when_room(asker, operation, taken)?,
+            Command::LargeReply(requester, operation, taken) => self.reply_when_room(requester, operation, taken)?,
             Command::Reply { session, frames } => self.replies.push(Reply::Frames { session, bytes: frames }),
             Command::Publish(command) => self.publish(*command)?,
-            Command::Consume(asker, consume) => self.consume(asker, &consume)?,
-            Command::Fetch(asker, fetch) => self.fetch(asker, &fetch, None),
-            Command::Receive(asker, fetch, with) => self.receive_with_receipts(asker, &fetch, with)?,
-            Command::Local(asker, request) => self.carry_out_local(asker, &request)?,
+            Command::Consume(requester, consume) => self.consume(requester, &consume)?,
+            Command::Fetch(requester, fetch) => self.fetch(requester, &fetch, None),
+            Command::Receive(requester, fetch, with) => self.receive_with_receipts(requester, &fetch, with)?,
+            Command::Local(requester, request) => self.carry_out_local(requester, &request)?,
             Command::Cancel(session, cancel) => self.cancel(session, cancel),
             Command::Credit(session, credit) => self.credit(session, &credit),
-            Command::Unsubscribe(asker, unsubscribe) => self.unsubscribe(asker, &unsubscribe),
-            Command::Settle(asker, opcode, settle) => self.settle(asker, opcode, &settle),
-            Command::Operation(asker, operation) => self.operate(asker, &operation)?,
-            Command::Audited(caller, deed) => self.admin().deed_done(&caller, *deed),
+            Command::Unsubscribe(requester, unsubscribe) => self.unsubscribe(requester, &unsubscribe),
+            Command::Settle(requester, opcode, settle) => self.settle(requester, opcode, &settle),
+            Command::Operation(requester, operation) => self.operate(requester, &operation)?,
+            Command::Audited(caller, record) => self.admin().record_outside_change(&caller, *record),
             Command::Register(command) => self.admin().register(*command)?,
             Command::SchemaActivate(command) => self.admin().schema_activate(*command)?,
             Command::Consumers(queue, reply) => {
@@ -375,7 +375,7 @@ impl Shard {
             Command::Prefetched(queue, done) => {
                 self.payloads.prefetched(queue, done);
                 self.dispatch.payloads_ready(queue);
-                self.resume_first_reads(queue)?;
+                self.resume_cold_reads(queue)?;
             }
             // It only wakes the shard. The turn takes committed batches by itself.
             Command::Committed => {}

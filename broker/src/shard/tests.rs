@@ -19,10 +19,10 @@ use crate::config::{Config, Durability};
 use crate::limits::{MESSAGE_BYTES_MAX, PUBLISH_ITEMS_MAX};
 use crate::metrics::{GroupsOf, Metrics, Stats};
 use crate::policies::Policies;
-use crate::session::{Asker, Caller, Operation, Outbox};
+use crate::session::{Caller, Operation, Outbox, Requester};
 use crate::token::Tokens;
 
-pub(super) const CLIENT: Asker = Asker::in_tests(SessionId(1), None);
+pub(super) const CLIENT: Requester = Requester::in_tests(SessionId(1), None);
 
 /// A shard and one client.
 struct Scene {
@@ -98,7 +98,7 @@ impl Stepped {
     /// Publishes one payload as request `number`.
     pub(super) fn publish(&self, number: u32, queue: &str, item: wire::PublishItem) {
         let publish = wire::Publish { queue: queue.to_owned(), items: vec![item], ..wire::Publish::default() };
-        self.send(Command::Publish(PublishCommand::new(Asker::in_tests(CLIENT.session, Some(number)), publish, None, Instant::now())));
+        self.send(Command::Publish(PublishCommand::new(Requester::in_tests(CLIENT.session, Some(number)), publish, None, Instant::now())));
     }
 
     /// Takes a turn, which waits for nothing; whether there is more to do at once.
@@ -315,7 +315,7 @@ async fn the_next_large_answer_waits_until_the_last_one_is_read() {
         made.push(is_made);
     }
     // Somebody else is answered meanwhile, once a turn.
-    let other = Asker::in_tests(SessionId(2), None);
+    let other = Requester::in_tests(SessionId(2), None);
     let outbox: Arc<Outbox> = Arc::default();
     let client = "another".to_owned();
     scene.send(Command::Opened {

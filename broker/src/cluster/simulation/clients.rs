@@ -81,7 +81,7 @@ impl Clients {
             ..wire::PublishItem::default()
         };
         let publish = wire::Publish { queue: QUEUE.to_owned(), items: vec![item], ..wire::Publish::default() };
-        let command = |asker| Command::Publish(PublishCommand::new(asker, publish, None, instant()));
+        let command = |requester| Command::Publish(PublishCommand::new(requester, publish, None, instant()));
         let Some(answer) = connection.ask(command).await else { return false };
         let answer = wire::PublishAck::decode(answer.payload).expect("a PUBLISH_ACK");
         if answer.results[0].duplicate {
@@ -101,7 +101,7 @@ impl Clients {
             sleep(up_to(20, 150)).await;
             // Before the first message there is no queue, which is an error.
             if connection
-                .ask(|asker| Command::operation(asker, Operation::QueueInfo(wire::QueueName { name: QUEUE.to_owned() })))
+                .ask(|requester| Command::operation(requester, Operation::QueueInfo(wire::QueueName { name: QUEUE.to_owned() })))
                 .await
                 .is_some()
             {
@@ -126,7 +126,7 @@ impl Clients {
                 start_at: Some(wire::StartAt { at: Some(At::Beginning(true)) }),
                 ..wire::Consume::default()
             };
-            if connection.ask(|asker| Command::Consume(asker, Box::new(consume))).await.is_some() {
+            if connection.ask(|requester| Command::Consume(requester, Box::new(consume))).await.is_some() {
                 self.work(&mut connection).await;
             }
             drop(connection);
@@ -146,14 +146,14 @@ impl Clients {
             self.net.ledger.limits(|limits| limits.lets_go(number));
             let settle = |confirm| wire::Settle { lease_ids: vec![message.lease_id.clone()], confirm, ..wire::Settle::default() };
             if self.goes_wrong(4) {
-                connection.tell(|asker| Command::Settle(asker, Opcode::Nack, settle(false)));
+                connection.tell(|requester| Command::Settle(requester, Opcode::Nack, settle(false)));
                 continue;
             }
             if self.goes_wrong(2) {
                 return;
             }
             self.net.ledger.asks_to_settle(number);
-            let Some(answer) = connection.ask(|asker| Command::Settle(asker, Opcode::Ack, settle(true))).await else { return };
+            let Some(answer) = connection.ask(|requester| Command::Settle(requester, Opcode::Ack, settle(true))).await else { return };
             // One whose lease has run out comes again.
             if wire::Settled::decode(answer.payload).expect("a SETTLED").settled == 1 {
                 self.net.ledger.settles(number);

@@ -16,7 +16,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::network::Net;
 use super::runtime::{WORLD, ring, sleep, spawn_on, timeout, up_to};
-use crate::session::{Asker, Caller, Outbox};
+use crate::session::{Caller, Outbox, Requester};
 use crate::shard::Command;
 
 /// How long a client waits for an answer.
@@ -109,16 +109,16 @@ impl Connection {
     }
 
     /// Sends what is not answered.
-    pub(super) fn tell(&self, command: impl FnOnce(Asker) -> Command) {
+    pub(super) fn tell(&self, command: impl FnOnce(Requester) -> Command) {
         // It may be broken, which shows in what does not come.
-        let _ = self.commands.send(command(Asker::in_tests(self.session, None)));
+        let _ = self.commands.send(command(Requester::in_tests(self.session, None)));
     }
 
     /// The answer to a request. `None`: there is none, or this node does not serve.
-    pub(super) async fn ask(&mut self, command: impl FnOnce(Asker) -> Command) -> Option<Frame> {
+    pub(super) async fn ask(&mut self, command: impl FnOnce(Requester) -> Command) -> Option<Frame> {
         self.requests += 1;
         let id = Some(self.requests);
-        let _ = self.commands.send(command(Asker::in_tests(self.session, id)));
+        let _ = self.commands.send(command(Requester::in_tests(self.session, id)));
         loop {
             let frame = timeout(ANSWER_TIMEOUT, self.frames.recv()).await.ok()??;
             if frame.request_id == id {

@@ -16,7 +16,7 @@ use crate::limits::LISTED_BYTES_MAX;
 use crate::metrics::{Denied, is_denial};
 use crate::queue_options::options_on_wire;
 use crate::session::local::LocalRequest;
-use crate::session::{Action, Asker, Caller, Operation, action_of_control};
+use crate::session::{Action, Caller, Operation, Requester, action_of_control};
 use crate::shard::Parts;
 use crate::shard::clock::Clock;
 use crate::shard::command::Command;
@@ -43,7 +43,7 @@ const VALUE_TAGS_BYTES: usize = 3;
 const DONE: &str = "done";
 
 /// What a command is to change: the action, and the queue.
-pub(in crate::shard) fn deed(command: &Command) -> Option<(&'static str, Excerpt)> {
+pub(in crate::shard) fn audit_action(command: &Command) -> Option<(&'static str, Excerpt)> {
     let (action, queue) = match command {
         // A REDRIVE that names no dead letters is about no queue.
         Command::Operation(_, operation) if matches!(&**operation, Operation::Redrive(redrive) if redrive.letters.is_none()) => {
@@ -144,7 +144,7 @@ impl Admin<'_> {
     }
 
     /// Puts a record into the batch for a change that was made outside of the shard.
-    pub(in crate::shard) fn deed_done(&mut self, caller: &Caller, record: wire::AuditRecord) {
+    pub(in crate::shard) fn record_outside_change(&mut self, caller: &Caller, record: wire::AuditRecord) {
         self.push_done(by(caller, record));
     }
 
@@ -280,7 +280,7 @@ impl Admin<'_> {
     }
 
     /// AUDIT.
-    pub(in crate::shard) fn audit(&mut self, asker: Asker, request: &wire::Audit) {
+    pub(in crate::shard) fn audit(&mut self, requester: Requester, request: &wire::Audit) {
         let limit = if request.limit == 0 { LISTED.0 } else { request.limit.min(LISTED.1) } as usize;
         let is_wanted = |record: &wire::AuditRecord| {
             (request.queue.is_empty() || record.queue == request.queue)
@@ -304,7 +304,7 @@ impl Admin<'_> {
             }
         }
         let response = wire::AuditRecords { records, next: is_more.then_some(last) };
-        self.reply(reply::frame(asker, Opcode::AuditRecords, &response));
+        self.reply(reply::frame(requester, Opcode::AuditRecords, &response));
     }
 }
 

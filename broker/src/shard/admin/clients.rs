@@ -14,7 +14,7 @@ use super::Admin;
 use super::known_clients::{Noted, is_same_day};
 use super::schema_check::Checked;
 use crate::calls::CallUse;
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::Protected;
 use crate::shard::clock::Clock;
 use crate::shard::connections::reply;
@@ -317,15 +317,15 @@ impl Admin<'_> {
         self.own().clients.of(queue, &self.parts().calls.uses_of(&queue.name), now)
     }
 
-    pub(in crate::shard) fn schema_clients(&mut self, asker: Asker, name: &str) {
+    pub(in crate::shard) fn schema_clients(&mut self, requester: Requester, name: &str) {
         let now = self.clock().now();
         let clients = queue_of(self.state(), name).map(|queue| self.clients_of(queue, now));
         self.reply(match clients {
             Ok(clients) => {
                 let clients = clients.into_iter().map(|seen| seen.on_wire(self.clock())).collect();
-                reply::frame(asker, Opcode::SchemaClientsResponse, &wire::SchemaClients { clients })
+                reply::frame(requester, Opcode::SchemaClientsResponse, &wire::SchemaClients { clients })
             }
-            Err(error) => reply::error(asker, &error),
+            Err(error) => reply::error(requester, &error),
         });
     }
 

@@ -18,7 +18,7 @@ use super::audit::value;
 use super::group_filter::{check_filters_together, expression_of};
 use super::lanes::check_has_lanes;
 use super::{Admin, own_options};
-use crate::session::{Asker, action_of_control};
+use crate::session::{Requester, action_of_control};
 use crate::shard::Fault;
 use crate::shard::connections::reply;
 use crate::shard::format::check_flow_control;
@@ -68,7 +68,7 @@ fn request_for(queue: &str, update: &wire::GroupUpdate) -> Result<wire::Control,
 
 impl Admin<'_> {
     /// CONTROL.
-    pub(in crate::shard) fn control(&mut self, asker: Asker, request: &wire::Control) -> Result<(), Fault> {
+    pub(in crate::shard) fn control(&mut self, requester: Requester, request: &wire::Control) -> Result<(), Fault> {
         // A new group begins behind what was published before.
         self.commit()?;
         let (request, note) = self.with_stored_lane(request);
@@ -84,9 +84,9 @@ impl Admin<'_> {
                     }
                 }
                 self.commit()?;
-                reply::frame(asker, Opcode::Controlled, &wire::Controlled { pause, notes })
+                reply::frame(requester, Opcode::Controlled, &wire::Controlled { pause, notes })
             }
-            Err(error) => reply::error(asker, &error),
+            Err(error) => reply::error(requester, &error),
         };
         self.reply(reply);
         Ok(())

@@ -11,17 +11,17 @@ use qwerq_proto::{Opcode, excerpt, wire};
 use super::group_filter::expression_of;
 use super::{Admin, own_options};
 use crate::limits::GROUP_CONTROLS_LISTED_MAX;
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::connections::reply;
 use crate::shard::lookup::queue_of;
 use crate::timestamp;
 
 impl Admin<'_> {
     /// CONTROLS_GET.
-    pub(in crate::shard) fn controls_get(&mut self, asker: Asker, queue: &str) {
+    pub(in crate::shard) fn controls_get(&mut self, requester: Requester, queue: &str) {
         self.reply(match queue_of(self.state(), queue) {
-            Ok(queue) => reply::frame(asker, Opcode::Controls, &self.controls_of(queue)),
-            Err(error) => reply::error(asker, &error),
+            Ok(queue) => reply::frame(requester, Opcode::Controls, &self.controls_of(queue)),
+            Err(error) => reply::error(requester, &error),
         });
     }
 

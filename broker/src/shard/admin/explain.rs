@@ -12,7 +12,7 @@ use qwerq_core::{DelayedKey, Queue, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
 
 use crate::limits::KEY_BYTES_MAX;
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::lookup::{group_of, queue_of};
 
 use super::Admin;
@@ -30,7 +30,7 @@ const LOOKED_AT_BYTES: usize = 8 << 20;
 /// An EXPLAIN whose message is being looked for.
 #[derive(Debug)]
 pub(in crate::shard) struct Explaining {
-    asker: Asker,
+    requester: Requester,
     request: wire::Explain,
     place: Place,
     delayed: Option<DelayedKey>,
@@ -62,9 +62,9 @@ impl Explaining {
 }
 
 impl Admin<'_> {
-    pub(in crate::shard) fn explain(&mut self, asker: Asker, request: wire::Explain) -> Result<(), Fault> {
+    pub(in crate::shard) fn explain(&mut self, requester: Requester, request: wire::Explain) -> Result<(), Fault> {
         if let Err(error) = self.check_explain(&request) {
-            self.reply(reply::error(asker, &error));
+            self.reply(reply::error(requester, &error));
             return Ok(());
         }
         let place = match (request.seq, request.id.is_empty()) {
@@ -72,7 +72,7 @@ impl Admin<'_> {
             (Some(seq), _) => self.after_message(&request, seq),
             (None, true) => Place::Done,
         };
-        self.search(Explaining { asker, seq: request.seq, request, place, delayed: None, dead_letters: Vec::new(), bytes: 0 })
+        self.search(Explaining { requester, seq: request.seq, request, place, delayed: None, dead_letters: Vec::new(), bytes: 0 })
     }
 
     fn check_explain(&self, request: &wire::Explain) -> Result<(), wire::Error> {
@@ -104,7 +104,7 @@ impl Admin<'_> {
         let id = match queue_of(self.state(), &search.request.queue) {
             Ok(queue) => queue.id,
             Err(error) => {
-                self.reply(reply::error(search.asker, &error));
+                self.reply(reply::error(search.requester, &error));
                 return Ok(());
             }
         };
@@ -124,7 +124,7 @@ impl Admin<'_> {
                     let is_about_groups = search.seq.is_none() && search.request.id.is_empty() && search.request.ordering_key.is_empty();
                     self.add_next_steps(id, &mut explanations, (&heads, &lanes), is_about_groups)?;
                     let explained = wire::Explained { explanations };
-                    self.reply(reply::frame(search.asker, Opcode::Explained, &explained));
+                    self.reply(reply::frame(search.requester, Opcode::Explained, &explained));
                     return Ok(());
                 }
             };

@@ -7,7 +7,7 @@ use qwerq_core::options::Mode;
 use qwerq_core::{Body, GroupEffect};
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::Fault;
 use crate::shard::connections::reply;
 use crate::shard::lookup::{check_name, group_of, queue_of, start_of};
@@ -17,36 +17,42 @@ use super::audit::{RECORD_BYTES_MAX, value};
 
 impl Admin<'_> {
     /// Answers GROUP_CREATE. `is_made`: the request was valid, and its group is committed.
-    pub(in crate::shard) fn group_create(&mut self, asker: Asker, request: &wire::GroupRequest, is_made: bool) {
+    pub(in crate::shard) fn group_create(&mut self, requester: Requester, request: &wire::GroupRequest, is_made: bool) {
         let outcome = queue_of(self.state(), &request.queue).and_then(|queue| {
             check_name("group", &request.group)?;
             let exists = || format!("queue `{}` has a group `{}` already; `group seek` moves it", queue.name, request.group);
             if is_made { Ok(()) } else { Err(ErrorCode::GroupExists.with(exists())) }
         });
         self.reply(match outcome {
-            Ok(()) => reply::frame(asker, Opcode::Done, &wire::Done::default()),
-            Err(error) => reply::error(asker, &error),
+            Ok(()) => reply::frame(requester, Opcode::Done, &wire::Done::default()),
+            Err(error) => reply::error(requester, &error),
         });
     }
 
-    pub(in crate::shard) fn group_delete(&mut self, asker: Asker, request: &wire::GroupRequest) -> Result<(), Fault> {
-        self.change_group(asker, request, None, false)?;
+    pub(in crate::shard) fn group_delete(&mut self, requester: Requester, request: &wire::GroupRequest) -> Result<(), Fault> {
+        self.change_group(requester, request, None, false)?;
         self.end_subscriptions();
         Ok(())
     }
 
     /// SEEK: a group begins anew somewhere else.
-    pub(in crate::shard) fn seek(&mut self, asker: Asker, request: &wire::GroupRequest) -> Result<(), Fault> {
-        self.change_group(asker, request, Some(request.start_at.unwrap_or_default()), false)
+    pub(in crate::shard) fn seek(&mut self, requester: Requester, request: &wire::GroupRequest) -> Result<(), Fault> {
+        self.change_group(requester, request, Some(request.start_at.unwrap_or_default()), false)
     }
 
     /// GROUP_PREVIEW: the reply that a seek or a deletion would get.
-    pub(in crate::shard) fn group_preview(&mut self, asker: Asker, request: &wire::GroupRequest) -> Result<(), Fault> {
-        self.change_group(asker, request, request.start_at, true)
+    pub(in crate::shard) fn group_preview(&mut self, requester: Requester, request: &wire::GroupRequest) -> Result<(), Fault> {
+        self.change_group(requester, request, request.start_at, true)
     }
 
     /// Moves a group, or without `to` deletes it, and replies with the counts.
-    fn change_group(&mut self, asker: Asker, request: &wire::GroupRequest, to: Option<wire::StartAt>, dry_run: bool) -> Result<(), Fault> {
+    fn change_group(
+        &mut self,
+        requester: Requester,
+        request: &wire::GroupRequest,
+        to: Option<wire::StartAt>,
+        dry_run: bool,
+    ) -> Result<(), Fault> {
         // What was published and settled before comes first.
         self.commit()?;
         let planned = group_of(self.state(), &request.queue, &request.group).and_then(|(queue, group)| match to {
@@ -62,9 +68,13 @@ impl Admin<'_> {
                 if !dry_run {
                     self.commit_change(body)?;
                 }
-                reply::frame(asker, Opcode::Done, &wire::Done { dropped: Some(dropped), removed: Some(removed), repeated: Some(repeated) })
+                reply::frame(
+                    requester,
+                    Opcode::Done,
+                    &wire::Done { dropped: Some(dropped), removed: Some(removed), repeated: Some(repeated) },
+                )
             }
-            Err(error) => reply::error(asker, &error),
+            Err(error) => reply::error(requester, &error),
         };
         self.reply(reply);
         Ok(())
@@ -96,7 +106,7 @@ impl Admin<'_> {
     }
 
     /// COMMIT_OFFSET: a group of a stream is done with everything up to an offset.
-    pub(in crate::shard) fn commit_offset(&mut self, asker: Asker, commit: &wire::CommitOffset) -> Result<(), Fault> {
+    pub(in crate::shard) fn commit_offset(&mut self, requester: Requester, commit: &wire::CommitOffset) -> Result<(), Fault> {
         self.commit()?;
         let outcome = group_of(self.state(), &commit.queue, &commit.group).and_then(|(queue, group)| {
             if queue.options.mode != Mode::Stream {
@@ -113,6 +123,6 @@ impl Admin<'_> {
             }
             Ok(Body::SettledThrough { queue: queue.id, group, through: commit.offset })
         });
-        self.commit_and_answer(asker, outcome)
+        self.commit_and_answer(requester, outcome)
     }
 }

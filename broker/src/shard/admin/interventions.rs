@@ -9,7 +9,7 @@ use qwerq_core::{MessageId, Seq};
 use qwerq_proto::{ErrorCode, Opcode, secret, wire};
 
 use crate::limits::DEAD_LETTER_TEXT_BYTES_MAX;
-use crate::session::{Action, Asker};
+use crate::session::{Action, Requester};
 use crate::shard::Fault;
 use crate::shard::connections::reply;
 use crate::shard::lookup::{group_of, queue_of};
@@ -22,7 +22,12 @@ use super::messages::{SETTLED, WAITING, check_id, not_found};
 const NO_REASON: &str = "rejected by an operator";
 
 impl Admin<'_> {
-    pub(in crate::shard) fn intervene(&mut self, asker: Asker, name: &wire::MessageName, asked: Intervention<'_>) -> Result<(), Fault> {
+    pub(in crate::shard) fn intervene(
+        &mut self,
+        requester: Requester,
+        name: &wire::MessageName,
+        asked: Intervention<'_>,
+    ) -> Result<(), Fault> {
         // A settlement that is being written comes first.
         self.commit()?;
         let outcome = match self.target_of(name) {
@@ -31,8 +36,8 @@ impl Admin<'_> {
         };
         self.commit()?;
         self.reply(match outcome {
-            Ok(()) => reply::frame(asker, Opcode::Done, &wire::Done::default()),
-            Err(error) => reply::error(asker, &error),
+            Ok(()) => reply::frame(requester, Opcode::Done, &wire::Done::default()),
+            Err(error) => reply::error(requester, &error),
         });
         Ok(())
     }

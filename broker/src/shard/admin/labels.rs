@@ -11,7 +11,7 @@ use qwerq_proto::{ErrorCode, excerpt, wire};
 use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX};
 use crate::policies::QueueView;
 use crate::queue_options::{merged, options_on_wire};
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::session::local::{QueueChange, QueueNames};
 
 use super::Admin;
@@ -23,7 +23,7 @@ use crate::shard::lookup::{check_new_queue, queue_of};
 const NAMES_AT_ONCE: usize = 4_096;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn create_with_labels(&mut self, asker: Asker, change: &QueueChange) -> Result<(), Fault> {
+    pub(in crate::shard) fn create_with_labels(&mut self, requester: Requester, change: &QueueChange) -> Result<(), Fault> {
         // The batch may have a queue of that name.
         self.commit()?;
         let planned = check_new_queue(&change.name).and_then(|()| {
@@ -37,17 +37,17 @@ impl Admin<'_> {
             let options = self.with_labels(QueueOptions { receipt_key: Some(rand::random()), ..options }, &change.labels)?;
             Ok(self.state().create_queue(&change.name, options))
         });
-        self.commit_and_answer(asker, planned)?;
+        self.commit_and_answer(requester, planned)?;
         self.follow_policy(&change.name);
         Ok(())
     }
 
-    pub(in crate::shard) fn update_with_labels(&mut self, asker: Asker, change: &QueueChange) -> Result<(), Fault> {
+    pub(in crate::shard) fn update_with_labels(&mut self, requester: Requester, change: &QueueChange) -> Result<(), Fault> {
         let planned = queue_of(self.state(), &change.name).and_then(|queue| {
             let options = self.with_labels(self.plan_update(queue, &change.options)?, &change.labels)?;
             Ok(Body::QueueUpdated { queue: queue.id, options })
         });
-        self.commit_and_answer(asker, planned)?;
+        self.commit_and_answer(requester, planned)?;
         self.follow_policy(&change.name);
         Ok(())
     }

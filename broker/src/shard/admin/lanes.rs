@@ -14,7 +14,7 @@ use qwerq_proto::{ErrorCode, Opcode, wire};
 
 use super::{Admin, own_options};
 use crate::limits::LISTED_MAX;
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::Fault;
 use crate::shard::connections::reply;
 use crate::shard::lookup::{group_of, queue_of};
@@ -43,7 +43,7 @@ impl LaneLists {
 }
 
 struct Listing {
-    asker: Asker,
+    requester: Requester,
     queue: QueueId,
     /// `None`: all groups.
     group: Option<GroupId>,
@@ -79,14 +79,14 @@ fn scopes<'a>(queue: &'a Queue, group: Option<&'a Group>) -> impl Iterator<Item 
 
 impl Admin<'_> {
     /// LANE_LIST.
-    pub(in crate::shard) fn lane_list(&mut self, asker: Asker, request: &wire::LaneList) {
-        match self.listing(asker, request) {
+    pub(in crate::shard) fn lane_list(&mut self, requester: Requester, request: &wire::LaneList) {
+        match self.listing(requester, request) {
             Ok(listing) => self.own_mut().lane_lists.0.push_back(listing),
-            Err(error) => self.reply(reply::error(asker, &error)),
+            Err(error) => self.reply(reply::error(requester, &error)),
         }
     }
 
-    fn listing(&self, asker: Asker, request: &wire::LaneList) -> Result<Listing, wire::Error> {
+    fn listing(&self, requester: Requester, request: &wire::LaneList) -> Result<Listing, wire::Error> {
         let queue = queue_of(self.state(), &request.queue)?;
         check_has_lanes(queue)?;
         let group = match request.group.as_str() {
@@ -97,17 +97,17 @@ impl Admin<'_> {
             return Err(ErrorCode::Overloaded.with(format!("{WAITING_MAX} lists of lanes are being counted; try again later")));
         }
         let limit = if request.limit == 0 { LISTED_DEFAULT } else { LISTED_MAX.min(request.limit as usize) };
-        Ok(Listing { asker, queue: queue.id, group, limit, stage: Stage::Waiting })
+        Ok(Listing { requester, queue: queue.id, group, limit, stage: Stage::Waiting })
     }
 
     /// Takes one step for the first request, and answers it if it is complete.
     pub(in crate::shard) fn list_lanes_further(&mut self) -> Result<(), Fault> {
         let Some(mut listing) = self.own_mut().lane_lists.0.pop_front() else { return Ok(()) };
-        if self.sessions().get(listing.asker.session).is_none() {
+        if self.sessions().get(listing.requester.session).is_none() {
             return Ok(());
         }
         if let Err(error) = self.count_lanes(&mut listing) {
-            self.reply(reply::error(listing.asker, &error));
+            self.reply(reply::error(listing.requester, &error));
             return Ok(());
         }
         if let Stage::Naming(counts, lanes) = &mut listing.stage {
@@ -122,7 +122,7 @@ impl Admin<'_> {
                 }
             }
             if counts.as_slice().is_empty() {
-                self.reply(reply::frame(listing.asker, Opcode::Lanes, &*lanes));
+                self.reply(reply::frame(listing.requester, Opcode::Lanes, &*lanes));
                 return Ok(());
             }
         }

@@ -11,7 +11,7 @@ use qwerq_core::{Attempt, Group, Millis, Queue, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, excerpt, wire};
 
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::Fault;
 use crate::shard::connections::reply;
 use crate::shard::lookup::{group_of, queue_of};
@@ -75,12 +75,12 @@ pub(super) fn check_id(name: &wire::MessageName) -> Result<(), wire::Error> {
 }
 
 impl Admin<'_> {
-    pub(in crate::shard) fn message_list(&mut self, asker: Asker, list: &wire::MessageList) -> Result<(), Fault> {
+    pub(in crate::shard) fn message_list(&mut self, requester: Requester, list: &wire::MessageList) -> Result<(), Fault> {
         let max = if list.max == 0 { LISTED_DEFAULT } else { (list.max as usize).min(LISTED_MAX) };
         let begun = match self.begun(list, max + 1) {
             Ok(begun) => begun,
             Err(error) => {
-                self.reply(reply::error(asker, &error));
+                self.reply(reply::error(requester, &error));
                 return Ok(());
             }
         };
@@ -100,7 +100,7 @@ impl Admin<'_> {
             })?;
             page.states.push(state);
         }
-        self.reply(reply::frame(asker, Opcode::MessageStates, &page));
+        self.reply(reply::frame(requester, Opcode::MessageStates, &page));
         Ok(())
     }
 
@@ -168,10 +168,10 @@ impl Admin<'_> {
         }
     }
 
-    pub(in crate::shard) fn message_get(&mut self, asker: Asker, name: &wire::MessageName) -> Result<(), Fault> {
+    pub(in crate::shard) fn message_get(&mut self, requester: Requester, name: &wire::MessageName) -> Result<(), Fault> {
         let reply = match self.message_info(name)? {
-            Ok(info) => reply::frame(asker, Opcode::MessageInfo, &info),
-            Err(error) => reply::error(asker, &error),
+            Ok(info) => reply::frame(requester, Opcode::MessageInfo, &info),
+            Err(error) => reply::error(requester, &error),
         };
         self.reply(reply);
         Ok(())

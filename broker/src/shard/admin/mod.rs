@@ -28,10 +28,10 @@ mod lanes;
 mod messages;
 mod moves;
 mod own_options;
-mod passes;
 pub mod preview;
 pub(super) mod queues;
 mod redrive;
+mod redrive_cursors;
 mod schedule_contract;
 mod schedule_definition;
 mod schedule_info;
@@ -48,7 +48,7 @@ use std::collections::VecDeque;
 use qwerq_core::{Body, SessionId};
 use qwerq_proto::{Opcode, wire};
 
-use crate::session::Asker;
+use crate::session::Requester;
 
 use super::Fault;
 use super::connections::reply;
@@ -58,7 +58,7 @@ use explain::Explaining;
 use failed_attempts::FailedAttempts;
 use holders::Holders;
 use lanes::LaneLists;
-use passes::Passes;
+use redrive_cursors::RedriveCursors;
 use view::Admin;
 
 /// The state that only administration reads. The rest of the shard reports to it.
@@ -81,7 +81,7 @@ pub(super) struct AdminState {
     /// EXPLAIN requests that still search for their message.
     searches: VecDeque<Explaining>,
     /// Redrives and purges of dead letters that need further requests.
-    passes: Passes,
+    redrive_cursors: RedriveCursors,
 }
 
 impl AdminState {
@@ -105,13 +105,13 @@ impl Admin<'_> {
     }
 
     /// Commits a planned change and answers DONE, or passes the refusal on.
-    fn commit_and_answer(&mut self, asker: Asker, planned: Result<Body, wire::Error>) -> Result<(), Fault> {
+    fn commit_and_answer(&mut self, requester: Requester, planned: Result<Body, wire::Error>) -> Result<(), Fault> {
         let reply = match planned {
             Ok(body) => {
                 self.commit_alone(body)?;
-                reply::frame(asker, Opcode::Done, &wire::Done::default())
+                reply::frame(requester, Opcode::Done, &wire::Done::default())
             }
-            Err(error) => reply::error(asker, &error),
+            Err(error) => reply::error(requester, &error),
         };
         self.reply(reply);
         Ok(())

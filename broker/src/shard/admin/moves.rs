@@ -13,7 +13,7 @@ use qwerq_proto::{ErrorCode, Opcode, wire};
 use crate::cluster::runtime;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::session::local::MoveStep;
-use crate::session::{Action, Asker};
+use crate::session::{Action, Requester};
 use crate::token::Right;
 
 use super::Admin;
@@ -25,7 +25,7 @@ use crate::shard::dead_letters::{SOURCE_QUEUE, arriving_in, contract_queue};
 use crate::shard::lookup::queue_of;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn move_messages(&mut self, asker: Asker, step: &MoveStep) -> Result<(), Fault> {
+    pub(in crate::shard) fn move_messages(&mut self, requester: Requester, step: &MoveStep) -> Result<(), Fault> {
         // Dead letters that are being written, and publishes that count in the limits of a destination, come first.
         self.commit()?;
         let from = queue_of(self.state(), &step.from).and_then(|from| match step.to.as_str() {
@@ -36,14 +36,14 @@ impl Admin<'_> {
             to => self.redrive_target(to).map(|_| from.id),
         });
         let reply = match from {
-            Ok(from) => reply::frame(asker, Opcode::Redriven, &self.move_some(asker, from, step)?),
-            Err(error) => reply::error(asker, &error),
+            Ok(from) => reply::frame(requester, Opcode::Redriven, &self.move_some(requester, from, step)?),
+            Err(error) => reply::error(requester, &error),
         };
         self.reply(reply);
         Ok(())
     }
 
-    fn move_some(&mut self, asker: Asker, from: QueueId, step: &MoveStep) -> Result<wire::Redriven, Fault> {
+    fn move_some(&mut self, requester: Requester, from: QueueId, step: &MoveStep) -> Result<wire::Redriven, Fault> {
         let end = self.found(from).next_seq().min(step.end_seq.unwrap_or(Seq::MAX));
         let max = if step.max == 0 { u64::MAX } else { step.max.into() };
         let next_at = |admin: &Self, seq| admin.found(from).messages().next_at(seq).filter(|seq| *seq < end);
@@ -61,7 +61,7 @@ impl Admin<'_> {
             }
             let decode = |stored: &[u8]| wire::Delivered::decode(stored).expect("what is stored was encoded by us");
             let Some(message) = self.read_message((from, Space::Live), seq, decode)? else { continue };
-            match self.admit_moving(asker, (from, seq), &message, &step.to)? {
+            match self.admit_moving(requester, (from, seq), &message, &step.to)? {
                 Ok((to, (only, message))) => {
                     let (seqs, messages) = by_destination.entry((to, only)).or_default();
                     seqs.push(seq);
@@ -93,7 +93,7 @@ impl Admin<'_> {
     /// Admits a message to the queue `given`, or else to its source. In its source only the group that gave it up gets it.
     fn admit_moving(
         &mut self,
-        asker: Asker,
+        requester: Requester,
         at: (QueueId, Seq),
         message: &wire::Delivered,
         given: &str,
@@ -102,7 +102,7 @@ impl Admin<'_> {
         let no_source = || ErrorCode::InvalidArgument.with("the message is no dead letter, so it has no source; name a destination");
         let name = if given.is_empty() { source.ok_or_else(no_source) } else { Ok(given) };
         let to = name.and_then(|name| {
-            let session = self.sessions().get(asker.session).ok_or_else(|| ErrorCode::Cancelled.with("the client has gone"))?;
+            let session = self.sessions().get(requester.session).ok_or_else(|| ErrorCode::Cancelled.with("the client has gone"))?;
             session.caller.who.demand(Right::Publish, name)?;
             self.redrive_target(name)
         });

@@ -8,7 +8,7 @@ use qwerq_proto::{ErrorCode, Opcode};
 
 use crate::limits::{GROUPS_LISTED_MAX, LISTED_BYTES_MAX, LISTED_WHOLE_BYTES_MAX};
 use crate::queue_options::{has_lane_options, merged, options_on_wire};
-use crate::session::{Asker, Operation};
+use crate::session::{Operation, Requester};
 use crate::token::{Right, Who};
 
 use super::Admin;
@@ -31,21 +31,21 @@ impl Admin<'_> {
         Ok(self.state().queue_named(name).expect("just created").id)
     }
 
-    pub(in crate::shard) fn queue_create(&mut self, asker: Asker, create: &wire::QueueCreate) -> Result<(), Fault> {
+    pub(in crate::shard) fn queue_create(&mut self, requester: Requester, create: &wire::QueueCreate) -> Result<(), Fault> {
         match self.plan_create(create) {
             // The command runs again after the commit, and then finds the queue with these options.
             Ok(Some(body)) => {
-                let command = Command::operation(asker, Operation::QueueCreate(create.clone()));
+                let command = Command::operation(requester, Operation::QueueCreate(create.clone()));
                 return self.wait_for_queue(command, &create.name, body);
             }
             Ok(None) => {}
             Err(error) => {
-                self.reply(reply::error(asker, &error));
+                self.reply(reply::error(requester, &error));
                 return Ok(());
             }
         }
         self.follow_policy(&create.name);
-        self.queue_info(asker, &create.name);
+        self.queue_info(requester, &create.name);
         Ok(())
     }
 
@@ -69,7 +69,7 @@ impl Admin<'_> {
         }
     }
 
-    pub(in crate::shard) fn queue_update(&mut self, asker: Asker, update: &wire::QueueUpdate) -> Result<(), Fault> {
+    pub(in crate::shard) fn queue_update(&mut self, requester: Requester, update: &wire::QueueUpdate) -> Result<(), Fault> {
         let given = update.options.clone().unwrap_or_default();
         let planned = queue_of(self.state(), &update.name).and_then(|queue| {
             let options = self.with_labels(self.plan_update(queue, &given)?, &changed_labels(update)?)?;
@@ -79,9 +79,9 @@ impl Admin<'_> {
             Ok(body) => {
                 self.commit_alone(body)?;
                 self.follow_policy(&update.name);
-                self.queue_info(asker, &update.name);
+                self.queue_info(requester, &update.name);
             }
-            Err(error) => self.reply(reply::error(asker, &error)),
+            Err(error) => self.reply(reply::error(requester, &error)),
         }
         Ok(())
     }
@@ -115,12 +115,12 @@ impl Admin<'_> {
         }
     }
 
-    pub(in crate::shard) fn queue_delete(&mut self, asker: Asker, name: &str) -> Result<(), Fault> {
+    pub(in crate::shard) fn queue_delete(&mut self, requester: Requester, name: &str) -> Result<(), Fault> {
         let found = queue_of(self.state(), name).map(|queue| queue.id);
         let deleted = found.as_ref().ok().copied();
-        self.commit_and_answer(asker, found.map(|queue| Body::QueueDeleted { queue }))?;
+        self.commit_and_answer(requester, found.map(|queue| Body::QueueDeleted { queue }))?;
         if let Some(queue) = deleted {
-            self.note_removal(asker, name, "a queue was deleted");
+            self.note_removal(requester, name, "a queue was deleted");
             self.forget_activity(queue);
             self.parts().metrics.forget_refusals(name);
             self.parts().registry.remove(name);
@@ -130,7 +130,7 @@ impl Admin<'_> {
         Ok(())
     }
 
-    pub(in crate::shard) fn queue_purge(&mut self, asker: Asker, name: &str) -> Result<(), Fault> {
+    pub(in crate::shard) fn queue_purge(&mut self, requester: Requester, name: &str) -> Result<(), Fault> {
         // What is pending goes into the queue first, so that a purge takes everything that was sent before it.
         self.commit()?;
         let planned = queue_of(self.state(), name).map(|queue| {
@@ -143,32 +143,32 @@ impl Admin<'_> {
                     self.forget_keys_of_dead_letters(queue)?;
                 }
                 self.commit_alone(body)?;
-                self.note_removal(asker, name, "a queue was purged");
-                self.reply(reply::frame(asker, Opcode::QueuePurged, &wire::Purged { messages, next_seq: None, searched: None }));
+                self.note_removal(requester, name, "a queue was purged");
+                self.reply(reply::frame(requester, Opcode::QueuePurged, &wire::Purged { messages, next_seq: None, searched: None }));
             }
-            Err(error) => self.reply(reply::error(asker, &error)),
+            Err(error) => self.reply(reply::error(requester, &error)),
         }
         Ok(())
     }
 
     /// Logs who has removed data for good.
-    fn note_removal(&self, asker: Asker, queue: &str, what: &str) {
-        let by = self.sessions().get(asker.session).map(|session| session.caller.to_string());
+    fn note_removal(&self, requester: Requester, queue: &str, what: &str) {
+        let by = self.sessions().get(requester.session).map(|session| session.caller.to_string());
         tracing::info!(queue, by, "{what}");
     }
 
-    pub(in crate::shard) fn queue_info(&mut self, asker: Asker, name: &str) {
+    pub(in crate::shard) fn queue_info(&mut self, requester: Requester, name: &str) {
         self.reply(match queue_of(self.state(), name) {
-            Ok(queue) => reply::frame(asker, Opcode::QueueInfoResponse, &self.info(queue)),
-            Err(error) => reply::error(asker, &error),
+            Ok(queue) => reply::frame(requester, Opcode::QueueInfoResponse, &self.info(queue)),
+            Err(error) => reply::error(requester, &error),
         });
     }
 
-    pub(in crate::shard) fn queue_list(&mut self, asker: Asker, list: &wire::QueueList) {
-        let Some(who) = self.sessions().get(asker.session).map(|session| session.caller.who.clone()) else { return };
+    pub(in crate::shard) fn queue_list(&mut self, requester: Requester, list: &wire::QueueList) {
+        let Some(who) = self.sessions().get(requester.session).map(|session| session.caller.who.clone()) else { return };
         self.reply(match self.listed(list, &who) {
-            Ok(listed) => reply::frame(asker, Opcode::QueueListResponse, &listed),
-            Err(error) => reply::error(asker, &error),
+            Ok(listed) => reply::frame(requester, Opcode::QueueListResponse, &listed),
+            Err(error) => reply::error(requester, &error),
         });
     }
 

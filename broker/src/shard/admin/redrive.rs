@@ -20,7 +20,7 @@ use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, Opcode, name, secret};
 use crate::cluster::runtime;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::metrics::{Sender, Sent};
-use crate::session::{Action, Asker};
+use crate::session::{Action, Requester};
 use crate::shard::filters::search::Search;
 use crate::shard::lookup::{group_of, queue_of};
 use crate::shard::publish::lane::{check_lane, give_lane};
@@ -29,7 +29,7 @@ use crate::timestamp;
 
 use super::Admin;
 use super::audit::value;
-use super::passes::Continuation;
+use super::redrive_cursors::Continuation;
 use crate::shard::Fault;
 use crate::shard::commit::log::MovedMessage;
 use crate::shard::connections::reply;
@@ -105,22 +105,22 @@ fn check_payload(redrive: &wire::Redrive, wanted: &wire::DeadLetters) -> Result<
 }
 
 impl Admin<'_> {
-    pub(in crate::shard) fn dead_letters(&mut self, asker: Asker, wanted: &wire::DeadLetters) -> Result<(), Fault> {
+    pub(in crate::shard) fn dead_letters(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<(), Fault> {
         let wanted = wire::DeadLetters { max: if wanted.max == 0 { LISTED_DEFAULT } else { wanted.max }, ..wanted.clone() };
         let reply = match self.choose(&wanted, Seq::MAX)? {
             Ok(chosen) => {
                 let next_seq = chosen.next_page;
                 let placed = |(seq, _, dead_letter): (Seq, _, _)| wire::Delivered { seq: chosen.base + seq, ..dead_letter };
                 let messages = chosen.dead_letters.into_iter().map(placed).collect();
-                reply::frame(asker, Opcode::Fetched, &wire::Fetched { messages, next_seq, searched: chosen.searched })
+                reply::frame(requester, Opcode::Fetched, &wire::Fetched { messages, next_seq, searched: chosen.searched })
             }
-            Err(error) => reply::error(asker, &error),
+            Err(error) => reply::error(requester, &error),
         };
         self.reply(reply);
         Ok(())
     }
 
-    pub(in crate::shard) fn dead_letters_by_error(&mut self, asker: Asker, wanted: &wire::DeadLetters) -> Result<(), Fault> {
+    pub(in crate::shard) fn dead_letters_by_error(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<(), Fault> {
         let reply = match self.choose(wanted, Seq::MAX)? {
             Ok(chosen) => {
                 let mut tally = Tally::default();
@@ -130,17 +130,17 @@ impl Admin<'_> {
                     tally.add(wire::DeadLetterKind { reason, example: error.clone(), error, count: 1, first_ms: at_ms, last_ms: at_ms });
                 }
                 let kinds = wire::DeadLetterKinds { kinds: tally.finish().0, next_seq: chosen.next, searched: chosen.searched };
-                reply::frame(asker, Opcode::DeadLetterKinds, &kinds)
+                reply::frame(requester, Opcode::DeadLetterKinds, &kinds)
             }
-            Err(error) => reply::error(asker, &error),
+            Err(error) => reply::error(requester, &error),
         };
         self.reply(reply);
         Ok(())
     }
 
-    pub(in crate::shard) fn dead_letters_purge(&mut self, asker: Asker, wanted: &wire::DeadLetters) -> Result<(), Fault> {
+    pub(in crate::shard) fn dead_letters_purge(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<(), Fault> {
         self.commit()?;
-        let reply = match self.choose_in_pass(asker, wanted)? {
+        let reply = match self.choose_in_pass(requester, wanted)? {
             Ok(Chosen { queue, dead_letters, next, searched, .. }) => {
                 let messages = dead_letters.len() as u64;
                 if !dead_letters.is_empty() {
@@ -155,9 +155,9 @@ impl Admin<'_> {
                     });
                     self.commit()?;
                 }
-                reply::frame(asker, Opcode::QueuePurged, &wire::Purged { messages, next_seq: next, searched })
+                reply::frame(requester, Opcode::QueuePurged, &wire::Purged { messages, next_seq: next, searched })
             }
-            Err(error) => reply::error(asker, &error),
+            Err(error) => reply::error(requester, &error),
         };
         self.reply(reply);
         Ok(())
@@ -192,13 +192,13 @@ impl Admin<'_> {
         Ok(())
     }
 
-    pub(in crate::shard) fn redrive(&mut self, asker: Asker, redrive: &wire::Redrive) -> Result<(), Fault> {
+    pub(in crate::shard) fn redrive(&mut self, requester: Requester, redrive: &wire::Redrive) -> Result<(), Fault> {
         // Dead letters that are being written, and publishes that count in the target's limits, come first.
         self.commit()?;
         let wanted = redrive.letters.clone().unwrap_or_default();
         // A redrive in steps may take hours and many connections, so its client keeps its end.
         let end_seq = redrive.end_seq;
-        let (end, pass) = end_seq.map_or_else(|| self.resume_pass(asker, &wanted), |end| (end, None));
+        let (end, pass) = end_seq.map_or_else(|| self.resume_pass(requester, &wanted), |end| (end, None));
         let chosen = match (
             check_payload(redrive, &wanted)
                 .and_then(|()| self.redrive_target(if redrive.to.is_empty() { source_name(&wanted.queue) } else { &redrive.to })),
@@ -213,9 +213,9 @@ impl Admin<'_> {
                 let end = chosen.end;
                 let outcome = self.redrive_all(redrive, to, chosen)?;
                 self.pause_pass(pass, outcome.next_seq, end);
-                reply::frame(asker, Opcode::Redriven, &wire::Redriven { end_seq: end_seq.map(|_| end), ..outcome })
+                reply::frame(requester, Opcode::Redriven, &wire::Redriven { end_seq: end_seq.map(|_| end), ..outcome })
             }
-            Err(error) => reply::error(asker, &error),
+            Err(error) => reply::error(requester, &error),
         };
         self.reply(reply);
         Ok(())
@@ -414,8 +414,8 @@ impl Admin<'_> {
     }
 
     /// Chooses for a purge, among the dead letters that were there when it began.
-    fn choose_in_pass(&mut self, asker: Asker, wanted: &wire::DeadLetters) -> Result<Result<Chosen, wire::Error>, Fault> {
-        let (end, pass) = self.resume_pass(asker, wanted);
+    fn choose_in_pass(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<Result<Chosen, wire::Error>, Fault> {
+        let (end, pass) = self.resume_pass(requester, wanted);
         let chosen = self.choose(wanted, end)?;
         if let Ok(chosen) = &chosen {
             self.pause_pass(pass, chosen.next, chosen.end);
@@ -424,16 +424,16 @@ impl Admin<'_> {
     }
 
     /// Where the pass of a request ends, and the request. A queue without dead letters has no pass.
-    fn resume_pass(&mut self, asker: Asker, wanted: &wire::DeadLetters) -> (Seq, Option<Continuation>) {
+    fn resume_pass(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> (Seq, Option<Continuation>) {
         let Some((dlq, _)) = self.holder(&wanted.queue, 0) else { return (0, None) };
-        let request = Continuation { session: asker.session, dlq: dlq.id, from_seq: wanted.from_seq };
-        (self.own_mut().passes.resume(request).unwrap_or(Seq::MAX), Some(request))
+        let request = Continuation { session: requester.session, dlq: dlq.id, from_seq: wanted.from_seq };
+        (self.own_mut().redrive_cursors.resume(request).unwrap_or(Seq::MAX), Some(request))
     }
 
     /// Remembers the end of a pass if a request from `next` on is to follow.
     fn pause_pass(&mut self, request: Option<Continuation>, next: Option<Seq>, end: Seq) {
         if let Some((request, from_seq)) = request.zip(next) {
-            self.own_mut().passes.pause(Continuation { from_seq, ..request }, end);
+            self.own_mut().redrive_cursors.pause(Continuation { from_seq, ..request }, end);
         }
     }
 

@@ -7,7 +7,7 @@ use qwerq_core::schedule::{Key, Schedule, Times, Timing, Waiting};
 use qwerq_core::{Millis, Queue};
 use qwerq_proto::{Opcode, wire};
 
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::connections::reply;
 use crate::shard::lookup::queue_of;
 use crate::shard::publish::scheduled::item_of;
@@ -25,21 +25,25 @@ const NEXT_TIMES: usize = 5;
 const LISTED_MAX: usize = 200;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn schedule_info(&mut self, asker: Asker, request: &wire::ScheduleName) {
+    pub(in crate::shard) fn schedule_info(&mut self, requester: Requester, request: &wire::ScheduleName) {
         self.reply(match self.schedule_of(&request.queue, &request.name) {
             Ok((key, schedule)) => {
                 let message = Some(item_of(&schedule.definition.message));
-                reply::frame(asker, Opcode::ScheduleInfoResponse, &wire::ScheduleInfo { message, ..self.describe_schedule(&key, schedule) })
+                reply::frame(
+                    requester,
+                    Opcode::ScheduleInfoResponse,
+                    &wire::ScheduleInfo { message, ..self.describe_schedule(&key, schedule) },
+                )
             }
-            Err(error) => reply::error(asker, &error),
+            Err(error) => reply::error(requester, &error),
         });
     }
 
-    pub(in crate::shard) fn schedule_list(&mut self, asker: Asker, list: &wire::ScheduleList) {
-        let Some(who) = self.sessions().get(asker.session).map(|session| session.caller.who.clone()) else { return };
+    pub(in crate::shard) fn schedule_list(&mut self, requester: Requester, list: &wire::ScheduleList) {
+        let Some(who) = self.sessions().get(requester.session).map(|session| session.caller.who.clone()) else { return };
         self.reply(match self.listed_schedules(list, &who) {
-            Ok(listed) => reply::frame(asker, Opcode::ScheduleListResponse, &listed),
-            Err(error) => reply::error(asker, &error),
+            Ok(listed) => reply::frame(requester, Opcode::ScheduleListResponse, &listed),
+            Err(error) => reply::error(requester, &error),
         });
     }
 

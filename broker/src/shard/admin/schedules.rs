@@ -7,7 +7,7 @@ use qwerq_core::schedule::{Change, Definition, Key, Run, Schedule};
 use qwerq_proto::{ErrorCode, Opcode, excerpt, size, wire};
 
 use crate::limits::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
-use crate::session::{Action, Asker};
+use crate::session::{Action, Requester};
 use crate::shard::Fault;
 use crate::shard::connections::reply;
 use crate::shard::format::check_flow_control;
@@ -23,7 +23,7 @@ use super::schedule_definition::{audited, definition_of};
 type Planned = (Key, Option<(Change, Vec<wire::AuditValue>)>);
 
 impl Admin<'_> {
-    /// A schedule by its queue and name, or the error that its asker gets.
+    /// A schedule by its queue and name, or the error that its requester gets.
     pub(super) fn schedule_of(&self, queue: &str, name: &str) -> Result<(Key, &Schedule), wire::Error> {
         let key = (queue_of(self.state(), queue)?.id, name.into());
         let schedule = self.state().schedules().get(&key).ok_or_else(|| {
@@ -33,7 +33,7 @@ impl Admin<'_> {
         Ok((key, schedule))
     }
 
-    pub(in crate::shard) fn schedule_create(&mut self, asker: Asker, set: &wire::ScheduleSet) -> Result<(), Fault> {
+    pub(in crate::shard) fn schedule_create(&mut self, requester: Requester, set: &wire::ScheduleSet) -> Result<(), Fault> {
         self.commit()?;
         let planned = match self.check_new_schedule(set) {
             Ok(definition) => {
@@ -44,7 +44,7 @@ impl Admin<'_> {
             }
             Err(error) => Err(error),
         };
-        self.change_schedule(asker, Action::ScheduleCreate, planned)
+        self.change_schedule(requester, Action::ScheduleCreate, planned)
     }
 
     /// Checks all that needs no queue, so that a wrong request creates none.
@@ -85,7 +85,7 @@ impl Admin<'_> {
         Err(ErrorCode::ScheduleExists.with(text).detail("queue", &queue.name))
     }
 
-    pub(in crate::shard) fn schedule_update(&mut self, asker: Asker, set: &wire::ScheduleSet) -> Result<(), Fault> {
+    pub(in crate::shard) fn schedule_update(&mut self, requester: Requester, set: &wire::ScheduleSet) -> Result<(), Fault> {
         self.commit()?;
         let planned = self.schedule_of(&set.queue, &set.name).and_then(|(key, known)| {
             let (wall, before) = (self.clock().wall(), &*known.definition);
@@ -96,7 +96,7 @@ impl Admin<'_> {
             let values = audited(Some(before), Some(&definition));
             Ok((key, is_change.then(|| (known.update(definition, times_of(known).as_ref(), wall), values))))
         });
-        self.change_schedule(asker, Action::ScheduleUpdate, planned)
+        self.change_schedule(requester, Action::ScheduleUpdate, planned)
     }
 
     /// Checks the limits of all schedules together. Memory and each start have them all.
@@ -115,29 +115,29 @@ impl Admin<'_> {
         Ok(())
     }
 
-    pub(in crate::shard) fn schedule_pause(&mut self, asker: Asker, request: &wire::ScheduleName) -> Result<(), Fault> {
+    pub(in crate::shard) fn schedule_pause(&mut self, requester: Requester, request: &wire::ScheduleName) -> Result<(), Fault> {
         self.commit()?;
         let found = self.schedule_of(&request.queue, &request.name);
         let planned = found.map(|(key, known)| (key, (!known.is_paused).then(|| (Change::Pause, Vec::new()))));
-        self.change_schedule(asker, Action::SchedulePause, planned)
+        self.change_schedule(requester, Action::SchedulePause, planned)
     }
 
-    pub(in crate::shard) fn schedule_resume(&mut self, asker: Asker, request: &wire::ScheduleName) -> Result<(), Fault> {
+    pub(in crate::shard) fn schedule_resume(&mut self, requester: Requester, request: &wire::ScheduleName) -> Result<(), Fault> {
         self.commit()?;
         let resumed = |known: &Schedule| (known.resume(times_of(known).as_ref(), self.clock().wall()), Vec::new());
         let planned = self.schedule_of(&request.queue, &request.name).map(|(key, known)| (key, known.is_paused.then(|| resumed(known))));
-        self.change_schedule(asker, Action::ScheduleResume, planned)
+        self.change_schedule(requester, Action::ScheduleResume, planned)
     }
 
-    pub(in crate::shard) fn schedule_delete(&mut self, asker: Asker, request: &wire::ScheduleName) -> Result<(), Fault> {
+    pub(in crate::shard) fn schedule_delete(&mut self, requester: Requester, request: &wire::ScheduleName) -> Result<(), Fault> {
         self.commit()?;
         let found = self.schedule_of(&request.queue, &request.name);
         let planned = found.map(|(key, known)| (key, Some((Change::Delete, audited(Some(&*known.definition), None)))));
-        self.change_schedule(asker, Action::ScheduleDelete, planned)
+        self.change_schedule(requester, Action::ScheduleDelete, planned)
     }
 
     /// SCHEDULE_RUN: publishes the message once, now. The schedule's times stay as they are.
-    pub(in crate::shard) fn schedule_run(&mut self, asker: Asker, request: &wire::ScheduleName) -> Result<(), Fault> {
+    pub(in crate::shard) fn schedule_run(&mut self, requester: Requester, request: &wire::ScheduleName) -> Result<(), Fault> {
         self.commit()?;
         let wall = self.clock().wall();
         let found = self.schedule_of(&request.queue, &request.name).map(|(key, _)| key);
@@ -146,16 +146,16 @@ impl Admin<'_> {
             let position = self.state().queue(key.0).expect("a schedule has its queue").next_seq();
             self.commit_with_record(Action::ScheduleRun, key, vec![value("position", "", position)])?;
         }
-        self.answer_schedule(asker, published);
+        self.answer_schedule(requester, published);
         Ok(())
     }
 
-    fn change_schedule(&mut self, asker: Asker, action: Action, planned: Result<Planned, wire::Error>) -> Result<(), Fault> {
+    fn change_schedule(&mut self, requester: Requester, action: Action, planned: Result<Planned, wire::Error>) -> Result<(), Fault> {
         if let Ok((key, Some((change, values)))) = &planned {
             self.push(Body::Schedule { key: key.clone(), change: change.clone() });
             self.commit_with_record(action, key, values.clone())?;
         }
-        self.answer_schedule(asker, planned.map(|(key, _)| key));
+        self.answer_schedule(requester, planned.map(|(key, _)| key));
         Ok(())
     }
 
@@ -167,11 +167,11 @@ impl Admin<'_> {
     }
 
     /// Answers with the schedule as it is now, or with DONE if it is deleted.
-    fn answer_schedule(&mut self, asker: Asker, outcome: Result<Key, wire::Error>) {
+    fn answer_schedule(&mut self, requester: Requester, outcome: Result<Key, wire::Error>) {
         self.reply(match outcome.map(|key| self.state().schedules().get(&key).map(|schedule| self.describe_schedule(&key, schedule))) {
-            Ok(Some(info)) => reply::frame(asker, Opcode::ScheduleInfoResponse, &info),
-            Ok(None) => reply::frame(asker, Opcode::Done, &wire::Done::default()),
-            Err(error) => reply::error(asker, &error),
+            Ok(Some(info)) => reply::frame(requester, Opcode::ScheduleInfoResponse, &info),
+            Ok(None) => reply::frame(requester, Opcode::Done, &wire::Done::default()),
+            Err(error) => reply::error(requester, &error),
         });
     }
 }

@@ -3,7 +3,7 @@
 use qwerq_core::{Body, QueueId};
 use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
 
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::lookup::queue_of;
 
 use super::Admin;
@@ -18,9 +18,9 @@ use crate::shard::connections::sessions::Session;
 
 impl Admin<'_> {
     pub(in crate::shard) fn schema_activate(&mut self, mut command: ActivateCommand) -> Result<(), Fault> {
-        let asker = command.asker;
+        let requester = command.requester;
         match self.activate_version(&command)? {
-            Outcome::Answered(answer) => self.answer_schema(asker, &answer),
+            Outcome::Answered(answer) => self.answer_schema(requester, &answer),
             // A connection that is gone does not come back with a verdict, and needs no answer.
             Outcome::Compare(compare) => drop(command.check.wanted.take().map(|wanted| wanted.send(compare))),
         }
@@ -92,7 +92,7 @@ impl Admin<'_> {
         }
     }
 
-    pub(in crate::shard) fn schema_retire(&mut self, asker: Asker, select: &wire::SchemaSelect) -> Result<(), Fault> {
+    pub(in crate::shard) fn schema_retire(&mut self, requester: Requester, select: &wire::SchemaSelect) -> Result<(), Fault> {
         let found = queue_of(self.state(), &select.queue).and_then(|queue| {
             let schemas = queue.schemas();
             if schemas.version(select.version).is_none() {
@@ -115,7 +115,7 @@ impl Admin<'_> {
             }
             Err(error) => Err(error),
         };
-        self.answer_schema(asker, &answer);
+        self.answer_schema(requester, &answer);
         Ok(())
     }
 
@@ -125,7 +125,7 @@ impl Admin<'_> {
         wire::SchemaResponse { version: Some(version_on_wire(queue, record)), existed: true, ..wire::SchemaResponse::default() }
     }
 
-    pub(in crate::shard) fn schema_delete(&mut self, asker: Asker, name: &str) -> Result<(), Fault> {
+    pub(in crate::shard) fn schema_delete(&mut self, requester: Requester, name: &str) -> Result<(), Fault> {
         let found = queue_of(self.state(), name).and_then(|queue| match queue.schemas().versions() {
             [] => Err(no_such_version(queue, 0)),
             _ => check_needs_no_contract(queue)
@@ -137,9 +137,9 @@ impl Admin<'_> {
             Ok(id) => {
                 self.commit_alone(Body::SchemaDeleted { queue: id })?;
                 self.parts().registry.remove(name);
-                self.reply(reply::frame(asker, Opcode::Done, &wire::Done::default()));
+                self.reply(reply::frame(requester, Opcode::Done, &wire::Done::default()));
             }
-            Err(error) => self.reply(reply::error(asker, &error)),
+            Err(error) => self.reply(reply::error(requester, &error)),
         }
         Ok(())
     }

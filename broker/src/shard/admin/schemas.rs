@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use qwerq_contracts::{Contract, Fingerprint, SchemaError, StoredFiles, descriptor_set};
 use rustc_hash::FxHashMap;
 
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::format::check_options;
 use crate::shard::lookup::{check_new_queue, queue_of};
 
@@ -43,19 +43,19 @@ impl Outcome {
 
 impl Admin<'_> {
     pub(in crate::shard) fn register(&mut self, mut command: RegisterCommand) -> Result<(), Fault> {
-        let asker = command.asker;
+        let requester = command.requester;
         match self.register_version(&command)? {
-            Outcome::Answered(answer) => self.answer_schema(asker, &answer),
+            Outcome::Answered(answer) => self.answer_schema(requester, &answer),
             // A connection that is gone does not come back with a verdict, and needs no answer.
             Outcome::Compare(compare) => drop(command.check.wanted.take().map(|wanted| wanted.send(compare))),
         }
         Ok(())
     }
 
-    pub(super) fn answer_schema(&mut self, asker: Asker, answer: &Result<wire::SchemaResponse, wire::Error>) {
+    pub(super) fn answer_schema(&mut self, requester: Requester, answer: &Result<wire::SchemaResponse, wire::Error>) {
         self.reply(match answer {
-            Ok(response) => reply::frame(asker, Opcode::SchemaResponse, response),
-            Err(error) => reply::error(asker, error),
+            Ok(response) => reply::frame(requester, Opcode::SchemaResponse, response),
+            Err(error) => reply::error(requester, error),
         });
     }
 
@@ -227,7 +227,7 @@ impl Admin<'_> {
 
     fn new_record(&self, queue: &Queue, command: &RegisterCommand) -> SchemaRecord {
         let contract = &command.contract;
-        let by = self.sessions().get(command.asker.session).map(|session| session.client.to_string());
+        let by = self.sessions().get(command.requester.session).map(|session| session.client.to_string());
         SchemaRecord {
             version: queue.schemas().next_version(),
             message_type: contract.message_type().to_owned(),
@@ -240,7 +240,7 @@ impl Admin<'_> {
         }
     }
 
-    pub(in crate::shard) fn schema_get(&mut self, asker: Asker, get: &wire::SchemaGet) {
+    pub(in crate::shard) fn schema_get(&mut self, requester: Requester, get: &wire::SchemaGet) {
         let response = queue_of(self.state(), &get.queue).and_then(|queue| {
             let schemas = queue.schemas();
             let record = match (<&[u8; 32]>::try_from(get.fingerprint.as_ref()), get.version) {
@@ -257,11 +257,11 @@ impl Admin<'_> {
                 ..wire::SchemaResponse::default()
             })
         });
-        self.answer_schema(asker, &response);
+        self.answer_schema(requester, &response);
     }
 
-    pub(in crate::shard) fn schema_list(&mut self, asker: Asker, list: &wire::SchemaList) {
-        let Some(session) = self.sessions().get(asker.session) else { return };
+    pub(in crate::shard) fn schema_list(&mut self, requester: Requester, list: &wire::SchemaList) {
+        let Some(session) = self.sessions().get(requester.session) else { return };
         let queues = self.state().queues().filter(|queue| list.queue.is_empty() || *queue.name == *list.queue);
         let queues = queues.filter(|queue| session.caller.who.knows(&queue.name));
         let versions = queues
@@ -271,7 +271,7 @@ impl Admin<'_> {
                     .map(|record| version_on_wire(queue, record))
             })
             .collect();
-        self.reply(reply::frame(asker, Opcode::SchemaListResponse, &wire::SchemaListResponse { versions }));
+        self.reply(reply::frame(requester, Opcode::SchemaListResponse, &wire::SchemaListResponse { versions }));
     }
 
     fn source(&self, path: &str, text: &[u8; 32]) -> wire::SourceFile {
@@ -386,7 +386,7 @@ mod tests {
     async fn register(broker: &mut Stepped, queue: &str, contract: Contract) -> Result<u32, String> {
         let (contract, check) = (Arc::new(contract), Check::default());
         let command = RegisterCommand {
-            asker: CLIENT,
+            requester: CLIENT,
             queue: queue.to_owned(),
             contract,
             sources: Arc::default(),

@@ -4,7 +4,7 @@
 use qwerq_core::{Body, Format};
 use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
 
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::token::{Declared, Record};
 
 use crate::shard::connections::reply;
@@ -17,13 +17,13 @@ use super::Admin;
 const TOKENS_MAX: usize = 10_000;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn token_create(&mut self, asker: Asker, create: &wire::TokenCreate) -> Result<(), Fault> {
-        let planned = self.plan_token(asker, create);
-        self.change_token(asker, planned)
+    pub(in crate::shard) fn token_create(&mut self, requester: Requester, create: &wire::TokenCreate) -> Result<(), Fault> {
+        let planned = self.plan_token(requester, create);
+        self.change_token(requester, planned)
     }
 
-    fn plan_token(&self, asker: Asker, create: &wire::TokenCreate) -> Result<Body, wire::Error> {
-        let by = self.sessions().get(asker.session).map_or_else(String::new, |session| session.caller.who.to_string());
+    fn plan_token(&self, requester: Requester, create: &wire::TokenCreate) -> Result<Body, wire::Error> {
+        let by = self.sessions().get(requester.session).map_or_else(String::new, |session| session.caller.who.to_string());
         self.parts().tokens.check_new_name(&create.name)?;
         let record = Record::create(create, by)?;
         if self.token(&create.name).is_some() || self.parts().tokens.declared(&create.name).is_some() {
@@ -47,14 +47,14 @@ impl Admin<'_> {
         Ok(body(&create.name, Some(&record)))
     }
 
-    pub(in crate::shard) fn token_rotate(&mut self, asker: Asker, rotate: &wire::TokenRotate) -> Result<(), Fault> {
+    pub(in crate::shard) fn token_rotate(&mut self, requester: Requester, rotate: &wire::TokenRotate) -> Result<(), Fault> {
         let known = self.changeable(&rotate.name);
         let rotated = known.and_then(|record| record.rotate(rotate));
         let planned = rotated.map(|record| body(&rotate.name, Some(&record)));
-        self.change_token(asker, planned)
+        self.change_token(requester, planned)
     }
 
-    pub(in crate::shard) fn token_revoke(&mut self, asker: Asker, revoke: &wire::TokenRevoke) -> Result<(), Fault> {
+    pub(in crate::shard) fn token_revoke(&mut self, requester: Requester, revoke: &wire::TokenRevoke) -> Result<(), Fault> {
         let planned = match self.changeable(&revoke.name) {
             Err(error) => Err(error),
             Ok(record) if record.is_admins() && !self.has_other_admin(&revoke.name, &record) => Err(ErrorCode::InvalidArgument.with(format!(
@@ -64,16 +64,16 @@ impl Admin<'_> {
             ))),
             Ok(_) => Ok(body(&revoke.name, None)),
         };
-        self.change_token(asker, planned)
+        self.change_token(requester, planned)
     }
 
-    pub(in crate::shard) fn token_list(&mut self, asker: Asker) {
+    pub(in crate::shard) fn token_list(&mut self, requester: Requester) {
         let declared = self.parts().tokens.all_declared().iter().map(Declared::to_wire);
         let stored = self.state().tokens().filter(|(name, _)| self.parts().tokens.declared(name).is_none());
         let mut tokens: Vec<_> = declared.chain(stored.map(|(name, facts)| Record::read(facts).to_wire(name, false))).collect();
         tokens.sort_by(|one, other| one.name.cmp(&other.name));
         let list = wire::TokenListResponse { tokens, open: self.parts().tokens.are_none() };
-        self.reply(reply::frame(asker, Opcode::TokenListResponse, &list));
+        self.reply(reply::frame(requester, Opcode::TokenListResponse, &list));
     }
 
     fn token(&self, name: &str) -> Option<Record> {
@@ -95,9 +95,9 @@ impl Admin<'_> {
             || self.state().tokens().any(|(other, facts)| **other != *name && Record::read(facts).outlasts(record))
     }
 
-    fn change_token(&mut self, asker: Asker, planned: Result<Body, wire::Error>) -> Result<(), Fault> {
+    fn change_token(&mut self, requester: Requester, planned: Result<Body, wire::Error>) -> Result<(), Fault> {
         let changed = if let Ok(Body::Token { name, .. }) = &planned { Some(name.clone()) } else { None };
-        self.commit_and_answer(asker, planned)?;
+        self.commit_and_answer(requester, planned)?;
         if let Some(name) = changed {
             self.follow_tokens(&[name]);
         }

@@ -256,7 +256,7 @@ impl Pipeline {
 impl Reply {
     fn session(&self) -> SessionId {
         match self {
-            Reply::Publish(reply) => reply.asker.session,
+            Reply::Publish(reply) => reply.requester.session,
             Reply::Fetch(fetch) => fetch.session(),
             Reply::End(session) | Reply::Frames { session, .. } => *session,
         }

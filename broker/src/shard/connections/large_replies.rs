@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::cluster::runtime;
 use crate::limits::{ALLOWANCE_BYTES, ANSWER_BYTES_MAX, LISTED_BYTES_MAX, LISTED_MAX};
-use crate::session::{Asker, Operation};
+use crate::session::{Operation, Requester};
 
 use super::reply::Reply;
 use crate::shard::lookup::start_of;
@@ -24,7 +24,7 @@ const AGAIN: Duration = Duration::from_millis(5);
 
 /// A request that waits.
 struct Request {
-    asker: Asker,
+    requester: Requester,
     operation: Box<Operation>,
     /// The connection is read from again when this is dropped.
     taken: oneshot::Sender<()>,
@@ -77,11 +77,11 @@ impl Shard {
     /// Answers such a request, or lets it wait.
     pub(in crate::shard) fn reply_when_room(
         &mut self,
-        asker: Asker,
+        requester: Requester,
         operation: Box<Operation>,
         taken: oneshot::Sender<()>,
     ) -> Result<(), Fault> {
-        let mut request = Request { asker, operation, taken, bytes: ANSWER_BYTES_MAX, number: self.large_replies.count };
+        let mut request = Request { requester, operation, taken, bytes: ANSWER_BYTES_MAX, number: self.large_replies.count };
         self.large_replies.count += 1;
         // Usually there is room for the largest possible reply, and its size need not be estimated.
         if !self.large_replies.are_enough() && self.has_room(&request) {
@@ -129,13 +129,13 @@ impl Shard {
     }
 
     fn has_room(&self, request: &Request) -> bool {
-        self.sessions.get(request.asker.session).is_none_or(|session| session.outbox.takes_answer(request.bytes))
+        self.sessions.get(request.requester.session).is_none_or(|session| session.outbox.takes_answer(request.bytes))
     }
 
     /// Makes an answer. If it turns out that there is no room for it, it is made again when there is.
     fn make(&mut self, mut request: Request) -> Result<(), Fault> {
         let before = self.replies.len();
-        self.operate(request.asker, &request.operation)?;
+        self.operate(request.requester, &request.operation)?;
         let bytes = self.replies[before..].iter().map(Reply::bytes).sum();
         self.large_replies.made(bytes);
         request.bytes = bytes as u64;

@@ -95,8 +95,8 @@ impl Shard {
         };
         // Free the place before the reply leaves, because the client may publish again at once.
         drop(reply.place);
-        self.send(reply.asker.session, |out| {
-            reply::put_publish_ack(out, reply.asker, &mut results, durability, reply.contract_unknown);
+        self.send(reply.requester.session, |out| {
+            reply::put_publish_ack(out, reply.requester, &mut results, durability, reply.contract_unknown);
         });
         self.scratch = results;
     }

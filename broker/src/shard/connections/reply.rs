@@ -12,7 +12,7 @@ use qwerq_core::{MessageId, Seq};
 use qwerq_proto::{ErrorCode, FrameDecoder, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire};
 
 use crate::limits::PUBLISH_ACK_LONG_BYTES;
-use crate::session::{Asker, Place};
+use crate::session::{Place, Requester};
 
 use crate::shard::delivery::fetch::Fetch;
 use crate::shard::monitoring::traces::Traced;
@@ -48,7 +48,7 @@ impl Reply {
 /// A PUBLISH_ACK whose positions are known once its entries are applied.
 #[derive(Debug)]
 pub(in crate::shard) struct PublishReply {
-    pub(in crate::shard) asker: Asker,
+    pub(in crate::shard) requester: Requester,
     /// What is given back when it is answered.
     pub(in crate::shard) place: Option<Place>,
     pub(in crate::shard) schema_version: u32,
@@ -78,21 +78,21 @@ pub(in crate::shard) enum ItemReply {
 }
 
 /// Encodes a reply. One that does not fit into a frame becomes an error; lists that can grow so long are cut before.
-pub(in crate::shard) fn frame(asker: Asker, opcode: Opcode, message: &impl Message) -> Reply {
+pub(in crate::shard) fn frame(requester: Requester, opcode: Opcode, message: &impl Message) -> Reply {
     const REQUEST_ID_BYTES: usize = 4;
     let length = message.encoded_len();
     if length + REQUEST_ID_BYTES > MAX_FRAME_BYTES as usize {
         let text = format!("the answer has {length} bytes, more than fit one frame; ask for less, such as for one queue");
-        return error(asker, &ErrorCode::InvalidArgument.with(text).detail("bytes", length).detail("limit", MAX_FRAME_BYTES));
+        return error(requester, &ErrorCode::InvalidArgument.with(text).detail("bytes", length).detail("limit", MAX_FRAME_BYTES));
     }
     let mut bytes = Vec::with_capacity(16 + length);
-    encode_frame(&mut bytes, opcode, asker.request_id, message);
-    Reply::Frames { session: asker.session, bytes }
+    encode_frame(&mut bytes, opcode, requester.request_id, message);
+    Reply::Frames { session: requester.session, bytes }
 }
 
-/// An ERROR for one asker.
-pub(in crate::shard) fn error(asker: Asker, error: &wire::Error) -> Reply {
-    frame(asker, Opcode::Error, error)
+/// An ERROR for one requester.
+pub(in crate::shard) fn error(requester: Requester, error: &wire::Error) -> Reply {
+    frame(requester, Opcode::Error, error)
 }
 
 /// The error that frames begin with, if they do.
@@ -167,7 +167,7 @@ pub(super) fn put_dead_lettered_result(out: &mut Vec<u8>, id: MessageId, violati
 /// Ends a PUBLISH_ACK whose results are in `results` and appends it as a frame.
 pub(super) fn put_publish_ack(
     out: &mut Vec<u8>,
-    asker: Asker,
+    requester: Requester,
     results: &mut Vec<u8>,
     durability: wire::Durability,
     contract_unknown: bool,
@@ -176,7 +176,7 @@ pub(super) fn put_publish_ack(
     if contract_unknown {
         field_varint(results, 3, 1);
     }
-    encode_payload_frame(out, Opcode::PublishAck, asker.request_id, results);
+    encode_payload_frame(out, Opcode::PublishAck, requester.request_id, results);
 }
 
 /// The error that a [`qwerq_core::Rejection`] is on the wire.
@@ -225,9 +225,9 @@ mod tests {
         put_stored_result(&mut results, id, Some(300), 2, None);
         put_stored_result(&mut results, id, None, 0, Some(Mark::Duplicate));
         put_refused_result(&mut results, ErrorCode::QueueFull.with("full"));
-        let asker = Asker::in_tests(SessionId(1), None);
+        let requester = Requester::in_tests(SessionId(1), None);
         let mut frame = Vec::new();
-        put_publish_ack(&mut frame, asker, &mut results, wire::Durability::Interval, true);
+        put_publish_ack(&mut frame, requester, &mut results, wire::Durability::Interval, true);
         let ack = wire::PublishAck::decode(&frame[6..]).unwrap();
         let stored = |seq, schema_version, duplicate| wire::PublishResult {
             id: Bytes::copy_from_slice(&id.0),

@@ -10,7 +10,7 @@ use qwerq_proto::wire::{self, Role};
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame};
 
 use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, PREFETCH_BYTES_DEFAULT, PREFETCH_MAX, SNOOZE_MS_MAX, VISIBILITY_TIMEOUT_MS_MAX};
-use crate::session::{Asker, wire_number};
+use crate::session::{Requester, wire_number};
 use crate::token::Right;
 
 use crate::shard::admin::clients::MadeFor;
@@ -24,32 +24,32 @@ pub(super) const PREFETCH_DEFAULT: u32 = 32;
 const GROUPS_NAMED_MAX: usize = 20;
 
 impl Shard {
-    pub(in crate::shard) fn consume(&mut self, asker: Asker, consume: &wire::Consume) -> Result<(), Fault> {
+    pub(in crate::shard) fn consume(&mut self, requester: Requester, consume: &wire::Consume) -> Result<(), Fault> {
         if consume.role() == Role::Serve {
-            return self.serve_calls(asker, consume);
+            return self.serve_calls(requester, consume);
         }
-        match self.open_subscription(asker, consume)? {
+        match self.open_subscription(requester, consume)? {
             Ok(ack) => {
                 self.frames.subscribed.extend(self.state.queue_named(&consume.queue).map(|queue| queue.id));
-                let key = SubscriptionKey { session: asker.session, number: consume.subscription.into() };
+                let key = SubscriptionKey { session: requester.session, number: consume.subscription.into() };
                 let end = self.state.queue_named(&consume.queue).map_or(0, Queue::next_seq);
-                if asker.request_id.is_some() && self.is_preparing(self.clock.now(), key, end) {
-                    self.frames.unanswered.insert(key, (asker, self.completed(consume, ack), end));
+                if requester.request_id.is_some() && self.is_preparing(self.clock.now(), key, end) {
+                    self.frames.unanswered.insert(key, (requester, self.completed(consume, ack), end));
                 } else {
-                    self.agree(asker, consume, ack);
+                    self.agree(requester, consume, ack);
                 }
             }
             Err(error) => {
                 let error = wire::Error { subscription: Some(consume.subscription), ..error };
-                self.replies.push(reply::error(asker, &error));
+                self.replies.push(reply::error(requester, &error));
             }
         }
         Ok(())
     }
 
     /// Answers a CONSUME of any role.
-    pub(super) fn agree(&mut self, asker: Asker, consume: &wire::Consume, ack: wire::ConsumeAck) {
-        self.replies.push(reply::frame(asker, Opcode::ConsumeAck, &self.completed(consume, ack)));
+    pub(super) fn agree(&mut self, requester: Requester, consume: &wire::Consume, ack: wire::ConsumeAck) {
+        self.replies.push(reply::frame(requester, Opcode::ConsumeAck, &self.completed(consume, ack)));
     }
 
     fn completed(&self, consume: &wire::Consume, ack: wire::ConsumeAck) -> wire::ConsumeAck {
@@ -59,16 +59,16 @@ impl Shard {
 
     /// Sends the CONSUME_ACK of a subscription that has waited for its group to sort. No other frame of it may leave before.
     pub(super) fn agree_late(&mut self, key: SubscriptionKey) {
-        if let Some((asker, ack, _)) = self.frames.unanswered.remove(&key) {
-            self.send(key.session, |out| encode_frame(out, Opcode::ConsumeAck, asker.request_id, &ack));
+        if let Some((requester, ack, _)) = self.frames.unanswered.remove(&key) {
+            self.send(key.session, |out| encode_frame(out, Opcode::ConsumeAck, requester.request_id, &ack));
         }
     }
 
-    fn open_subscription(&mut self, asker: Asker, consume: &wire::Consume) -> Result<Result<wire::ConsumeAck, wire::Error>, Fault> {
+    fn open_subscription(&mut self, requester: Requester, consume: &wire::Consume) -> Result<Result<wire::ConsumeAck, wire::Error>, Fault> {
         if let Err(error) = check_consume(consume) {
             return Ok(Err(error));
         }
-        let key = SubscriptionKey { session: asker.session, number: consume.subscription.into() };
+        let key = SubscriptionKey { session: requester.session, number: consume.subscription.into() };
         if self.has_subscription(key) {
             return Ok(Err(reply::refusal(&qwerq_core::Rejection::SubscriptionExists { number: key.number })));
         }
@@ -80,12 +80,12 @@ impl Shard {
             Err(error) => return Ok(Err(error)),
         };
         if consume.group.is_empty() && self.is_stream(queue) {
-            return match self.check_reader(asker.session, &consume.queue) {
+            return match self.check_reader(requester.session, &consume.queue) {
                 Ok(()) => self.open_reader(key, queue, consume),
                 Err(error) => Ok(Err(error)),
             };
         }
-        let group = match self.consumer_group(asker.session, queue, &consume.group) {
+        let group = match self.consumer_group(requester.session, queue, &consume.group) {
             Ok(found) => found,
             Err(error) => return Ok(Err(error)),
         };
@@ -96,7 +96,7 @@ impl Shard {
             Subscribe { group, bounds: bounds(consume), concurrency: or_default(consume.concurrency, 1), visibility_timeout_ms };
         let group = queue.groups()[&group.group].name.clone();
         let made_for = MadeFor { contract: &consume.contract, reads: consume.reads.as_ref() };
-        self.admin.clients.consumed(asker.session, queue.id, &group, made_for, self.clock.now());
+        self.admin.clients.consumed(requester.session, queue.id, &group, made_for, self.clock.now());
         let group_existed = !self.new_queues.has_made_group;
         let ack =
             wire::ConsumeAck { subscription: consume.subscription, group, group_existed, visibility_timeout_ms, contract_unknown: false };
@@ -157,50 +157,50 @@ impl Shard {
         let _ = self.dispatch.credit(key, bounds) || self.parts.calls.credit(key, bounds);
     }
 
-    pub(in crate::shard) fn unsubscribe(&mut self, asker: Asker, unsubscribe: &wire::Unsubscribe) {
-        let key = SubscriptionKey { session: asker.session, number: unsubscribe.subscription.into() };
+    pub(in crate::shard) fn unsubscribe(&mut self, requester: Requester, unsubscribe: &wire::Unsubscribe) {
+        let key = SubscriptionKey { session: requester.session, number: unsubscribe.subscription.into() };
         let keep = unsubscribe.keep_leases;
         self.agree_late(key);
         self.mark_leaving_consumer(key);
         self.filters.tails.ended(key);
         self.replies.push(if self.dispatch.unsubscribe(key, keep) || self.parts.calls.unsubscribe(key, keep) {
             let ended = wire::SubscriptionEnded { subscription: unsubscribe.subscription, reason: None };
-            reply::frame(asker, Opcode::SubscriptionEnded, &ended)
+            reply::frame(requester, Opcode::SubscriptionEnded, &ended)
         } else {
-            reply::error(asker, &ErrorCode::UnknownSubscription.with(format!("no subscription {} is open", key.number)))
+            reply::error(requester, &ErrorCode::UnknownSubscription.with(format!("no subscription {} is open", key.number)))
         });
     }
 
     /// ACK, NACK, REJECT, RELEASE and EXTEND_VISIBILITY.
-    pub(in crate::shard) fn settle(&mut self, asker: Asker, opcode: Opcode, settle: &wire::Settle) {
+    pub(in crate::shard) fn settle(&mut self, requester: Requester, opcode: Opcode, settle: &wire::Settle) {
         let now = self.clock.now();
-        self.leases_named(now, asker.session, &settle.lease_ids);
+        self.leases_named(now, requester.session, &settle.lease_ids);
         // Each dead letter gets a copy.
         let reason = &settle.reason[..settle.reason.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
         let stack = &settle.stack[..settle.stack.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
         let is_snooze = opcode == Opcode::Nack && settle.snooze;
         let (mut refused, mut refused_bytes) = (Vec::new(), 0);
-        let (mut settled, is_limited) = (0, self.limited_token(asker.session).is_some());
+        let (mut settled, is_limited) = (0, self.limited_token(requester.session).is_some());
         for (index, bytes) in settle.lease_ids.iter().enumerate() {
             let outcome = reply::lease_id(bytes).and_then(|id| {
                 if is_limited {
-                    self.check_lease(asker.session, opcode, id)?;
+                    self.check_lease(requester.session, opcode, id)?;
                 }
                 if is_snooze {
                     check_snooze(settle.delay_ms)?;
-                    let snoozed = self.dispatch.snooze(&self.state, now, asker.session, id, settle.delay_ms);
+                    let snoozed = self.dispatch.snooze(&self.state, now, requester.session, id, settle.delay_ms);
                     // It goes straight into the batch, because nothing counts it as a failure.
                     return snoozed.map(|proposal| self.log.propose(now, proposal)).map_err(|rejection| reply::refusal(&rejection));
                 }
                 let outcome = match opcode {
-                    Opcode::Ack => self.dispatch.ack(asker.session, id).map(Some).inspect(|_| self.traces.acking(id)),
-                    Opcode::Nack => self.dispatch.nack(&self.state, now, asker.session, id, settle.delay_ms, reason).map(Some),
-                    Opcode::Reject => self.dispatch.reject(&self.state, now, asker.session, id, reason).map(Some),
-                    Opcode::Release => self.dispatch.release(asker.session, id).map(|()| None),
+                    Opcode::Ack => self.dispatch.ack(requester.session, id).map(Some).inspect(|_| self.traces.acking(id)),
+                    Opcode::Nack => self.dispatch.nack(&self.state, now, requester.session, id, settle.delay_ms, reason).map(Some),
+                    Opcode::Reject => self.dispatch.reject(&self.state, now, requester.session, id, reason).map(Some),
+                    Opcode::Release => self.dispatch.release(requester.session, id).map(|()| None),
                     _ => {
                         let length = settle.visibility_timeout_ms.min(VISIBILITY_TIMEOUT_MS_MAX);
-                        self.dispatch.note_progress(now, asker.session, id, settle.waiting);
-                        self.dispatch.extend(now, asker.session, id, length).map(|()| None)
+                        self.dispatch.note_progress(now, requester.session, id, settle.waiting);
+                        self.dispatch.extend(now, requester.session, id, length).map(|()| None)
                     }
                 };
                 let Some(mut proposal) = outcome.map_err(|rejection| reply::refusal(&rejection))? else { return Ok(()) };
@@ -228,12 +228,12 @@ impl Shard {
         match opcode {
             Opcode::Ack => self.parts.metrics.acked.add(u64::from(settled)),
             Opcode::Nack if !is_snooze => self.parts.metrics.nacked.add(u64::from(settled)),
-            Opcode::ExtendVisibility if settle.waiting => self.recall(now, asker.session, &settle.lease_ids),
+            Opcode::ExtendVisibility if settle.waiting => self.recall(now, requester.session, &settle.lease_ids),
             _ => {}
         }
         if settle.confirm {
             let opcode = if opcode == Opcode::ExtendVisibility { Opcode::ExtendVisibilityAck } else { Opcode::Settled };
-            self.replies.push(reply::frame(asker, opcode, &wire::Settled { settled, refused }));
+            self.replies.push(reply::frame(requester, opcode, &wire::Settled { settled, refused }));
         }
     }
 

@@ -10,7 +10,7 @@ use qwerq_core::{Delivery, Millis, Seq, SessionId, SubscriptionKey};
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire};
 
 use crate::limits::ALLOWANCE_BYTES;
-use crate::session::Asker;
+use crate::session::Requester;
 
 use super::consume::{check_wishes, or_default};
 use super::{Deliveries, put_delivered};
@@ -36,7 +36,7 @@ pub(super) const FETCHED_MESSAGES: u8 = 1;
 /// A FETCH that may be answered: its queue and group exist.
 #[derive(Debug)]
 pub(in crate::shard) struct Fetch {
-    asker: Asker,
+    requester: Requester,
     subscribe: Subscribe,
     detached: bool,
     receipts: Option<WithReceipts>,
@@ -48,13 +48,13 @@ pub(in crate::shard) struct Fetch {
 
 impl Fetch {
     pub(in crate::shard) fn session(&self) -> SessionId {
-        self.asker.session
+        self.requester.session
     }
 }
 
 /// A fetch for which nothing was there.
 struct Waiting {
-    asker: Asker,
+    requester: Requester,
     until: Millis,
     /// What this turn's deliveries have brought it, as a FETCHED.
     fetched: Deliveries,
@@ -102,7 +102,7 @@ impl Fetches {
 
     fn wait(&mut self, key: SubscriptionKey, fetch: &Fetch, until: Millis) {
         let for_receipts = fetch.receipts.map(|_| (fetch.subscribe.group, Vec::new()));
-        self.put_back(key, Waiting { asker: fetch.asker, until, fetched: Deliveries::default(), for_receipts });
+        self.put_back(key, Waiting { requester: fetch.requester, until, fetched: Deliveries::default(), for_receipts });
     }
 
     fn put_back(&mut self, key: SubscriptionKey, waiting: Waiting) {
@@ -144,29 +144,29 @@ fn put_fetched(fetched: &mut Deliveries, delivery: &Delivery, stored: &[u8]) {
 }
 
 impl Shard {
-    pub(in crate::shard) fn fetch(&mut self, asker: Asker, fetch: &wire::Fetch, receipts: Option<WithReceipts>) {
+    pub(in crate::shard) fn fetch(&mut self, requester: Requester, fetch: &wire::Fetch, receipts: Option<WithReceipts>) {
         if fetch.detached {
-            self.admin().note_detached(asker.session);
+            self.admin().note_detached(requester.session);
         }
-        let reply = match self.plan_fetch(asker, fetch, receipts) {
+        let reply = match self.plan_fetch(requester, fetch, receipts) {
             Ok(fetch) => Reply::Fetch(fetch),
-            Err(error) => reply::error(asker, &error),
+            Err(error) => reply::error(requester, &error),
         };
         self.replies.push(reply);
     }
 
-    fn plan_fetch(&mut self, asker: Asker, fetch: &wire::Fetch, receipts: Option<WithReceipts>) -> Result<Fetch, wire::Error> {
-        self.check_fetch(asker, fetch)?;
+    fn plan_fetch(&mut self, requester: Requester, fetch: &wire::Fetch, receipts: Option<WithReceipts>) -> Result<Fetch, wire::Error> {
+        self.check_fetch(requester, fetch)?;
         let queue = self.queue_to_consume(&fetch.queue)?;
         if fetch.group.is_empty() && self.is_stream(queue) {
             let text =
                 format!("`{}` is a stream; choose the group for which you fetch, or consume it without a group, or use peek", fetch.queue);
             return Err(ErrorCode::GroupRequired.with(text).detail("queue", &fetch.queue));
         }
-        let group = self.consumer_group(asker.session, queue, &fetch.group)?;
+        let group = self.consumer_group(requester.session, queue, &fetch.group)?;
         let found = self.state.queue(queue).expect("just found or created");
         let made_for = MadeFor { contract: &fetch.contract, reads: fetch.reads.as_ref() };
-        self.admin.clients.consumed(asker.session, queue, &found.groups()[&group.group].name, made_for, self.clock.now());
+        self.admin.clients.consumed(requester.session, queue, &found.groups()[&group.group].name, made_for, self.clock.now());
         let rules = found.rules(&found.groups()[&group.group]);
         let bounds = Bounds { messages: fetch.max.max(1), bytes: u64::from(MAX_FRAME_BYTES) };
         let visibility_timeout_ms = match receipts {
@@ -175,15 +175,15 @@ impl Shard {
         };
         let subscribe = Subscribe { group, bounds, concurrency: 1, visibility_timeout_ms };
         let until = (fetch.wait_ms > 0).then(|| self.clock.now().saturating_add(fetch.wait_ms));
-        Ok(Fetch { asker, subscribe, detached: fetch.detached, receipts, until, end: None })
+        Ok(Fetch { requester, subscribe, detached: fetch.detached, receipts, until, end: None })
     }
 
-    pub(super) fn check_fetch(&self, asker: Asker, fetch: &wire::Fetch) -> Result<(), wire::Error> {
+    pub(super) fn check_fetch(&self, requester: Requester, fetch: &wire::Fetch) -> Result<(), wire::Error> {
         check_wishes(&fetch.group, fetch.visibility_timeout_ms)?;
         if fetch.max > FETCH_MAX {
             return Err(ErrorCode::InvalidArgument.with(format!("max is {}, at most {FETCH_MAX} is possible", fetch.max)));
         }
-        if fetch.wait_ms > 0 && self.fetches.of(asker.session).count() >= WAITING_MAX {
+        if fetch.wait_ms > 0 && self.fetches.of(requester.session).count() >= WAITING_MAX {
             let text = format!("{WAITING_MAX} fetches of this connection wait already; wait for one of them, or send CANCEL");
             return Err(ErrorCode::Overloaded.with(text).retry_after_ms(1_000));
         }
@@ -192,27 +192,27 @@ impl Shard {
 
     /// Answers a fetch in its place among the replies, or lets it wait.
     pub(in crate::shard) fn begin_fetch(&mut self, mut fetch: Fetch) -> Result<(), Fault> {
-        let can_wait = fetch.asker.request_id.is_some();
+        let can_wait = fetch.requester.request_id.is_some();
         if self.large_replies.are_enough() && can_wait {
             self.fetches.postponed.push(fetch);
             return Ok(());
         }
-        let outbox = self.sessions.get(fetch.asker.session).map(|session| &session.outbox);
+        let outbox = self.sessions.get(fetch.requester.session).map(|session| &session.outbox);
         let is_behind = outbox.is_some_and(|outbox| outbox.falls_behind());
         if outbox.is_some_and(|outbox| outbox.is_memory_short()) {
             fetch.subscribe.bounds.bytes = fetch.subscribe.bounds.bytes.min(ALLOWANCE_BYTES);
         }
         let end = *fetch.end.get_or_insert_with(|| self.state.queue(fetch.subscribe.group.queue).map_or(0, qwerq_core::Queue::next_seq));
-        let Fetch { asker, subscribe, detached, until, .. } = &fetch;
+        let Fetch { requester, subscribe, detached, until, .. } = &fetch;
         if is_behind && !can_wait {
             let error = ErrorCode::Overloaded.with("read the answers to earlier requests first").retry_after_ms(BEHIND_RETRY_MS);
-            self.send(asker.session, |out| encode_frame(out, Opcode::Error, None, &error));
+            self.send(requester.session, |out| encode_frame(out, Opcode::Error, None, &error));
             return Ok(());
         }
-        let key = self.fetches.begin(asker.session);
+        let key = self.fetches.begin(requester.session);
         if self.state.queue(subscribe.group.queue).is_none_or(|queue| !queue.groups().contains_key(&subscribe.group.group)) {
             let error = ErrorCode::GroupNotFound.with("the group or its queue was deleted");
-            self.send(asker.session, |out| encode_frame(out, Opcode::Error, asker.request_id, &error));
+            self.send(requester.session, |out| encode_frame(out, Opcode::Error, requester.request_id, &error));
             return Ok(());
         }
         match fetch.receipts {
@@ -222,7 +222,7 @@ impl Shard {
         let now = self.clock.now();
         if is_behind {
             // It gets something when its client has caught up.
-            self.dispatch.pause(asker.session);
+            self.dispatch.pause(requester.session);
             self.fetches.wait(key, &fetch, until.unwrap_or(now + BEHIND_WAIT_MS));
             return Ok(());
         }
@@ -252,7 +252,7 @@ impl Shard {
             } else {
                 let text = "the filter of the group is still reading its messages; try again, or give the fetch a request id";
                 let error = ErrorCode::Overloaded.with(text).retry_after_ms(BEHIND_RETRY_MS);
-                self.send(asker.session, |out| encode_frame(out, Opcode::Error, None, &error));
+                self.send(requester.session, |out| encode_frame(out, Opcode::Error, None, &error));
             }
             return Ok(());
         }
@@ -260,15 +260,15 @@ impl Shard {
         self.large_replies.made(fetched.bytes.len());
         match until {
             Some(until) if messages == 0 => self.fetches.wait(key, &fetch, *until),
-            _ => self.end_fetch(now, key, *asker, &fetched),
+            _ => self.end_fetch(now, key, *requester, &fetched),
         }
         Ok(())
     }
 
-    fn end_fetch(&mut self, now: Millis, key: SubscriptionKey, asker: Asker, fetched: &Deliveries) {
+    fn end_fetch(&mut self, now: Millis, key: SubscriptionKey, requester: Requester, fetched: &Deliveries) {
         self.dispatch.close_pull(key);
-        self.send(asker.session, |out| encode_payload_frame(out, Opcode::Fetched, asker.request_id, &fetched.bytes));
-        self.track(now, asker.session, fetched);
+        self.send(requester.session, |out| encode_payload_frame(out, Opcode::Fetched, requester.request_id, &fetched.bytes));
+        self.track(now, requester.session, fetched);
     }
 
     /// Answers the fetches that this turn's deliveries have brought something.
@@ -284,7 +284,7 @@ impl Shard {
                     self.put_with_receipt(now, group, delivery, &mut waiting.fetched.bytes)?;
                 }
             }
-            self.end_fetch(now, key, waiting.asker, &waiting.fetched);
+            self.end_fetch(now, key, waiting.requester, &waiting.fetched);
         }
         Ok(())
     }
@@ -297,37 +297,37 @@ impl Shard {
                 // Nobody knows yet whether there is a message.
                 self.fetches.put_back(key, Waiting { until: now + 1, ..waiting });
             } else {
-                self.end_fetch(now, key, waiting.asker, &Deliveries::default());
+                self.end_fetch(now, key, waiting.requester, &Deliveries::default());
             }
         }
     }
 
     /// Ends a fetch that waits with an error; its pull is gone, or goes now.
     pub(super) fn fail_fetch(&mut self, key: SubscriptionKey, error: &wire::Error) {
-        if let Some(Waiting { asker, .. }) = self.fetches.take(key) {
+        if let Some(Waiting { requester, .. }) = self.fetches.take(key) {
             self.dispatch.close_pull(key);
-            self.send(asker.session, |out| encode_frame(out, Opcode::Error, asker.request_id, error));
+            self.send(requester.session, |out| encode_frame(out, Opcode::Error, requester.request_id, error));
         }
     }
 
     /// CANCEL, as far as fetches go.
     pub(in crate::shard) fn cancel(&mut self, session: SessionId, cancel: wire::Cancel) {
-        let is_meant = |asker: &Asker| asker.session == session && asker.request_id == Some(cancel.request_id);
+        let is_meant = |requester: &Requester| requester.session == session && requester.request_id == Some(cancel.request_id);
         let cancelled = ErrorCode::Cancelled.with("the client sent CANCEL");
         for reply in self.pipeline.replies().chain([&mut self.replies]).flatten() {
             if let Reply::Fetch(fetch) = reply
-                && is_meant(&fetch.asker)
+                && is_meant(&fetch.requester)
             {
-                *reply = reply::error(fetch.asker, &cancelled);
+                *reply = reply::error(fetch.requester, &cancelled);
                 return;
             }
         }
-        if let Some(at) = self.fetches.postponed.iter().position(|fetch| is_meant(&fetch.asker)) {
+        if let Some(at) = self.fetches.postponed.iter().position(|fetch| is_meant(&fetch.requester)) {
             let fetch = self.fetches.postponed.remove(at);
-            self.replies.push(reply::error(fetch.asker, &cancelled));
+            self.replies.push(reply::error(fetch.requester, &cancelled));
             return;
         }
-        let meant = self.fetches.of(session).find(|(_, waiting)| is_meant(&waiting.asker)).map(|(key, _)| key);
+        let meant = self.fetches.of(session).find(|(_, waiting)| is_meant(&waiting.requester)).map(|(key, _)| key);
         if let Some(key) = meant {
             self.fail_fetch(key, &cancelled);
         }
@@ -336,9 +336,9 @@ impl Shard {
     /// Drops the fetches of a closed connection. Dispatch ends their pulls.
     pub(in crate::shard) fn forget_fetches(&mut self, session: SessionId) {
         for replies in self.pipeline.replies().chain([&mut self.replies]) {
-            replies.retain(|reply| !matches!(reply, Reply::Fetch(fetch) if fetch.asker.session == session));
+            replies.retain(|reply| !matches!(reply, Reply::Fetch(fetch) if fetch.requester.session == session));
         }
-        self.fetches.postponed.retain(|fetch| fetch.asker.session != session);
+        self.fetches.postponed.retain(|fetch| fetch.requester.session != session);
         let keys: Vec<_> = self.fetches.of(session).map(|(key, _)| key).collect();
         for key in keys {
             self.fetches.take(key);

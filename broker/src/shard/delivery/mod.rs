@@ -23,7 +23,7 @@ use qwerq_proto::{LEASE_ID_BYTES, MAX_FRAME_BYTES, Opcode, encode_payload_frame,
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::limits::{ALLOWANCE_BYTES, DELIVER_BYTES, LISTED_BYTES_MAX, LISTED_MAX};
-use crate::session::Asker;
+use crate::session::Requester;
 
 use super::connections::reply;
 use super::lookup::{queue_of, start_of};
@@ -66,11 +66,11 @@ pub(super) struct DeliverFrames {
     order: Vec<SubscriptionKey>,
     spare: Vec<Deliveries>,
     /// Queues with a new subscription. They wait for no prefetch: a client that does not wait expects its first messages with CONSUME_ACK.
-    /// The request has waited for them instead (`storage/first_reads.rs`).
+    /// The request has waited for them instead (`storage/cold_reads.rs`).
     pub(super) subscribed: FxHashSet<QueueId>,
     /// For the same reason CONSUME_ACK waits while the group sorts its backlog into lanes, or its filter has found no match in that backlog,
     /// which ends at this position.
-    unanswered: BTreeMap<SubscriptionKey, (Asker, wire::ConsumeAck, Seq)>,
+    unanswered: BTreeMap<SubscriptionKey, (Requester, wire::ConsumeAck, Seq)>,
     /// The last turn stopped at a limit, or found a damaged message. The next one follows at once.
     pub(super) has_more: bool,
 }
@@ -223,7 +223,7 @@ impl Shard {
         }
     }
 
-    pub(super) fn peek(&mut self, asker: Asker, peek: &wire::Peek) -> Result<(), Fault> {
+    pub(super) fn peek(&mut self, requester: Requester, peek: &wire::Peek) -> Result<(), Fault> {
         let (id, seqs) = match queue_of(&self.state, &peek.queue) {
             Ok(queue) => {
                 let messages = queue.messages();
@@ -240,7 +240,7 @@ impl Shard {
                 (queue.id, seqs.take_while(fits).collect::<Vec<_>>())
             }
             Err(error) => {
-                self.replies.push(reply::error(asker, &error));
+                self.replies.push(reply::error(requester, &error));
                 return Ok(());
             }
         };
@@ -249,8 +249,8 @@ impl Shard {
             self.payloads.with(id, seq, |stored| put_peeked(&mut fetched, seq, stored))?;
         }
         let mut bytes = Vec::with_capacity(fetched.len() + 16);
-        encode_payload_frame(&mut bytes, Opcode::Fetched, asker.request_id, &fetched);
-        self.replies.push(reply::Reply::Frames { session: asker.session, bytes });
+        encode_payload_frame(&mut bytes, Opcode::Fetched, requester.request_id, &fetched);
+        self.replies.push(reply::Reply::Frames { session: requester.session, bytes });
         Ok(())
     }
 }

@@ -63,11 +63,11 @@ impl Shard {
             _ => return None,
         };
         let is_valid = match command {
-            Command::Consume(asker, consume) => {
-                let key = qwerq_core::SubscriptionKey { session: asker.session, number: consume.subscription.into() };
+            Command::Consume(requester, consume) => {
+                let key = qwerq_core::SubscriptionKey { session: requester.session, number: consume.subscription.into() };
                 check_consume(consume).is_ok() && !self.has_subscription(key)
             }
-            Command::Fetch(asker, fetch) | Command::Receive(asker, fetch, _) => self.check_fetch(*asker, fetch).is_ok(),
+            Command::Fetch(requester, fetch) | Command::Receive(requester, fetch, _) => self.check_fetch(*requester, fetch).is_ok(),
             _ => check_name("group", group).is_ok(),
         };
         // The audit record needs the caller, so a connection that has ended creates nothing.

@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq;
 
 use crate::limits::VISIBILITY_TIMEOUT_MS_MAX;
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::session::local::{ReceivedFields, Redeem};
 
 use super::fetch::FETCHED_MESSAGES;
@@ -34,7 +34,12 @@ const SIGNATURE_BYTES: usize = 10;
 
 impl Shard {
     /// Gives a queue its key, unless it has one, and then fetches.
-    pub(in crate::shard) fn receive_with_receipts(&mut self, asker: Asker, fetch: &wire::Fetch, with: WithReceipts) -> Result<(), Fault> {
+    pub(in crate::shard) fn receive_with_receipts(
+        &mut self,
+        requester: Requester,
+        fetch: &wire::Fetch,
+        with: WithReceipts,
+    ) -> Result<(), Fault> {
         let planned = queue_of(&self.state, &fetch.queue).and_then(|queue| {
             if queue.options.receipt_key.is_some() {
                 return Ok(None);
@@ -47,11 +52,11 @@ impl Shard {
             Ok(Some(body)) => self.admin().commit_alone(body)?,
             Ok(None) => {}
             Err(error) => {
-                self.replies.push(reply::error(asker, &error));
+                self.replies.push(reply::error(requester, &error));
                 return Ok(());
             }
         }
-        self.fetch(asker, fetch, Some(with));
+        self.fetch(requester, fetch, Some(with));
         Ok(())
     }
 
@@ -78,12 +83,12 @@ impl Shard {
         Ok(self.payloads.with(delivery.queue, delivery.seq, put)?.is_some())
     }
 
-    pub(in crate::shard) fn redeem(&mut self, asker: Asker, redeem: &Redeem) -> Result<(), Fault> {
+    pub(in crate::shard) fn redeem(&mut self, requester: Requester, redeem: &Redeem) -> Result<(), Fault> {
         let group = if redeem.group.is_empty() { DEFAULT_GROUP } else { &redeem.group };
         let receipts: Vec<_> = match queue_of(&self.state, &redeem.queue) {
             Ok(queue) => redeem.receipts.iter().map(|(bytes, redemption)| (read(queue, group, bytes), *redemption)).collect(),
             Err(error) => {
-                self.replies.push(reply::error(asker, &error));
+                self.replies.push(reply::error(requester, &error));
                 return Ok(());
             }
         };
@@ -103,7 +108,7 @@ impl Shard {
             };
             outcomes.extend((0..).zip(REDEEMED).find_map(|(number, known)| (known == outcome).then_some::<u8>(number)));
         }
-        self.replies.push(reply::frame(asker, Opcode::Settled, &outcomes));
+        self.replies.push(reply::frame(requester, Opcode::Settled, &outcomes));
         if is_alone { self.commit() } else { Ok(()) }
     }
 

@@ -6,15 +6,15 @@ use qwerq_core::dispatch::Bounds;
 use qwerq_proto::wire;
 
 use crate::limits::PREFETCH_BYTES_DEFAULT;
-use crate::session::Asker;
+use crate::session::Requester;
 
 use super::consume::{PREFETCH_DEFAULT, check_filter_role, or_default};
 use crate::shard::connections::reply;
 use crate::shard::{Fault, Shard};
 
 impl Shard {
-    pub(super) fn serve_calls(&mut self, asker: Asker, consume: &wire::Consume) -> Result<(), Fault> {
-        let key = SubscriptionKey { session: asker.session, number: consume.subscription.into() };
+    pub(super) fn serve_calls(&mut self, requester: Requester, consume: &wire::Consume) -> Result<(), Fault> {
+        let key = SubscriptionKey { session: requester.session, number: consume.subscription.into() };
         let granted = if self.has_subscription(key) {
             Err(reply::refusal(&qwerq_core::Rejection::SubscriptionExists { number: key.number }))
         } else {
@@ -22,7 +22,7 @@ impl Shard {
         };
         if let Err(error) = granted {
             let error = wire::Error { subscription: Some(consume.subscription), ..error };
-            self.replies.push(reply::error(asker, &error));
+            self.replies.push(reply::error(requester, &error));
             return Ok(());
         }
         let bounds = Bounds {
@@ -30,7 +30,7 @@ impl Shard {
             bytes: or_default(consume.prefetch_bytes, PREFETCH_BYTES_DEFAULT),
         };
         let ack = wire::ConsumeAck { subscription: consume.subscription, ..wire::ConsumeAck::default() };
-        self.agree(asker, consume, ack);
+        self.agree(requester, consume, ack);
         // CONSUME_ACK must leave before the first call does.
         self.commit()?;
         self.parts.calls.serve(key, bounds, consume);

@@ -13,7 +13,7 @@ use qwerq_core::{Dispatch, Group, Queue, Seq};
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
 use super::matcher::Matcher;
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::connections::reply;
 use crate::shard::lookup::{queue_of, start_of};
 use crate::shard::{Fault, Shard};
@@ -90,12 +90,12 @@ impl<'a> Groups<'a> {
 
 impl Shard {
     /// CHANGE_PREVIEW.
-    pub(in crate::shard) fn preview_change(&mut self, asker: Asker, request: &wire::ChangePreview) -> Result<(), Fault> {
+    pub(in crate::shard) fn preview_change(&mut self, requester: Requester, request: &wire::ChangePreview) -> Result<(), Fault> {
         // What was published and settled before comes first.
         self.commit()?;
         let reply = match self.count_effect(request)? {
-            Ok(effect) => reply::frame(asker, Opcode::ChangeEffect, &effect),
-            Err(error) => reply::error(asker, &error),
+            Ok(effect) => reply::frame(requester, Opcode::ChangeEffect, &effect),
+            Err(error) => reply::error(requester, &error),
         };
         self.replies.push(reply);
         Ok(())

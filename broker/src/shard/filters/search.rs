@@ -9,7 +9,7 @@ use qwerq_proto::{Opcode, encode_payload_frame, wire};
 use super::matcher::Matcher;
 use super::step::Step;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::connections::reply::{self, Reply};
 use crate::shard::delivery::put_peeked;
 use crate::shard::lookup::{queue_of, start_of};
@@ -58,12 +58,12 @@ impl Shard {
     }
 
     /// PEEK with a filter.
-    pub(in crate::shard) fn search(&mut self, asker: Asker, peek: &wire::Peek) -> Result<(), Fault> {
+    pub(in crate::shard) fn search(&mut self, requester: Requester, peek: &wire::Peek) -> Result<(), Fault> {
         let begun = queue_of(&self.state, &peek.queue).and_then(|queue| Ok((queue.id, self.begin_search(&queue.name, &peek.filter)?)));
         let (id, mut search) = match begun {
             Ok(begun) => begun,
             Err(error) => {
-                self.replies.push(reply::error(asker, &error));
+                self.replies.push(reply::error(requester, &error));
                 return Ok(());
             }
         };
@@ -92,8 +92,8 @@ impl Shard {
         let searched = Some(self.end_search(search, left));
         fetched.extend(wire::Fetched { messages: Vec::new(), next_seq: next, searched }.encode_to_vec());
         let mut bytes = Vec::with_capacity(fetched.len() + 16);
-        encode_payload_frame(&mut bytes, Opcode::Fetched, asker.request_id, &fetched);
-        self.replies.push(Reply::Frames { session: asker.session, bytes });
+        encode_payload_frame(&mut bytes, Opcode::Fetched, requester.request_id, &fetched);
+        self.replies.push(Reply::Frames { session: requester.session, bytes });
         Ok(())
     }
 }

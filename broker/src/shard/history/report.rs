@@ -3,7 +3,7 @@
 use qwerq_core::{Millis, Queue, QueueId};
 use qwerq_proto::{ErrorCode, Opcode, duration, wire};
 
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::Shard;
 use crate::shard::connections::reply;
 use crate::shard::lookup::queue_of;
@@ -16,13 +16,13 @@ const TREND_POINTS: usize = 30;
 
 impl Shard {
     /// HISTORY.
-    pub(in crate::shard) fn history_get(&mut self, asker: Asker, request: &wire::History) {
-        let Some(who) = self.sessions.get(asker.session).map(|session| session.caller.who.clone()) else { return };
+    pub(in crate::shard) fn history_get(&mut self, requester: Requester, request: &wire::History) {
+        let Some(who) = self.sessions.get(requester.session).map(|session| session.caller.who.clone()) else { return };
         let now = self.clock.now();
         self.history.catch_up(now);
         self.replies.push(match self.history_for(&who, request, now) {
-            Ok(history) => reply::frame(asker, Opcode::HistoryResponse, &history),
-            Err(error) => reply::error(asker, &error),
+            Ok(history) => reply::frame(requester, Opcode::HistoryResponse, &history),
+            Err(error) => reply::error(requester, &error),
         });
     }
 

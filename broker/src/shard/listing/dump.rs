@@ -11,7 +11,7 @@ use qwerq_proto::{ErrorCode, wire};
 
 use super::{Cursor, Listed, Page};
 use crate::limits::LISTED_MAX;
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::lookup::{group_of, queue_of};
 use crate::shard::{Fault, Shard};
 
@@ -114,9 +114,9 @@ impl Dump {
 }
 
 impl Shard {
-    pub(in crate::shard) fn dump(&mut self, asker: Asker, request: &wire::Dump) -> Result<(), Fault> {
-        let page = self.dump_page(asker.session, request);
-        self.answer_page(asker, page)
+    pub(in crate::shard) fn dump(&mut self, requester: Requester, request: &wire::Dump) -> Result<(), Fault> {
+        let page = self.dump_page(requester.session, request);
+        self.answer_page(requester, page)
     }
 
     fn dump_page(&mut self, session: SessionId, request: &wire::Dump) -> Result<Page, wire::Error> {

@@ -13,7 +13,7 @@ use qwerq_core::{DelayedKey, DelayedMessage, Millis, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, Opcode, excerpt, wire};
 
 use crate::limits::LISTED_MAX;
-use crate::session::Asker;
+use crate::session::Requester;
 
 use super::connections::reply;
 use super::lookup::queue_of;
@@ -97,9 +97,9 @@ impl Page {
 }
 
 impl Shard {
-    pub(super) fn peek_delayed(&mut self, asker: Asker, peek: &wire::PeekDelayed) -> Result<(), Fault> {
+    pub(super) fn peek_delayed(&mut self, requester: Requester, peek: &wire::PeekDelayed) -> Result<(), Fault> {
         let page = self.delayed_page(peek);
-        self.answer_page(asker, page)
+        self.answer_page(requester, page)
     }
 
     fn delayed_page(&self, peek: &wire::PeekDelayed) -> Result<Page, wire::Error> {
@@ -119,11 +119,11 @@ impl Shard {
     }
 
     /// Reads the messages of a page, and replies. A damaged message is left out; it becomes a dead letter.
-    fn answer_page(&mut self, asker: Asker, page: Result<Page, wire::Error>) -> Result<(), Fault> {
+    fn answer_page(&mut self, requester: Requester, page: Result<Page, wire::Error>) -> Result<(), Fault> {
         let page = match page {
             Ok(page) => page,
             Err(error) => {
-                self.replies.push(reply::error(asker, &error));
+                self.replies.push(reply::error(requester, &error));
                 return Ok(());
             }
         };
@@ -142,7 +142,7 @@ impl Shard {
             messages.push(wire::StoredMessage { message: Some(wire::Delivered { seq, ..message }), due_at_ms, expires_at_ms, annex });
         }
         let next = page.next.map(|cursor| cursor.to_string()).unwrap_or_default();
-        self.replies.push(reply::frame(asker, Opcode::StoredPage, &wire::StoredPage { messages, next, later: page.later }));
+        self.replies.push(reply::frame(requester, Opcode::StoredPage, &wire::StoredPage { messages, next, later: page.later }));
         Ok(())
     }
 }

@@ -11,7 +11,7 @@ use qwerq_core::{Body, DelayedKey, QueueId, Space};
 use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
 
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::connections::reply;
 use crate::shard::format::check_flow_control;
 use crate::shard::lookup::queue_of;
@@ -22,7 +22,7 @@ pub(in crate::shard) type Searches = VecDeque<Search>;
 
 /// A cancel by id.
 pub(in crate::shard) struct Search {
-    asker: Asker,
+    requester: Requester,
     queue: QueueId,
     id: [u8; MESSAGE_ID_BYTES],
     /// Messages from this number on were published after the cancel.
@@ -32,23 +32,23 @@ pub(in crate::shard) struct Search {
 }
 
 impl Shard {
-    pub(in crate::shard) fn cancel_delayed(&mut self, asker: Asker, cancel: &wire::CancelDelayed) -> Result<(), Fault> {
+    pub(in crate::shard) fn cancel_delayed(&mut self, requester: Requester, cancel: &wire::CancelDelayed) -> Result<(), Fault> {
         let found = check(cancel).and_then(|()| Ok(queue_of(&self.state, &cancel.queue)?.id));
         match (found, <[u8; MESSAGE_ID_BYTES]>::try_from(cancel.id.as_ref())) {
-            (Err(error), _) => self.replies.push(reply::error(asker, &error)),
-            (Ok(queue), Err(_)) => self.cancel_by_key(asker, queue, &cancel.delay_key),
+            (Err(error), _) => self.replies.push(reply::error(requester, &error)),
+            (Ok(queue), Err(_)) => self.cancel_by_key(requester, queue, &cancel.delay_key),
             (Ok(queue), Ok(id)) => {
                 // The message may be in a batch that is not applied yet.
                 self.commit()?;
                 let found = self.state.queue(queue).expect("no batch deletes a queue beside other entries");
 
-                self.cancels.push_back(Search { asker, queue, id, end: found.next_delayed(), after: None });
+                self.cancels.push_back(Search { requester, queue, id, end: found.next_delayed(), after: None });
             }
         }
         Ok(())
     }
 
-    fn cancel_by_key(&mut self, asker: Asker, queue: QueueId, delay_key: &str) {
+    fn cancel_by_key(&mut self, requester: Requester, queue: QueueId, delay_key: &str) {
         let now = self.clock.now();
         // A message has a delay key only if all nodes read format 4, so nobody needs to be asked.
         let gone = self.state.queue(queue).expect("just found").holder_of(&self.pending, now, delay_key);
@@ -56,7 +56,7 @@ impl Shard {
             self.pending.pass_delay_key(queue, delay_key, gone, None);
             self.log.push(now, Body::Cancelled { queue, which: Cancelled::ByDelayKey(delay_key.to_owned()) });
         }
-        self.answer_cancel(asker, gone.is_some());
+        self.answer_cancel(requester, gone.is_some());
     }
 
     /// Goes on with one of the searches: one step a turn, however many there are.
@@ -81,7 +81,7 @@ impl Shard {
             }
         }
         if is_last {
-            self.answer_cancel(search.asker, false);
+            self.answer_cancel(search.requester, false);
         } else {
             self.cancels.push_back(search);
         }
@@ -97,18 +97,18 @@ impl Shard {
             return Ok(false);
         }
         if let Err(error) = check_flow_control(&self.parts, &self.state, "a cancel") {
-            self.replies.push(reply::error(search.asker, &error));
+            self.replies.push(reply::error(search.requester, &error));
             return Ok(true);
         }
         // Admission does not know of this entry, so it is committed at once.
         self.log.push(now, Body::Cancelled { queue: search.queue, which: Cancelled::At(key) });
-        self.answer_cancel(search.asker, true);
+        self.answer_cancel(search.requester, true);
         self.commit()?;
         Ok(true)
     }
 
-    fn answer_cancel(&mut self, asker: Asker, removed: bool) {
-        self.replies.push(reply::frame(asker, Opcode::DelayedCancelled, &wire::DelayedCancelled { removed }));
+    fn answer_cancel(&mut self, requester: Requester, removed: bool) {
+        self.replies.push(reply::frame(requester, Opcode::DelayedCancelled, &wire::DelayedCancelled { removed }));
     }
 }
 

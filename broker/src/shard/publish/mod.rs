@@ -50,7 +50,7 @@ impl Shard {
                 return Ok(());
             }
         };
-        self.admin.clients.published(command.asker.session, queue, &command.publish.contract, self.clock.now());
+        self.admin.clients.published(command.requester.session, queue, &command.publish.contract, self.clock.now());
         let target = self.state.queue(queue).expect("just found or created");
         let checked =
             self.check_again(queue, &mut command).and_then(|()| enforce_rules(&self.parts, &mut self.rule_time, target, &mut command));
@@ -285,7 +285,7 @@ impl Shard {
         let traced = std::mem::take(&mut command.traced);
         let traced = (!traced.is_empty()).then(|| ((*excerpt(&command.publish.queue)).into(), traced));
         self.replies.push(Reply::Publish(PublishReply {
-            asker: command.asker,
+            requester: command.requester,
             place: command.place.take(),
             schema_version: command.schema_version,
             contract_unknown: command.contract_unknown,

@@ -5,7 +5,7 @@ use qwerq_core::schedule::Key;
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
 use crate::metrics::{Outcome, Refusal, Sender, Sent};
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::Shard;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::{self, ItemReply};
@@ -13,17 +13,17 @@ use crate::shard::lookup::queue_of;
 
 impl Shard {
     /// REFUSALS_GET. A name that is no queue can have refusals too, such as `queue-not-found`.
-    pub(in crate::shard) fn refusals_get(&mut self, asker: Asker, queue: &str) {
+    pub(in crate::shard) fn refusals_get(&mut self, requester: Requester, queue: &str) {
         let refusals = self.parts.metrics.refusals_of(queue);
         self.replies.push(match queue_of(&self.state, queue) {
-            Err(error) if refusals.is_empty() => reply::error(asker, &error),
-            _ => reply::frame(asker, Opcode::Refusals, &wire::Refusals { refusals }),
+            Err(error) if refusals.is_empty() => reply::error(requester, &error),
+            _ => reply::frame(requester, Opcode::Refusals, &wire::Refusals { refusals }),
         });
     }
 
     /// Who has sent a publish, and to which queue.
     pub(super) fn sent<'a>(&'a self, command: &'a PublishCommand) -> Sent<'a> {
-        let session = self.sessions.get(command.asker.session);
+        let session = self.sessions.get(command.requester.session);
         let sender = session.map_or_else(Sender::default, |session| Sender { client: &session.client, from: &session.caller.peer });
         let queue = &command.publish.queue;
         Sent { queue, exists: self.state.queue_named(queue).is_some(), sender }

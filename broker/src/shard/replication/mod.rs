@@ -285,7 +285,7 @@ impl Shard {
         }
         self.replies.clear();
         self.held.clear();
-        self.first_reads.clear();
+        self.cold_reads.clear();
         self.parts.policies.views.clear();
         self.new_queues = NewQueues::default();
         self.firsts.clear();

@@ -35,9 +35,9 @@ impl Observers {
                 self.outboxes.remove(&session);
             }
             other => {
-                if let Some(asker) = other.asker() {
+                if let Some(requester) = other.requester() {
                     let error = not_leader();
-                    outbox.append(|out| encode_frame(out, Opcode::Error, asker.request_id, &error));
+                    outbox.append(|out| encode_frame(out, Opcode::Error, requester.request_id, &error));
                 }
             }
         }

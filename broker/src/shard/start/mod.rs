@@ -48,7 +48,7 @@ use super::replication::InCluster;
 use super::replication::waiting::Waiting;
 use super::storage::backup::Backups;
 use super::storage::checkpoint::{Checkpoints, JournalPayloads, Syncs, checkpoint_of, generation_bytes_max};
-use super::storage::first_reads::FirstReads;
+use super::storage::cold_reads::ColdReads;
 use super::storage::free_space::FreeSpace;
 use super::storage::payloads::{Locations, Payloads};
 use super::storage::token_mark::TokenMark;
@@ -278,7 +278,7 @@ impl Shard {
             space: FreeSpace::new(room, coming),
             held: VecDeque::new(),
             new_queues: NewQueues::default(),
-            first_reads: FirstReads::default(),
+            cold_reads: ColdReads::default(),
             rule_time: super::publish::rules::RuleTime::default(),
             more_due: false,
             cancels: super::Searches::default(),

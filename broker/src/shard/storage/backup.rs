@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use crate::backup::{self, Manifest, STALL_TIMEOUT};
 use crate::cluster::runtime;
 use crate::limits::SNAPSHOT_CHUNK_BYTES;
-use crate::session::Asker;
+use crate::session::Requester;
 use crate::shard::connections::reply;
 use crate::shard::{Command, Fault, Shard};
 use crate::store::{Snapshot, StoreError};
@@ -40,7 +40,7 @@ struct Running {
     session: SessionId,
     stage: Stage,
     /// The request that waits for the next part.
-    asker: Option<Asker>,
+    requester: Option<Requester>,
     /// Bytes that were sent.
     offset: u64,
     /// When the last part was sent, and how long after that the next one may be.
@@ -84,7 +84,7 @@ impl Backups {
         /// A backup that waits for a checkpoint must notice a full disk, for which the checkpoint may wait.
         const LOOK_AGAIN: Duration = Duration::from_secs(1);
         let running = self.running.as_ref()?;
-        let is_pausing = running.asker.is_some() && !running.pause.is_zero();
+        let is_pausing = running.requester.is_some() && !running.pause.is_zero();
         Some(if is_pausing { running.pause.saturating_sub(runtime::since(running.sent_at)) } else { LOOK_AGAIN })
     }
 
@@ -98,39 +98,39 @@ impl Backups {
 
 impl Shard {
     /// BACKUP.
-    pub(in crate::shard) fn backup(&mut self, asker: Asker, request: &wire::Backup) -> Result<(), Fault> {
-        let failed = self.backups.failed.take_if(|(session, _)| *session == asker.session);
+    pub(in crate::shard) fn backup(&mut self, requester: Requester, request: &wire::Backup) -> Result<(), Fault> {
+        let failed = self.backups.failed.take_if(|(session, _)| *session == requester.session);
         let is_begin = request.offset == 0 && !request.stored;
         let refusal = match &mut self.backups.running {
             Some(_) if is_begin => ErrorCode::Overloaded.with("another backup is running, and only one runs at a time"),
             None if is_begin && self.space.is_low() => disk_is_low(),
-            None if is_begin => return self.begin_backup(asker),
-            Some(running) if running.session == asker.session => {
-                let is_next = running.asker.is_none() && request.offset == running.offset;
+            None if is_begin => return self.begin_backup(requester),
+            Some(running) if running.session == requester.session => {
+                let is_next = running.requester.is_none() && request.offset == running.offset;
                 if !is_next || request.stored != matches!(running.stage, Stage::Sent) {
                     let text = "ask for one part after the other, and set `stored` after the last one";
                     ErrorCode::InvalidArgument.with(text).detail("offset", running.offset)
                 } else if request.stored {
-                    return self.end_backup(asker, request.offset);
+                    return self.end_backup(requester, request.offset);
                 } else {
-                    running.asker = Some(asker);
+                    running.requester = Some(requester);
                     return Ok(());
                 }
             }
             _ => failed.map_or_else(|| ErrorCode::InvalidArgument.with("this connection has no backup; begin at offset 0"), |(_, why)| why),
         };
-        self.replies.push(reply::error(asker, &refusal));
+        self.replies.push(reply::error(requester, &refusal));
         Ok(())
     }
 
-    fn begin_backup(&mut self, asker: Asker) -> Result<(), Fault> {
+    fn begin_backup(&mut self, requester: Requester) -> Result<(), Fault> {
         // The record also gives the checkpoint something to write.
         self.admin().record_backup_begin()?;
         self.checkpoints.is_wanted = true;
         self.backups.running = Some(Running {
-            session: asker.session,
+            session: requester.session,
             stage: Stage::Asked,
-            asker: Some(asker),
+            requester: Some(requester),
             offset: 0,
             sent_at: runtime::now(),
             pause: Duration::ZERO,
@@ -140,10 +140,10 @@ impl Shard {
         Ok(())
     }
 
-    fn end_backup(&mut self, asker: Asker, bytes: u64) -> Result<(), Fault> {
+    fn end_backup(&mut self, requester: Requester, bytes: u64) -> Result<(), Fault> {
         self.backups.running = None;
         self.admin().record_backup_end(bytes)?;
-        self.replies.push(reply::frame(asker, Opcode::BackupPart, &wire::BackupPart { data: Bytes::new(), last: true }));
+        self.replies.push(reply::frame(requester, Opcode::BackupPart, &wire::BackupPart { data: Bytes::new(), last: true }));
         tracing::info!(bytes, "the backup is whole");
         Ok(())
     }
@@ -180,7 +180,7 @@ impl Shard {
         if self.space.is_low() && !matches!(running.stage, Stage::Sent) {
             return self.fail_backup(disk_is_low());
         }
-        let Some(asker) = running.asker else {
+        let Some(requester) = running.requester else {
             if waited >= STALL_TIMEOUT {
                 let text = format!("the backup has ended, because its reader took nothing for {} s", STALL_TIMEOUT.as_secs());
                 self.fail_backup(ErrorCode::Timeout.with(text));
@@ -201,20 +201,20 @@ impl Shard {
         let traffic = self.parts.metrics.published.get() + self.parts.metrics.consumed.get();
         let is_busy = std::mem::replace(&mut running.traffic, traffic) != traffic;
         running.pause = if is_busy { Duration::from_secs_f64(data.len() as f64 / BUSY_BYTES_PER_SECOND) } else { Duration::ZERO };
-        (running.asker, running.sent_at) = (None, runtime::now());
+        (running.requester, running.sent_at) = (None, runtime::now());
         running.offset += data.len() as u64;
         if last {
             running.stage = Stage::Sent;
         }
-        self.replies.push(reply::frame(asker, Opcode::BackupPart, &wire::BackupPart { data, last }));
+        self.replies.push(reply::frame(requester, Opcode::BackupPart, &wire::BackupPart { data, last }));
     }
 
     /// Ends the backup. Its client learns why now, or with its next request.
     fn fail_backup(&mut self, error: wire::Error) {
         let Some(running) = self.backups.running.take() else { return };
         tracing::warn!(why = error.message, "a backup has failed");
-        match running.asker {
-            Some(asker) => self.replies.push(reply::error(asker, &error)),
+        match running.requester {
+            Some(requester) => self.replies.push(reply::error(requester, &error)),
             None => self.backups.failed = Some((running.session, error)),
         }
     }
@@ -275,7 +275,7 @@ mod tests {
         /// Sends BACKUP, and takes turns until it is answered.
         async fn ask_backup(&mut self, offset: usize, stored: bool) -> Result<wire::BackupPart, wire::Error> {
             let request = Operation::Backup(wire::Backup { offset: offset as u64, stored });
-            self.send(Command::operation(Asker::in_tests(CLIENT.session, Some(9)), request));
+            self.send(Command::operation(Requester::in_tests(CLIENT.session, Some(9)), request));
             while self.is_silent() {
                 self.turn();
                 std::thread::yield_now();

@@ -154,7 +154,7 @@ impl Shard {
         let behind =
             !self.space.is_low() && matches!(command, Command::Publish(publish) if self.checkpoints.is_behind(is_little(&publish.place)));
         // A connection that waits for a new queue or for the disk keeps its order there, and is held afterwards.
-        let behind = behind && !self.new_queues.has(session) && !self.first_reads.has(session);
+        let behind = behind && !self.new_queues.has(session) && !self.cold_reads.has(session);
         let Some(session) = self.sessions.get_mut(session) else { return false };
         session.holding |= behind;
         session.holding

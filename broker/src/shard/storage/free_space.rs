@@ -83,17 +83,17 @@ impl Shard {
 
     /// The refusal of an operator's request that would copy messages, if they have no room. Publishes have their own.
     pub(in crate::shard) fn refusal_for_room(&self, command: &Command) -> Option<Reply> {
-        let (asker, write) = match command {
-            Command::Operation(asker, operation) => match **operation {
-                Operation::Redrive(_) => (asker, Write::Move),
-                Operation::MessageReject(_) => (asker, Write::DeadLetter),
+        let (requester, write) = match command {
+            Command::Operation(requester, operation) => match **operation {
+                Operation::Redrive(_) => (requester, Write::Move),
+                Operation::MessageReject(_) => (requester, Write::DeadLetter),
                 _ => return None,
             },
-            Command::Local(asker, request) if matches!(**request, LocalRequest::Move(_)) => (asker, Write::Move),
+            Command::Local(requester, request) if matches!(**request, LocalRequest::Move(_)) => (requester, Write::Move),
             _ => return None,
         };
         let text = "the disk has no room for a copy of a message; consume or purge messages, or free some space, then try again";
-        (!self.has_room_for(write)).then(|| reply::error(*asker, &ErrorCode::StorageFull.with(text).retry_after_ms(1_000)))
+        (!self.has_room_for(write)).then(|| reply::error(*requester, &ErrorCode::StorageFull.with(text).retry_after_ms(1_000)))
     }
 
     /// Whether delayed messages are due and wait for room.

@@ -320,7 +320,7 @@ mod tests {
             stepped.send(Command::StatsOf(queue(), stats));
             handle_all(&mut stepped);
             assert!(stepped.is_silent() && figures.try_recv().is_ok(), "only the connection waits");
-            while stepped.shard.first_reads.has(CLIENT.session) {
+            while stepped.shard.cold_reads.has(CLIENT.session) {
                 stepped.shard.handle(answers.recv().expect("the thread answers")).expect("no fault");
             }
             stepped.turn();

@@ -91,7 +91,7 @@ fn a_leader_that_wakes_behind_a_cut_answers_nothing() {
         world.pass(3 * A_WHILE);
         runtime::pause(leader, true);
         world.net.nodes().into_iter().for_each(|other| world.part(leader, other));
-        connection.tell(|asker| Command::operation(asker, Operation::QueueList(wire::QueueList::default())));
+        connection.tell(|requester| Command::operation(requester, Operation::QueueList(wire::QueueList::default())));
         world.pass(2 * A_WHILE);
         runtime::pause(leader, false);
         world.pass(A_WHILE);

@@ -123,7 +123,7 @@ async fn publishes_are_answered_and_delivered_in_order_once_everything_before_th
 async fn a_read_waits_for_the_publishes_of_its_own_connection_only() {
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = start(data.path()).await;
-    let other = crate::session::Asker::in_tests(SessionId(2), Some(7));
+    let other = crate::session::Requester::in_tests(SessionId(2), Some(7));
     let outbox: Arc<crate::session::Outbox> = Arc::default();
     stepped.send(Command::Opened {
         session: other.session,

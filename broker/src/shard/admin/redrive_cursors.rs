@@ -20,9 +20,9 @@ pub(super) struct Continuation {
 
 /// The unfinished passes with their ends, the oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Passes(VecDeque<(Continuation, Seq)>);
+pub(super) struct RedriveCursors(VecDeque<(Continuation, Seq)>);
 
-impl Passes {
+impl RedriveCursors {
     /// Takes the end of the pass that a request continues. `None`: the request begins a pass.
     pub(super) fn resume(&mut self, request: Continuation) -> Option<Seq> {
         let at = self.0.iter().rposition(|(expected, _)| *expected == request)?;

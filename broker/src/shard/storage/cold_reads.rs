@@ -21,7 +21,7 @@ const MESSAGES_MAX: usize = 4_096;
 
 /// The connections that wait.
 #[derive(Default)]
-pub(in crate::shard) struct FirstReads(BTreeMap<SessionId, Waiting>);
+pub(in crate::shard) struct ColdReads(BTreeMap<SessionId, Waiting>);
 
 struct Waiting {
     /// Whose messages are being read.
@@ -32,7 +32,7 @@ struct Waiting {
     commands: Vec<Command>,
 }
 
-impl FirstReads {
+impl ColdReads {
     pub(in crate::shard) fn has(&self, session: SessionId) -> bool {
         self.0.contains_key(&session)
     }
@@ -54,13 +54,13 @@ impl Shard {
     /// Takes a request whose messages must be read from the disk first. Gives back any other command.
     pub(in crate::shard) fn wait_for_disk(&mut self, command: Command) -> Option<Command> {
         let Some((queue, session)) = self.prefetch_for(&command).zip(command.session()) else { return Some(command) };
-        self.first_reads.0.insert(session, Waiting { queue, has_made_group: self.new_queues.has_made_group, commands: vec![command] });
+        self.cold_reads.0.insert(session, Waiting { queue, has_made_group: self.new_queues.has_made_group, commands: vec![command] });
         None
     }
 
     /// Goes on with the connections that waited for messages of a queue. Those whose messages are still being read wait again.
-    pub(in crate::shard) fn resume_first_reads(&mut self, queue: QueueId) -> Result<(), Fault> {
-        for (_, waiting) in self.first_reads.0.extract_if(.., |_, waiting| waiting.queue == queue).collect::<Vec<_>>() {
+    pub(in crate::shard) fn resume_cold_reads(&mut self, queue: QueueId) -> Result<(), Fault> {
+        for (_, waiting) in self.cold_reads.0.extract_if(.., |_, waiting| waiting.queue == queue).collect::<Vec<_>>() {
             self.new_queues.has_made_group = waiting.has_made_group;
             for command in waiting.commands {
                 self.handle(command)?;
