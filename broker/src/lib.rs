@@ -24,6 +24,8 @@ pub mod policies;
 pub mod quantity;
 pub mod queue_options;
 pub mod restore;
+#[cfg_attr(test, path = "cluster/simulation/system.rs")]
+mod runtime;
 mod serve;
 pub mod session;
 pub mod shard;

@@ -19,7 +19,7 @@ const LAYERS: [&[&str]; 11] = [
     &["calls", "store"],
     &["policies", "traces", "journal", "tls"],
     &["metrics", "session", "files", "accept"],
-    &["quantity", "queue_options", "timestamp", "token"],
+    &["quantity", "queue_options", "runtime", "timestamp", "token"],
     &["checksum", "limits", "system"],
 ];
 

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-use super::raft::Address;
+use super::raft::types::Address;
 use crate::tls::TlsConfig;
 
 /// What makes a broker a node of a cluster.

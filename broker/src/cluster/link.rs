@@ -12,15 +12,15 @@ use bytes::Bytes;
 use qwerq_core::Format;
 use tokio::sync::oneshot;
 
-use super::committed::{Committed, Content, Queue};
-use super::hard_state::HardState;
-use super::lease::Lease;
-use super::log::Log;
-use super::mark::Mark;
-use super::moment::Moment;
-use super::raft::{Raft, Turn};
-use super::record;
-use super::runtime::{now, sleep};
+use super::raft::apply_queue::{Committed, Content, Queue};
+use super::raft::hard_state::HardState;
+use super::raft::lease::Lease;
+use super::raft::log::Log;
+use super::raft::applied_state::Mark;
+use super::raft::moment::Moment;
+use super::raft::types::{Raft, Turn};
+use super::raft::record;
+use crate::runtime::{now, sleep};
 use super::status::Announced;
 use crate::files::{DiskFiles, Files};
 use crate::journal::Position;
@@ -56,7 +56,7 @@ pub(crate) struct Standing {
     /// What leaders have said to be committed.
     announced: Mutex<Announced>,
     /// Whether it keeps up with that.
-    pub(crate) currency: super::currency::Currency,
+    pub(crate) currency: super::readiness::Currency,
     /// When a leader was last heard.
     heard: Mutex<Option<Instant>>,
     /// When the node started, if it may have followed a leader until then.
@@ -137,19 +137,19 @@ pub(crate) struct Applicable {
 /// The link between a shard and its cluster. Dropping it stops the node's Raft and lets the journal go, and waits for
 /// both.
 pub(crate) struct Link<F: Files = DiskFiles> {
-    pub(super) raft: openraft::Raft<Raft>,
-    pub(super) log: Log<F>,
-    pub(super) queue: Arc<Queue>,
-    pub(super) lease: Arc<Lease>,
-    pub(super) standing: Arc<Standing>,
+    pub(crate) raft: openraft::Raft<Raft>,
+    pub(crate) log: Log<F>,
+    pub(crate) queue: Arc<Queue>,
+    pub(crate) lease: Arc<Lease>,
+    pub(crate) standing: Arc<Standing>,
     /// What the shard has applied.
-    pub(super) mark: Mark,
+    pub(crate) mark: Mark,
     /// The journal's segment with the last turn of it; 0: there was none since the start.
-    pub(super) segment: u32,
+    pub(crate) segment: u32,
     /// Answers of Raft to proposals; nobody needs them, but Raft complains when nobody listens.
-    pub(super) answers: Vec<oneshot::Receiver<openraft::raft::ClientWriteResult<Raft>>>,
-    pub(super) stop: Option<oneshot::Sender<()>>,
-    pub(super) thread: Option<JoinHandle<()>>,
+    pub(crate) answers: Vec<oneshot::Receiver<openraft::raft::ClientWriteResult<Raft>>>,
+    pub(crate) stop: Option<oneshot::Sender<()>>,
+    pub(crate) thread: Option<JoinHandle<()>>,
 }
 
 /// Why the shard cannot go on.

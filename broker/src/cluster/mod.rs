@@ -3,69 +3,39 @@
 //! The only place that names openraft. It decides who leads and what is committed; what an entry means is the core's, and when one is
 //! applied is the shard's. What others see of it is in `status.rs`.
 
-mod asking;
-mod beginning;
-mod campaign;
+mod bootstrap;
 mod catch_up;
-mod change;
-mod committed;
 mod config;
-mod currency;
-mod formats;
-mod hard_state;
-mod healing;
-mod home;
-mod known_members;
 mod leadership;
-mod lease;
 mod link;
-mod log;
-mod log_throttle;
-mod machine;
-mod mark;
-mod moment;
+mod membership;
 mod network;
 mod node;
-mod on_wire;
-mod promises;
+mod protocol;
 mod raft;
-mod record;
-mod recovery;
-mod reuse;
-mod rpc;
-#[cfg(not(test))]
-pub(crate) mod runtime;
+mod readiness;
 #[cfg(test)]
-#[path = "simulation/system.rs"]
-pub(crate) mod runtime;
-#[cfg(test)]
-mod simulation;
-mod snapshot;
-mod snapshot_room;
+pub(crate) mod simulation;
 mod state;
 mod status;
-mod succession;
 #[cfg(test)]
 mod tests;
-mod trailing;
 pub(crate) mod turn;
-mod voters;
-mod watch;
 
 pub use config::ClusterConfig;
-pub(crate) use hard_state::HardState;
-pub(crate) use home::{HomeError, begin_incoming, has_node_files, holds_data, name_for_damaged, replace_damaged};
-pub(crate) use known_members::KnownMembers;
+pub(crate) use raft::hard_state::HardState;
+pub(crate) use bootstrap::data_dir::{HomeError, begin_incoming, has_node_files, holds_data, name_for_damaged, replace_damaged};
+pub(crate) use membership::known_members::KnownMembers;
 pub(crate) use leadership::{Consequence, LOOK_AGAIN, Leadership};
 pub(crate) use link::{Applicable, Interruption, Link};
-pub(crate) use mark::{Mark, is_own};
+pub(crate) use raft::applied_state::{Mark, is_own};
 pub use network::FrontEndStream;
 pub(crate) use network::FrontEnds;
 pub(crate) use node::{MemberError, Node, Opened};
-pub(crate) use on_wire::change;
-pub use on_wire::runs_alone;
-pub(crate) use record::id_of;
-pub use recovery::{Recovery, RecoveryError, Survivor};
+pub(crate) use protocol::change;
+pub use protocol::runs_alone;
+pub(crate) use raft::record::id_of;
+pub use bootstrap::recovery::{Recovery, RecoveryError, Survivor};
 pub use state::State;
 pub(crate) use status::{ANY_NODE, Change, Cluster, ClusterError};
 pub use status::{ClusterStatus, Member, Role};

@@ -13,29 +13,29 @@ use qwerq_core::Format;
 use qwerq_proto::secret::Secret;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::beginning::{Asking, Beginning, Waits};
-use super::campaign;
-use super::change::{Changer, change_members};
-use super::committed::Queue;
+use super::bootstrap::{Asking, Beginning, Waits};
+use super::raft::election;
+use super::membership::change::{Changer, change_members};
+use super::raft::apply_queue::Queue;
 use super::config::ClusterConfig;
-use super::formats::Formats;
-use super::hard_state::{HardState, HardStateError};
-use super::home::{self, HomeError};
-use super::known_members::KnownMembers;
-use super::lease::Lease;
+use super::membership::formats::Formats;
+use super::raft::hard_state::{HardState, HardStateError};
+use super::bootstrap::data_dir::{self, HomeError};
+use super::membership::known_members::KnownMembers;
+use super::raft::lease::Lease;
 use super::link::{Link, Standing};
-use super::log::{Log, Synced, chain, next};
-use super::log_throttle::LogThrottle;
-use super::machine::Machine;
-use super::mark::Mark;
-use super::moment::Moment;
+use super::raft::log::{Log, Synced, chain, next};
+use super::network::log_throttle::LogThrottle;
+use super::raft::state_machine::Machine;
+use super::raft::applied_state::Mark;
+use super::raft::moment::Moment;
 use super::network::{Answering, Dialler, FrontEnds, Heart, Hops, Identity, Whereabouts, pass_on_refusals, pre_vote, serve};
-use super::raft::{Address, LogId, Membership, Metrics, Raft, StoredMembership, config};
+use super::raft::types::{Address, LogId, Membership, Metrics, Raft, StoredMembership, config};
 use super::state::State;
 use super::status::Announced;
 use super::status::{Change, Cluster, ClusterError, ClusterStatus, Member, Role};
-use super::succession::{self, Successor};
-use super::watch::Watch;
+use super::membership::superseded::{self, Successor};
+use super::raft::watch::Watch;
 use crate::files::{DiskFiles, Reserve};
 use crate::journal::{Applied, Journal};
 use crate::store::{Store, StoreOptions};
@@ -109,7 +109,7 @@ pub enum MemberError {
         "it holds the data of a node of a cluster, but not the file {}, without which the node could vote twice. If the other nodes run, \
          start this one with an empty directory, and they fill it. If it was the only one, or a majority is lost for good, `qwer-q cluster \
          recover` goes on with what is there",
-        super::hard_state::NAME
+        super::raft::hard_state::NAME
     )]
     NoVotes,
     /// The files of a cluster's only node are damaged.
@@ -247,7 +247,7 @@ impl Node {
             let founds = |mark: &Mark| mark.is_first() && mark.membership.membership().voter_ids().eq([self.config.node_id]);
             store.and_then(|store| Mark::of(&store)).is_ok_and(|mark| mark.is_some_and(|mark| !founds(&mark)))
         };
-        home::holds_data(&self.data_dir) && (KnownMembers::of(&self.data_dir).is_some() || has_mark())
+        data_dir::holds_data(&self.data_dir) && (KnownMembers::of(&self.data_dir).is_some() || has_mark())
     }
 
     /// Whether this node is to begin a cluster and has yet to ask the others whether there is one.
@@ -278,7 +278,7 @@ impl Node {
 
     /// Makes the directories what the last run meant them to be, and says what the node has promised. `None`: it is to begin a cluster.
     pub(crate) fn prepare(&self) -> Result<Option<HardState>, MemberError> {
-        home::settle(&self.data_dir, &self.files)?;
+        data_dir::settle(&self.data_dir, &self.files)?;
         let found = HardState::load(&self.files)?;
         if let Some(hard_state) = &found {
             if hard_state.node_id != self.config.node_id {
@@ -299,7 +299,7 @@ impl Node {
             Some(hard_state) if hard_state.cluster_id.is_some() || !begins => Ok(Some(hard_state)),
             None if self.has_lost_votes() => Err(MemberError::NoVotes),
             _ if begins => Ok(None),
-            _ if home::holds_data(&self.data_dir) => match self.beginning.get().cloned() {
+            _ if data_dir::holds_data(&self.data_dir) => match self.beginning.get().cloned() {
                 Some(Beginning::Joins { node, cluster }) => Err(MemberError::TwoClusters { node, cluster }),
                 Some(Beginning::Begins) | None => Err(MemberError::Alone),
             },
@@ -343,7 +343,7 @@ impl Node {
         hard_state.lose_log();
         // First: a node that is empty and does not know why would vote.
         hard_state.save(&self.files)?;
-        let place = home::set_aside(&self.data_dir)?;
+        let place = data_dir::set_aside(&self.data_dir)?;
         tracing::error!(
             damage = %chain(damage),
             kept = %place.display(),
@@ -362,7 +362,7 @@ impl Node {
     ) -> Result<Link, MemberError> {
         let Opened { store, journal, last } = opened;
         let mark = Mark::of(&store).map_err(|error| MemberError::HardState(Box::new(error)))?.unwrap_or_default();
-        let last = last.map_or(mark.last.max(hard_state.purged), |(term, index)| Some(super::record::log_id(term, index)));
+        let last = last.map_or(mark.last.max(hard_state.purged), |(term, index)| Some(super::raft::record::log_id(term, index)));
         if hard_state.cluster_id.is_none() {
             tracing::info!(
                 "this node waits until it is added to a cluster: `qwer-q cluster add {}=HOST:PORT` at the leader",
@@ -402,7 +402,7 @@ impl Node {
 
 /// The entry before a cluster's first: what was in the journal of the broker that ran alone.
 fn founding(applied: Applied) -> LogId {
-    super::record::log_id(0, applied.index)
+    super::raft::record::log_id(0, applied.index)
 }
 
 /// What runs on the node's thread.
@@ -513,7 +513,7 @@ impl Task {
                 serve(&listener, answering),
                 heart.beat(),
                 watch.follow(raft),
-                campaign::watch(raft, &self.log, &self.standing, &self.lease, |id, address, last| {
+                election::watch(raft, &self.log, &self.standing, &self.lease, |id, address, last| {
                     let (identity, cluster) = (Arc::clone(&self.identity), self.log.hard_state().cluster_id);
                     async move { pre_vote(&identity, cluster, id, &address.raft, last).await.ok() }
                 }),
@@ -522,7 +522,7 @@ impl Task {
                     let cluster = recovered_as.wait_for(Option::is_some).await.ok().and_then(|cluster| cluster.clone());
                     if let Some(cluster) = cluster {
                         // A log that has failed ends the node as well.
-                        let _ = succession::give_way(&self.log, &self.standing, &self.queue, Successor::Recovered(cluster)).await;
+                        let _ = superseded::give_way(&self.log, &self.standing, &self.queue, Successor::Recovered(cluster)).await;
                     }
                 },
                 async {
@@ -563,10 +563,10 @@ impl View {
         let state = State::of(&log, &standing, &lease);
         let serves = state.rights().serves && standing.serving.load(Ordering::Acquire) != 0;
         // One that is not heard any more is not named: clients would wait for it.
-        let leader = metrics.current_leader.filter(|leader| if *leader == node_id { serves } else { campaign::hears(&standing) });
+        let leader = metrics.current_leader.filter(|leader| if *leader == node_id { serves } else { election::hears(&standing) });
         let last_log_index = metrics.last_log_index.map_or(0, |index| index + 1);
         let membership = metrics.membership_config.membership();
-        let voters = super::voters::shown(membership);
+        let voters = super::membership::voters::shown(membership);
         let role = match metrics.state {
             ServerState::Leader if serves => Role::Leader,
             ServerState::Leader | ServerState::Candidate => Role::Candidate,
@@ -652,4 +652,4 @@ fn unknown(node_id: u64, waits: Option<&Waits>) -> ClusterStatus {
 }
 
 /// How often the node that began the cluster looks for those that it is to take up.
-pub(super) const LOOK_FOR_INVITED: Duration = Duration::from_millis(500);
+pub(crate) const LOOK_FOR_INVITED: Duration = Duration::from_millis(500);

@@ -3,11 +3,11 @@
 
 use std::sync::atomic::Ordering;
 
-use super::campaign;
-use super::lease::Lease;
+use super::raft::election;
+use super::raft::lease::Lease;
 use super::link::Standing;
-use super::log::Log;
-use super::moment::Moment;
+use super::raft::log::Log;
+use super::raft::moment::Moment;
 use crate::files::Files;
 
 /// What a member is.
@@ -53,7 +53,7 @@ impl State {
             State::Filling
         } else if led > 0 {
             if lease.holds(led, Moment::now()) { State::Leading } else { State::Deposed }
-        } else if campaign::hears(standing) {
+        } else if election::hears(standing) {
             State::Following
         } else if standing.is_starting() {
             State::Starting

@@ -274,7 +274,7 @@ impl Cluster {
     }
 
     /// The same for a node that has ports.
-    pub(super) fn with_hops(self, hops: Hops) -> Cluster {
+    pub(crate) fn with_hops(self, hops: Hops) -> Cluster {
         Cluster { hops: Some(Arc::new(hops)), ..self }
     }
 

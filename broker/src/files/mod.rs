@@ -6,7 +6,7 @@
 
 mod disk;
 #[cfg(test)]
-mod in_tests;
+mod test_files;
 mod reserve;
 #[cfg(test)]
 #[path = "../../tests/journal/rng.rs"]
@@ -15,7 +15,7 @@ pub(crate) mod rng;
 #[expect(dead_code, reason = "the journal's tests use all of it")]
 #[path = "../../tests/journal/sim.rs"]
 pub(crate) mod sim;
-mod untouched;
+mod read_only;
 
 use std::io;
 
@@ -23,9 +23,9 @@ pub(crate) use disk::wait;
 #[cfg(not(test))]
 pub use disk::{DiskFile, DiskFiles};
 #[cfg(test)]
-pub use in_tests::{DiskFile, DiskFiles};
+pub use test_files::{DiskFile, DiskFiles};
 pub use reserve::Reserve;
-pub use untouched::{Untouched, is_change};
+pub use read_only::{Untouched, is_change};
 
 /// One directory of files. Clones name the same directory.
 pub trait Files: Clone + Send + Sync + 'static {

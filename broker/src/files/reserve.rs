@@ -1,7 +1,7 @@
 //! [`Reserve`]: the file `reserve` in the data directory. It only takes room, and gives it up in small steps when the disk is full.
 //!
 //! So a broker starts, acknowledges and purges with 0 bytes free, whoever has filled the disk. It does not know what is written.
-//! `store/room.rs` says which writes stop long before that.
+//! `store/capacity.rs` says which writes stop long before that.
 
 use std::fs::{self, OpenOptions};
 use std::io;

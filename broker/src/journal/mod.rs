@@ -10,14 +10,14 @@
 //! reused only when a checkpoint covers it and nobody reads it; after a failed write or sync nothing is
 //! written or acknowledged any more; disk sectors that are not being written keep their bytes at a power loss.
 
-mod ahead;
+mod pipelined_sync;
 mod background;
 mod batch;
 mod end_mark;
 mod error;
-mod kept;
+mod pinned;
 mod layout;
-mod mend;
+mod bit_repair;
 mod options;
 mod reader;
 mod record;
@@ -28,7 +28,7 @@ mod segment;
 mod slow;
 mod spare;
 mod sync;
-mod unread;
+mod torn_tail;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::ControlFlow;
@@ -39,7 +39,7 @@ use bytes::Bytes;
 
 use crate::files::Files;
 
-pub use ahead::{Ahead, Arrived};
+pub use pipelined_sync::{Ahead, Arrived};
 pub use background::{Background, Pace, Work};
 pub use batch::Batch;
 pub use error::{JournalError, ReplayError};
@@ -50,11 +50,11 @@ pub use recovery::refusal;
 pub use salvage::{Flaw, Salvage, Salvaged, store_of};
 pub use spare::{Spare, SpareJob};
 pub use sync::{SyncJob, Synced, Syncer};
-pub use unread::Unread;
+pub use torn_tail::Unread;
 
 use batch::Place;
 use end_mark::{End, EndMark};
-use kept::KeptSegments;
+use pinned::KeptSegments;
 use reader::Shared;
 use segment::{HEADER_END, Live, Segment, SegmentHeader, Slot, io_error};
 pub(crate) use segment::{has_segments, is_its_file};

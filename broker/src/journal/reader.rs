@@ -11,7 +11,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use crate::files::File;
 
 use super::JournalError;
-use super::kept::KeptSegments;
+use super::pinned::KeptSegments;
 use super::record::{Applied, Position, Record};
 use super::scan::Scan;
 use super::segment::{Live, SEGMENT_HEADER, Segment};

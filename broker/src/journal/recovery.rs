@@ -12,12 +12,12 @@ use crate::files::{File, Files, Untouched, is_change};
 
 use super::batch::{BATCH_HEADER, BatchHeader};
 use super::end_mark::{End, EndMark};
-use super::kept::KeptFile;
-use super::mend;
+use super::pinned::KeptFile;
+use super::bit_repair;
 use super::record::Applied;
 use super::scan::{Defect, Scan};
 use super::segment::{HEADER_END, Headed, Live, SEGMENT_HEADER, Segment, SegmentHeader, Slot, VERSION_READ, io_error};
-use super::unread::{self, Expected, Unread};
+use super::torn_tail::{self, Expected, Unread};
 use super::{Ending, JournalError, Options};
 
 /// A journal as it was found, checked and cut, ready to append to.
@@ -339,11 +339,11 @@ fn mend_last_write<H: File>(options: &Options, walk: &Walk<H>) -> Result<bool, J
     let slot = &tail.segment.slot;
     let mut head = [0; BATCH_HEADER];
     let read = slot.file.read_at(u64::from(walk.end), &mut head).map_err(|error| slot.read_failed(error))?;
-    let header = mend::header(&head[..read], options.store_id, walk.end).map(|(header, _)| header);
+    let header = bit_repair::header(&head[..read], options.store_id, walk.end).map(|(header, _)| header);
     let Some(header) = header.filter(|header| header.number == walk.number + 1 && header.previous == walk.last) else { return Ok(false) };
     let mut bytes = vec![0; header.length as usize];
     let read = slot.file.read_at(u64::from(walk.end), &mut bytes).map_err(|error| slot.read_failed(error))?;
-    if read < bytes.len() || !mend::batch(&mut bytes, &header, options.store_id, walk.end) {
+    if read < bytes.len() || !bit_repair::batch(&mut bytes, &header, options.store_id, walk.end) {
         return Ok(false);
     }
     slot.write(walk.end, &bytes)?;
@@ -355,7 +355,7 @@ fn mend_last_write<H: File>(options: &Options, walk: &Walk<H>) -> Result<bool, J
 fn behind_the_end<H: File>(options: &Options, walk: &Walk<H>) -> Result<Option<Unread>, JournalError> {
     let Some(tail) = walk.live.back() else { return Ok(None) };
     let expected = Expected { segment: tail.segment.number, number: walk.number + 1, previous: walk.last };
-    unread::at_end(&tail.segment.slot, options.store_id, walk.end, &expected)
+    torn_tail::at_end(&tail.segment.slot, options.store_id, walk.end, &expected)
 }
 
 /// Refuses the start when something was written in the knowledge that the place where the walk ended had been

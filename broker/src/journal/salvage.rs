@@ -13,11 +13,11 @@ use super::JournalError;
 use super::batch::{BATCH_HEADER, BatchHeader};
 use super::end_mark::{End, EndMark};
 use super::layout::{put, u32_at};
-use super::mend::{self, State};
+use super::bit_repair::{self, State};
 use super::record::{Applied, Position, Record};
 use super::scan::Scan;
 use super::segment::{HEADER_END, Headed, SEGMENT_HEADER, SegmentHeader, Slot, header_crc, io_error};
-use super::unread::{self, Expected};
+use super::torn_tail::{self, Expected};
 
 /// Something that is not as it was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,7 +149,7 @@ impl<F: Files> Salvage<F> {
         }
         if let (Some((slot, end)), Some((header, _))) = (former, segments.last()) {
             let expected = Expected { segment: header.segment, number: walk.number + 1, previous: walk.last };
-            if unread::at_end(slot, self.store_id, end, &expected)?.is_some() {
+            if torn_tail::at_end(slot, self.store_id, end, &expected)?.is_some() {
                 let what = "the last write cannot be read: a kill or a power loss has cut it off, or the disk has damaged it";
                 self.flaw(slot, u64::from(end), what.to_owned(), 0);
                 self.may_be_more();
@@ -180,7 +180,7 @@ impl<F: Files> Salvage<F> {
         loop {
             let mut head = [0; BATCH_HEADER];
             let read = slot.file.read_at(u64::from(offset), &mut head).map_err(|error| slot.read_failed(error))?;
-            let found = mend::header(&head[..read], self.store_id, offset);
+            let found = bit_repair::header(&head[..read], self.store_id, offset);
             let next = found.filter(|(found, _)| found.segment == header.segment && found.number == walk.number + 1);
             if let Some((batch, state)) = next {
                 if state == State::Mended {
@@ -207,8 +207,8 @@ impl<F: Files> Salvage<F> {
         let (mut index, end) = (header.first_index(), header.previous.index + u64::from(header.records));
         while index <= end {
             let place = u64::from(offset) + at as u64;
-            let Some((raw, state)) = mend::record(&mut bytes, at, last.crc, header.last_crc) else {
-                let rest = mend::rest(&bytes, at, header.last_crc).filter(|rest| rest.records <= end - index);
+            let Some((raw, state)) = bit_repair::record(&mut bytes, at, last.crc, header.last_crc) else {
+                let rest = bit_repair::rest(&bytes, at, header.last_crc).filter(|rest| rest.records <= end - index);
                 let lost = walk.lost(index - 1, end - rest.map_or(0, |rest| rest.records));
                 self.flaw(slot, place, "a part of a batch cannot be read".to_owned(), lost);
                 walk.missing += lost;

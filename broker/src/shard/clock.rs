@@ -9,7 +9,7 @@ use std::time::Duration;
 use qwerq_core::{Body, Millis, State};
 
 use super::Shard;
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::system::past;
 
 /// A smaller change of the offset is no step. Reading two clocks takes less, and a gradual correction moves both clocks.

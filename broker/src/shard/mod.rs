@@ -39,7 +39,7 @@ use std::time::Duration;
 use qwerq_core::schedule::Agenda;
 use qwerq_core::{Dispatch, MessageIds, Pending, State};
 
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::limits::BATCH_BYTES_SOFT_MAX;
 use crate::store::Store;
 

@@ -1,7 +1,7 @@
 //! The table of timers: everything that makes the shard take a turn although no command has arrived.
 //!
 //! A row says when a timer is due, and what the turn does for it. The state behind a timer stays with its subject. To add a timer, add a
-//! variant to [`Timer`] and to [`Timer::ALL`], and give it a row. Times come from `cluster::runtime`, so the simulation controls them.
+//! variant to [`Timer`] and to [`Timer::ALL`], and give it a row. Times come from `runtime.rs`, so the simulation controls them.
 
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ use heed::RwTxn;
 
 use super::block::BlockBuilder;
 use super::environment::{Environment, Table, put_sealed};
-use super::kept::Staying;
+use super::pinned::Staying;
 use super::payloads::{Location, Payloads, SpanReader};
 use super::removal::Removal;
 use super::{Applied, MessageKey, RowChange, StoreError};

@@ -15,7 +15,7 @@ use crate::limits::GENERATION_BYTES;
 use crate::system::set_time_slice;
 
 use super::free_pages::FreePages;
-use super::kept::LARGE_BYTES;
+use super::pinned::LARGE_BYTES;
 use super::{Checkpoint, Checkpointed, Location, Payloads, Store, StoreError};
 
 /// Called on the checkpoint thread when a checkpoint has ended.

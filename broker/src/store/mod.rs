@@ -20,7 +20,7 @@ mod environment;
 mod error;
 mod footprint;
 mod free_pages;
-mod kept;
+mod pinned;
 mod message_key;
 mod message_reader;
 mod pages;
@@ -29,7 +29,7 @@ mod reader;
 mod readers;
 mod removal;
 mod replacement;
-mod room;
+mod capacity;
 mod salvage;
 mod snapshot;
 #[cfg(test)]
@@ -66,7 +66,7 @@ pub(crate) use self::reader::NoJournal;
 pub use self::reader::StoreReader;
 pub(crate) use self::replacement::begin_journal;
 pub use self::replacement::{Purpose, Replacement};
-pub use self::room::{Room, Shortage, Write};
+pub use self::capacity::{Room, Shortage, Write};
 pub use self::salvage::{About, Piece, StoreFlaw, StoreHead, StoreSalvage};
 pub use self::snapshot::Snapshot;
 

@@ -12,7 +12,7 @@ use heed::RwTxn;
 use super::block::{BLOCK_BYTES, Block, BlockBuilder};
 use super::checkpoint::{RemovedRun, put_block};
 use super::environment::{Environment, put_sealed, unseal};
-use super::kept::Part;
+use super::pinned::Part;
 use super::{Location, MessageKey, StoreError};
 
 /// A block is rewritten when fewer than one in this many of its bytes are in use.

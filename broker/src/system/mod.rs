@@ -10,7 +10,7 @@ pub(crate) mod past;
 mod remote;
 mod steady_clock;
 mod time_slice;
-mod unsent;
+mod notsent_lowat;
 mod write_through;
 
 pub(crate) use file_cache::forget_cache;
@@ -19,6 +19,6 @@ pub(crate) use holes::punch_hole;
 pub(crate) use remote::remote_file_system;
 pub(crate) use steady_clock::STEADY;
 pub(crate) use time_slice::set_time_slice;
-pub use unsent::keep_little_unsent;
-pub(crate) use unsent::unacknowledged_bytes;
+pub use notsent_lowat::keep_little_unsent;
+pub(crate) use notsent_lowat::unacknowledged_bytes;
 pub(crate) use write_through::WRITES_THROUGH;

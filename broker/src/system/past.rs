@@ -1,7 +1,7 @@
 //! Lets the brokers of this process start in the past and catch up with the present. `qwer-q demo` uses it, so that troubles which take
 //! minutes are there within seconds. In every other process both numbers stay 0.
 //!
-//! It moves only the clocks of `cluster/runtime.rs`. Timeouts of connections and of the disk keep the real time.
+//! It moves only the clocks of `runtime.rs`. Timeouts of connections and of the disk keep the real time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -6,8 +6,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::raft::AppendEntriesRequest;
 use openraft::{CommittedLeaderId, LeaderId};
 
-use super::super::raft::{LogId, Raft, Vote};
-use super::super::record;
+use crate::cluster::raft::types::{LogId, Raft, Vote};
+use crate::cluster::raft::record;
 use super::broken;
 
 /// The body of a request, in parts that are sent one after the other. The entries are not copied.
@@ -98,7 +98,7 @@ mod tests {
 
     use openraft::EntryPayload;
 
-    use super::super::super::raft::{Entry, Membership, Turn};
+    use crate::cluster::raft::types::{Entry, Membership, Turn};
     use super::*;
 
     #[test]

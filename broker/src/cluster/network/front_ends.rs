@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::super::status::Member;
+use crate::cluster::status::Member;
 use super::{Identity, Welcome, probe};
 use crate::tls::{Fingerprint, Tls, connect_pinned};
 use crate::token::{Token, new_secret};

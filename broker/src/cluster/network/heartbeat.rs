@@ -13,12 +13,12 @@ use openraft::raft::AppendEntriesRequest;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::super::lease::Lease;
-use super::super::link::Standing;
-use super::super::log::Log;
-use super::super::moment::Moment;
-use super::super::raft::Vote;
-use super::super::rpc;
+use crate::cluster::raft::lease::Lease;
+use crate::cluster::link::Standing;
+use crate::cluster::raft::log::Log;
+use crate::cluster::raft::moment::Moment;
+use crate::cluster::raft::types::Vote;
+use crate::cluster::raft::rpc;
 use super::peer::log_wire;
 use super::{Appended, Identity, append, kind};
 use crate::files::Files;

@@ -4,16 +4,17 @@
 //! other answers, one request at a time. Frames are `length u32 | kind u8 | body`, little-endian. Everything but APPEND, REFUSALS and the chunks of
 //! a snapshot is JSON. Read on in `greeting.rs` (HELLO), `peer.rs` (asking) and `server.rs` (answering).
 
-pub(super) mod append;
+pub(crate) mod append;
 mod front_ends;
-mod greeting;
+mod handshake;
 mod heartbeat;
-mod link;
+mod transport;
+pub(super) mod log_throttle;
 mod peer;
 mod refusals;
 mod server;
-mod stranger;
-mod whereabouts;
+mod misdirected_clients;
+mod addresses;
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -29,9 +30,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::formats::Formats;
-use super::log_throttle::LogThrottle;
-use super::raft::{Address, Vote};
+use super::membership::formats::Formats;
+use self::log_throttle::LogThrottle;
+use super::raft::types::{Address, Vote};
 use crate::limits::NODE_FRAME_BYTES_MAX;
 use crate::metrics::Metrics;
 use crate::store::Shortage;
@@ -40,13 +41,13 @@ use crate::token::Token;
 
 pub use front_ends::Stream as FrontEndStream;
 pub(crate) use front_ends::{FrontEnds, Hops, Offer};
-pub(crate) use greeting::{Hello, Led, Refused, Welcome};
+pub(crate) use handshake::{Hello, Led, Refused, Welcome};
 pub(crate) use heartbeat::Heart;
-use link::Stream;
+use transport::Stream;
 pub(crate) use peer::{Dialler, leave_to, pre_vote, probe, tell_to_elect};
 pub(crate) use refusals::pass_on_refusals;
 pub(crate) use server::{Answering, serve};
-pub(crate) use whereabouts::Whereabouts;
+pub(crate) use addresses::Whereabouts;
 
 /// The version of what is spoken here.
 const VERSION: u16 = 1;
@@ -56,26 +57,26 @@ const HELLO_BYTES_MAX: u32 = 16 << 10;
 
 /// What a frame is.
 mod kind {
-    pub(super) const HELLO: u8 = 1;
-    pub(super) const WELCOME: u8 = 2;
-    pub(super) const REFUSED: u8 = 3;
-    pub(super) const APPEND: u8 = 10;
-    pub(super) const APPENDED: u8 = 11;
-    pub(super) const VOTE: u8 = 12;
-    pub(super) const VOTED: u8 = 13;
-    pub(super) const ELECT: u8 = 14;
-    pub(super) const ELECTING: u8 = 15;
-    pub(super) const PRE_VOTE: u8 = 16;
-    pub(super) const PRE_VOTED: u8 = 17;
-    pub(super) const LEAVE: u8 = 18;
-    pub(super) const LEFT: u8 = 19;
-    pub(super) const SNAPSHOT: u8 = 20;
-    pub(super) const SNAPSHOT_WANTED: u8 = 21;
-    pub(super) const CHUNK: u8 = 22;
-    pub(super) const SNAPSHOT_END: u8 = 23;
-    pub(super) const SNAPSHOT_TAKEN: u8 = 24;
-    pub(super) const REFUSALS: u8 = 30;
-    pub(super) const REFUSALS_TAKEN: u8 = 31;
+    pub(crate) const HELLO: u8 = 1;
+    pub(crate) const WELCOME: u8 = 2;
+    pub(crate) const REFUSED: u8 = 3;
+    pub(crate) const APPEND: u8 = 10;
+    pub(crate) const APPENDED: u8 = 11;
+    pub(crate) const VOTE: u8 = 12;
+    pub(crate) const VOTED: u8 = 13;
+    pub(crate) const ELECT: u8 = 14;
+    pub(crate) const ELECTING: u8 = 15;
+    pub(crate) const PRE_VOTE: u8 = 16;
+    pub(crate) const PRE_VOTED: u8 = 17;
+    pub(crate) const LEAVE: u8 = 18;
+    pub(crate) const LEFT: u8 = 19;
+    pub(crate) const SNAPSHOT: u8 = 20;
+    pub(crate) const SNAPSHOT_WANTED: u8 = 21;
+    pub(crate) const CHUNK: u8 = 22;
+    pub(crate) const SNAPSHOT_END: u8 = 23;
+    pub(crate) const SNAPSHOT_TAKEN: u8 = 24;
+    pub(crate) const REFUSALS: u8 = 30;
+    pub(crate) const REFUSALS_TAKEN: u8 = 31;
 }
 
 /// What every connection of a node needs.

@@ -16,11 +16,11 @@ use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::super::lease::Lease;
-use super::super::log::{Log, next};
-use super::super::moment::Moment;
-use super::super::raft::{Address, LogId, Raft, Vote};
-use super::super::snapshot;
+use crate::cluster::raft::lease::Lease;
+use crate::cluster::raft::log::{Log, next};
+use crate::cluster::raft::moment::Moment;
+use crate::cluster::raft::types::{Address, LogId, Raft, Vote};
+use crate::cluster::raft::snapshot;
 use super::super::{promises, rpc};
 use super::{
     Appended, Hello, Identity, Led, Left, Refused, SnapshotEnd, SnapshotHead, SnapshotWanted, VERSION, Welcome, Wire, append, begin,

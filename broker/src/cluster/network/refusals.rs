@@ -10,7 +10,7 @@ use qwerq_proto::wire;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::super::status::ClusterStatus;
+use crate::cluster::status::ClusterStatus;
 use super::peer::{Purpose, dial};
 use super::{Identity, broken, kind};
 

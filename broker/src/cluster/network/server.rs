@@ -12,16 +12,16 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::super::committed::Queue;
-use super::super::lease::Lease;
-use super::super::link::Standing;
-use super::super::log::Log;
-use super::super::raft::{LogId, Raft, Vote};
-use super::super::record;
-use super::super::snapshot::{Incoming, IncomingError};
-use super::super::snapshot_room::{Fit, SnapshotRoom};
-use super::super::state::State;
-use super::super::succession::{self, Successor};
+use crate::cluster::raft::apply_queue::Queue;
+use crate::cluster::raft::lease::Lease;
+use crate::cluster::link::Standing;
+use crate::cluster::raft::log::Log;
+use crate::cluster::raft::types::{LogId, Raft, Vote};
+use crate::cluster::raft::record;
+use crate::cluster::raft::snapshot::{Incoming, IncomingError};
+use crate::cluster::raft::snapshot_space::{Fit, SnapshotRoom};
+use crate::cluster::state::State;
+use crate::cluster::membership::superseded::{self, Successor};
 use super::super::{home, promises, rpc};
 use super::peer::ask_vote;
 use super::{
@@ -131,7 +131,7 @@ impl<F: Files> Answering<F> {
             return Ok(());
         }
         let successor = Successor::Elected(theirs.clone());
-        succession::give_way(&self.log, &self.standing, &self.queue, successor).await.map_err(io::Error::other)
+        superseded::give_way(&self.log, &self.standing, &self.queue, successor).await.map_err(io::Error::other)
     }
 
     async fn answer(&self, wire: &mut Wire, kind: u8, body: bytes::Bytes, hello: &Hello) -> io::Result<()> {

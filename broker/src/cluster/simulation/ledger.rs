@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 use qwerq_core::{Body, Entry};
 
-use super::super::leadership::Leadership;
-use super::super::raft::LogId;
-use super::super::turn::Turn;
+use crate::cluster::leadership::Leadership;
+use crate::cluster::raft::types::LogId;
+use crate::cluster::turn::Turn;
 use super::limits::Limits;
 use super::runtime::stamp;
 use super::shard::number_of;

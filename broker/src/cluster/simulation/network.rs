@@ -18,14 +18,14 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotRespon
 use openraft::{OptionalSend, Snapshot};
 use tokio::sync::oneshot;
 
-use super::super::committed::Queue;
-use super::super::lease::Lease;
-use super::super::link::Standing;
-use super::super::log::{Log, next};
-use super::super::moment::Moment;
-use super::super::network::{Led, append};
-use super::super::raft::{Address, LogId, Raft, Vote};
-use super::super::snapshot::{self, Incoming};
+use crate::cluster::raft::apply_queue::Queue;
+use crate::cluster::raft::lease::Lease;
+use crate::cluster::link::Standing;
+use crate::cluster::raft::log::{Log, next};
+use crate::cluster::raft::moment::Moment;
+use crate::cluster::network::{Led, append};
+use crate::cluster::raft::types::{Address, LogId, Raft, Vote};
+use crate::cluster::raft::snapshot::{self, Incoming};
 use super::super::{promises, record, rpc};
 use super::connection::Door;
 use super::ledger::Ledger;

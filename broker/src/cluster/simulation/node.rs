@@ -6,17 +6,17 @@ use std::path::PathBuf;
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 
-use super::super::campaign;
-use super::super::committed::Queue;
-use super::super::hard_state::HardState;
-use super::super::lease::Lease;
-use super::super::link::{Link, Standing};
-use super::super::log::{ManualWriter, Synced, next};
-use super::super::machine::Machine;
-use super::super::mark::Mark;
-use super::super::raft::{Address, LogId, Membership, Raft, StoredMembership, config};
-use super::super::record;
-use super::super::watch::Watch;
+use crate::cluster::raft::election;
+use crate::cluster::raft::apply_queue::Queue;
+use crate::cluster::raft::hard_state::HardState;
+use crate::cluster::raft::lease::Lease;
+use crate::cluster::link::{Link, Standing};
+use crate::cluster::raft::log::{ManualWriter, Synced, next};
+use crate::cluster::raft::state_machine::Machine;
+use crate::cluster::raft::applied_state::Mark;
+use crate::cluster::raft::types::{Address, LogId, Membership, Raft, StoredMembership, config};
+use crate::cluster::raft::record;
+use crate::cluster::raft::watch::Watch;
 use super::connection::Door;
 use super::network::{Dialler, End, Net};
 use super::runtime::{dice, ring, sleep, spawn_on, up_to};
@@ -244,7 +244,7 @@ impl Node {
             spawn_on(id, {
                 let (net, raft, log) = (net.clone(), raft.clone(), log.clone());
                 let (standing, lease) = (Arc::clone(&standing), Arc::clone(&lease));
-                async move { campaign::watch(&raft, &log, &standing, &lease, |to, _, last| net.clone().pre_vote(id, to, last)).await }
+                async move { election::watch(&raft, &log, &standing, &lease, |to, _, last| net.clone().pre_vote(id, to, last)).await }
             });
             spawn_on(id, {
                 let (mut synced, standing, queue) = (log.synced(), Arc::clone(&standing), Arc::clone(&queue));

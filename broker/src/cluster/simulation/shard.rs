@@ -15,9 +15,9 @@ use qwerq_core::options::{OnFailure, SchemaMode};
 use qwerq_core::{QueueOptions, State};
 use qwerq_proto::{Frame, Opcode, wire};
 
-use super::super::link::Standing;
-use super::super::raft::SnapshotData;
-use super::super::status::{Cluster, ClusterStatus, Role};
+use crate::cluster::link::Standing;
+use crate::cluster::raft::types::SnapshotData;
+use crate::cluster::status::{Cluster, ClusterStatus, Role};
 use super::super::{mark, snapshot};
 use super::connection::{Door, delivered};
 use super::ledger::{Ledger, Number};
@@ -96,7 +96,7 @@ fn status(node_id: u64) -> ClusterStatus {
         snapshot_index: 0,
         purged_index: 0,
         healing: false,
-        announced: super::super::status::Announced::default(),
+        announced: crate::cluster::status::Announced::default(),
         is_current: false,
         data_format: qwerq_core::Format::FIRST,
         waits: None,

@@ -1,4 +1,4 @@
-//! What stands in for `cluster/runtime.rs` in unit tests: the simulation's clocks, dice and waiting on a thread that has one, the system's on
+//! What stands in for `runtime.rs` in unit tests: the simulation's clocks, dice and waiting on a thread that has one, the system's on
 //! any other.
 
 use std::sync::mpsc::Receiver;
@@ -7,10 +7,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use rustix::time::clock_gettime;
 
-use super::simulation::{self, thread};
+use crate::cluster::simulation::{self, thread};
 use crate::system::STEADY;
-
-pub(crate) use super::simulation::Runtime;
 
 /// What the wall clocks of simulated nodes show at the beginning, since 1970.
 const BEGINNING: Duration = Duration::from_secs(1_800_000_000);

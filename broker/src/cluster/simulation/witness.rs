@@ -3,8 +3,8 @@
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, SnapshotMeta};
 
-use super::super::machine::{Builder, Machine};
-use super::super::raft::{Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
+use crate::cluster::raft::state_machine::{Builder, Machine};
+use crate::cluster::raft::types::{Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
 use super::ledger::Ledger;
 use crate::files::DiskFiles;
 

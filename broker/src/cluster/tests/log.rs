@@ -6,9 +6,9 @@ use std::path::Path;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::{EntryPayload, LogState, RaftLogReader};
 
-use super::super::log::Log;
-use super::super::raft::{Entry, LogId, Turn, Vote};
-use super::super::record;
+use crate::cluster::raft::log::Log;
+use crate::cluster::raft::types::{Entry, LogId, Turn, Vote};
+use crate::cluster::raft::record;
 use super::{home, keep_purged_record, open_log, run};
 use crate::files::DiskFiles;
 use crate::store::{Location, Payloads};
@@ -182,7 +182,7 @@ fn a_leader_s_own_entries_are_reported_at_once_and_committed_only_once_they_are_
         let entry = Entry { log_id: raft_id(3, 0), payload: EntryPayload::Blank };
         log.blocking_append([entry]).await.unwrap();
         // Nothing says that the disk is that far; what is told to followers waits for it.
-        log.synced().wait_for(|synced| *synced == super::super::log::Synced::Through(Some(raft_id(3, 0)))).await.unwrap();
+        log.synced().wait_for(|synced| *synced == crate::cluster::raft::log::Synced::Through(Some(raft_id(3, 0)))).await.unwrap();
         assert_eq!(log.at_most_synced(Some(raft_id(3, 0))), Some(raft_id(3, 0)));
         assert_eq!(log.at_most_synced(Some(raft_id(3, 9))), Some(raft_id(3, 0)));
         log.stop();

@@ -3,17 +3,17 @@
 
 mod log;
 mod recovery;
-mod settling;
+mod snapshot_install;
 mod suite;
 
 use std::path::Path;
 
 use tempfile::TempDir;
 
-use super::hard_state::HardState;
-use super::log::Log;
-use super::raft::LogId;
-use super::record;
+use super::raft::hard_state::HardState;
+use super::raft::log::Log;
+use super::raft::types::LogId;
+use super::raft::record;
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal};
 use crate::store::Applied;

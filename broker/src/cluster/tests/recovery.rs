@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::super::hard_state::HardState;
-use super::super::mark::Mark;
-use super::super::raft::{Address, Membership, StoredMembership};
-use super::super::record::log_id;
-use super::super::recovery::{Recovery, RecoveryError};
+use crate::cluster::raft::hard_state::HardState;
+use crate::cluster::raft::applied_state::Mark;
+use crate::cluster::raft::types::{Address, Membership, StoredMembership};
+use crate::cluster::raft::record::log_id;
+use crate::cluster::bootstrap::recovery::{Recovery, RecoveryError};
 use super::home;
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal};

@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::Admin;
 use super::clients::{Clients, READS_MAX, REMEMBERED_MAX, REMEMBERED_MS, Role, Use, Who};
-use crate::cluster::runtime;
+use crate::runtime;
 
 const DAY_MS: Millis = 24 * 60 * 60 * 1_000;
 

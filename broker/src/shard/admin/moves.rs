@@ -10,7 +10,7 @@ use qwerq_core::entry::Origin;
 use qwerq_core::{Queue, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::session::local::MoveStep;
 use crate::session::{Action, Requester};

@@ -17,7 +17,7 @@ use qwerq_proto::error_kind::{ErrorKind, Tally};
 use qwerq_proto::wire;
 use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, Opcode, name, secret};
 
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::metrics::{Sender, Sent};
 use crate::session::{Action, Requester};

@@ -11,7 +11,7 @@ use qwerq_core::options::Rules;
 use qwerq_proto::{ErrorCode, SCHEDULE_RULE, printable, wire};
 
 use super::Admin;
-use crate::cluster::runtime;
+use crate::runtime;
 
 /// The most schedules that one answer names.
 const NAMED_MAX: usize = 20;

@@ -14,7 +14,7 @@ use qwerq_core::dispatch::{Ending, Reason};
 use qwerq_core::entry::Origin;
 use qwerq_core::{Applied, Body, Proposal};
 
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::store::Location;
 
 use super::{Fault, Shard};

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use qwerq_core::SessionId;
 use qwerq_proto::Opcode;
 
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::config::{Commits, Durability};
 use crate::journal::{Appended, Arrived, JournalError};
 use crate::system::set_time_slice;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use qwerq_proto::wire;
 use tokio::sync::oneshot;
 
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::limits::{ALLOWANCE_BYTES, ANSWER_BYTES_MAX, LISTED_BYTES_MAX, LISTED_MAX};
 use crate::session::{Operation, Requester};
 

@@ -10,7 +10,7 @@ pub(super) mod sessions;
 use qwerq_core::SessionId;
 use qwerq_proto::wire;
 
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::config::Durability;
 
 use super::{Fault, Shard};

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::cluster::runtime;
+use crate::runtime;
 
 const TIME_MAX: Duration = Duration::from_millis(4);
 const MESSAGES_MAX: usize = 16_384;

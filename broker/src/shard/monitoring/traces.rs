@@ -10,7 +10,7 @@ use qwerq_core::stored::Fields;
 use qwerq_core::{Delivery, LeaseId, MessageId};
 use rustc_hash::FxHashMap;
 
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::traces::{Context, Span, TRACEPARENT, Tracer, Work, new_id};
 
 use crate::shard::connections::reply::ItemReply;

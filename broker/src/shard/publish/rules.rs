@@ -12,7 +12,7 @@ use qwerq_core::{Admission, Millis, Pending, Queue, QueueId};
 use qwerq_proto::ErrorCode;
 use qwerq_proto::wire::{self, PublishItem};
 
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::metrics::arrival_ms;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::ItemReply;

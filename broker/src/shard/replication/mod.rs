@@ -16,7 +16,7 @@ use bytes::Bytes;
 use qwerq_core::schedule::Agenda;
 use qwerq_core::{Body, Dispatch, Entry, Pending, SessionId, State};
 
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::cluster::turn::Turn;
 use crate::cluster::{Applicable, Consequence, Interruption, Leadership, Link};
 use crate::journal::{Appended, Position};

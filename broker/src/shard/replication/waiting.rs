@@ -1,4 +1,4 @@
-//! Replaces the shard while a new node asks the others whether a cluster exists (`cluster/beginning.rs`). It opens no files, and tells
+//! Replaces the shard while a new node asks the others whether a cluster exists (`cluster/bootstrap/mod.rs`). It opens no files, and tells
 //! clients that no node leads.
 
 use std::sync::Arc;

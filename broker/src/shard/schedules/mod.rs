@@ -16,7 +16,7 @@ use qwerq_core::Millis;
 use qwerq_core::schedule::{Key, Run};
 use qwerq_proto::{Excerpt, wire};
 
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::limits::{MOVED_BYTES, SCHEDULED_BYTES_MAX};
 use crate::metrics::Outcome;
 

@@ -13,7 +13,7 @@ use qwerq_core::schedule::Agenda;
 use qwerq_core::{Body, Dispatch, Entry, MessageIds, Pending, State};
 
 use crate::calls::Calls;
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::cluster::{self, Cluster, HardState, Link, Mark, MemberError, Node, Opened};
 use crate::config::{Config, Durability};
 use crate::files::{DiskFiles, Reserve};

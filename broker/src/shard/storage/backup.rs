@@ -15,7 +15,7 @@ use qwerq_proto::{ErrorCode, Opcode, wire};
 use tokio::sync::oneshot;
 
 use crate::backup::{self, Manifest, STALL_TIMEOUT};
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::limits::SNAPSHOT_CHUNK_BYTES;
 use crate::session::Requester;
 use crate::shard::connections::reply;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use qwerq_core::{QueueId, State};
 
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::config::Durability;
 use crate::files::{DiskFiles, Files};
 use crate::journal::{self, Applied, Journal, Synced, Syncer};

@@ -1,13 +1,13 @@
 //! The room for messages: on the disk, in the store's map, and in a cluster on the disks of the others.
 //!
-//! Whatever writes a payload asks [`Shard::has_room_for`] first. `store/room.rs` says how much each kind of write must leave. Entries
+//! Whatever writes a payload asks [`Shard::has_room_for`] first. `store/capacity.rs` says how much each kind of write must leave. Entries
 //! without a payload do not ask: they make room or are small, and `files/reserve.rs` keeps room for them.
 
 use std::time::{Duration, Instant};
 
 use qwerq_proto::ErrorCode;
 
-use crate::cluster::runtime;
+use crate::runtime;
 use crate::session::Operation;
 use crate::session::local::LocalRequest;
 use crate::shard::connections::reply::{self, Reply};

@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::Path;
 
-use super::super::hard_state::HardState;
-use super::super::home::{begin_incoming, complete_incoming, settle};
-use super::super::mark::Mark;
-use super::super::raft::SnapshotData;
-use super::super::record::log_id;
-use super::super::snapshot::{self, Incoming};
+use crate::cluster::raft::hard_state::HardState;
+use crate::cluster::bootstrap::data_dir::{begin_incoming, complete_incoming, settle};
+use crate::cluster::raft::applied_state::Mark;
+use crate::cluster::raft::types::SnapshotData;
+use crate::cluster::raft::record::log_id;
+use crate::cluster::raft::snapshot::{self, Incoming};
 use super::{home, run};
 use crate::files::DiskFiles;
 use crate::journal::{self, Batch, Journal};

@@ -23,11 +23,11 @@ use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOErr
 use tokio::sync::{oneshot, watch};
 
 use super::hard_state::{HardState, HardStateError};
-use super::raft::{Entry, LogId, Raft, StorageError, Vote};
+use super::types::{Entry, LogId, Raft, StorageError, Vote};
 use super::record::{self, NoEntry, journal_index};
-use super::reuse::{Covered, HeldJournal, Reuse};
-use super::runtime::blocking;
-use super::trailing::Trailing;
+use super::segment_reuse::{Covered, HeldJournal, Reuse};
+use crate::runtime::blocking;
+use super::lagging_nodes::Trailing;
 use crate::files::Files;
 use crate::journal::{Applied, Batch, Journal, JournalError, Reader, Spare};
 use crate::limits::{LOG_CACHE_BYTES_MAX, REPLICATED_BYTES};
@@ -589,7 +589,7 @@ impl<F: Files> Writer<F> {
     }
 
     /// Adds an entry to a batch, writing what does not fit with it first.
-    fn add(&mut self, batch: &mut Batch, places: &mut Vec<(LogId, usize, super::raft::Turn)>, entry: &Entry) -> Result<(), LogError> {
+    fn add(&mut self, batch: &mut Batch, places: &mut Vec<(LogId, usize, super::types::Turn)>, entry: &Entry) -> Result<(), LogError> {
         let index = journal_index(entry.log_id.index);
         let slack = 1 << 10;
         if !batch.is_empty() && batch.len() + bytes_of(entry) + slack > self.journal.batch_bytes_max() {
@@ -602,13 +602,13 @@ impl<F: Files> Writer<F> {
         let at = record::append(batch, entry);
         let turn = match &entry.payload {
             EntryPayload::Normal(turn) => turn.clone(),
-            EntryPayload::Blank | EntryPayload::Membership(_) => super::raft::Turn::default(),
+            EntryPayload::Blank | EntryPayload::Membership(_) => super::types::Turn::default(),
         };
         places.push((entry.log_id, at, turn));
         Ok(())
     }
 
-    fn write(&mut self, batch: Batch, places: &mut Vec<(LogId, usize, super::raft::Turn)>) -> Result<(), LogError> {
+    fn write(&mut self, batch: Batch, places: &mut Vec<(LogId, usize, super::types::Turn)>) -> Result<(), LogError> {
         if batch.is_empty() {
             return Ok(());
         }

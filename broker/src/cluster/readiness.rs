@@ -6,7 +6,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::runtime::now;
+use crate::runtime::now;
 
 /// A follower that is further behind its leader is not ready.
 const BEHIND_MAX: Duration = Duration::from_secs(2);

@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering;
 
 use openraft::ServerState;
 
-use super::committed::Queue;
+use super::apply_queue::Queue;
 use super::lease::Lease;
-use super::link::Standing;
+use crate::cluster::link::Standing;
 use super::log::Log;
-use super::raft::{LogId, Raft};
-use super::runtime::now as clock;
+use super::types::{LogId, Raft};
+use crate::runtime::now as clock;
 use crate::files::Files;
 
 /// What it takes.

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use qwerq_core::Format;
 use serde::{Deserialize, Serialize};
 
-use super::super::formats::Formats;
-use super::super::raft::Address;
+use crate::cluster::membership::formats::Formats;
+use crate::cluster::raft::types::Address;
 use super::{Identity, Offer, VERSION, Wire, broken, json, kind};
 use crate::limits::HELLO_TIMEOUT;
 

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::files::{File, Files};
 
-use super::raft::{LogId, Vote};
+use super::types::{LogId, Vote};
 use super::record::journal_index;
-use super::succession::Successor;
+use crate::cluster::membership::superseded::Successor;
 
 /// The file's name, in the cluster's directory.
 pub(crate) const NAME: &str = "cluster.json";

@@ -10,10 +10,10 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::hard_state::HardState;
+use crate::cluster::raft::hard_state::HardState;
 
 /// The file's name, in the data directory.
-pub(super) const NAME: &str = "members.json";
+pub(crate) const NAME: &str = "members.json";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KnownMembers {

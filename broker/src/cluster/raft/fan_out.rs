@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 
 use openraft::AsyncRuntime;
 
-use super::runtime::Runtime;
+use super::types::Runtime;
 
 /// Waits for the answers of nodes, each for `patience` at most, until `is_enough` says so of one; says whether it did. A node that does not
 /// answer gives `None`.

@@ -8,9 +8,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::hard_state::{self, HardState, HardStateError};
-use super::known_members;
-use super::mark::Mark;
+use crate::cluster::raft::hard_state::{self, HardState, HardStateError};
+use crate::cluster::membership::known_members;
+use crate::cluster::raft::applied_state::Mark;
 use crate::files::DiskFiles;
 use crate::store::{Store, StoreError, StoreOptions, begin_journal};
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use openraft::ChangeMembers;
 use openraft::error::{ClientWriteError, RaftError};
 
-use super::raft::{Address, Membership, Raft};
+use crate::cluster::raft::types::{Address, Membership, Raft};
 
 /// Why a change did not end.
 type Error = RaftError<u64, ClientWriteError<u64, Address>>;

@@ -6,7 +6,7 @@
 use std::ops::Add;
 use std::time::Duration;
 
-use super::runtime;
+use crate::runtime;
 
 /// A point in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

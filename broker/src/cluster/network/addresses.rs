@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use super::super::raft::Address;
+use crate::cluster::raft::types::Address;
 use crate::limits::NODE_ALIVE;
 
 #[derive(Debug, Default)]

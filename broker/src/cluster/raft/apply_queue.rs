@@ -7,8 +7,8 @@ use std::time::Instant;
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use super::raft::{LogId, StoredMembership};
-use super::runtime::{Signal, now};
+use super::types::{LogId, StoredMembership};
+use crate::runtime::{Signal, now};
 use crate::journal::Position;
 use crate::limits::COMMITTED_BYTES_MAX;
 

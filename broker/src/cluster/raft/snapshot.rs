@@ -7,7 +7,7 @@ use std::path::Path;
 
 use tokio::sync::mpsc;
 
-use super::raft::SnapshotData;
+use super::types::SnapshotData;
 use crate::store::{Applied, BrokenChunk, Builder, Chunk, Piece, StoreError};
 
 /// Chunks that are read ahead.

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 
 use serde::{Deserialize, Serialize};
 
-use super::committed::Queue;
-use super::link::Standing;
-use super::log::{Log, LogError};
+use crate::cluster::raft::apply_queue::Queue;
+use crate::cluster::link::Standing;
+use crate::cluster::raft::log::{Log, LogError};
 use crate::files::Files;
 
 /// The cluster that counts, by its name, and why.

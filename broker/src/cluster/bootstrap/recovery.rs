@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 
 use openraft::{EntryPayload, LeaderId};
 
-use super::hard_state::{HardState, HardStateError};
-use super::home::{self, HomeError};
-use super::known_members::KnownMembers;
-use super::mark::Mark;
-use super::raft::{Address, Entry, LogId, Membership, Vote};
-use super::record::{self, journal_index};
+use crate::cluster::raft::hard_state::{HardState, HardStateError};
+use super::data_dir::{self, HomeError};
+use crate::cluster::membership::known_members::KnownMembers;
+use crate::cluster::raft::applied_state::Mark;
+use crate::cluster::raft::types::{Address, Entry, LogId, Membership, Vote};
+use crate::cluster::raft::record::{self, journal_index};
 use crate::files::DiskFiles;
 use crate::journal::{self, Applied, Batch, Journal, JournalError};
 use crate::store::{Replacement, Store, StoreError, StoreOptions};
@@ -113,7 +113,7 @@ impl Recovery {
     pub fn open(data_dir: &Path, cluster_dir: &Path, named: (Option<u64>, Option<&str>)) -> Result<Recovery, RecoveryError> {
         let nobody = || RecoveryError::NoMember(data_dir.to_owned());
         Replacement::settle(data_dir)?;
-        if !home::holds_data(data_dir) {
+        if !data_dir::holds_data(data_dir) {
             return Err(nobody());
         }
         let place = data_dir.join("store");
@@ -124,7 +124,7 @@ impl Recovery {
         {
             return Err(error.into());
         }
-        home::settle(data_dir, &files)?;
+        data_dir::settle(data_dir, &files)?;
         // To open one that is gone would make an empty one.
         if !place.exists() {
             return Err(nobody());
@@ -143,7 +143,7 @@ impl Recovery {
             let (node_id, cluster_id) = known.or_else(|| named.0.zip(named.1.map(str::to_owned)))?;
             Some(HardState { cluster_id: Some(cluster_id), purged: mark.last, healing: None, ..HardState::new(node_id) })
         };
-        let mut hard_state = votes.or_else(known).ok_or_else(|| RecoveryError::Nameless(cluster_dir.join(super::hard_state::NAME)))?;
+        let mut hard_state = votes.or_else(known).ok_or_else(|| RecoveryError::Nameless(cluster_dir.join(crate::cluster::raft::hard_state::NAME)))?;
         let path = data_dir.join("journal");
         let journal_files = DiskFiles::open(&path).map_err(|source| RecoveryError::Io { path, source })?;
         let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
@@ -203,7 +203,7 @@ impl Recovery {
     }
 
     /// Gives the node's cluster another name: from here on no node of the old one speaks to this one.
-    pub(super) fn leave(&mut self) -> Result<(), RecoveryError> {
+    pub(crate) fn leave(&mut self) -> Result<(), RecoveryError> {
         if self.hard_state.is_recovering {
             return Ok(());
         }

@@ -8,10 +8,15 @@ use bytes::Bytes;
 use openraft::{Config, SnapshotPolicy};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::runtime::Runtime;
 use crate::journal::Position;
 use crate::limits::{ELECTION_MAX, ELECTION_MIN, LEADER_HEARTBEAT};
 use crate::store::Snapshot;
+
+/// What runs Raft's tasks and timers: tokio, or the simulation in unit tests.
+#[cfg(not(test))]
+pub(crate) type Runtime = openraft::TokioRuntime;
+#[cfg(test)]
+pub(crate) type Runtime = crate::cluster::simulation::Runtime;
 
 openraft::declare_raft_types!(
     /// The types of the cluster's Raft.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 
-use super::raft::{LogId, StoredMembership};
+use super::types::{LogId, StoredMembership};
 use super::record::{self, NoEntry};
 use crate::journal::{Applied, Record};
 use crate::store::{NODE_ROW, RowChange, Snapshot, Store, StoreError};

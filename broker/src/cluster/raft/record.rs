@@ -11,7 +11,7 @@
 use bytes::Bytes;
 use openraft::{CommittedLeaderId, EntryPayload};
 
-use super::raft::{Entry, LogId, Turn};
+use super::types::{Entry, LogId, Turn};
 use crate::journal::{Batch, Record};
 
 const BLANK: u8 = 64;

@@ -1,7 +1,7 @@
 //! Which segments of its journal a node may reuse: those that Raft has purged and a checkpoint covers, unless large messages stay in them.
 //!
 //! A snapshot reads such messages while later checkpoints let go of them. So it holds the checkpoint that was the last one when it began,
-//! and the log goes by the oldest one that is held. `log.rs` reuses the segments, and `store/kept.rs` decides which messages stay.
+//! and the log goes by the oldest one that is held. `log.rs` reuses the segments, and `store/pinned.rs` decides which messages stay.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, SnapshotMeta, StorageIOError};
 
-use super::committed::{Committed, Content, Queue};
+use super::apply_queue::{Committed, Content, Queue};
 use super::log::{Log, LogError, Synced, next};
-use super::mark::Mark;
-use super::raft::{Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
+use super::applied_state::Mark;
+use super::types::{Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
 use crate::files::Files;
 use crate::store::{NoJournal, Payloads, Store, StoreError};
 
@@ -95,7 +95,7 @@ impl<F: Files> RaftStateMachine<Raft> for Machine<F> {
         Err(StorageIOError::write_snapshot(None, &Elsewhere).into())
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta<u64, super::raft::Address>, _: Box<SnapshotData>) -> Result<(), StorageError> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta<u64, super::types::Address>, _: Box<SnapshotData>) -> Result<(), StorageError> {
         Err(StorageIOError::write_snapshot(Some(meta.signature()), &Elsewhere).into())
     }
 

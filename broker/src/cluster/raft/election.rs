@@ -18,14 +18,15 @@ use std::time::{Duration, Instant};
 
 use openraft::{AsyncRuntime, ServerState};
 
-use super::asking::until_enough;
-use super::healing;
+use super::fan_out::until_enough;
+use crate::cluster::membership::healing;
 use super::lease::Lease;
-use super::link::Standing;
+use crate::cluster::link::Standing;
 use super::log::{Log, chain};
-use super::raft::{Address, LogId, Raft};
-use super::runtime::{Runtime, now, part_of};
-use super::state::State;
+use super::types::{Address, LogId, Raft};
+use super::types::Runtime;
+use crate::runtime::{now, part_of};
+use crate::cluster::state::State;
 use crate::files::Files;
 use crate::limits::{ELECTION_MAX, LEADER_HEARTBEAT};
 

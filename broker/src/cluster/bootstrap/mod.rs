@@ -4,6 +4,9 @@
 //! they are in none. A majority is not enough: the silent node may have the only data. Of several nodes that are to begin one, the
 //! lowest number does.
 
+pub(super) mod data_dir;
+pub(super) mod recovery;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -227,7 +230,7 @@ async fn greet(identity: &Identity, stream: TcpStream, peer: SocketAddr, found: 
 
 #[cfg(test)]
 mod tests {
-    use super::super::raft::Address;
+    use crate::cluster::raft::types::Address;
     use super::*;
 
     #[test]

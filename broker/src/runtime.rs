@@ -5,7 +5,6 @@ use std::sync::mpsc::Receiver;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-pub(crate) use openraft::TokioRuntime as Runtime;
 use rustix::time::clock_gettime;
 
 use crate::system::{STEADY, past};

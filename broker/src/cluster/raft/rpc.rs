@@ -6,12 +6,13 @@ use openraft::error::{Fatal, RaftError};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 
 use super::lease::Lease;
-use super::link::Standing;
+use crate::cluster::link::Standing;
 use super::log::{Log, LogError, next};
 use super::moment::Moment;
-use super::raft::{LogId, Raft};
-use super::runtime::{Runtime, now};
-use super::state::State;
+use super::types::{LogId, Raft};
+use super::types::Runtime;
+use crate::runtime::{now};
+use crate::cluster::state::State;
 use super::{campaign, healing, promises};
 use crate::files::Files;
 use crate::limits::{ELECTION_MIN, LEADER_HEARTBEAT};
@@ -127,8 +128,8 @@ fn not_granted<F: Files>(raft: &openraft::Raft<Raft>, log: &Log<F>) -> VoteRespo
 mod tests {
     use openraft::{EntryPayload, Vote};
 
-    use super::super::raft::Entry;
-    use super::super::record::log_id;
+    use crate::cluster::raft::types::Entry;
+    use crate::cluster::raft::record::log_id;
     use super::*;
 
     #[test]

@@ -7,9 +7,9 @@
 //! It has caught up once it holds what was committed when a leader had committed an entry of its own term: such a leader has everything
 //! that was ever acknowledged.
 
-use super::hard_state::Healing;
-use super::log::{Log, LogError};
-use super::raft::{LogId, Vote};
+use crate::cluster::raft::hard_state::Healing;
+use crate::cluster::raft::log::{Log, LogError};
+use crate::cluster::raft::types::{LogId, Vote};
 use crate::files::Files;
 
 /// A leader has been heard, and what it has sent is on the disk.

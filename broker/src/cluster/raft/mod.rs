@@ -1,0 +1,21 @@
+//! Raft: the log, state machine and snapshots that openraft needs, and what this broker adds to it: pre-vote and the leader lease.
+//!
+//! It does not know how requests travel; `network/` and the simulation carry them. Read on in `types.rs`, `log.rs` and `rpc.rs`.
+
+pub(super) mod applied_state;
+pub(super) mod apply_queue;
+pub(super) mod election;
+pub(super) mod fan_out;
+pub(super) mod hard_state;
+pub(super) mod lagging_nodes;
+pub(super) mod lease;
+pub(super) mod log;
+pub(super) mod moment;
+pub(super) mod record;
+pub(super) mod rpc;
+pub(super) mod segment_reuse;
+pub(super) mod snapshot;
+pub(super) mod snapshot_space;
+pub(super) mod state_machine;
+pub(super) mod types;
+pub(super) mod watch;
