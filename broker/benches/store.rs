@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 
 use criterion::{Criterion, Throughput};
 use qwerq_broker::journal::Position;
-use qwerq_broker::store::{Applied, Checkpoint, Location, MessageKey, MessageRun, Payloads, RemovedRun, RowChange, Store, StoreOptions};
+use qwerq_broker::store::{
+    Applied, Checkpoint, Location, MessageKey, MessageRange, Payloads, RemovedRange, RowChange, Store, StoreOptions,
+};
 
 const MESSAGES: u64 = 256 * 1024;
 const PAYLOAD_BYTES: u32 = 256;
@@ -69,7 +71,7 @@ fn checkpoint(generation: u64, locations: &[Vec<Location>]) -> Checkpoint {
         let count = u64::try_from(locations.len()).expect("a count fits");
         let number = generation * count;
         let first = MessageKey { queue, space: MessageKey::LIVE, number };
-        checkpoint.messages.push(MessageRun { first, locations: locations.clone() });
+        checkpoint.messages.push(MessageRange { first, locations: locations.clone() });
         for chunk in number / 1024..(number + count) / 1024 {
             let key = [&b"Q"[..], &queue.to_be_bytes(), &[3], &chunk.to_be_bytes()].concat();
             checkpoint.rows.push(RowChange::Put { key, value: vec![7; 4096] });
@@ -84,7 +86,7 @@ fn removal(generation: u64, locations: &[Vec<Location>]) -> Checkpoint {
     for (queue, locations) in (1..).zip(locations) {
         let count = u64::try_from(locations.len()).expect("a count fits");
         let numbers = generation * count..(generation + 1) * count;
-        checkpoint.removed.push(RemovedRun { queue, space: MessageKey::LIVE, numbers });
+        checkpoint.removed.push(RemovedRange { queue, space: MessageKey::LIVE, numbers });
     }
     checkpoint
 }

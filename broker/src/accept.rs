@@ -52,7 +52,7 @@ impl Descriptors {
 
 /// A port on which connections come in.
 #[derive(Debug)]
-pub struct Entrance<'a> {
+pub struct Acceptor<'a> {
     listener: &'a TcpListener,
     /// Who comes here, for the log.
     who: &'static str,
@@ -74,10 +74,10 @@ pub struct Accepted {
     pub descriptor: Option<OwnedSemaphorePermit>,
 }
 
-impl Entrance<'_> {
+impl Acceptor<'_> {
     /// Accepts from `listener`. `who` names its clients in the log. Without `descriptors` the connections are not limited.
-    pub fn new<'a>(listener: &'a TcpListener, who: &'static str, descriptors: Option<Descriptors>) -> Entrance<'a> {
-        Entrance { listener, who, descriptors, rest: None, said: None }
+    pub fn new<'a>(listener: &'a TcpListener, who: &'static str, descriptors: Option<Descriptors>) -> Acceptor<'a> {
+        Acceptor { listener, who, descriptors, rest: None, said: None }
     }
 
     /// The next connection. Nothing is lost when this is dropped and called again.

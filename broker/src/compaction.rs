@@ -13,13 +13,13 @@ use std::path::{Path, PathBuf};
 use qwerq_core::Format;
 use serde::Serialize;
 
-use crate::cluster::{self, Mark};
+use crate::cluster::{self, AppliedState};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal, JournalError, Record, ReplayError};
 use crate::shard::{CLUSTER_KINDS, JournalPayloads, Locations, checkpoint_of, load, logical_now, refuse_lone_journal, replay};
 use crate::store::{Checkpoint, FILE, NoJournal, Replacement, RowChange, Store, StoreError, StoreOptions, has_nothing};
 
-pub use crate::store::Step;
+pub use crate::store::CompactionProgress;
 
 /// Why a data directory is not compacted.
 #[derive(Debug, thiserror::Error)]
@@ -61,7 +61,7 @@ pub struct Need {
 ///
 /// # Errors
 /// [`CompactionError`]. Nothing is lost, as after a kill at any moment.
-pub fn compact(data_dir: &Path, on_step: &mut dyn FnMut(Step)) -> Result<Compacted, CompactionError> {
+pub fn compact(data_dir: &Path, on_step: &mut dyn FnMut(CompactionProgress)) -> Result<Compacted, CompactionError> {
     if !cluster::holds_data(data_dir) {
         return Err(CompactionError::NoData(data_dir.to_owned()));
     }
@@ -72,7 +72,7 @@ pub fn compact(data_dir: &Path, on_step: &mut dyn FnMut(Step)) -> Result<Compact
     }
     let bytes_before = disk_bytes(data_dir);
     let store = Store::open(&data_dir.join("store"), StoreOptions::default())?;
-    let is_node = cluster::has_node_files(data_dir) || Mark::of(&store)?.is_some();
+    let is_node = cluster::has_node_files(data_dir) || AppliedState::of(&store)?.is_some();
     let mut needs = Vec::new();
     let format = match if is_node { None } else { take_over_journal(data_dir, &store, &mut needs)? } {
         Some((journal, format)) => store.compact(data_dir, JournalPayloads(journal.reader()), false, on_step).map(|()| Some(format.0))?,

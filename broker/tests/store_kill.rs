@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use qwerq_broker::journal::Position;
 use qwerq_broker::store::{
-    Applied, Checkpoint, Location, MessageKey, MessageRun, Payloads, Piece, RemovedRun, RowChange, Store, StoreOptions,
+    Applied, Checkpoint, Location, MessageKey, MessageRange, Payloads, Piece, RemovedRange, RowChange, Store, StoreOptions,
 };
 
 use rand::rngs::StdRng;
@@ -120,9 +120,9 @@ fn checkpoint(round: u64, segment: &mut Segment) -> Checkpoint {
             Location::within(Position { segment: 1, offset }, &payload, &(0..u32::try_from(payload.len()).expect("a payload is small")))
         });
         let first = MessageKey { queue, space: MessageKey::LIVE, number: added(round).start };
-        checkpoint.messages.push(MessageRun { first, locations: locations.collect() });
+        checkpoint.messages.push(MessageRange { first, locations: locations.collect() });
     }
-    let mut remove = |numbers| checkpoint.removed.push(RemovedRun { queue: 1, space: MessageKey::LIVE, numbers });
+    let mut remove = |numbers| checkpoint.removed.push(RemovedRange { queue: 1, space: MessageKey::LIVE, numbers });
     if let Some(before) = round.checked_sub(2) {
         added(before).filter(|number| !lasts(*number)).for_each(|number| remove(number..number + 1));
     }

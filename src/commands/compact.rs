@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use indicatif::HumanBytes;
-use qwerq_broker::compaction::{self, Compacted, Need, Step};
+use qwerq_broker::compaction::{self, Compacted, CompactionProgress, Need};
 use qwerq_core::Format;
 
 use crate::failure::Failure;
@@ -34,9 +34,9 @@ pub(crate) struct CompactArgs {
 pub(crate) fn run(args: &CompactArgs) -> Result<(), Failure> {
     let bar = progress::counter("copying {bar:30} {bytes} of about {total_bytes}", true);
     let compacted = compaction::compact(&args.data_dir, &mut |step| match step {
-        Step::Begun(bytes) => bar.set_length(bytes),
-        Step::Copied(bytes) => bar.set_position(bytes),
-        Step::Built | Step::Switching | Step::Switched => {}
+        CompactionProgress::Begun(bytes) => bar.set_length(bytes),
+        CompactionProgress::Copied(bytes) => bar.set_position(bytes),
+        CompactionProgress::Built | CompactionProgress::Switching | CompactionProgress::Switched => {}
     });
     drop(bar);
     let compacted = compacted.map_err(|error| Failure::failed(error.to_string()))?;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use qwerq_broker::store::{Checkpoint, Location, MessageKey, MessageRun, Payloads, Store, StoreOptions};
+use qwerq_broker::store::{Checkpoint, Location, MessageKey, MessageRange, Payloads, Store, StoreOptions};
 use qwerq_proto::{Opcode, wire};
 use serde_json::Value;
 
@@ -116,7 +116,7 @@ fn bloat(data: &Path) {
     let zeros = vec![0; 1 << 20];
     let location = Location::within(qwerq_broker::journal::Position { segment: 0, offset: 0 }, &zeros, &(0..1 << 20));
     let messages =
-        vec![MessageRun { first: MessageKey { queue: QUEUE, space: MessageKey::LIVE, number: 0 }, locations: vec![location; 70] }];
+        vec![MessageRange { first: MessageKey { queue: QUEUE, space: MessageKey::LIVE, number: 0 }, locations: vec![location; 70] }];
     store.checkpoint(Checkpoint { messages, applied, ..Checkpoint::default() }, &Zeros).expect("writable");
     store.checkpoint(Checkpoint { dropped_queues: vec![QUEUE], applied, ..Checkpoint::default() }, &Zeros).expect("writable");
 }

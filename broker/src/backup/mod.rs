@@ -86,7 +86,7 @@ pub(crate) fn write<E: From<StoreError>>(
     let (mut chunk, mut end) = (Chunk::default(), End::default());
     snapshot.read(|piece| {
         match piece {
-            Piece::Row(key, _) if cluster::is_own(key) => return Ok(()),
+            Piece::Row(key, _) if cluster::is_cluster_row(key) => return Ok(()),
             Piece::Damaged(key, _) => tracing::warn!(message = %key, "a message is damaged in the store, and so it is in the backup"),
             Piece::Row(..) | Piece::Message(..) => {}
         }

@@ -24,7 +24,7 @@ struct Asked {
 
 /// What follows from an entry that was applied and that the shard's turn has not proposed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Consequence {
+pub(crate) enum LeadershipChange {
     /// Nothing.
     None,
     /// The leadership of this term.
@@ -69,11 +69,11 @@ impl Leadership {
     }
 
     /// What follows from a turn that was applied, given the term that this node leads in.
-    pub(crate) fn applied(&self, serial: u64, leads: Option<u64>) -> Consequence {
+    pub(crate) fn applied(&self, serial: u64, leads: Option<u64>) -> LeadershipChange {
         match self.asked {
-            _ if self.serving.is_some() => Consequence::Ends,
-            Some(asked) if asked.serial == serial && leads == Some(asked.term) => Consequence::Begins(asked.term),
-            _ => Consequence::None,
+            _ if self.serving.is_some() => LeadershipChange::Ends,
+            Some(asked) if asked.serial == serial && leads == Some(asked.term) => LeadershipChange::Begins(asked.term),
+            _ => LeadershipChange::None,
         }
     }
 
@@ -98,7 +98,7 @@ impl Leadership {
 }
 
 /// How often a node that leads and does not serve yet looks whether it may.
-pub(crate) const LOOK_AGAIN: Duration = Duration::from_millis(20);
+pub(crate) const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[cfg(test)]
 mod tests {
@@ -116,13 +116,13 @@ mod tests {
         let now = Instant::now();
         let (term, serial) = leadership.seeks(Some(4), now).expect("it leads and does not serve");
         assert_eq!(term, 4);
-        assert_eq!(leadership.applied(serial.wrapping_add(1), Some(4)), Consequence::None, "somebody else's");
-        assert_eq!(leadership.applied(serial, Some(6)), Consequence::None, "won again in the meantime");
-        assert_eq!(leadership.applied(serial, None), Consequence::None, "lost in the meantime");
-        assert_eq!(leadership.applied(serial, Some(4)), Consequence::Begins(4));
+        assert_eq!(leadership.applied(serial.wrapping_add(1), Some(4)), LeadershipChange::None, "somebody else's");
+        assert_eq!(leadership.applied(serial, Some(6)), LeadershipChange::None, "won again in the meantime");
+        assert_eq!(leadership.applied(serial, None), LeadershipChange::None, "lost in the meantime");
+        assert_eq!(leadership.applied(serial, Some(4)), LeadershipChange::Begins(4));
         leadership.begin(4);
         assert_eq!(leadership.serving(), Some(4));
-        assert_eq!(leadership.applied(serial, Some(4)), Consequence::Ends);
+        assert_eq!(leadership.applied(serial, Some(4)), LeadershipChange::Ends);
         leadership.end();
         assert_eq!(leadership.serving(), None);
     }

@@ -12,19 +12,19 @@ use bytes::Bytes;
 use qwerq_core::Format;
 use tokio::sync::oneshot;
 
+use super::raft::applied_state::AppliedState;
 use super::raft::apply_queue::{Committed, Content, Queue};
 use super::raft::hard_state::HardState;
 use super::raft::lease::Lease;
 use super::raft::log::Log;
-use super::raft::applied_state::Mark;
 use super::raft::moment::Moment;
-use super::raft::types::{Raft, Turn};
 use super::raft::record;
-use crate::runtime::{now, sleep};
+use super::raft::types::{Raft, Turn};
 use super::status::Announced;
 use crate::files::{DiskFiles, Files};
 use crate::journal::Position;
 use crate::limits::{ELECTION_MAX, QUORUM_TIMEOUT};
+use crate::runtime::{now, sleep};
 use crate::session::Fence;
 use crate::store::{RowChange, Shortage, Write};
 
@@ -125,7 +125,7 @@ impl Fence for TermFence {
 
 /// A committed entry, for the shard.
 #[derive(Debug)]
-pub(crate) struct Applicable {
+pub(crate) struct CommittedEntry {
     /// The journal's index of it.
     pub(crate) index: u64,
     /// The term in which it was proposed.
@@ -143,7 +143,7 @@ pub(crate) struct Link<F: Files = DiskFiles> {
     pub(crate) lease: Arc<Lease>,
     pub(crate) standing: Arc<Standing>,
     /// What the shard has applied.
-    pub(crate) mark: Mark,
+    pub(crate) mark: AppliedState,
     /// The journal's segment with the last turn of it; 0: there was none since the start.
     pub(crate) segment: u32,
     /// Answers of Raft to proposals; nobody needs them, but Raft complains when nobody listens.
@@ -242,7 +242,7 @@ impl<F: Files> Link<F> {
     }
 
     /// The next committed entry; `None`: there is none, and the next one will wake the shard.
-    pub(crate) fn take(&mut self) -> Option<Applicable> {
+    pub(crate) fn take(&mut self) -> Option<CommittedEntry> {
         self.queue.take().map(|committed| self.applicable(committed))
     }
 
@@ -252,11 +252,11 @@ impl<F: Files> Link<F> {
     }
 
     /// Waits for the next committed entry. `None`: something else may have changed, or it is `until`.
-    pub(crate) fn wait(&mut self, until: Instant) -> Option<Applicable> {
+    pub(crate) fn wait(&mut self, until: Instant) -> Option<CommittedEntry> {
         self.queue.wait(until).map(|committed| self.applicable(committed))
     }
 
-    fn applicable(&mut self, committed: Committed) -> Applicable {
+    fn applicable(&mut self, committed: Committed) -> CommittedEntry {
         let Committed { log_id, content } = committed;
         self.mark.last = Some(log_id);
         let turn = match content {
@@ -271,7 +271,7 @@ impl<F: Files> Link<F> {
             Content::Blank => None,
         };
         self.standing.applied.store(log_id.index + 1, Ordering::Release);
-        Applicable { index: record::journal_index(log_id.index), term: log_id.leader_id.term, turn }
+        CommittedEntry { index: record::journal_index(log_id.index), term: log_id.leader_id.term, turn }
     }
 
     /// The journal's index of the last entry that was taken.

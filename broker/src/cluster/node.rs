@@ -13,29 +13,29 @@ use qwerq_core::Format;
 use qwerq_proto::secret::Secret;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::bootstrap::data_dir::{self, DataDirError};
 use super::bootstrap::{Asking, Beginning, Waits};
-use super::raft::election;
-use super::membership::change::{Changer, change_members};
-use super::raft::apply_queue::Queue;
 use super::config::ClusterConfig;
-use super::membership::formats::Formats;
-use super::raft::hard_state::{HardState, HardStateError};
-use super::bootstrap::data_dir::{self, HomeError};
-use super::membership::known_members::KnownMembers;
-use super::raft::lease::Lease;
 use super::link::{Link, Standing};
-use super::raft::log::{Log, Synced, chain, next};
+use super::membership::change::{Changer, change_members};
+use super::membership::formats::Formats;
+use super::membership::known_members::KnownMembers;
+use super::membership::superseded::{self, Successor};
 use super::network::log_throttle::LogThrottle;
-use super::raft::state_machine::Machine;
-use super::raft::applied_state::Mark;
-use super::raft::moment::Moment;
 use super::network::{Answering, Dialler, FrontEnds, Heart, Hops, Identity, Whereabouts, pass_on_refusals, pre_vote, serve};
+use super::raft::applied_state::AppliedState;
+use super::raft::apply_queue::Queue;
+use super::raft::election;
+use super::raft::hard_state::{HardState, HardStateError};
+use super::raft::lease::Lease;
+use super::raft::log::{Log, Synced, chain, next};
+use super::raft::moment::Moment;
+use super::raft::state_machine::Machine;
 use super::raft::types::{Address, LogId, Membership, Metrics, Raft, StoredMembership, config};
+use super::raft::watch::Watch;
 use super::state::State;
 use super::status::Announced;
 use super::status::{Change, Cluster, ClusterError, ClusterStatus, Member, Role};
-use super::membership::superseded::{self, Successor};
-use super::raft::watch::Watch;
 use crate::files::{DiskFiles, Reserve};
 use crate::journal::{Applied, Journal};
 use crate::store::{Store, StoreOptions};
@@ -126,8 +126,8 @@ impl From<HardStateError> for MemberError {
     }
 }
 
-impl From<HomeError> for MemberError {
-    fn from(error: HomeError) -> MemberError {
+impl From<DataDirError> for MemberError {
+    fn from(error: DataDirError) -> MemberError {
         MemberError::HardState(Box::new(error))
     }
 }
@@ -244,8 +244,8 @@ impl Node {
         let has_mark = || {
             let store = Store::open(&self.data_dir.join("store"), StoreOptions::default());
             // One that has only begun to found a cluster has not voted yet.
-            let founds = |mark: &Mark| mark.is_first() && mark.membership.membership().voter_ids().eq([self.config.node_id]);
-            store.and_then(|store| Mark::of(&store)).is_ok_and(|mark| mark.is_some_and(|mark| !founds(&mark)))
+            let founds = |mark: &AppliedState| mark.is_first() && mark.membership.membership().voter_ids().eq([self.config.node_id]);
+            store.and_then(|store| AppliedState::of(&store)).is_ok_and(|mark| mark.is_some_and(|mark| !founds(&mark)))
         };
         data_dir::holds_data(&self.data_dir) && (KnownMembers::of(&self.data_dir).is_some() || has_mark())
     }
@@ -312,11 +312,11 @@ impl Node {
     }
 
     /// The mark of a cluster that begins with this node alone, after the journal's record `applied`.
-    pub(crate) fn first_mark(&self, applied: Applied) -> Mark {
+    pub(crate) fn first_mark(&self, applied: Applied) -> AppliedState {
         let last = founding(applied);
         let members = BTreeMap::from([(self.config.node_id, self.identity.address.clone())]);
         let membership = Membership::new(vec![[self.config.node_id].into()], members);
-        Mark { last: Some(last), membership: StoredMembership::new(Some(last), membership) }
+        AppliedState { last: Some(last), membership: StoredMembership::new(Some(last), membership) }
     }
 
     /// Takes note that the cluster has begun: its first mark is in the store, and the journal begins after it.
@@ -361,7 +361,7 @@ impl Node {
         wake: impl Fn() + Send + Sync + 'static,
     ) -> Result<Link, MemberError> {
         let Opened { store, journal, last } = opened;
-        let mark = Mark::of(&store).map_err(|error| MemberError::HardState(Box::new(error)))?.unwrap_or_default();
+        let mark = AppliedState::of(&store).map_err(|error| MemberError::HardState(Box::new(error)))?.unwrap_or_default();
         let last = last.map_or(mark.last.max(hard_state.purged), |(term, index)| Some(super::raft::record::log_id(term, index)));
         if hard_state.cluster_id.is_none() {
             tracing::info!(

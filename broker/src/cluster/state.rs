@@ -3,9 +3,9 @@
 
 use std::sync::atomic::Ordering;
 
+use super::link::Standing;
 use super::raft::election;
 use super::raft::lease::Lease;
-use super::link::Standing;
 use super::raft::log::Log;
 use super::raft::moment::Moment;
 use crate::files::Files;

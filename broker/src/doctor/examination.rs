@@ -11,7 +11,7 @@ use qwerq_core::{Body, Millis, QueueId, Space, State};
 use super::replay::Progress;
 use super::report::{Finding, Report};
 use super::{DoctorError, on};
-use crate::cluster::Mark;
+use crate::cluster::AppliedState;
 use crate::files::DiskFiles;
 use crate::journal::Salvage;
 use crate::shard::{Damage, Locations, apply_entry};
@@ -32,7 +32,7 @@ pub(super) struct Examination {
     /// Messages that are lost.
     pub(super) damages: BTreeMap<(QueueId, Space, u64), Damage>,
     /// What a node of a cluster has in its store besides; `None`: the broker ran alone.
-    pub(super) mark: Option<Mark>,
+    pub(super) mark: Option<AppliedState>,
     pub(super) progress: Progress,
     /// Something is lost that may have been a token, or the end of one.
     pub(super) may_lack_tokens: bool,

@@ -13,7 +13,7 @@ mod stored;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::cluster::{HomeError, KnownMembers, Mark};
+use crate::cluster::{AppliedState, DataDirError, KnownMembers};
 use crate::journal::JournalError;
 use crate::store::{Replacement, StoreError, lock};
 
@@ -52,8 +52,8 @@ pub enum DoctorError {
     },
 }
 
-impl From<HomeError> for DoctorError {
-    fn from(error: HomeError) -> DoctorError {
+impl From<DataDirError> for DoctorError {
+    fn from(error: DataDirError) -> DoctorError {
         DoctorError::Node(Box::new(error))
     }
 }
@@ -81,7 +81,7 @@ pub fn repair(data_dir: &Path) -> Result<Report, DoctorError> {
     if examination.report.findings.is_empty() {
         return Ok(examination.report);
     }
-    let has_others = |mark: &Mark| mark.voter_count() > 1 || KnownMembers::of(data_dir).is_some_and(|known| !known.is_alone());
+    let has_others = |mark: &AppliedState| mark.voter_count() > 1 || KnownMembers::of(data_dir).is_some_and(|known| !known.is_alone());
     if examination.mark.as_ref().is_some_and(has_others) {
         return Err(DoctorError::Member(data_dir.to_owned()));
     }

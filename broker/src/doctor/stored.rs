@@ -17,7 +17,7 @@ use qwerq_proto::wire;
 use super::examination::Examination;
 use super::report::Finding;
 use super::{DoctorError, on};
-use crate::cluster::{self, KnownMembers, Mark};
+use crate::cluster::{self, AppliedState, KnownMembers};
 use crate::store::{About, MessageKey, Piece, StoreFlaw};
 
 /// Bytes of a stored message in which its id is.
@@ -82,7 +82,7 @@ impl Examination {
     pub(super) fn read_store(&mut self, data_dir: &Path) -> Result<Stored, DoctorError> {
         let (mut stored, store_dir) = (Stored::default(), data_dir.join("store"));
         let flaws = self.store.read(&mut |piece| match piece {
-            Piece::Row(key, value) if cluster::is_own(key) => self.mark = Some(Mark::read(value).unwrap_or_default()),
+            Piece::Row(key, value) if cluster::is_cluster_row(key) => self.mark = Some(AppliedState::read(value).unwrap_or_default()),
             Piece::Row(key, value) => drop(self.rows.insert(key.to_vec(), value.to_vec())),
             Piece::Message(key, _) => stored.add(key),
             Piece::Damaged(key, rest) => {
@@ -92,7 +92,7 @@ impl Examination {
         });
         stored.flaws = flaws.map_err(on(&store_dir))?;
         if self.mark.is_none() && KnownMembers::of(data_dir).is_some() {
-            self.mark = Some(Mark::default());
+            self.mark = Some(AppliedState::default());
         }
         let lacks_rows =
             stored.lost().any(|about| matches!(about, About::Rows) || matches!(about, About::Row(key) if gives_positions(key)));

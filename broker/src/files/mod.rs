@@ -5,8 +5,7 @@
 //! traits over memory and forgets, tears or flips what was not synced.
 
 mod disk;
-#[cfg(test)]
-mod test_files;
+mod read_only;
 mod reserve;
 #[cfg(test)]
 #[path = "../../tests/journal/rng.rs"]
@@ -15,17 +14,18 @@ pub(crate) mod rng;
 #[expect(dead_code, reason = "the journal's tests use all of it")]
 #[path = "../../tests/journal/sim.rs"]
 pub(crate) mod sim;
-mod read_only;
+#[cfg(test)]
+mod test_files;
 
 use std::io;
 
 pub(crate) use disk::wait;
 #[cfg(not(test))]
 pub use disk::{DiskFile, DiskFiles};
+pub use read_only::{ReadOnlyFiles, is_change};
+pub use reserve::Reserve;
 #[cfg(test)]
 pub use test_files::{DiskFile, DiskFiles};
-pub use reserve::Reserve;
-pub use read_only::{Untouched, is_change};
 
 /// One directory of files. Clones name the same directory.
 pub trait Files: Clone + Send + Sync + 'static {

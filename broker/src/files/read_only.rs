@@ -6,7 +6,7 @@ use super::{File, Files};
 
 /// A directory that nobody changes through this.
 #[derive(Clone, Debug)]
-pub struct Untouched<F>(pub F);
+pub struct ReadOnlyFiles<F>(pub F);
 
 /// Whether an operation failed only since it would have changed something.
 #[must_use]
@@ -18,8 +18,8 @@ fn change<T>() -> io::Result<T> {
     Err(io::ErrorKind::ReadOnlyFilesystem.into())
 }
 
-impl<F: Files> Files for Untouched<F> {
-    type File = Untouched<F::File>;
+impl<F: Files> Files for ReadOnlyFiles<F> {
+    type File = ReadOnlyFiles<F::File>;
 
     fn list(&self) -> io::Result<Vec<String>> {
         self.0.list()
@@ -30,7 +30,7 @@ impl<F: Files> Files for Untouched<F> {
     }
 
     fn open(&self, name: &str) -> io::Result<Self::File> {
-        self.0.open(name).map(Untouched)
+        self.0.open(name).map(ReadOnlyFiles)
     }
 
     fn rename(&self, _: &str, _: &str) -> io::Result<()> {
@@ -50,7 +50,7 @@ impl<F: Files> Files for Untouched<F> {
     }
 }
 
-impl<H: File> File for Untouched<H> {
+impl<H: File> File for ReadOnlyFiles<H> {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.read_at(offset, buffer)
     }

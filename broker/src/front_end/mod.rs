@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use tokio::net::TcpListener;
 
-pub use crate::accept::{Accepted, Descriptors, Entrance};
+pub use crate::accept::{Accepted, Acceptor, Descriptors};
 pub use crate::cluster::{ClusterStatus, Member, Role, State as NodeState, runs_alone};
 pub use crate::limits::{
     ALLOWANCE_BYTES, ANNEX_BYTES_MAX, ENTRY_MEMORY_BYTES, HEARTBEAT, PROGRESS_BYTES, PUBLISH_HEADERS_MAX, PUBLISH_WINDOW_BYTES,
@@ -23,7 +23,7 @@ pub use crate::policies::QueueView;
 pub use crate::session::local::{MoveStep, QueueChange, QueueNames, Receive, Redeem};
 pub use crate::session::{Budget, Caller, Room, Way};
 pub use crate::shard::ConsumerInfo;
-pub use crate::system::keep_little_unsent;
+pub use crate::system::set_notsent_lowat;
 pub use crate::tls::{Tls, is_spoken as speaks_tls};
 pub use qwerq_core::dispatch::{Redeemed, Redemption};
 pub use qwerq_core::options::Labels;
@@ -49,7 +49,7 @@ pub struct FrontEnd {
 
 /// A front end's socket, with the resources that the connections of all ports share.
 pub struct Port {
-    /// Accept from it through an [`Entrance`].
+    /// Accept from it through an [`Acceptor`].
     pub listener: TcpListener,
     /// File descriptors for connections.
     pub descriptors: Descriptors,

@@ -10,15 +10,15 @@
 //! reused only when a checkpoint covers it and nobody reads it; after a failed write or sync nothing is
 //! written or acknowledged any more; disk sectors that are not being written keep their bytes at a power loss.
 
-mod pipelined_sync;
 mod background;
 mod batch;
+mod bit_repair;
 mod end_mark;
 mod error;
-mod pinned;
 mod layout;
-mod bit_repair;
 mod options;
+mod pinned;
+mod pipelined_sync;
 mod reader;
 mod record;
 mod recovery;
@@ -39,18 +39,18 @@ use bytes::Bytes;
 
 use crate::files::Files;
 
-pub use pipelined_sync::{Ahead, Arrived};
 pub use background::{Background, Pace, Work};
 pub use batch::Batch;
 pub use error::{JournalError, ReplayError};
 pub use options::{Durability, Options};
+pub use pipelined_sync::{PipelinedSync, PipelinedSyncDone};
 pub use reader::{Hold, Reader};
 pub use record::{Applied, Position, Record};
 pub use recovery::refusal;
 pub use salvage::{Flaw, Salvage, Salvaged, store_of};
 pub use spare::{Spare, SpareJob};
 pub use sync::{SyncJob, Synced, Syncer};
-pub use torn_tail::Unread;
+pub use torn_tail::TornTail;
 
 use batch::Place;
 use end_mark::{End, EndMark};
@@ -93,20 +93,20 @@ pub struct Journal<F: Files> {
     next_slot: u32,
     /// None: the disk had no room for it.
     mark: Option<EndMark<F::File>>,
-    found: Ending,
+    found: LastShutdown,
     background: Arc<Background>,
     slow: SlowCommits,
 }
 
 /// How the journal ended when it was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ending {
+pub struct LastShutdown {
     /// Whether it was closed; `None`: nothing was kept about that.
     pub in_order: Option<bool>,
     /// One bit of the last write was wrong, and was put right.
     pub mended: bool,
     /// What is behind its end and cannot be read. It was never acknowledged, unless the disk has damaged it.
-    pub unread: Option<Unread>,
+    pub unread: Option<TornTail>,
 }
 
 /// Whether a spare was asked for since the current segment began.
@@ -217,7 +217,7 @@ impl<F: Files> Journal<F> {
     ///
     /// # Panics
     /// When the batch is empty or its last record was not ended.
-    pub fn append_ahead(&mut self, batch: Batch) -> Result<(Appended, Ahead<F::File>), JournalError> {
+    pub fn append_ahead(&mut self, batch: Batch) -> Result<(Appended, PipelinedSync<F::File>), JournalError> {
         let mut took = self.make_room(&batch)?;
         let bytes = batch.len();
         let (appended, file) = self.poisoning(|journal| {
@@ -228,15 +228,15 @@ impl<F: Files> Journal<F> {
         })?;
         self.ahead.push_back(self.number);
         let synced = Synced { last: self.last, number: self.number };
-        Ok((appended, Ahead { shared: Arc::clone(&self.shared), segment: Arc::clone(&self.current), file, synced, took, bytes }))
+        Ok((appended, PipelinedSync { shared: Arc::clone(&self.shared), segment: Arc::clone(&self.current), file, synced, took, bytes }))
     }
 
     /// Takes note that a batch which was written ahead is on the disk.
     ///
     /// # Panics
     /// When one that was written before it has not arrived: a start would find neither.
-    pub fn arrived(&mut self, arrived: Arrived) {
-        let Arrived { synced, took, bytes } = arrived;
+    pub fn arrived(&mut self, arrived: PipelinedSyncDone) {
+        let PipelinedSyncDone { synced, took, bytes } = arrived;
         assert_eq!(self.ahead.pop_front(), Some(synced.number), "batches arrive in the order in which they were written");
         self.slow.note(took, bytes, &self.background);
         self.note_synced(synced);
@@ -301,7 +301,7 @@ impl<F: Files> Journal<F> {
     }
 
     /// How the journal ended before it was opened.
-    pub fn found(&self) -> &Ending {
+    pub fn found(&self) -> &LastShutdown {
         &self.found
     }
 

@@ -1,4 +1,4 @@
-//! [`Ahead`]: the sync of a batch that was written while those before it were still on their way to the disk.
+//! [`PipelinedSync`]: the sync of a batch that was written while those before it were still on their way to the disk.
 //!
 //! Several run at once, each over a handle of its own. A system tells of a write that failed once for each handle: of two syncs that share
 //! one, only the first to ask would hear of it, and the other would take lost bytes for durable.
@@ -15,7 +15,7 @@ use super::slow::Took;
 use super::sync::Synced;
 
 /// One sync of one batch. Run it on any thread but the journal's, then hand the outcome to [`Journal::arrived`](super::Journal::arrived).
-pub struct Ahead<H> {
+pub struct PipelinedSync<H> {
     pub(super) shared: Arc<Shared<H>>,
     /// Keeps the segment from being reused meanwhile.
     pub(super) segment: Arc<Segment<H>>,
@@ -25,21 +25,21 @@ pub struct Ahead<H> {
     pub(super) bytes: usize,
 }
 
-/// Proof that an [`Ahead`] has run.
+/// Proof that an [`PipelinedSync`] has run.
 #[derive(Debug)]
-pub struct Arrived {
+pub struct PipelinedSyncDone {
     pub(super) synced: Synced,
     pub(super) took: Took,
     pub(super) bytes: usize,
 }
 
-impl<H: File> Ahead<H> {
+impl<H: File> PipelinedSync<H> {
     /// Syncs. A failure poisons the journal.
-    pub fn run(self) -> Result<Arrived, JournalError> {
+    pub fn run(self) -> Result<PipelinedSyncDone, JournalError> {
         self.shared.healthy()?;
         let began = Instant::now();
         let synced = self.file.sync_data().map_err(|error| io_error(&self.segment.slot.path, "sync", error));
         self.shared.or_poison(synced)?;
-        Ok(Arrived { synced: self.synced, took: Took { sync: began.elapsed(), ..self.took }, bytes: self.bytes })
+        Ok(PipelinedSyncDone { synced: self.synced, took: Took { sync: began.elapsed(), ..self.took }, bytes: self.bytes })
     }
 }

@@ -8,17 +8,17 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use crate::files::{File, Files, Untouched, is_change};
+use crate::files::{File, Files, ReadOnlyFiles, is_change};
 
 use super::batch::{BATCH_HEADER, BatchHeader};
+use super::bit_repair;
 use super::end_mark::{End, EndMark};
 use super::pinned::KeptFile;
-use super::bit_repair;
 use super::record::Applied;
 use super::scan::{Defect, Scan};
 use super::segment::{HEADER_END, Headed, Live, SEGMENT_HEADER, Segment, SegmentHeader, Slot, VERSION_READ, io_error};
-use super::torn_tail::{self, Expected, Unread};
-use super::{Ending, JournalError, Options};
+use super::torn_tail::{self, Expected, TornTail};
+use super::{JournalError, LastShutdown, Options};
 
 /// A journal as it was found, checked and cut, ready to append to.
 pub(super) struct Recovered<H> {
@@ -32,7 +32,7 @@ pub(super) struct Recovered<H> {
     /// Segments before them that the store has messages in.
     pub(super) kept: BTreeMap<u32, KeptFile>,
     pub(super) next_slot: u32,
-    pub(super) ending: Ending,
+    pub(super) ending: LastShutdown,
 }
 
 type HeadedSegment<H> = (SegmentHeader, Arc<Segment<H>>);
@@ -82,7 +82,7 @@ pub(super) fn recover<F: Files>(files: &F, options: &Options, after: Applied) ->
         return Err(behind(files, after, state));
     }
     let in_order = mark.map(|mark| mark.closed && mark.number == walk.number);
-    let ending = Ending { in_order, mended: false, unread: behind_the_end(options, &walk)? };
+    let ending = LastShutdown { in_order, mended: false, unread: behind_the_end(options, &walk)? };
     if let Some(unread) = &ending.unread {
         let tail = walk.live.back().expect("something is behind its end");
         tail.segment.slot.write(unread.offset, &[0; BATCH_HEADER])?;
@@ -94,7 +94,7 @@ pub(super) fn recover<F: Files>(files: &F, options: &Options, after: Applied) ->
 
 /// Why a start would refuse this journal, if it would. Nothing is changed.
 pub fn refusal<F: Files>(files: &F, options: &Options, after: Applied) -> Option<JournalError> {
-    match recover(&Untouched(files.clone()), options, after) {
+    match recover(&ReadOnlyFiles(files.clone()), options, after) {
         // All checks come before the first change.
         Err(JournalError::Io { source, .. }) if is_change(&source) => None,
         recovered => recovered.err(),
@@ -232,7 +232,7 @@ fn create<F: Files>(
         spares: found.damaged,
         kept: BTreeMap::new(),
         next_slot: found.next_slot,
-        ending: Ending::default(),
+        ending: LastShutdown::default(),
     })
 }
 
@@ -352,7 +352,7 @@ fn mend_last_write<H: File>(options: &Options, walk: &Walk<H>) -> Result<bool, J
 }
 
 /// What is left of the write that was to come next.
-fn behind_the_end<H: File>(options: &Options, walk: &Walk<H>) -> Result<Option<Unread>, JournalError> {
+fn behind_the_end<H: File>(options: &Options, walk: &Walk<H>) -> Result<Option<TornTail>, JournalError> {
     let Some(tail) = walk.live.back() else { return Ok(None) };
     let expected = Expected { segment: tail.segment.number, number: walk.number + 1, previous: walk.last };
     torn_tail::at_end(&tail.segment.slot, options.store_id, walk.end, &expected)
@@ -435,7 +435,7 @@ fn wipe_batches<H: File>(slot: &Slot<H>, options: &Options, offset: u32, number:
 }
 
 /// Sorts the files: what the walk saw is the journal, some have messages of the store, all else is spare.
-fn keep<H>(options: &Options, found: Found<H>, walk: Walk<H>, ending: Ending) -> Recovered<H> {
+fn keep<H>(options: &Options, found: Found<H>, walk: Walk<H>, ending: LastShutdown) -> Recovered<H> {
     let Found { headed, mut kept, damaged: mut spares, next_slot } = found;
     for (_, segment) in headed {
         // The live ones are held by the walk, too.

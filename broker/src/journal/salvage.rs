@@ -11,9 +11,9 @@ use crate::files::{File, Files};
 
 use super::JournalError;
 use super::batch::{BATCH_HEADER, BatchHeader};
+use super::bit_repair::{self, State};
 use super::end_mark::{End, EndMark};
 use super::layout::{put, u32_at};
-use super::bit_repair::{self, State};
 use super::record::{Applied, Position, Record};
 use super::scan::Scan;
 use super::segment::{HEADER_END, Headed, SEGMENT_HEADER, SegmentHeader, Slot, header_crc, io_error};

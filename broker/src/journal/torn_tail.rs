@@ -17,7 +17,7 @@ const FIELDS_ALIKE: usize = 4;
 
 /// A stretch of the journal that cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unread {
+pub struct TornTail {
     /// Path of the segment.
     pub file: String,
     /// Where it begins, in bytes.
@@ -34,7 +34,7 @@ pub(super) struct Expected {
 }
 
 /// Reads what is left of the batch that was to follow at `offset`; `None` when none was written there.
-pub(super) fn at_end<H: File>(slot: &Slot<H>, store_id: u128, offset: u32, expected: &Expected) -> Result<Option<Unread>, JournalError> {
+pub(super) fn at_end<H: File>(slot: &Slot<H>, store_id: u128, offset: u32, expected: &Expected) -> Result<Option<TornTail>, JournalError> {
     let mut head = [0; BATCH_HEADER];
     let read = slot.file.read_at(u64::from(offset), &mut head).map_err(|error| slot.read_failed(error))?;
     if read < BATCH_HEADER {
@@ -48,7 +48,7 @@ pub(super) fn at_end<H: File>(slot: &Slot<H>, store_id: u128, offset: u32, expec
     let mut bytes = vec![0; length.clamp(BATCH_HEADER, BYTES_MAX)];
     let read = slot.file.read_at(u64::from(offset), &mut bytes).map_err(|error| slot.read_failed(error))?;
     bytes.truncate(read);
-    Ok(Some(Unread { file: slot.path.clone(), offset, records: records(&bytes) }))
+    Ok(Some(TornTail { file: slot.path.clone(), offset, records: records(&bytes) }))
 }
 
 /// How much of a header with a wrong checksum is what the next one would have said.

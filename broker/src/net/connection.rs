@@ -26,7 +26,7 @@ use crate::limits::{HEARTBEAT, HELLO_TIMEOUT, PROGRESS_BYTES, SILENCE, STALL_TIM
 use crate::metrics::Transport;
 use crate::session::{Budget, Caller, Outbox, Room, Way};
 use crate::shard::Command;
-use crate::system::keep_little_unsent;
+use crate::system::set_notsent_lowat;
 use crate::tls::{self, Tls};
 use crate::token::Who;
 
@@ -56,7 +56,7 @@ pub(super) async fn serve(accepted: Accepted, shared: Arc<Shared>, stop: watch::
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!(%peer, %error, "TCP_NODELAY is not available");
     }
-    keep_little_unsent(&socket);
+    set_notsent_lowat(&socket);
     let connection = shared.metrics.connected(Transport::Tcp);
     match &shared.tls {
         None => serve_plain(socket, &shared, stop, &peer.to_string()).await,

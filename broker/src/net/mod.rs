@@ -33,7 +33,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::TaskTracker;
 
-use crate::accept::{Descriptors, Entrance};
+use crate::accept::{Acceptor, Descriptors};
 use crate::calls::Calls;
 use crate::cluster::Cluster;
 use crate::config::Config;
@@ -211,7 +211,7 @@ pub(crate) fn start(listener: TcpListener, shared: Arc<Shared>, stop: watch::Rec
 async fn serve(listener: TcpListener, shared: Arc<Shared>, mut stop: watch::Receiver<Option<Instant>>) {
     let mut connections = JoinSet::new();
     let for_connections = stop.clone();
-    let mut entrance = Entrance::new(&listener, "clients", Some(shared.descriptors.clone()));
+    let mut entrance = Acceptor::new(&listener, "clients", Some(shared.descriptors.clone()));
     let until = loop {
         tokio::select! {
             accepted = entrance.next() => {

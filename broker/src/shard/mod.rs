@@ -39,8 +39,8 @@ use std::time::Duration;
 use qwerq_core::schedule::Agenda;
 use qwerq_core::{Dispatch, MessageIds, Pending, State};
 
-use crate::runtime;
 use crate::limits::BATCH_BYTES_SOFT_MAX;
+use crate::runtime;
 use crate::store::Store;
 
 pub(crate) use admin::audit::denied_to;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use qwerq_core::Millis;
 
-use crate::cluster::LOOK_AGAIN;
+use crate::cluster::LEASE_POLL_INTERVAL;
 use crate::limits::LEADER_HEARTBEAT;
 use crate::store::Write;
 
@@ -280,7 +280,9 @@ impl Timer {
             },
             Timer::Quorum => Row { due: |shard| shard.pipeline.oldest_proposal().map(|_| Due::In(LEADER_HEARTBEAT)), action: Action::Wake },
             Timer::CommittedEntries => Row { due: |shard| shard.has_entries_left().then_some(Due::Now), action: Action::Wake },
-            Timer::Leadership => Row { due: |shard| shard.is_elected_but_follows().then_some(Due::In(LOOK_AGAIN)), action: Action::Wake },
+            Timer::Leadership => {
+                Row { due: |shard| shard.is_elected_but_follows().then_some(Due::In(LEASE_POLL_INTERVAL)), action: Action::Wake }
+            }
         }
     }
 }

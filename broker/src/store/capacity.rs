@@ -1,4 +1,4 @@
-//! [`Room`]: how much the store can still take, and the reserve that publishes may not touch.
+//! [`Capacity`]: how much the store can still take, and the reserve that publishes may not touch.
 //!
 //! On a full map LMDB cannot even delete, so the shard refuses publishes while the reserve is untouched. Dead letters may take a quarter
 //! of it, and messages that move a half. The rest belongs to acks and deletes.
@@ -70,7 +70,7 @@ impl Environment {
 
 /// Space of the map and of the disk, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Room {
+pub struct Capacity {
     /// In use in the map; pages that were freed do not count.
     pub map_used: u64,
     /// What the map can grow to.
@@ -82,7 +82,7 @@ pub struct Room {
     pub disk_bytes: u64,
 }
 
-impl Room {
+impl Capacity {
     pub(super) fn measure(environment: &Environment) -> Result<Self, StoreError> {
         let info = environment.env.info();
         let map_used = environment.used_bytes(&*environment.read()?)?;
@@ -157,10 +157,10 @@ mod tests {
     #[test]
     fn either_limit_makes_room_low() {
         const GIB: u64 = 1024 * 1024 * 1024;
-        let ample = Room { map_used: GIB, map_bytes: 100 * GIB, disk_free: 50 * GIB, disk_bytes: 100 * GIB };
+        let ample = Capacity { map_used: GIB, map_bytes: 100 * GIB, disk_free: 50 * GIB, disk_bytes: 100 * GIB };
         assert!(!ample.is_low(0));
-        assert!(Room { map_used: 100 * GIB - 1, ..ample }.is_low(0));
-        assert!(Room { disk_free: GIB - 1, ..ample }.is_low(0));
+        assert!(Capacity { map_used: 100 * GIB - 1, ..ample }.is_low(0));
+        assert!(Capacity { disk_free: GIB - 1, ..ample }.is_low(0));
         assert!(!ample.is_low(49 * GIB) && ample.is_low(50 * GIB), "what is in the journal needs room, too");
     }
 }

@@ -14,15 +14,15 @@ use heed::RwTxn;
 
 use super::block::BlockBuilder;
 use super::environment::{Environment, Table, put_sealed};
-use super::pinned::Staying;
 use super::payloads::{Location, Payloads, SpanReader};
+use super::pinned::Staying;
 use super::removal::Removal;
 use super::{Applied, MessageKey, RowChange, StoreError};
 use crate::system::WRITES_THROUGH;
 
 /// Messages of one queue with consecutive numbers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MessageRun {
+pub struct MessageRange {
     /// The key of the first.
     pub first: MessageKey,
     /// Where the payloads lie: of `first`, of the number after it, and so on.
@@ -31,7 +31,7 @@ pub struct MessageRun {
 
 /// Consecutive numbers whose messages are to be removed; they need not exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RemovedRun {
+pub struct RemovedRange {
     /// The queue's id.
     pub queue: u32,
     /// The numbering, see [`MessageKey::space`].
@@ -47,9 +47,9 @@ pub struct Checkpoint {
     /// Changes of the core's rows.
     pub rows: Vec<RowChange>,
     /// Messages to add. A number is added once in the life of its queue.
-    pub messages: Vec<MessageRun>,
+    pub messages: Vec<MessageRange>,
     /// Messages to remove.
-    pub removed: Vec<RemovedRun>,
+    pub removed: Vec<RemovedRange>,
     /// Queues whose messages all go. Their ids do not come back.
     pub dropped_queues: Vec<u32>,
     /// The last journal entry that this checkpoint includes.
@@ -134,7 +134,7 @@ pub(super) fn write(
 
 /// Leaves the store as it is in the middle of a checkpoint: the messages are committed, and nothing else is.
 #[cfg(test)]
-pub(super) fn write_unfinished(environment: &Environment, runs: &[MessageRun], payloads: &dyn Payloads) -> Result<(), StoreError> {
+pub(super) fn write_unfinished(environment: &Environment, runs: &[MessageRange], payloads: &dyn Payloads) -> Result<(), StoreError> {
     let mut adder = Adder::new(environment, usize::MAX, Staying::default());
     let txn = adder.add(environment.write()?, runs, payloads)?;
     adder.commit_chunk(txn).map(drop)
@@ -161,7 +161,7 @@ impl<'a> Adder<'a> {
     }
 
     /// Returns the transaction that is open at the end.
-    fn add(&mut self, mut txn: RwTxn<'a>, runs: &[MessageRun], payloads: &dyn Payloads) -> Result<RwTxn<'a>, StoreError> {
+    fn add(&mut self, mut txn: RwTxn<'a>, runs: &[MessageRange], payloads: &dyn Payloads) -> Result<RwTxn<'a>, StoreError> {
         let mut reader = SpanReader::new(payloads);
         for run in runs {
             let mut key = run.first;

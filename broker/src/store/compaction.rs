@@ -20,7 +20,7 @@ const QUICK_BYTES: u64 = 256 << 20;
 
 /// How far a compaction is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Step {
+pub enum CompactionProgress {
     /// The folder for the new files is there. About so many bytes are to be copied.
     Begun(u64),
     /// So many bytes are copied.
@@ -33,7 +33,7 @@ pub enum Step {
     Switched,
 }
 
-/// Bytes between two [`Step::Copied`].
+/// Bytes between two [`CompactionProgress::Copied`].
 const STEP_BYTES: u64 = 4 << 20;
 
 impl Store {
@@ -62,7 +62,7 @@ impl Store {
         data_dir: &Path,
         journal: impl Payloads + Send + Sync + 'static,
         keeps_journal: bool,
-        on_step: &mut dyn FnMut(Step),
+        on_step: &mut dyn FnMut(CompactionProgress),
     ) -> Result<(), StoreError> {
         let (copy, free) = (self.copy_bytes()?, self.room()?.disk_free);
         // A large message does not fill its last page.
@@ -73,7 +73,7 @@ impl Store {
         }
         let snapshot = self.snapshot()?.beside(journal);
         let replacement = Replacement::begin(data_dir, Purpose::Rebuild)?;
-        on_step(Step::Begun(copy));
+        on_step(CompactionProgress::Begun(copy));
         let mut builder = Builder::begin(&replacement.store_dir())?;
         if keeps_journal {
             builder = builder.for_journal(self.store_id())?;
@@ -88,7 +88,7 @@ impl Store {
             builder.add(piece)?;
             copied += bytes;
             if copied % STEP_BYTES < bytes {
-                on_step(Step::Copied(copied));
+                on_step(CompactionProgress::Copied(copied));
             }
             Ok(())
         })?;
@@ -96,13 +96,13 @@ impl Store {
         if keeps_journal && self.format()? >= Format::FLOW_CONTROL {
             store.note_format(self.format()?)?;
         }
-        on_step(Step::Built);
+        on_step(CompactionProgress::Built);
         if !keeps_journal {
             replacement.new_journal(&store)?;
         }
-        on_step(Step::Switching);
+        on_step(CompactionProgress::Switching);
         replacement.commit(store, None)?;
-        on_step(Step::Switched);
+        on_step(CompactionProgress::Switched);
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! [`StoreError`]: what can go wrong with the store, named so that an operator can act.
 //!
 //! All of these are faults: the shard that meets one while it runs logs it and exits. Refusing
-//! publishes before space runs out is [`Room`](super::Room)'s job.
+//! publishes before space runs out is [`Capacity`](super::Capacity)'s job.
 
 use std::io;
 use std::path::{Path, PathBuf};

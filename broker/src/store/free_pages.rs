@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use super::environment::{Environment, FILE};
-use super::{Room, Store, StoreError, pages, with_room};
+use super::{Capacity, Store, StoreError, pages, with_room};
 use crate::limits::{GENERATION_BYTES, GENERATION_BYTES_MAX};
 use crate::system::punch_hole;
 
@@ -37,7 +37,7 @@ impl FreePages {
     pub(super) fn give_back(&mut self, store: &Store, is_idle_for: &mut dyn FnMut(Duration) -> bool) {
         let environment = &*store.environment;
         // The shard measures the room too, and ends if that fails.
-        let Ok(room) = Room::measure(environment) else { return };
+        let Ok(room) = Capacity::measure(environment) else { return };
         let free = allocated(environment).saturating_sub(room.map_used);
         self.left = self.left.min(free);
         let worth = if room.is_low(GENERATION_BYTES_MAX as u64) { 2 * CUSHION_BYTES } else { WORKING_BYTES.max(room.map_used) };
@@ -99,7 +99,7 @@ fn punch(environment: &Environment, is_idle_for: &mut dyn FnMut(Duration) -> boo
 #[cfg(all(test, target_os = "linux", not(feature = "portable")))]
 mod tests {
     use super::*;
-    use crate::store::{Applied, Builder, Checkpoint, MessageKey, NoJournal, Piece, RemovedRun, StoreOptions};
+    use crate::store::{Applied, Builder, Checkpoint, MessageKey, NoJournal, Piece, RemovedRange, StoreOptions};
 
     const MESSAGES: u64 = 180;
 
@@ -118,7 +118,7 @@ mod tests {
         (0..MESSAGES).for_each(|number| builder.add(Piece::Message(key(number), &payload(number))).unwrap());
         let store = builder.finish(Applied::default()).unwrap();
         let snapshot = store.snapshot().unwrap();
-        let removed = [1..90, 91..MESSAGES - 1].map(|numbers| RemovedRun { queue: 1, space: MessageKey::LIVE, numbers }).into();
+        let removed = [1..90, 91..MESSAGES - 1].map(|numbers| RemovedRange { queue: 1, space: MessageKey::LIVE, numbers }).into();
         store.checkpoint(Checkpoint { removed, ..Checkpoint::default() }, &NoJournal).unwrap();
 
         let mut free_pages = FreePages::default();

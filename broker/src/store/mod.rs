@@ -11,6 +11,7 @@ mod address_space;
 mod block;
 mod block_salvage;
 mod builder;
+mod capacity;
 mod checkpoint;
 mod checkpointer;
 mod chunk;
@@ -20,16 +21,15 @@ mod environment;
 mod error;
 mod footprint;
 mod free_pages;
-mod pinned;
 mod message_key;
 mod message_reader;
 mod pages;
 mod payloads;
+mod pinned;
 mod reader;
 mod readers;
 mod removal;
 mod replacement;
-mod capacity;
 mod salvage;
 mod snapshot;
 #[cfg(test)]
@@ -51,10 +51,11 @@ pub use qwerq_core::RowChange;
 pub use crate::journal::Applied;
 
 pub use self::builder::Builder;
-pub use self::checkpoint::{Checkpoint, Checkpointed, MessageRun, RemovedRun};
+pub use self::capacity::{Capacity, Shortage, Write};
+pub use self::checkpoint::{Checkpoint, Checkpointed, MessageRange, RemovedRange};
 pub use self::checkpointer::{CheckpointPending, Checkpointer, WhenDone};
 pub use self::chunk::{BrokenChunk, Chunk};
-pub use self::compaction::Step;
+pub use self::compaction::CompactionProgress;
 pub(crate) use self::environment::{FILE, NODE_ROW, has_nothing};
 pub use self::error::StoreError;
 pub use self::footprint::Footprint;
@@ -66,7 +67,6 @@ pub(crate) use self::reader::NoJournal;
 pub use self::reader::StoreReader;
 pub(crate) use self::replacement::begin_journal;
 pub use self::replacement::{Purpose, Replacement};
-pub use self::capacity::{Room, Shortage, Write};
 pub use self::salvage::{About, Piece, StoreFlaw, StoreHead, StoreSalvage};
 pub use self::snapshot::Snapshot;
 
@@ -119,7 +119,7 @@ pub struct Store {
     reserve: Arc<Reserve>,
     /// What a simulated disk has.
     #[cfg(test)]
-    simulated_room: std::sync::Mutex<Option<Room>>,
+    simulated_room: std::sync::Mutex<Option<Capacity>>,
 }
 
 impl Store {
@@ -296,12 +296,12 @@ impl Store {
     ///
     /// # Errors
     /// When the disk cannot be asked, or LMDB fails.
-    pub fn room(&self) -> Result<Room, StoreError> {
+    pub fn room(&self) -> Result<Capacity, StoreError> {
         #[cfg(test)]
         if let Some(room) = *self.simulated_room.lock().unwrap() {
             return Ok(room);
         }
-        Room::measure(&self.environment)
+        Capacity::measure(&self.environment)
     }
 
     /// Does the first half of a checkpoint.
@@ -312,7 +312,7 @@ impl Store {
 
     /// Has the disk have this room, whatever it has.
     #[cfg(test)]
-    pub(crate) fn simulate_room(&self, room: Room) {
+    pub(crate) fn simulate_room(&self, room: Capacity) {
         *self.simulated_room.lock().unwrap() = Some(room);
     }
 }

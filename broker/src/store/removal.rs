@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use heed::RwTxn;
 
 use super::block::{BLOCK_BYTES, Block, BlockBuilder};
-use super::checkpoint::{RemovedRun, put_block};
+use super::checkpoint::{RemovedRange, put_block};
 use super::environment::{Environment, put_sealed, unseal};
 use super::pinned::Part;
 use super::{Location, MessageKey, StoreError};
@@ -52,7 +52,7 @@ impl<'a, 'txn> Removal<'a, 'txn> {
     }
 
     /// Removes the messages of these runs, which may overlap. Returns how much that was of what stays in the journal.
-    pub(super) fn remove(mut self, runs: &mut [RemovedRun]) -> Result<BTreeMap<Part, u64>, StoreError> {
+    pub(super) fn remove(mut self, runs: &mut [RemovedRange]) -> Result<BTreeMap<Part, u64>, StoreError> {
         runs.sort_unstable_by_key(|run| (run.queue, run.space, run.numbers.start));
         for run in runs {
             let mut key = MessageKey { queue: run.queue, space: run.space, number: run.numbers.start };

@@ -353,7 +353,7 @@ fn unsealed(key: &[u8], sealed: &[u8]) -> Option<Unsealed> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{Builder, Checkpoint, NoJournal, RemovedRun};
+    use crate::store::{Builder, Checkpoint, NoJournal, RemovedRange};
 
     #[test]
     fn a_long_list_of_free_pages_is_no_damage_whichever_commit_has_freed_them() {
@@ -377,7 +377,7 @@ mod tests {
         }
         // A reader keeps the freed pages in their list.
         let _reader = store.snapshot().unwrap();
-        let removed = vec![RemovedRun { queue: 1, space: MessageKey::LIVE, numbers: 0..1 }];
+        let removed = vec![RemovedRange { queue: 1, space: MessageKey::LIVE, numbers: 0..1 }];
         store.checkpoint(Checkpoint { removed, ..Checkpoint::default() }, &NoJournal).unwrap();
     }
 }

@@ -40,17 +40,17 @@ fn payload(key: MessageKey, bytes: usize) -> Vec<u8> {
     text
 }
 
-fn run(segment: &mut Segment, first: MessageKey, sizes: &[usize]) -> MessageRun {
+fn run(segment: &mut Segment, first: MessageKey, sizes: &[usize]) -> MessageRange {
     let numbers = first.number..;
     let locations = numbers.zip(sizes).map(|(number, bytes)| match bytes {
         0 => Location::GAP,
         bytes => segment.append(&payload(first.at(number), *bytes)),
     });
-    MessageRun { first, locations: locations.collect() }
+    MessageRange { first, locations: locations.collect() }
 }
 
-fn removed(queue: u32, numbers: Range<u64>) -> RemovedRun {
-    RemovedRun { queue, space: MessageKey::LIVE, numbers }
+fn removed(queue: u32, numbers: Range<u64>) -> RemovedRange {
+    RemovedRange { queue, space: MessageKey::LIVE, numbers }
 }
 
 fn put(key: &str, value: &str) -> RowChange {
@@ -610,7 +610,7 @@ fn any_sequence_of_checkpoints_gives_what_a_map_gives() {
                 let typical = 1 << random.random_range(0..12);
                 let numbers = start..start + random.random_range(0..typical);
                 model.retain(|key, _| !(key.queue == queue && key.space == space && numbers.contains(&key.number)));
-                checkpoint.removed.push(RemovedRun { queue, space, numbers });
+                checkpoint.removed.push(RemovedRange { queue, space, numbers });
             }
             if random.random_ratio(1, 10) {
                 let queue = random.random_range(0..4);

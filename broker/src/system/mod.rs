@@ -6,19 +6,19 @@
 mod file_cache;
 mod file_limit;
 mod holes;
+mod notsent_lowat;
 pub(crate) mod past;
 mod remote;
 mod steady_clock;
 mod time_slice;
-mod notsent_lowat;
 mod write_through;
 
 pub(crate) use file_cache::forget_cache;
 pub use file_limit::raise_file_limit;
 pub(crate) use holes::punch_hole;
+pub use notsent_lowat::set_notsent_lowat;
+pub(crate) use notsent_lowat::unacknowledged_bytes;
 pub(crate) use remote::remote_file_system;
 pub(crate) use steady_clock::STEADY;
 pub(crate) use time_slice::set_time_slice;
-pub use notsent_lowat::keep_little_unsent;
-pub(crate) use notsent_lowat::unacknowledged_bytes;
 pub(crate) use write_through::WRITES_THROUGH;

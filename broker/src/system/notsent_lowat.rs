@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 
 /// Has the system keep little that was not sent yet.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
-pub fn keep_little_unsent(socket: &TcpStream) {
+pub fn set_notsent_lowat(socket: &TcpStream) {
     const UNSENT_BYTES: u32 = 256 << 10;
     if let Err(error) = socket2::SockRef::from(socket).set_tcp_notsent_lowat(UNSENT_BYTES) {
         tracing::debug!(%error, "TCP_NOTSENT_LOWAT is not available");
@@ -16,7 +16,7 @@ pub fn keep_little_unsent(socket: &TcpStream) {
 
 /// Other systems keep smaller buffers.
 #[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
-pub fn keep_little_unsent(_: &TcpStream) {}
+pub fn set_notsent_lowat(_: &TcpStream) {}
 
 /// Bytes that were written to a socket and that its peer has not acknowledged. 0 if the system does not say.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
-use qwerq_broker::journal::{Ahead, Appended, Applied, Arrived, Batch, Durability, Hold, Journal, JournalError, Options, Position, Syncer};
+use qwerq_broker::journal::{
+    Appended, Applied, Batch, Durability, Hold, Journal, JournalError, Options, PipelinedSync, PipelinedSyncDone, Position, Syncer,
+};
 
 use crate::model::{Entry, Log, Model};
 use crate::rng::Rng;
@@ -70,8 +72,8 @@ struct Shape {
 
 /// A batch that was written ahead.
 struct UnderWay {
-    sync: Option<Ahead<SimFile>>,
-    arrived: Option<Arrived>,
+    sync: Option<PipelinedSync<SimFile>>,
+    arrived: Option<PipelinedSyncDone>,
     /// Records up to its end.
     records: usize,
 }

@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use qwerq_broker::front_end::{Accepted, Descriptors, Entrance};
+use qwerq_broker::front_end::{Accepted, Acceptor, Descriptors};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -115,7 +115,7 @@ impl Place {
 
 /// Accepts connections. Those that find no place wait in the system's backlog, where they cost this process nothing.
 pub(crate) struct Door<'a> {
-    entrance: Entrance<'a>,
+    entrance: Acceptor<'a>,
     limits: Arc<Limits>,
     lobby: Arc<Semaphore>,
     clients: &'static str,
@@ -132,7 +132,7 @@ pub(crate) struct Door<'a> {
 impl<'a> Door<'a> {
     /// A port without probes has no lobby.
     pub(crate) fn new(
-        entrance: Entrance<'a>,
+        entrance: Acceptor<'a>,
         descriptors: Descriptors,
         clients: &'static str,
         connections_max: usize,

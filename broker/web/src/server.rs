@@ -15,7 +15,7 @@ use hyper::service::{Service, service_fn};
 use hyper::{HeaderMap, Request};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use qwerq_broker::front_end::{Entrance, Port, Tls, keep_little_unsent, speaks_tls};
+use qwerq_broker::front_end::{Acceptor, Port, Tls, set_notsent_lowat, speaks_tls};
 use qwerq_proto::{ErrorCode, wire};
 use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::TcpStream;
@@ -82,7 +82,7 @@ impl Peer {
         if let Err(error) = self.stream.set_nodelay(true) {
             tracing::debug!(target: "qwerq_broker::http::server", %error, "TCP_NODELAY is not available");
         }
-        keep_little_unsent(&self.stream);
+        set_notsent_lowat(&self.stream);
         Socket::new(Arc::clone(&self.stream), Arc::clone(&self.visit))
     }
 
@@ -129,7 +129,7 @@ pub fn client_name(headers: &HeaderMap, unnamed: &str) -> String {
 /// client that stalls in the middle of a request can delay the return, so the broker limits its wait.
 pub async fn serve(port: Port, Site { clients, router, refuse, connections_max, probes }: Site) {
     let Port { listener, descriptors, tls, budget, stop: mut shutdown } = port;
-    let mut door = Door::new(Entrance::new(&listener, clients, None), descriptors, clients, connections_max, !probes.is_empty());
+    let mut door = Door::new(Acceptor::new(&listener, clients, None), descriptors, clients, connections_max, !probes.is_empty());
     let refusing = Router::new().fallback(async move |headers: HeaderMap| tls_required(&headers, refuse));
     let (stop, stopped) = watch::channel(false);
     let mut connections = JoinSet::new();

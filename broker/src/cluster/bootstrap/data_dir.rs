@@ -8,9 +8,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::cluster::raft::hard_state::{self, HardState, HardStateError};
 use crate::cluster::membership::known_members;
-use crate::cluster::raft::applied_state::Mark;
+use crate::cluster::raft::applied_state::AppliedState;
+use crate::cluster::raft::hard_state::{self, HardState, HardStateError};
 use crate::files::DiskFiles;
 use crate::store::{Store, StoreError, StoreOptions, begin_journal};
 
@@ -22,7 +22,7 @@ const DISCARD: &str = "discard";
 
 /// Why a snapshot does not take the place of the files.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum HomeError {
+pub(crate) enum DataDirError {
     /// The system refuses.
     #[error("{}: {action} failed", path.display())]
     Io { path: PathBuf, action: &'static str, source: io::Error },
@@ -32,8 +32,8 @@ pub(crate) enum HomeError {
     HardState(#[from] HardStateError),
 }
 
-fn on<'a>(path: &'a Path, action: &'static str) -> impl FnOnce(io::Error) -> HomeError + 'a {
-    move |source| HomeError::Io { path: path.to_owned(), action, source }
+fn on<'a>(path: &'a Path, action: &'static str) -> impl FnOnce(io::Error) -> DataDirError + 'a {
+    move |source| DataDirError::Io { path: path.to_owned(), action, source }
 }
 
 /// Makes room for a snapshot; returns where its store goes.
@@ -79,7 +79,7 @@ fn sync(directory: &Path) -> io::Result<()> {
     fs::File::open(directory)?.sync_all()
 }
 
-fn remove(path: &Path) -> Result<(), HomeError> {
+fn remove(path: &Path) -> Result<(), DataDirError> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(on(path, "removing it")(error)),
         _ => Ok(()),
@@ -88,7 +88,7 @@ fn remove(path: &Path) -> Result<(), HomeError> {
 
 /// Has a complete snapshot take the place of store and journal; forgets an incomplete one. Every step may be repeated after a crash.
 /// `files` is where the hard state is.
-pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), HomeError> {
+pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), DataDirError> {
     let incoming = data_dir.join(INCOMING);
     if !incoming.exists() {
         return Ok(());
@@ -120,7 +120,7 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), HomeError
         // The log begins behind the snapshot.
         match HardState::load(files) {
             Ok(Some(mut hard_state)) => {
-                hard_state.purged = Mark::of(&store)?.and_then(|mark| mark.last).or(hard_state.purged);
+                hard_state.purged = AppliedState::of(&store)?.and_then(|mark| mark.last).or(hard_state.purged);
                 hard_state.save(files)?;
             }
             // Whoever needs them finds out.
@@ -145,7 +145,7 @@ pub(crate) fn name_for_damaged(data_dir: &Path) -> String {
 }
 
 /// Moves store and journal away, so that the node can begin empty; returns where to.
-pub(crate) fn set_aside(data_dir: &Path) -> Result<PathBuf, HomeError> {
+pub(crate) fn set_aside(data_dir: &Path) -> Result<PathBuf, DataDirError> {
     let place = data_dir.join(name_for_damaged(data_dir));
     fs::create_dir(&place).map_err(on(&place, "creating it"))?;
     for name in ["store", "journal"] {
@@ -159,7 +159,7 @@ pub(crate) fn set_aside(data_dir: &Path) -> Result<PathBuf, HomeError> {
 }
 
 /// Has a store that was built where [`begin_incoming`] said take the place of damaged files; returns where these are.
-pub(crate) fn replace_damaged(data_dir: &Path) -> Result<PathBuf, HomeError> {
+pub(crate) fn replace_damaged(data_dir: &Path) -> Result<PathBuf, DataDirError> {
     complete_incoming(data_dir).map_err(on(data_dir, "keeping the new store"))?;
     let place = set_aside(data_dir)?;
     // Where the votes are elsewhere, the node's next start does it.

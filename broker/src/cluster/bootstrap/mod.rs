@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use super::network::{Identity, Welcome, Wire, probe};
-use crate::accept::Entrance;
+use crate::accept::Acceptor;
 
 /// How often the others are asked.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
@@ -198,7 +198,7 @@ async fn ask(identity: &Arc<Identity>, peers: &[(u64, String)], shows: impl Fn(W
 
 /// Answers other nodes that this one is in no cluster. One that wants to send it its log has found a member.
 async fn answer(identity: &Arc<Identity>, listener: &tokio::net::TcpListener, found: &mpsc::UnboundedSender<Beginning>) {
-    let mut entrance = Entrance::new(listener, "other nodes", None);
+    let mut entrance = Acceptor::new(listener, "other nodes", None);
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
@@ -230,8 +230,8 @@ async fn greet(identity: &Identity, stream: TcpStream, peer: SocketAddr, found: 
 
 #[cfg(test)]
 mod tests {
-    use crate::cluster::raft::types::Address;
     use super::*;
+    use crate::cluster::raft::types::Address;
 
     #[test]
     fn a_cluster_begins_when_all_say_that_there_is_none() {

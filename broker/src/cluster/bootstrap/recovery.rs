@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 
 use openraft::{EntryPayload, LeaderId};
 
-use crate::cluster::raft::hard_state::{HardState, HardStateError};
-use super::data_dir::{self, HomeError};
+use super::data_dir::{self, DataDirError};
 use crate::cluster::membership::known_members::KnownMembers;
-use crate::cluster::raft::applied_state::Mark;
-use crate::cluster::raft::types::{Address, Entry, LogId, Membership, Vote};
+use crate::cluster::raft::applied_state::AppliedState;
+use crate::cluster::raft::hard_state::{HardState, HardStateError};
 use crate::cluster::raft::record::{self, journal_index};
+use crate::cluster::raft::types::{Address, Entry, LogId, Membership, Vote};
 use crate::files::DiskFiles;
 use crate::journal::{self, Applied, Batch, Journal, JournalError};
 use crate::store::{Replacement, Store, StoreError, StoreOptions};
@@ -73,7 +73,7 @@ macro_rules! from_files {
     };
 }
 
-from_files!(HomeError, HardStateError, StoreError, JournalError);
+from_files!(DataDirError, HardStateError, StoreError, JournalError);
 
 /// What is left of a cluster in a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -134,7 +134,7 @@ impl Recovery {
             votes => votes?,
         };
         let store = Store::open(&place, StoreOptions::default())?;
-        let Some(mut mark) = Mark::of(&store)?.filter(|_| votes.as_ref().is_none_or(|votes| votes.cluster_id.is_some())) else {
+        let Some(mut mark) = AppliedState::of(&store)?.filter(|_| votes.as_ref().is_none_or(|votes| votes.cluster_id.is_some())) else {
             return Err(votes.map_or_else(nobody, |votes| RecoveryError::Empty(votes.node_id)));
         };
         let has_votes = votes.is_some();
@@ -143,7 +143,8 @@ impl Recovery {
             let (node_id, cluster_id) = known.or_else(|| named.0.zip(named.1.map(str::to_owned)))?;
             Some(HardState { cluster_id: Some(cluster_id), purged: mark.last, healing: None, ..HardState::new(node_id) })
         };
-        let mut hard_state = votes.or_else(known).ok_or_else(|| RecoveryError::Nameless(cluster_dir.join(crate::cluster::raft::hard_state::NAME)))?;
+        let mut hard_state =
+            votes.or_else(known).ok_or_else(|| RecoveryError::Nameless(cluster_dir.join(crate::cluster::raft::hard_state::NAME)))?;
         let path = data_dir.join("journal");
         let journal_files = DiskFiles::open(&path).map_err(|source| RecoveryError::Io { path, source })?;
         let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));

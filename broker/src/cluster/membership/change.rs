@@ -10,17 +10,17 @@ use std::time::{Duration, Instant};
 use openraft::ChangeMembers;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::cluster::raft::apply_queue::Queue;
 use super::known_members::KnownMembers;
-use crate::cluster::raft::lease::Lease;
+use super::voters;
 use crate::cluster::link::Standing;
-use crate::cluster::raft::log::{Log, chain};
-use crate::cluster::raft::moment::Moment;
 use crate::cluster::network::{Identity, Left, leave_to, probe, tell_to_elect};
 use crate::cluster::node::LOOK_FOR_INVITED;
+use crate::cluster::raft::apply_queue::Queue;
+use crate::cluster::raft::lease::Lease;
+use crate::cluster::raft::log::{Log, chain};
+use crate::cluster::raft::moment::Moment;
 use crate::cluster::raft::types::{Address, Raft};
 use crate::cluster::status::{Change, ClusterError, ClusterStatus};
-use super::voters;
 use crate::files::DiskFiles;
 use crate::limits::{ELECTION_MAX, LEADER_HEARTBEAT};
 

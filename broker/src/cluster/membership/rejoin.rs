@@ -12,11 +12,11 @@ use std::collections::BTreeSet;
 use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{LeaderId, RaftTypeConfig};
 
+use crate::cluster::network::Led;
 use crate::cluster::raft::fan_out::until_enough;
 use crate::cluster::raft::log::Log;
-use crate::cluster::network::Led;
-use crate::cluster::raft::types::{LogId, Raft, Vote};
 use crate::cluster::raft::rpc::RpcError;
+use crate::cluster::raft::types::{LogId, Raft, Vote};
 use crate::files::Files;
 use crate::limits::ELECTION_MAX;
 

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::raft::apply_queue::Queue;
 use crate::cluster::link::Standing;
+use crate::cluster::raft::apply_queue::Queue;
 use crate::cluster::raft::log::{Log, LogError};
 use crate::files::Files;
 

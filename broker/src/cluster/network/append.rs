@@ -6,9 +6,9 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::raft::AppendEntriesRequest;
 use openraft::{CommittedLeaderId, LeaderId};
 
-use crate::cluster::raft::types::{LogId, Raft, Vote};
-use crate::cluster::raft::record;
 use super::broken;
+use crate::cluster::raft::record;
+use crate::cluster::raft::types::{LogId, Raft, Vote};
 
 /// The body of a request, in parts that are sent one after the other. The entries are not copied.
 pub(crate) fn encode(request: &AppendEntriesRequest<Raft>) -> Vec<Bytes> {
@@ -98,8 +98,8 @@ mod tests {
 
     use openraft::EntryPayload;
 
-    use crate::cluster::raft::types::{Entry, Membership, Turn};
     use super::*;
+    use crate::cluster::raft::types::{Entry, Membership, Turn};
 
     #[test]
     fn a_request_comes_as_it_was_sent_and_never_half() {

@@ -15,8 +15,8 @@ use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::cluster::status::Member;
 use super::{Identity, Welcome, probe};
+use crate::cluster::status::Member;
 use crate::tls::{Fingerprint, Tls, connect_pinned};
 use crate::token::{Token, new_secret};
 

@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use qwerq_core::Format;
 use serde::{Deserialize, Serialize};
 
+use super::{Identity, Offer, VERSION, Wire, broken, json, kind};
 use crate::cluster::membership::formats::Formats;
 use crate::cluster::raft::types::Address;
-use super::{Identity, Offer, VERSION, Wire, broken, json, kind};
 use crate::limits::HELLO_TIMEOUT;
 
 /// The first frame of whoever dials. It has the token, and therefore no `Debug`.

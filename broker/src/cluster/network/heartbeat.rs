@@ -13,14 +13,14 @@ use openraft::raft::AppendEntriesRequest;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use crate::cluster::raft::lease::Lease;
-use crate::cluster::link::Standing;
-use crate::cluster::raft::log::Log;
-use crate::cluster::raft::moment::Moment;
-use crate::cluster::raft::types::Vote;
-use crate::cluster::raft::rpc;
 use super::peer::log_wire;
 use super::{Appended, Identity, append, kind};
+use crate::cluster::link::Standing;
+use crate::cluster::raft::lease::Lease;
+use crate::cluster::raft::log::Log;
+use crate::cluster::raft::moment::Moment;
+use crate::cluster::raft::rpc;
+use crate::cluster::raft::types::Vote;
 use crate::files::Files;
 use crate::limits::LEADER_HEARTBEAT;
 

@@ -4,17 +4,17 @@
 //! other answers, one request at a time. Frames are `length u32 | kind u8 | body`, little-endian. Everything but APPEND, REFUSALS and the chunks of
 //! a snapshot is JSON. Read on in `greeting.rs` (HELLO), `peer.rs` (asking) and `server.rs` (answering).
 
+mod addresses;
 pub(crate) mod append;
 mod front_ends;
 mod handshake;
 mod heartbeat;
-mod transport;
 pub(super) mod log_throttle;
+mod misdirected_clients;
 mod peer;
 mod refusals;
 mod server;
-mod misdirected_clients;
-mod addresses;
+mod transport;
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -30,8 +30,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::membership::formats::Formats;
 use self::log_throttle::LogThrottle;
+use super::membership::formats::Formats;
 use super::raft::types::{Address, Vote};
 use crate::limits::NODE_FRAME_BYTES_MAX;
 use crate::metrics::Metrics;
@@ -39,15 +39,15 @@ use crate::store::Shortage;
 use crate::tls::Tls;
 use crate::token::Token;
 
+pub(crate) use addresses::Whereabouts;
 pub use front_ends::Stream as FrontEndStream;
 pub(crate) use front_ends::{FrontEnds, Hops, Offer};
 pub(crate) use handshake::{Hello, Led, Refused, Welcome};
 pub(crate) use heartbeat::Heart;
-use transport::Stream;
 pub(crate) use peer::{Dialler, leave_to, pre_vote, probe, tell_to_elect};
 pub(crate) use refusals::pass_on_refusals;
 pub(crate) use server::{Answering, serve};
-pub(crate) use addresses::Whereabouts;
+use transport::Stream;
 
 /// The version of what is spoken here.
 const VERSION: u16 = 1;

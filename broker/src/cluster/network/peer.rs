@@ -16,16 +16,17 @@ use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::raft::lease::Lease;
-use crate::cluster::raft::log::{Log, next};
-use crate::cluster::raft::moment::Moment;
-use crate::cluster::raft::types::{Address, LogId, Raft, Vote};
-use crate::cluster::raft::snapshot;
-use super::super::{promises, rpc};
 use super::{
     Appended, Hello, Identity, Led, Left, Refused, SnapshotEnd, SnapshotHead, SnapshotWanted, VERSION, Welcome, Wire, append, begin,
     broken, end, json, kind,
 };
+use crate::cluster::membership::rejoin;
+use crate::cluster::raft::lease::Lease;
+use crate::cluster::raft::log::{Log, next};
+use crate::cluster::raft::moment::Moment;
+use crate::cluster::raft::rpc;
+use crate::cluster::raft::snapshot;
+use crate::cluster::raft::types::{Address, LogId, Raft, Vote};
 use crate::files::Files;
 use crate::limits::{NODE_FRAME_BYTES_MAX, SNAPSHOT_CHUNK_TIMEOUT};
 
@@ -215,7 +216,7 @@ pub(crate) async fn pre_vote(
 /// Asks a node what it has promised, see `promises.rs`.
 pub(crate) async fn ask_vote(identity: &Identity, cluster: Option<String>, to: u64, address: &str) -> io::Result<VoteResponse<u64>> {
     let (mut wire, _) = dial(identity, cluster, to, address, Purpose::Request).await?;
-    wire.send_json(kind::VOTE, &promises::question()).await?;
+    wire.send_json(kind::VOTE, &rejoin::question()).await?;
     json(&wire.expect(kind::VOTED).await?)
 }
 

@@ -12,22 +12,24 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::cluster::raft::apply_queue::Queue;
-use crate::cluster::raft::lease::Lease;
-use crate::cluster::link::Standing;
-use crate::cluster::raft::log::Log;
-use crate::cluster::raft::types::{LogId, Raft, Vote};
-use crate::cluster::raft::record;
-use crate::cluster::raft::snapshot::{Incoming, IncomingError};
-use crate::cluster::raft::snapshot_space::{Fit, SnapshotRoom};
-use crate::cluster::state::State;
-use crate::cluster::membership::superseded::{self, Successor};
-use super::super::{home, promises, rpc};
 use super::peer::ask_vote;
 use super::{
     Appended, Hello, Identity, Left, Refused, SnapshotEnd, SnapshotHead, SnapshotWanted, Wire, append, broken, json, kind, refusals,
 };
-use crate::accept::Entrance;
+use crate::accept::Acceptor;
+use crate::cluster::bootstrap::data_dir;
+use crate::cluster::link::Standing;
+use crate::cluster::membership::rejoin;
+use crate::cluster::membership::superseded::{self, Successor};
+use crate::cluster::raft::apply_queue::Queue;
+use crate::cluster::raft::lease::Lease;
+use crate::cluster::raft::log::Log;
+use crate::cluster::raft::record;
+use crate::cluster::raft::rpc;
+use crate::cluster::raft::snapshot::{Incoming, IncomingError};
+use crate::cluster::raft::snapshot_space::{Fit, SnapshotRoom};
+use crate::cluster::raft::types::{LogId, Raft, Vote};
+use crate::cluster::state::State;
 use crate::files::{Files, Reserve};
 use crate::limits::{NODE_FRAME_BYTES_MAX, SEGMENT_BYTES, SNAPSHOT_CHUNK_TIMEOUT};
 use crate::quantity;
@@ -58,7 +60,7 @@ pub(crate) struct Answering<F: Files> {
 pub(crate) async fn serve<F: Files>(listener: &TcpListener, answering: Arc<Answering<F>>) {
     let mut connections = JoinSet::new();
     // There are few of them, and the cluster needs them.
-    let mut entrance = Entrance::new(listener, "other nodes", None);
+    let mut entrance = Acceptor::new(listener, "other nodes", None);
     loop {
         tokio::select! {
             accepted = entrance.next() => {
@@ -148,7 +150,7 @@ impl<F: Files> Answering<F> {
                     }
                 }
             };
-            let learnt = promises::learn(&self.raft, &self.log, hello.leads.as_ref(), asked).await;
+            let learnt = rejoin::learn(&self.raft, &self.log, hello.leads.as_ref(), asked).await;
             if let Err(error) = &learnt
                 && self.identity.log_throttle.allows(&error.to_string())
             {
@@ -259,7 +261,7 @@ impl<F: Files> Answering<F> {
                 room.overflowed();
             }
             let data_dir = self.data_dir.clone();
-            blocking(move || home::forget_incoming(&data_dir)).await?;
+            blocking(move || data_dir::forget_incoming(&data_dir)).await?;
         }
         built
     }
@@ -268,7 +270,7 @@ impl<F: Files> Answering<F> {
     async fn discard_data(&self, vote: Vote, last: LogId) -> io::Result<()> {
         let mut ended = self.ended.write().await;
         if self.wants(vote, last).await? {
-            home::discard_data(&self.data_dir)?;
+            data_dir::discard_data(&self.data_dir)?;
             *ended = true;
             tracing::warn!(
                 "the leader's snapshot has no room beside this node's old data, so the node deletes that. It votes again when it has caught up"
@@ -281,7 +283,7 @@ impl<F: Files> Answering<F> {
 
     /// Puts a snapshot together beside the data, and has the node start from it.
     async fn build_snapshot(&self, wire: &mut Wire, head: &SnapshotHead, last: LogId) -> io::Result<()> {
-        let directory = home::begin_incoming(&self.data_dir)?;
+        let directory = data_dir::begin_incoming(&self.data_dir)?;
         let mut incoming = blocking(move || Incoming::begin(&directory).map_err(io::Error::other)).await?;
         let mut received = SnapshotEnd { chunks: 0, crc: 0 };
         loop {
@@ -320,7 +322,7 @@ impl<F: Files> Answering<F> {
             return Err(io::Error::other("the log has gone on without the snapshot"));
         }
         let data_dir = self.data_dir.clone();
-        blocking(move || home::complete_incoming(&data_dir)).await?;
+        blocking(move || data_dir::complete_incoming(&data_dir)).await?;
         *ended = true;
         // Nobody listens any more only when the node is stopping; the next start finds the snapshot.
         let _ = self.replaced.send(());

@@ -5,23 +5,23 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 
-use super::types::{LogId, StoredMembership};
 use super::record::{self, NoEntry};
+use super::types::{LogId, StoredMembership};
 use crate::journal::{Applied, Record};
 use crate::store::{NODE_ROW, RowChange, Snapshot, Store, StoreError};
 
 /// Whether a row is the cluster's, and not the core's.
-pub(crate) fn is_own(key: &[u8]) -> bool {
+pub(crate) fn is_cluster_row(key: &[u8]) -> bool {
     key == NODE_ROW
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Mark {
+pub(crate) struct AppliedState {
     pub(crate) last: Option<LogId>,
     pub(crate) membership: StoredMembership,
 }
 
-impl Mark {
+impl AppliedState {
     /// Whether it is that of a cluster that has just begun.
     pub(crate) fn is_first(&self) -> bool {
         self.last.is_none_or(|last| last.leader_id.term == 0)
@@ -43,12 +43,12 @@ impl Mark {
     }
 
     /// The mark of a store that holds everything up to `applied`.
-    pub(crate) fn through(&self, applied: Applied) -> Mark {
-        Mark { last: (applied.index > 0).then(|| record::log_id(applied.term, applied.index)), membership: self.membership.clone() }
+    pub(crate) fn through(&self, applied: Applied) -> AppliedState {
+        AppliedState { last: (applied.index > 0).then(|| record::log_id(applied.term, applied.index)), membership: self.membership.clone() }
     }
 
     /// The mark in a row; `None`: it is damaged.
-    pub(crate) fn read(row: &[u8]) -> Option<Mark> {
+    pub(crate) fn read(row: &[u8]) -> Option<AppliedState> {
         serde_json::from_slice(row).ok()
     }
 
@@ -62,11 +62,11 @@ impl Mark {
     }
 
     /// The mark of a store; `None`: it is no member's.
-    pub(crate) fn of(store: &Store) -> Result<Option<Mark>, StoreError> {
-        Mark::of_snapshot(&store.snapshot()?)
+    pub(crate) fn of(store: &Store) -> Result<Option<AppliedState>, StoreError> {
+        AppliedState::of_snapshot(&store.snapshot()?)
     }
 
-    pub(crate) fn of_snapshot(snapshot: &Snapshot) -> Result<Option<Mark>, StoreError> {
+    pub(crate) fn of_snapshot(snapshot: &Snapshot) -> Result<Option<AppliedState>, StoreError> {
         let found = snapshot.row(NODE_ROW)?.map(serde_json::from_slice).transpose();
         found.map_err(|source| StoreError::UnreadableRow { key: NODE_ROW.to_vec(), source: source.into() })
     }

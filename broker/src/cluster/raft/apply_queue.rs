@@ -8,9 +8,9 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::types::{LogId, StoredMembership};
-use crate::runtime::{Signal, now};
 use crate::journal::Position;
 use crate::limits::COMMITTED_BYTES_MAX;
+use crate::runtime::{Signal, now};
 
 /// An entry that is committed and, here, on the disk.
 #[derive(Debug)]

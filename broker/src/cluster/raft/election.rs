@@ -19,16 +19,16 @@ use std::time::{Duration, Instant};
 use openraft::{AsyncRuntime, ServerState};
 
 use super::fan_out::until_enough;
-use crate::cluster::membership::healing;
 use super::lease::Lease;
-use crate::cluster::link::Standing;
 use super::log::{Log, chain};
-use super::types::{Address, LogId, Raft};
 use super::types::Runtime;
-use crate::runtime::{now, part_of};
+use super::types::{Address, LogId, Raft};
+use crate::cluster::link::Standing;
+use crate::cluster::membership::healing;
 use crate::cluster::state::State;
 use crate::files::Files;
 use crate::limits::{ELECTION_MAX, LEADER_HEARTBEAT};
+use crate::runtime::{now, part_of};
 
 /// How long others may take to say whether they would vote for this node.
 const PRE_VOTE_TIMEOUT: Duration = ELECTION_MAX;

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::files::{File, Files};
 
-use super::types::{LogId, Vote};
 use super::record::journal_index;
+use super::types::{LogId, Vote};
 use crate::cluster::membership::superseded::Successor;
 
 /// The file's name, in the cluster's directory.

@@ -11,8 +11,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::moment::Moment;
-use crate::cluster::network::Led;
 use super::types::Membership;
+use crate::cluster::network::Led;
 use crate::limits::{LEADER_LEASE, NODE_ALIVE};
 use crate::store::{Shortage, Write};
 

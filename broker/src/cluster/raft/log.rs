@@ -23,14 +23,14 @@ use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOErr
 use tokio::sync::{oneshot, watch};
 
 use super::hard_state::{HardState, HardStateError};
-use super::types::{Entry, LogId, Raft, StorageError, Vote};
+use super::lagging_nodes::Trailing;
 use super::record::{self, NoEntry, journal_index};
 use super::segment_reuse::{Covered, HeldJournal, Reuse};
-use crate::runtime::blocking;
-use super::lagging_nodes::Trailing;
+use super::types::{Entry, LogId, Raft, StorageError, Vote};
 use crate::files::Files;
 use crate::journal::{Applied, Batch, Journal, JournalError, Reader, Spare};
 use crate::limits::{LOG_CACHE_BYTES_MAX, REPLICATED_BYTES};
+use crate::runtime::blocking;
 
 /// Bytes of a batch after which it takes no more entries.
 const BATCH_BYTES_MAX: usize = 8 << 20;

@@ -6,16 +6,18 @@ use openraft::error::{Fatal, RaftError};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 
 use super::lease::Lease;
-use crate::cluster::link::Standing;
 use super::log::{Log, LogError, next};
 use super::moment::Moment;
-use super::types::{LogId, Raft};
 use super::types::Runtime;
-use crate::runtime::{now};
+use super::types::{LogId, Raft};
+use crate::cluster::link::Standing;
+use crate::cluster::membership::healing;
+use crate::cluster::membership::rejoin;
+use crate::cluster::raft::election;
 use crate::cluster::state::State;
-use super::{campaign, healing, promises};
 use crate::files::Files;
 use crate::limits::{ELECTION_MIN, LEADER_HEARTBEAT};
+use crate::runtime::now;
 
 /// Why a request has no answer.
 #[derive(Debug, thiserror::Error)]
@@ -94,7 +96,7 @@ pub(crate) async fn vote<F: Files>(
     lease: &Lease,
     request: VoteRequest<u64>,
 ) -> Result<VoteResponse<u64>, RpcError> {
-    if promises::is_question(&request) {
+    if rejoin::is_question(&request) {
         // One that heals does not know all that it should.
         let silent = Vec::new();
         return if log.is_healing() { Err(RpcError::Unknowing { silent }) } else { Ok(not_granted(raft, log)) };
@@ -111,7 +113,7 @@ pub(crate) async fn vote<F: Files>(
 pub(crate) async fn elect(raft: &openraft::Raft<Raft>, standing: &Standing) -> Result<(), RpcError> {
     // The last request of the leader that hands over may have been late, too.
     let until = now() + ELECTION_MIN;
-    while campaign::hears(standing) || standing.is_starting() {
+    while election::hears(standing) || standing.is_starting() {
         if now() >= until {
             return Err(RpcError::Following);
         }
@@ -128,9 +130,9 @@ fn not_granted<F: Files>(raft: &openraft::Raft<Raft>, log: &Log<F>) -> VoteRespo
 mod tests {
     use openraft::{EntryPayload, Vote};
 
-    use crate::cluster::raft::types::Entry;
-    use crate::cluster::raft::record::log_id;
     use super::*;
+    use crate::cluster::raft::record::log_id;
+    use crate::cluster::raft::types::Entry;
 
     #[test]
     fn a_request_whose_entries_do_not_follow_is_neither_sent_nor_taken() {

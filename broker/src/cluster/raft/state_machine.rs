@@ -5,9 +5,9 @@ use std::sync::Arc;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, SnapshotMeta, StorageIOError};
 
+use super::applied_state::AppliedState;
 use super::apply_queue::{Committed, Content, Queue};
 use super::log::{Log, LogError, Synced, next};
-use super::applied_state::Mark;
 use super::types::{Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
 use crate::files::Files;
 use crate::store::{NoJournal, Payloads, Store, StoreError};
@@ -43,7 +43,7 @@ impl<F: Files> Machine<F> {
 /// The store as of its last checkpoint.
 fn snapshot(store: &Store, journal: impl Payloads + Send + Sync + 'static) -> Result<Snapshot, StoreError> {
     let view = store.snapshot()?.beside(journal);
-    let mark = Mark::of_snapshot(&view)?.unwrap_or_default();
+    let mark = AppliedState::of_snapshot(&view)?.unwrap_or_default();
     let snapshot_id = mark.last.map(|last| last.to_string()).unwrap_or_default();
     let meta = SnapshotMeta { last_log_id: mark.last, last_membership: mark.membership, snapshot_id };
     Ok(Snapshot { meta, snapshot: Box::new(SnapshotData(view)) })
@@ -57,7 +57,7 @@ impl<F: Files> RaftStateMachine<Raft> for Machine<F> {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
-        let mark = Mark::of(&self.store).map_err(|error| on_read(&error))?.unwrap_or_default();
+        let mark = AppliedState::of(&self.store).map_err(|error| on_read(&error))?.unwrap_or_default();
         Ok((mark.last, mark.membership))
     }
 
@@ -95,7 +95,11 @@ impl<F: Files> RaftStateMachine<Raft> for Machine<F> {
         Err(StorageIOError::write_snapshot(None, &Elsewhere).into())
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta<u64, super::types::Address>, _: Box<SnapshotData>) -> Result<(), StorageError> {
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta<u64, super::types::Address>,
+        _: Box<SnapshotData>,
+    ) -> Result<(), StorageError> {
         Err(StorageIOError::write_snapshot(Some(meta.signature()), &Elsewhere).into())
     }
 

@@ -7,11 +7,11 @@ use openraft::ServerState;
 
 use super::apply_queue::Queue;
 use super::lease::Lease;
-use crate::cluster::link::Standing;
 use super::log::Log;
 use super::types::{LogId, Raft};
-use crate::runtime::now as clock;
+use crate::cluster::link::Standing;
 use crate::files::Files;
+use crate::runtime::now as clock;
 
 /// What it takes.
 pub(crate) struct Watch<F: Files> {

@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 use qwerq_core::{Body, Entry};
 
-use crate::cluster::leadership::Leadership;
-use crate::cluster::raft::types::LogId;
-use crate::cluster::turn::Turn;
 use super::limits::Limits;
 use super::runtime::stamp;
 use super::shard::number_of;
+use crate::cluster::leadership::Leadership;
+use crate::cluster::raft::types::LogId;
+use crate::cluster::turn::Turn;
 
 /// The ledger; clones are the same one.
 #[derive(Clone)]

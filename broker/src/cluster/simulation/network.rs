@@ -18,18 +18,20 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotRespon
 use openraft::{OptionalSend, Snapshot};
 use tokio::sync::oneshot;
 
-use crate::cluster::raft::apply_queue::Queue;
-use crate::cluster::raft::lease::Lease;
-use crate::cluster::link::Standing;
-use crate::cluster::raft::log::{Log, next};
-use crate::cluster::raft::moment::Moment;
-use crate::cluster::network::{Led, append};
-use crate::cluster::raft::types::{Address, LogId, Raft, Vote};
-use crate::cluster::raft::snapshot::{self, Incoming};
-use super::super::{promises, record, rpc};
 use super::connection::Door;
 use super::ledger::Ledger;
 use super::runtime::{WORLD, dice, instant, sleep, spawn_on, up_to};
+use crate::cluster::link::Standing;
+use crate::cluster::membership::rejoin;
+use crate::cluster::network::{Led, append};
+use crate::cluster::raft::apply_queue::Queue;
+use crate::cluster::raft::lease::Lease;
+use crate::cluster::raft::log::{Log, next};
+use crate::cluster::raft::moment::Moment;
+use crate::cluster::raft::record;
+use crate::cluster::raft::rpc;
+use crate::cluster::raft::snapshot::{self, Incoming};
+use crate::cluster::raft::types::{Address, LogId, Raft, Vote};
 use crate::files::DiskFiles;
 use crate::store::Applied;
 
@@ -261,9 +263,9 @@ impl<T> FromLeader<T> {
         let own = end.log.hard_state().node_id;
         let asked = |id, _| {
             let net = self.net.clone();
-            async move { net.ask(own, id, promises::question(), answer_vote).await.ok() }
+            async move { net.ask(own, id, rejoin::question(), answer_vote).await.ok() }
         };
-        promises::learn(&end.raft, &end.log, Some(&self.led), asked).await.ok()
+        rejoin::learn(&end.raft, &end.log, Some(&self.led), asked).await.ok()
     }
 }
 

@@ -15,16 +15,17 @@ use qwerq_core::options::{OnFailure, SchemaMode};
 use qwerq_core::{QueueOptions, State};
 use qwerq_proto::{Frame, Opcode, wire};
 
-use crate::cluster::link::Standing;
-use crate::cluster::raft::types::SnapshotData;
-use crate::cluster::status::{Cluster, ClusterStatus, Role};
-use super::super::{mark, snapshot};
 use super::connection::{Door, delivered};
 use super::ledger::{Ledger, Number};
 use super::limits::limited;
 use super::runtime::now as world_time;
 use super::thread::Thread;
 use crate::calls::Calls;
+use crate::cluster::link::Standing;
+use crate::cluster::raft::applied_state;
+use crate::cluster::raft::snapshot;
+use crate::cluster::raft::types::SnapshotData;
+use crate::cluster::status::{Cluster, ClusterStatus, Role};
 use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::policies::Policies;
@@ -203,7 +204,7 @@ impl Payloads for Nothing {
 }
 
 /// The mark of a cluster's first members, and an empty state.
-pub(super) fn found(dir: &Path, mark: &mark::Mark, applied: store::Applied) {
+pub(super) fn found(dir: &Path, mark: &applied_state::AppliedState, applied: store::Applied) {
     let store = Store::open(dir, super::node::store_options()).unwrap();
     store.checkpoint(Checkpoint { rows: vec![mark.row()], applied, ..Checkpoint::default() }, &Nothing).unwrap();
 }

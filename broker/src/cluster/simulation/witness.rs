@@ -3,9 +3,9 @@
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, SnapshotMeta};
 
+use super::ledger::Ledger;
 use crate::cluster::raft::state_machine::{Builder, Machine};
 use crate::cluster::raft::types::{Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
-use super::ledger::Ledger;
 use crate::files::DiskFiles;
 
 pub(super) struct Witness {

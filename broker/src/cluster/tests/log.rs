@@ -6,10 +6,10 @@ use std::path::Path;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::{EntryPayload, LogState, RaftLogReader};
 
-use crate::cluster::raft::log::Log;
-use crate::cluster::raft::types::{Entry, LogId, Turn, Vote};
-use crate::cluster::raft::record;
 use super::{home, keep_purged_record, open_log, run};
+use crate::cluster::raft::log::Log;
+use crate::cluster::raft::record;
+use crate::cluster::raft::types::{Entry, LogId, Turn, Vote};
 use crate::files::DiskFiles;
 use crate::store::{Location, Payloads};
 

@@ -12,8 +12,8 @@ use tempfile::TempDir;
 
 use super::raft::hard_state::HardState;
 use super::raft::log::Log;
-use super::raft::types::LogId;
 use super::raft::record;
+use super::raft::types::LogId;
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal};
 use crate::store::Applied;

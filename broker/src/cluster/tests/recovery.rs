@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::cluster::raft::hard_state::HardState;
-use crate::cluster::raft::applied_state::Mark;
-use crate::cluster::raft::types::{Address, Membership, StoredMembership};
-use crate::cluster::raft::record::log_id;
-use crate::cluster::bootstrap::recovery::{Recovery, RecoveryError};
 use super::home;
+use crate::cluster::bootstrap::recovery::{Recovery, RecoveryError};
+use crate::cluster::raft::applied_state::AppliedState;
+use crate::cluster::raft::hard_state::HardState;
+use crate::cluster::raft::record::log_id;
+use crate::cluster::raft::types::{Address, Membership, StoredMembership};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal};
 use crate::store::{Applied, Checkpoint, Location, Payloads, Store, StoreOptions};
@@ -28,7 +28,7 @@ fn survivor(path: &Path) {
     let last = Some(log_id(applied.term, applied.index));
     let nodes: BTreeMap<u64, Address> = (1..=3).map(|id| (id, Address::default())).collect();
     let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
-    let mark = Mark { last, membership: StoredMembership::new(last, membership) };
+    let mark = AppliedState { last, membership: StoredMembership::new(last, membership) };
     let store = Store::open(&path.join("store"), StoreOptions::default()).unwrap();
     store.checkpoint(Checkpoint { rows: vec![mark.row()], applied, ..Checkpoint::default() }, &Nothing).unwrap();
     let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));

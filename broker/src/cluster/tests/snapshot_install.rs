@@ -3,16 +3,16 @@
 use std::fs;
 use std::path::Path;
 
-use crate::cluster::raft::hard_state::HardState;
+use super::{home, run};
 use crate::cluster::bootstrap::data_dir::{begin_incoming, complete_incoming, settle};
-use crate::cluster::raft::applied_state::Mark;
-use crate::cluster::raft::types::SnapshotData;
+use crate::cluster::raft::applied_state::AppliedState;
+use crate::cluster::raft::hard_state::HardState;
 use crate::cluster::raft::record::log_id;
 use crate::cluster::raft::snapshot::{self, Incoming};
-use super::{home, run};
+use crate::cluster::raft::types::SnapshotData;
 use crate::files::DiskFiles;
 use crate::journal::{self, Batch, Journal};
-use crate::store::{Applied, Checkpoint, Location, MessageKey, MessageRun, Payloads, RowChange, Store, StoreOptions};
+use crate::store::{Applied, Checkpoint, Location, MessageKey, MessageRange, Payloads, RowChange, Store, StoreOptions};
 
 const NEW: Applied = Applied { term: 3, index: 40, crc: 0 };
 
@@ -33,12 +33,12 @@ impl Payloads for Texts {
 }
 
 /// Messages of two queues, with a hole, one of them large.
-fn messages() -> Vec<MessageRun> {
+fn messages() -> Vec<MessageRange> {
     let location = |segment, len| {
         let location = Location { segment, offset: 0, len, crc: 0 };
         Location { crc: crc32c::crc32c(&text(location)), ..location }
     };
-    let run = |queue, number, locations| MessageRun { first: MessageKey { queue, space: 0, number }, locations };
+    let run = |queue, number, locations| MessageRange { first: MessageKey { queue, space: 0, number }, locations };
     vec![
         run(1, 7, vec![location(1, 30), location(2, 3 << 20), location(3, 20)]),
         run(1, 12, vec![location(4, 40)]),
@@ -47,7 +47,7 @@ fn messages() -> Vec<MessageRun> {
 }
 
 fn fill(store: &Store, rows: usize, applied: Applied) {
-    let mark = Mark { last: Some(log_id(applied.term, applied.index)), ..Mark::default() };
+    let mark = AppliedState { last: Some(log_id(applied.term, applied.index)), ..AppliedState::default() };
     let row = |number: usize| RowChange::Put { key: format!("row {number:05}").into_bytes(), value: vec![b'v'; 500] };
     let checkpoint =
         Checkpoint { rows: (1..rows).map(row).chain([mark.row()]).collect(), messages: messages(), applied, ..Checkpoint::default() };

@@ -8,14 +8,14 @@ use openraft::testing::{StoreBuilder, Suite};
 use openraft::{OptionalSend, SnapshotMeta};
 use tempfile::TempDir;
 
+use super::{home, open_log};
+use crate::cluster::raft::applied_state::AppliedState;
 use crate::cluster::raft::apply_queue::{Content, Queue};
 use crate::cluster::raft::log::Log;
-use crate::cluster::raft::state_machine::{Builder, Machine};
-use crate::cluster::raft::applied_state::Mark;
-use crate::cluster::raft::types::{Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
 use crate::cluster::raft::record::journal_index;
 use crate::cluster::raft::snapshot::{self, Incoming};
-use super::{home, open_log};
+use crate::cluster::raft::state_machine::{Builder, Machine};
+use crate::cluster::raft::types::{Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
 use crate::files::DiskFiles;
 use crate::store::{Applied, Checkpoint, Location, Payloads, Store, StoreOptions};
 
@@ -27,7 +27,7 @@ struct Played {
     log: Log<DiskFiles>,
     queue: Arc<Queue>,
     store: Arc<Store>,
-    mark: Mark,
+    mark: AppliedState,
     directory: TempDir,
     installed: u32,
 }
@@ -36,7 +36,7 @@ impl Played {
     fn new(log: Log<DiskFiles>, store: Arc<Store>, directory: TempDir) -> Played {
         let queue = Queue::new(|| ());
         let machine = Machine::new(log.clone(), Arc::clone(&queue), Arc::clone(&store));
-        Played { machine, log, queue, store, mark: Mark::default(), directory, installed: 0 }
+        Played { machine, log, queue, store, mark: AppliedState::default(), directory, installed: 0 }
     }
 
     fn checkpoint(&self) {
@@ -103,7 +103,7 @@ impl RaftStateMachine<Raft> for Played {
         let last = meta.last_log_id.unwrap();
         incoming.finish(Applied { term: last.leader_id.term, index: journal_index(last.index), crc: 0 }).unwrap();
         self.store = Arc::new(Store::open(&path, StoreOptions::default()).unwrap());
-        self.mark = Mark::of(&self.store).unwrap().unwrap();
+        self.mark = AppliedState::of(&self.store).unwrap().unwrap();
         self.machine = Machine::new(self.log.clone(), Arc::clone(&self.queue), Arc::clone(&self.store));
         Ok(())
     }

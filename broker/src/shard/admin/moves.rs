@@ -10,8 +10,8 @@ use qwerq_core::entry::Origin;
 use qwerq_core::{Queue, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
-use crate::runtime;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
+use crate::runtime;
 use crate::session::local::MoveStep;
 use crate::session::{Action, Requester};
 use crate::token::Right;

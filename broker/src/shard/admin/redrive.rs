@@ -17,9 +17,9 @@ use qwerq_proto::error_kind::{ErrorKind, Tally};
 use qwerq_proto::wire;
 use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, Opcode, name, secret};
 
-use crate::runtime;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::metrics::{Sender, Sent};
+use crate::runtime;
 use crate::session::{Action, Requester};
 use crate::shard::filters::search::Search;
 use crate::shard::lookup::{group_of, queue_of};

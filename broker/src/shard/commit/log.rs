@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 
 use crate::cluster::turn::{self, Draft};
 use crate::files::{DiskFiles, Files};
-use crate::journal::{Ahead, Appended, Batch, Journal, JournalError};
+use crate::journal::{Appended, Batch, Journal, JournalError, PipelinedSync};
 use crate::limits::{BATCH_BYTES_SOFT_MAX, BATCH_SLACK_BYTES};
 
 /// An entry of the batch, and where its payload begins and ends in the buffer.
@@ -42,7 +42,7 @@ const ENDED_BYTES: usize = 32;
 const SETTLE_ENTRY_BYTES: usize = 128;
 
 /// The sync of a batch that was written ahead.
-pub(super) type AheadOnDisk = Ahead<<DiskFiles as Files>::File>;
+pub(super) type AheadOnDisk = PipelinedSync<<DiskFiles as Files>::File>;
 
 /// A batch that is durable as far as the durability mode goes.
 pub(in crate::shard) struct Committed {

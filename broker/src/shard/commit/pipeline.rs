@@ -16,9 +16,9 @@ use bytes::Bytes;
 use qwerq_core::SessionId;
 use qwerq_proto::Opcode;
 
-use crate::runtime;
 use crate::config::{Commits, Durability};
-use crate::journal::{Appended, Arrived, JournalError};
+use crate::journal::{Appended, JournalError, PipelinedSyncDone};
+use crate::runtime;
 use crate::system::set_time_slice;
 use crate::traces::Span;
 
@@ -105,7 +105,7 @@ struct Batch {
 /// Where a batch is under way to.
 enum Way {
     /// It is written, and its sync has ended or not.
-    Disk { appended: Appended, synced: Option<Arrived> },
+    Disk { appended: Appended, synced: Option<PipelinedSyncDone> },
     /// It is proposed to the cluster.
     Quorum { serial: u64, proposal: Bytes },
 }
@@ -120,7 +120,7 @@ impl UnderWay {
 struct Syncers {
     /// One for each thread. Batches go to them in turn.
     jobs: Vec<Sender<(u64, AheadOnDisk)>>,
-    outcomes: Receiver<(u64, Result<Arrived, JournalError>)>,
+    outcomes: Receiver<(u64, Result<PipelinedSyncDone, JournalError>)>,
 }
 
 impl Syncers {
@@ -231,7 +231,7 @@ impl Pipeline {
     }
 
     /// Takes note of how a sync ended; they end in any order.
-    fn note(&mut self, (number, outcome): (u64, Result<Arrived, JournalError>)) -> Result<(), JournalError> {
+    fn note(&mut self, (number, outcome): (u64, Result<PipelinedSyncDone, JournalError>)) -> Result<(), JournalError> {
         let at = usize::try_from(number - self.arrived).expect("few are under way");
         if let Way::Disk { synced, .. } = &mut self.under_way[at].way {
             *synced = Some(outcome?);

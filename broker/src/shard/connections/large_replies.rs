@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use qwerq_proto::wire;
 use tokio::sync::oneshot;
 
-use crate::runtime;
 use crate::limits::{ALLOWANCE_BYTES, ANSWER_BYTES_MAX, LISTED_BYTES_MAX, LISTED_MAX};
+use crate::runtime;
 use crate::session::{Operation, Requester};
 
 use super::reply::Reply;

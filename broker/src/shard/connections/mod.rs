@@ -10,8 +10,8 @@ pub(super) mod sessions;
 use qwerq_core::SessionId;
 use qwerq_proto::wire;
 
-use crate::runtime;
 use crate::config::Durability;
+use crate::runtime;
 
 use super::{Fault, Shard};
 use reply::{ItemReply, Mark, PublishReply, Reply};

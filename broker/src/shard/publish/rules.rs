@@ -12,8 +12,8 @@ use qwerq_core::{Admission, Millis, Pending, Queue, QueueId};
 use qwerq_proto::ErrorCode;
 use qwerq_proto::wire::{self, PublishItem};
 
-use crate::runtime;
 use crate::metrics::arrival_ms;
+use crate::runtime;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::ItemReply;
 use crate::shard::{Parts, Shard};

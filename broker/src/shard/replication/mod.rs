@@ -16,11 +16,11 @@ use bytes::Bytes;
 use qwerq_core::schedule::Agenda;
 use qwerq_core::{Body, Dispatch, Entry, Pending, SessionId, State};
 
-use crate::runtime;
 use crate::cluster::turn::Turn;
-use crate::cluster::{Applicable, Consequence, Interruption, Leadership, Link};
+use crate::cluster::{CommittedEntry, Interruption, Leadership, LeadershipChange, Link};
 use crate::journal::{Appended, Position};
 use crate::limits::LEADER_HEARTBEAT;
+use crate::runtime;
 use crate::store::Location;
 
 use super::admin::AdminState;
@@ -212,7 +212,7 @@ impl Shard {
 
     /// Applies a committed entry that this turn has not proposed.
     #[inline(never)]
-    fn apply_foreign(&mut self, entry: &Applicable) -> Result<(), Fault> {
+    fn apply_foreign(&mut self, entry: &CommittedEntry) -> Result<(), Fault> {
         let Some((bytes, position)) = &entry.turn else {
             self.checkpoints.grew(ENTRY_BYTES);
             return Ok(());
@@ -245,9 +245,9 @@ impl Shard {
         }
         let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
         match in_cluster.leadership.applied(turn.serial, in_cluster.link.leads()) {
-            Consequence::None => Ok(()),
-            Consequence::Begins(term) => self.begin_leadership(term),
-            Consequence::Ends => Err(Fault::Deposed),
+            LeadershipChange::None => Ok(()),
+            LeadershipChange::Begins(term) => self.begin_leadership(term),
+            LeadershipChange::Ends => Err(Fault::Deposed),
         }
     }
 
@@ -358,7 +358,7 @@ impl Shard {
     }
 
     /// Where a committed entry is, if it is the proposal of this leadership with that number.
-    fn own(&self, entry: &Applicable, serial: u64) -> Option<JournalPlace> {
+    fn own(&self, entry: &CommittedEntry, serial: u64) -> Option<JournalPlace> {
         let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
         let (bytes, position) = entry.turn.as_ref()?;
         let is_own = Some(entry.term) == in_cluster.leadership.serving() && Turn::read(bytes).is_some_and(|turn| turn.serial == serial);

@@ -16,9 +16,9 @@ use qwerq_core::Millis;
 use qwerq_core::schedule::{Key, Run};
 use qwerq_proto::{Excerpt, wire};
 
-use crate::runtime;
 use crate::limits::{MOVED_BYTES, SCHEDULED_BYTES_MAX};
 use crate::metrics::Outcome;
+use crate::runtime;
 
 use super::Shard;
 use calendar::Calendar;

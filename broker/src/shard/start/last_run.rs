@@ -5,10 +5,10 @@ use qwerq_core::{Body, Entry};
 
 use super::CLUSTER_KINDS;
 use crate::cluster::turn::Turn;
-use crate::journal::{Ending, Unread};
+use crate::journal::{LastShutdown, TornTail};
 
 /// Tells the log how the journal ended.
-pub(super) fn report(ending: &Ending) {
+pub(super) fn report(ending: &LastShutdown) {
     if ending.in_order == Some(false) {
         tracing::info!("the broker was not stopped in order; it reads everything again that it had acknowledged");
     }
@@ -18,7 +18,7 @@ pub(super) fn report(ending: &Ending) {
         );
     }
     if let Some(unread) = &ending.unread {
-        let Unread { file, offset, records } = unread;
+        let TornTail { file, offset, records } = unread;
         let messages: u64 = records.iter().map(|(kind, payload)| messages_in(*kind, payload)).sum();
         tracing::warn!(
             file,

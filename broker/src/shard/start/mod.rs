@@ -13,14 +13,14 @@ use qwerq_core::schedule::Agenda;
 use qwerq_core::{Body, Dispatch, Entry, MessageIds, Pending, State};
 
 use crate::calls::Calls;
-use crate::runtime;
-use crate::cluster::{self, Cluster, HardState, Link, Mark, MemberError, Node, Opened};
+use crate::cluster::{self, AppliedState, Cluster, HardState, Link, MemberError, Node, Opened};
 use crate::config::{Config, Durability};
 use crate::files::{DiskFiles, Reserve};
 use crate::journal::{self, Journal, JournalError, Record, ReplayError};
 use crate::limits::GENERATION_BYTES;
 use crate::metrics::Metrics;
 use crate::policies::Policies;
+use crate::runtime;
 use crate::store::{self, Applied, Checkpointer, Location, Store, StoreError, StoreOptions};
 use crate::system::remote_file_system;
 use crate::token::Tokens;
@@ -301,7 +301,7 @@ pub(crate) fn refuse_lone_journal(data_dir: &Path) -> Result<(), StoreError> {
 /// The state as of the last checkpoint.
 pub(crate) fn load(store: &Store) -> Result<State, StoreError> {
     let mut state = State::default();
-    store.load(|key, value| if cluster::is_own(key) { Ok(()) } else { state.load(key, value) })?;
+    store.load(|key, value| if cluster::is_cluster_row(key) { Ok(()) } else { state.load(key, value) })?;
     state.loaded();
     Ok(state)
 }
@@ -327,8 +327,8 @@ fn open(parts: &Parts, opening: As<'_>) -> Result<Found, StartError> {
     let store_options = StoreOptions { sync_delay: config.sync_delay, ..StoreOptions::default() };
     let store = Store::open_with_reserve(&config.data_dir.join("store"), store_options, &parts.reserve)?;
     let member = match opening {
-        As::Alone if Mark::of(&store)?.is_some() => return Err(MemberError::Member.into()),
-        As::Founder if Mark::of(&store)?.is_some_and(|mark| !mark.is_first()) => return Err(MemberError::NoVotes.into()),
+        As::Alone if AppliedState::of(&store)?.is_some() => return Err(MemberError::Member.into()),
+        As::Founder if AppliedState::of(&store)?.is_some_and(|mark| !mark.is_first()) => return Err(MemberError::NoVotes.into()),
         As::Alone | As::Founder => None,
         As::Member(hard_state) => Some(hard_state),
     };

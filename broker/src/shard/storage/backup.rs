@@ -15,8 +15,8 @@ use qwerq_proto::{ErrorCode, Opcode, wire};
 use tokio::sync::oneshot;
 
 use crate::backup::{self, Manifest, STALL_TIMEOUT};
-use crate::runtime;
 use crate::limits::SNAPSHOT_CHUNK_BYTES;
+use crate::runtime;
 use crate::session::Requester;
 use crate::shard::connections::reply;
 use crate::shard::{Command, Fault, Shard};

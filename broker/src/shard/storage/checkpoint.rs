@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use qwerq_core::{QueueId, State};
 
-use crate::runtime;
 use crate::config::Durability;
 use crate::files::{DiskFiles, Files};
 use crate::journal::{self, Applied, Journal, Synced, Syncer};
 use crate::limits::{GENERATION_BYTES, GENERATION_BYTES_MAX, GENERATION_DELAYED, GENERATION_MESSAGES, LITTLE_BYTES_MAX};
+use crate::runtime;
 use crate::session::Place;
-use crate::store::{self, Checkpoint, Checkpointed, Checkpointer, RemovedRun, Room, Shortage, Write};
+use crate::store::{self, Capacity, Checkpoint, Checkpointed, Checkpointer, RemovedRange, Shortage, Write};
 
 use super::payloads::{Locations, store_space};
 use crate::shard::command::Command;
@@ -47,7 +47,7 @@ pub(in crate::shard) struct Checkpoints {
 }
 
 /// The most journal bytes that a generation of few messages may have on this disk.
-pub(in crate::shard) fn generation_bytes_max(room: &Room) -> usize {
+pub(in crate::shard) fn generation_bytes_max(room: &Capacity) -> usize {
     let of_disk = usize::try_from(room.disk_bytes / PART_OF_DISK).unwrap_or(usize::MAX);
     of_disk.clamp(GENERATION_BYTES, GENERATION_BYTES_MAX)
 }
@@ -307,7 +307,7 @@ impl Shard {
 /// What has changed since the last checkpoint, up to the record `applied`. It copies all messages into the store.
 pub(crate) fn checkpoint_of(state: &mut State, locations: &mut Locations, applied: Applied) -> Checkpoint {
     let changes = state.take_changes();
-    let run = |(queue, space, numbers): (QueueId, _, _)| RemovedRun { queue: queue.0, space: store_space(space), numbers };
+    let run = |(queue, space, numbers): (QueueId, _, _)| RemovedRange { queue: queue.0, space: store_space(space), numbers };
     Checkpoint {
         rows: changes.rows,
         messages: locations.freeze(),

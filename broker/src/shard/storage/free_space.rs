@@ -12,7 +12,7 @@ use crate::session::Operation;
 use crate::session::local::LocalRequest;
 use crate::shard::connections::reply::{self, Reply};
 use crate::shard::{Command, Shard};
-use crate::store::{Room, Shortage, Write};
+use crate::store::{Capacity, Shortage, Write};
 
 /// How often the disk is asked for its free space.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ const INTERVAL_BYTES: u64 = 4 << 20;
 
 /// The room as it was when it was last looked at.
 pub(in crate::shard) struct FreeSpace {
-    pub(in crate::shard) room: Room,
+    pub(in crate::shard) room: Capacity,
     /// What had no room then, here or on a majority of the nodes.
     pub(in crate::shard) shortage: Shortage,
     pub(in crate::shard) looked: Instant,
@@ -34,7 +34,7 @@ pub(in crate::shard) struct FreeSpace {
 
 impl FreeSpace {
     /// What there is while `coming` bytes are on their way to the store.
-    pub(in crate::shard) fn new(room: Room, coming: u64) -> FreeSpace {
+    pub(in crate::shard) fn new(room: Capacity, coming: u64) -> FreeSpace {
         FreeSpace { room, shortage: room.shortage(coming), looked: runtime::now(), coming, grown: 0 }
     }
 
@@ -63,7 +63,7 @@ impl FreeSpace {
     }
 
     /// Takes note of what there is now.
-    pub(in crate::shard) fn note(&mut self, room: Room, shortage: Shortage) {
+    pub(in crate::shard) fn note(&mut self, room: Capacity, shortage: Shortage) {
         let low = shortage.stops(Write::Publish);
         if low != self.is_low() {
             tracing::warn!(low, "the space for messages has changed; the broker refuses publishes while there is too little");

@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 
 use crate::files::{DiskFiles, Files};
 use crate::journal::{Appended, Applied, JournalError, Position, Reader};
-use crate::store::{Location, MessageKey, MessageReader, MessageRun, StoreError, StoreReader};
+use crate::store::{Location, MessageKey, MessageRange, MessageReader, StoreError, StoreReader};
 
 use super::checkpoint::JournalPayloads;
 use super::prefetch::{Prefetch, Prefetched};
@@ -134,12 +134,12 @@ impl Locations {
     }
 
     /// Ends the generation: what a checkpoint must write.
-    pub(crate) fn freeze(&mut self) -> Vec<MessageRun> {
+    pub(crate) fn freeze(&mut self) -> Vec<MessageRange> {
         debug_assert!(self.frozen.is_empty(), "one checkpoint at a time");
         self.fresh.retain(|_, positions| !positions.locations.is_empty());
         self.frozen = std::mem::take(&mut self.fresh);
         self.frozen.values_mut().for_each(|positions| positions.locations.shrink_to_fit());
-        let run = |((queue, space), positions): (&(QueueId, Space), &Positions)| MessageRun {
+        let run = |((queue, space), positions): (&(QueueId, Space), &Positions)| MessageRange {
             first: MessageKey { queue: queue.0, space: store_space(*space), number: positions.first },
             locations: positions.locations.iter().copied().collect(),
         };

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::super::{Applied, MessageRun, RemovedRun, Store, StoreOptions};
+use super::super::{Applied, MessageRange, RemovedRange, Store, StoreOptions};
 use super::*;
 
 const SEGMENT_BYTES: usize = 64 << 10;
@@ -66,9 +66,9 @@ fn payload(key: MessageKey, bytes: usize) -> Vec<u8> {
 }
 
 /// Writes messages of a queue to the journal.
-fn run(journal: &Journal, first: MessageKey, sizes: &[usize]) -> MessageRun {
+fn run(journal: &Journal, first: MessageKey, sizes: &[usize]) -> MessageRange {
     let append = |(number, bytes): (u64, &usize)| journal.append(&payload(first.at(number), *bytes));
-    MessageRun { first, locations: (first.number..).zip(sizes).map(append).collect() }
+    MessageRange { first, locations: (first.number..).zip(sizes).map(append).collect() }
 }
 
 /// What a queue has.
@@ -121,7 +121,7 @@ fn large_messages_are_found_whatever_is_removed_and_their_segments_are_given_bac
                 let start = random.random_range(0..=end);
                 let numbers = start..start + random.random_range(0..100);
                 model.retain(|key, _| key.queue != queue || !numbers.contains(&key.number));
-                checkpoint.removed.push(RemovedRun { queue, space: MessageKey::LIVE, numbers });
+                checkpoint.removed.push(RemovedRange { queue, space: MessageKey::LIVE, numbers });
             }
             if random.random_ratio(1, 12) {
                 model.retain(|key, _| key.queue != 1);
@@ -216,7 +216,7 @@ fn the_format_is_the_first_ones_while_nothing_stays_in_the_journal() {
     };
     store.checkpoint(checkpoint, &journal).unwrap();
     assert_eq!(format(), 3);
-    let removed = vec![RemovedRun { queue: 1, space: MessageKey::LIVE, numbers: 0..12 }];
+    let removed = vec![RemovedRange { queue: 1, space: MessageKey::LIVE, numbers: 0..12 }];
     journal.append(&[0; SEGMENT_BYTES]);
     let done = store.checkpoint(Checkpoint { removed, open_segment: journal.open_segment(), ..Checkpoint::default() }, &journal).unwrap();
     assert!(done.kept.is_empty());

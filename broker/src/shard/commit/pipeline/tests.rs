@@ -22,7 +22,7 @@ const LONG: Duration = Duration::from_secs(60 * 60 * 24);
 /// The syncs of a shard, in place of its threads.
 struct Syncs {
     jobs: Receiver<(u64, AheadOnDisk)>,
-    done: Sender<(u64, Result<Arrived, JournalError>)>,
+    done: Sender<(u64, Result<PipelinedSyncDone, JournalError>)>,
     waiting: Vec<(u64, AheadOnDisk)>,
 }
 
