@@ -1,6 +1,6 @@
 //! Who calls a queue and who serves it, by connection, with the contract that each was generated from.
 //!
-//! It is what `schema clients` asks. Names and those who are gone are the shard's (`shard/admin/clients.rs`), which takes a connection's
+//! It is what `schema clients` asks. Names and those who are gone are the shard's (`shard/admin/clients/seen.rs`), which takes a connection's
 //! entries over when it closes.
 
 use qwerq_core::SessionId;

@@ -43,9 +43,9 @@ use crate::limits::BATCH_BYTES_SOFT_MAX;
 use crate::runtime;
 use crate::store::Store;
 
-pub(crate) use admin::audit::denied_to;
-pub use admin::preview;
-pub use admin::schema_check::compare;
+pub(crate) use admin::access::audit::denied_to;
+pub use admin::schedules::preview;
+pub use admin::contracts::compatibility::compare;
 pub(crate) use clock::logical_now;
 pub use command::{
     ActivateCommand, Check, Command, Compare, ConsumerInfo, FieldLanes, FilterErrors, Protected, PublishCommand, RegisterCommand,
@@ -70,7 +70,8 @@ pub(crate) use storage::checkpoint::{JournalPayloads, checkpoint_of};
 pub(crate) use storage::payloads::Locations;
 pub(crate) use storage::token_mark::{HOW_TO_GET_IN, LOCK_TOKEN, TokenMark};
 
-use admin::{AdminState, audit};
+use admin::AdminState;
+use admin::access::audit;
 use clock::Clock;
 use commit::log::Log;
 use commit::pipeline::Pipeline;

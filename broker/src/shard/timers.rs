@@ -11,7 +11,7 @@ use crate::cluster::LEASE_POLL_INTERVAL;
 use crate::limits::LEADER_HEARTBEAT;
 use crate::store::Write;
 
-use super::admin::audit::until_denials_due;
+use super::admin::access::audit::until_denials_due;
 use super::{Fault, Shard};
 
 /// A reason to take a turn.

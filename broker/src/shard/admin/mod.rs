@@ -2,45 +2,17 @@
 //! trail.
 //!
 //! These files do not see the shard. They extend [`Admin`], a view that lets them read the state, commit and reply. `view.rs` lists all that
-//! it allows. Read on there, then in `tokens.rs`, the shortest example.
+//! it allows. Read on there, then in `access/tokens.rs`, the shortest example.
 
-pub(super) mod audit;
-mod backups;
-mod causes;
-mod client_impact;
+pub(super) mod access;
 pub(super) mod clients;
-mod control;
-mod controls_view;
-mod dead_letter_queue;
-mod explain;
-mod explanation;
-mod explanation_flow;
-mod failed_attempts;
-mod group_filter;
+pub(super) mod contracts;
+mod dead_letters;
+mod diagnosis;
 mod groups;
-mod holders;
-mod interventions;
-mod known_clients;
-mod labels;
-mod lane_by;
-mod lane_names;
-mod lanes;
 mod messages;
-mod moves;
-mod own_options;
-pub mod preview;
 pub(super) mod queues;
-mod redrive;
-mod redrive_cursors;
-mod schedule_contract;
-mod schedule_definition;
-mod schedule_info;
-mod schedules;
-pub(super) mod schema_check;
-mod schema_versions;
-mod schemas;
-mod tokens;
-mod value_rules;
+pub(super) mod schedules;
 mod view;
 
 use std::collections::VecDeque;
@@ -52,13 +24,13 @@ use crate::session::Requester;
 
 use super::Fault;
 use super::connections::reply;
-use backups::LastBackup;
-use clients::Clients;
-use explain::Explaining;
-use failed_attempts::FailedAttempts;
-use holders::Holders;
-use lanes::LaneLists;
-use redrive_cursors::RedriveCursors;
+use access::backups::LastBackup;
+use clients::seen::Clients;
+use diagnosis::explain::Explaining;
+use messages::failed_attempts::FailedAttempts;
+use clients::holders::Holders;
+use queues::lanes::LaneLists;
+use dead_letters::redrive_cursors::RedriveCursors;
 use view::Admin;
 
 /// The state that only administration reads. The rest of the shard reports to it.

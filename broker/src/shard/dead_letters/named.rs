@@ -1,7 +1,7 @@
 //! Dead letters in a queue that the option `dead_letter_queue` names. They are ordinary messages there: they keep their lane and
 //! priority, expire, and may become dead letters again.
 //!
-//! `admin/dead_letter_queue.rs` decides which queues may be named.
+//! `admin/dead_letters/target_queue.rs` decides which queues may be named.
 
 use prost::Message;
 use qwerq_core::dispatch::Reason;

@@ -13,7 +13,7 @@ use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, PREFETCH_BYTES_DEFAULT, PREFETCH
 use crate::session::{Requester, wire_number};
 use crate::token::Right;
 
-use crate::shard::admin::clients::MadeFor;
+use crate::shard::admin::clients::seen::MadeFor;
 use crate::shard::connections::reply;
 use crate::shard::lookup::{check_name, group_of, queue_of};
 use crate::shard::{Fault, Shard};

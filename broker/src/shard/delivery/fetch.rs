@@ -14,7 +14,7 @@ use crate::session::Requester;
 
 use super::consume::{check_wishes, or_default};
 use super::{Deliveries, put_delivered};
-use crate::shard::admin::clients::MadeFor;
+use crate::shard::admin::clients::seen::MadeFor;
 use crate::shard::connections::reply::{self, Reply};
 use crate::shard::{Fault, Shard, WithReceipts};
 

@@ -5,7 +5,7 @@ use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{ErrorCode, wire};
 
 use super::consume::bounds;
-use crate::shard::admin::clients::MadeFor;
+use crate::shard::admin::clients::seen::MadeFor;
 use crate::shard::connections::reply;
 use crate::shard::lookup::{queue_of, start_of};
 use crate::shard::{Fault, Shard};

@@ -1,7 +1,7 @@
 //! Runs the filters of groups: reads the messages that dispatch asks about, and gives it a verdict for each.
 //!
 //! It settles nothing. The core's `dispatch/filtering.rs` decides which message is next and what follows from a verdict, and
-//! `admin/group_filter.rs` decides which filters a group may have.
+//! `admin/groups/filter.rs` decides which filters a group may have.
 
 use qwerq_contracts::Fingerprint;
 use qwerq_core::dispatch::{GroupKey, Verdict};

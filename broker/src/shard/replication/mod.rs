@@ -24,7 +24,7 @@ use crate::runtime;
 use crate::store::Location;
 
 use super::admin::AdminState;
-use super::admin::clients::Clients;
+use super::admin::clients::seen::Clients;
 use super::clock::Clock;
 use super::command::Command;
 use super::commit::log::{Committed, Logged};

@@ -1,7 +1,7 @@
 //! Runs the schedules: when one is due by the wall clock, the leader puts its message into the batch.
 //!
 //! The core's `Agenda` decides which times are published, and `calendar.rs` says what the times are. `publish/scheduled.rs` makes the
-//! message. This module does not know requests: read on in `admin/schedules.rs` for those.
+//! message. This module does not know requests: read on in `admin/schedules/manage.rs` for those.
 
 pub(super) mod calendar;
 pub(super) mod expression;

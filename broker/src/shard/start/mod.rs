@@ -28,7 +28,7 @@ use crate::traces::Tracer;
 use qwerq_contracts::registry::Registry;
 
 use super::admin::AdminState;
-use super::admin::clients::Clients;
+use super::admin::clients::seen::Clients;
 use super::clock::Clock;
 use super::command::Command;
 use super::commit::log::Log;

@@ -1,0 +1,134 @@
+//! Creates, rotates, revokes and lists tokens. `crate::token` defines what is stored of a token. Connections look tokens up in a shared
+//! table, which this file keeps current.
+
+use qwerq_core::{Body, Format};
+use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
+
+use crate::session::Requester;
+use crate::token::{Declared, Record};
+
+use crate::shard::connections::reply;
+use crate::shard::connections::reply::Reply;
+use crate::shard::{Fault, format};
+
+use crate::shard::admin::Admin;
+
+/// Tokens that a broker can have.
+const TOKENS_MAX: usize = 10_000;
+
+impl Admin<'_> {
+    pub(in crate::shard) fn token_create(&mut self, requester: Requester, create: &wire::TokenCreate) -> Result<(), Fault> {
+        let planned = self.plan_token(requester, create);
+        self.change_token(requester, planned)
+    }
+
+    fn plan_token(&self, requester: Requester, create: &wire::TokenCreate) -> Result<Body, wire::Error> {
+        let by = self.sessions().get(requester.session).map_or_else(String::new, |session| session.caller.who.to_string());
+        self.parts().tokens.check_new_name(&create.name)?;
+        let record = Record::create(create, by)?;
+        if self.token(&create.name).is_some() || self.parts().tokens.declared(&create.name).is_some() {
+            let text = format!("there is a token `{}` already; `qwer-q token rotate` gives it another secret", create.name);
+            return Err(ErrorCode::TokenExists.with(text).detail("token", &create.name));
+        }
+        if self.state().tokens().len() >= TOKENS_MAX {
+            return Err(ErrorCode::InvalidArgument.with(format!("there are {TOKENS_MAX} tokens already, which is the limit; revoke some")));
+        }
+        if self.parts().tokens.are_none() && !record.is_admins() {
+            return Err(ErrorCode::InvalidArgument.with(
+                "the first token must be an admin token, because from then on the broker refuses everybody without one; or start the \
+                 broker with --auth-token",
+            ));
+        }
+        if record.format() > Format::TOKENS {
+            format::check(self.parts(), self.state(), record.format(), "a token for one group")?;
+        } else if let Some(cluster) = &self.parts().cluster {
+            cluster.status().check_format(Format::TOKENS.0, "a token with rights")?;
+        }
+        Ok(body(&create.name, Some(&record)))
+    }
+
+    pub(in crate::shard) fn token_rotate(&mut self, requester: Requester, rotate: &wire::TokenRotate) -> Result<(), Fault> {
+        let known = self.changeable(&rotate.name);
+        let rotated = known.and_then(|record| record.rotate(rotate));
+        let planned = rotated.map(|record| body(&rotate.name, Some(&record)));
+        self.change_token(requester, planned)
+    }
+
+    pub(in crate::shard) fn token_revoke(&mut self, requester: Requester, revoke: &wire::TokenRevoke) -> Result<(), Fault> {
+        let planned = match self.changeable(&revoke.name) {
+            Err(error) => Err(error),
+            Ok(record) if record.is_admins() && !self.has_other_admin(&revoke.name, &record) => Err(ErrorCode::InvalidArgument.with(format!(
+                "`{}` is the last admin token that is valid for so long, and without one nobody can manage tokens; create another one first, or \
+                 start the broker with --auth-token",
+                revoke.name
+            ))),
+            Ok(_) => Ok(body(&revoke.name, None)),
+        };
+        self.change_token(requester, planned)
+    }
+
+    pub(in crate::shard) fn token_list(&mut self, requester: Requester) {
+        let declared = self.parts().tokens.all_declared().iter().map(Declared::to_wire);
+        let stored = self.state().tokens().filter(|(name, _)| self.parts().tokens.declared(name).is_none());
+        let mut tokens: Vec<_> = declared.chain(stored.map(|(name, facts)| Record::read(facts).to_wire(name, false))).collect();
+        tokens.sort_by(|one, other| one.name.cmp(&other.name));
+        let list = wire::TokenListResponse { tokens, open: self.parts().tokens.are_none() };
+        self.reply(reply::frame(requester, Opcode::TokenListResponse, &list));
+    }
+
+    fn token(&self, name: &str) -> Option<Record> {
+        self.state().token(name).map(Record::read)
+    }
+
+    /// A token that requests may change.
+    fn changeable(&self, name: &str) -> Result<Record, wire::Error> {
+        if self.parts().tokens.declared(name).is_some() {
+            let text = format!("the token `{name}` is in the settings file of the broker; change it there, and start the broker again");
+            return Err(ErrorCode::InvalidArgument.with(text).detail("token", name));
+        }
+        self.token(name).ok_or_else(|| self.parts().tokens.not_found(name))
+    }
+
+    fn has_other_admin(&self, name: &str, record: &Record) -> bool {
+        self.parts().tokens.has_auth_token()
+            || self.parts().tokens.all_declared().iter().any(|declared| declared.outlasts(record))
+            || self.state().tokens().any(|(other, facts)| **other != *name && Record::read(facts).outlasts(record))
+    }
+
+    fn change_token(&mut self, requester: Requester, planned: Result<Body, wire::Error>) -> Result<(), Fault> {
+        let changed = if let Ok(Body::Token { name, .. }) = &planned { Some(name.clone()) } else { None };
+        self.commit_and_answer(requester, planned)?;
+        if let Some(name) = changed {
+            self.follow_tokens(&[name]);
+        }
+        Ok(())
+    }
+
+    /// Ends the connections whose token has expired.
+    pub(in crate::shard) fn expire_tokens(&mut self) {
+        if self.parts().tokens.until_next_end().is_some_and(|left| left.is_zero()) {
+            self.follow_tokens(&[]);
+        }
+    }
+
+    /// Updates these tokens in the shared table. Closes each connection whose token has ended, after its waiting replies.
+    #[inline(never)]
+    pub(in crate::shard) fn follow_tokens(&mut self, changed: &[String]) {
+        self.parts().tokens.update(changed.iter().map(|name| (name.as_str(), self.state().token(name))));
+        let ended = self.sessions().iter().filter_map(|(session, known)| {
+            let error = known.caller.who.check().err()?;
+            tracing::info!(session = session.0, caller = %known.caller, "a token has expired or was revoked, so its connection is closed");
+            Some((session, error))
+        });
+        for (session, error) in ended.collect::<Vec<_>>() {
+            let mut bytes = Vec::new();
+            encode_frame(&mut bytes, Opcode::Error, None, &error);
+            self.reply(Reply::Frames { session, bytes });
+            self.reply(Reply::End(session));
+        }
+    }
+}
+
+fn body(name: &str, record: Option<&Record>) -> Body {
+    Body::Token { name: name.to_owned(), facts: record.map(Record::stored) }
+}

@@ -1,0 +1,53 @@
+//! The names and addresses of the clients that hold messages. A detached lease outlives its session, as with each fetch over REST, so the name of such a
+//! session is kept while it may have a lease.
+//!
+//! It knows no messages. `messages/list.rs` and `messages/failed_attempts.rs` show the names.
+
+use std::sync::Arc;
+
+use qwerq_core::SessionId;
+use qwerq_core::dispatch::Holding;
+use qwerq_proto::Excerpt;
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use crate::shard::admin::Admin;
+
+/// So many names without a lease are not worth a look at all leases.
+const UNUSED_KEPT: usize = 1_024;
+
+/// The sessions that have asked for detached leases.
+#[derive(Debug, Default)]
+pub(in crate::shard::admin) struct Holders {
+    names: FxHashMap<SessionId, (Excerpt, Arc<str>)>,
+    /// How many names were in use at the last look.
+    used: usize,
+}
+
+impl Admin<'_> {
+    /// The name of the client that has a lease. Empty: it has given none.
+    pub(in crate::shard) fn holder_name(&self, holding: &Holding) -> &str {
+        let open = self.sessions().get(holding.session).map(|session| &session.client);
+        open.or_else(|| self.own().holders.names.get(&holding.session).map(|(name, _)| name)).map_or("", |name| name)
+    }
+
+    /// The address and port of a client that is connected or has a lease. They tell the replicas of a program apart.
+    pub(in crate::shard) fn client_address(&self, session: SessionId) -> &str {
+        let open = self.sessions().get(session).map(|session| &session.caller.peer);
+        open.or_else(|| self.own().holders.names.get(&session).map(|(_, address)| address)).map_or("", |address| address)
+    }
+
+    /// Keeps the name of a session that asks for detached leases.
+    pub(in crate::shard) fn note_detached(&mut self, session: SessionId) {
+        let Some(name) = self.sessions().get(session).map(|session| (session.client.clone(), Arc::clone(&session.caller.peer))) else {
+            return;
+        };
+        let mut holders = std::mem::take(&mut self.own_mut().holders);
+        holders.names.insert(session, name);
+        if holders.names.len() > 2 * holders.used + UNUSED_KEPT {
+            let holding: FxHashSet<_> = self.dispatch().detached_holders().collect();
+            holders.names.retain(|session, _| holding.contains(session) || self.sessions().get(*session).is_some());
+            holders.used = holders.names.len();
+        }
+        self.own_mut().holders = holders;
+    }
+}

@@ -1,0 +1,167 @@
+//! The compatibility check of a new version: which versions it is compared with, and whether the result refuses it.
+//!
+//! The shard does not compare, because linking a large contract would delay every queue. It hands the versions to a blocking task, and the
+//! command returns with the verdict. If another version has become active meanwhile, this repeats.
+
+use std::collections::BTreeSet;
+
+use qwerq_core::Queue;
+use qwerq_core::options::{Against, Level, Rules};
+use qwerq_proto::{ErrorCode, Excerpt, printable, wire};
+
+use qwerq_contracts::compatibility::{Candidate, Reader, Verdict, describe, is_break, is_stricter_rule};
+
+use crate::shard::admin::Admin;
+use crate::shard::admin::clients::seen::Who;
+use crate::shard::command::{Check, Protected};
+
+/// Breaks that a refusal spells out at most; `schema check --json` lists the rest.
+const SPELLED_OUT_MAX: usize = 1_000;
+
+/// Where the check stands.
+pub(in crate::shard::admin) enum Progress {
+    /// Done.
+    Done(Checked),
+    /// These versions are to be compared with, for these readers.
+    Compare(Vec<Candidate>, Vec<Reader>),
+}
+
+/// The result of a check.
+#[derive(Debug, Default)]
+pub(in crate::shard::admin) struct Checked {
+    /// Breaks and warnings.
+    pub(in crate::shard::admin) findings: Vec<wire::SchemaFinding>,
+    pub(in crate::shard::admin) refused: bool,
+    /// The readers that something breaks.
+    pub(in crate::shard::admin) broken: BTreeSet<Who>,
+    /// The queue's rule would refuse the version, but these clients have declared that they read nothing that breaks.
+    pub(in crate::shard::admin) trusted: Vec<String>,
+    /// Why the queue's rule decided although the request asked to protect only known clients.
+    pub(in crate::shard::admin) untrusted_because: String,
+}
+
+impl Checked {
+    /// What a reply says of it.
+    pub(in crate::shard::admin) fn on_wire(self, queue: &Queue) -> wire::SchemaResponse {
+        wire::SchemaResponse {
+            findings: self.findings,
+            compatibility: queue.options.compatibility.to_string(),
+            trusted: self.trusted,
+            untrusted_because: self.untrusted_because,
+            ..wire::SchemaResponse::default()
+        }
+    }
+}
+
+impl Admin<'_> {
+    /// Checks a candidate, which is the version `known` if it is registered already, against what the queue's rule names. `rules` is the
+    /// option that the queue has afterwards.
+    pub(in crate::shard::admin) fn check(&self, queue: &Queue, known: Option<u32>, protected: Protected, rules: Rules, check: &Check) -> Progress {
+        let now = self.clock().now();
+        let versions = versions_that_count(queue, known);
+        if versions.is_empty() {
+            return Progress::Done(Checked::default());
+        }
+        let readers = self.reading_clients(queue, known, now);
+        let wanted = readers.wanted();
+        let Some(verdict) = check.verdict.as_ref().filter(|verdict| verdict.covers(&versions, &wanted)) else {
+            let mut bases = versions;
+            bases.extend(wanted.iter().map(|reader| reader.version));
+            let mut seen = BTreeSet::new();
+            bases.retain(|version| seen.insert(*version));
+            return Progress::Compare(bases.into_iter().map(|version| self.candidate(queue, version)).collect(), wanted);
+        };
+        let mut findings = verdict.findings(&versions, queue.options.compatibility);
+        // Only the value rules of the active version hold for publishers today.
+        findings.retain(|finding| !is_stricter_rule(finding) || finding.version == versions[0]);
+        let by_rule = findings.iter().any(is_break);
+        let broken = readers.check(verdict, queue, &mut findings, now);
+        let checked = Checked { findings, refused: by_rule, broken, ..Checked::default() };
+        let mut checked = match (protected, self.why_unknown(now)) {
+            (Protected::Everybody, _) => checked,
+            (Protected::KnownClients, Some(reason)) => Checked { untrusted_because: reason, ..checked },
+            (Protected::KnownClients, None) if !checked.broken.is_empty() => Checked { refused: true, ..checked },
+            (Protected::KnownClients, None) => {
+                let trusted = if by_rule { readers.names() } else { Vec::new() };
+                Checked { refused: false, trusted, ..checked }
+            }
+        };
+        // A request that begins to enforce the rules asks for these refusals of publishers.
+        if rules == Rules::Enforce && queue.options.rules == Rules::Enforce {
+            for finding in checked.findings.iter_mut().filter(|finding| is_stricter_rule(finding)) {
+                (finding.breaks_new_readers, checked.refused) = (true, true);
+            }
+            checked.findings.sort_by_key(|finding| (!is_break(finding), is_stricter_rule(finding)));
+        }
+        Progress::Done(checked)
+    }
+
+    /// A stored version, for comparison.
+    pub(in crate::shard::admin) fn candidate(&self, queue: &Queue, version: u32) -> Candidate {
+        let record = queue.schemas().version(version).expect("the caller has it from the queue");
+        Candidate {
+            version,
+            message_type: record.message_type.clone(),
+            reply_type: record.reply_type.clone(),
+            files: self.schema_files(record),
+        }
+    }
+}
+
+/// The versions that a candidate is compared with, the active one first.
+fn versions_that_count(queue: &Queue, known: Option<u32>) -> Vec<u32> {
+    let rule = queue.options.compatibility;
+    let schemas = queue.schemas();
+    let active = schemas.active().map(|record| record.version);
+    if rule.level == Level::None || (active.is_some() && active == known) {
+        return Vec::new();
+    }
+    let mut versions: Vec<u32> = active.into_iter().collect();
+    if rule.against == Against::All {
+        let others = schemas.versions().iter().rev().map(|record| record.version);
+        versions.extend(others.filter(|version| Some(*version) != active && !schemas.is_retired(*version)));
+    }
+    versions.retain(|version| Some(*version) != known);
+    versions
+}
+
+/// The error for a version that the check refuses. `clients` names the affected clients.
+pub(in crate::shard::admin) fn refusal(queue: &Queue, checked: &Checked, protected: Protected, clients: Option<String>) -> Option<wire::Error> {
+    let for_clients = protected == Protected::KnownClients && checked.untrusted_because.is_empty();
+    let hits = |finding: &wire::SchemaFinding| finding.clients.iter().any(|client| client.breaks);
+    let counts = |finding: &&wire::SchemaFinding| if for_clients && !is_stricter_rule(finding) { hits(finding) } else { is_break(finding) };
+    let breaks: Vec<_> = checked.findings.iter().filter(|_| checked.refused).filter(counts).collect();
+    let first = breaks.first()?;
+    let places = if breaks.len() == 1 { "one place".to_owned() } else { format!("{} places", breaks.len()) };
+    let what = match for_clients {
+        _ if is_stricter_rule(first) => "publishers, because the queue enforces its value rules,".to_owned(),
+        true => "clients that the broker knows".to_owned(),
+        false => format!("the rule {}", queue.options.compatibility),
+    };
+    let mut text = format!("the new version of `{}` breaks {what} in {places}:", queue.name);
+    for finding in breaks.iter().take(SPELLED_OUT_MAX) {
+        text.push_str("\n  ");
+        text.push_str(&describe(finding));
+    }
+    if breaks.len() > SPELLED_OUT_MAX {
+        text.push_str(&format!("\n  and {} more", breaks.len() - SPELLED_OUT_MAX));
+    }
+    if !checked.untrusted_because.is_empty() {
+        text.push_str(&format!("\n  known clients do not decide, since {}", printable::line(&checked.untrusted_because)));
+    }
+    if let Some(clients) = clients {
+        text.push_str(&format!("\n  it would hit: {}", printable::line(&clients)));
+    }
+    // This list may be longer than the message of another error.
+    let error = wire::Error { message: Excerpt::<{ 1 << 20 }>::from(text).into(), ..ErrorCode::SchemaIncompatible.with("") };
+    Some(error.detail("queue", &queue.name).detail("breaks", breaks.len()).detail("rule", &first.rule).detail("path", &first.path))
+}
+
+/// Compares what a shard wants compared; `own` is a candidate that the shard does not have.
+///
+/// # Errors
+/// As [`Verdict::check`].
+pub fn compare(wanted: &crate::shard::Compare, own: Option<&Candidate>) -> Result<Verdict, qwerq_contracts::SchemaError> {
+    let candidate = wanted.candidate.as_ref().or(own).expect("a candidate comes from the shard or from the connection");
+    Verdict::check(candidate, &wanted.bases, &wanted.readers)
+}

@@ -1,0 +1,428 @@
+//! Registers compiled contracts and returns their versions. The same content is the same version. The version that was registered last is
+//! active.
+//!
+//! `versions.rs` activates, retires and deletes versions. `compatibility.rs` checks compatibility.
+
+use bytes::Bytes;
+use qwerq_core::{Body, Queue, QueueId, QueueOptions, SchemaRecord};
+use qwerq_proto::{ErrorCode, Opcode, wire};
+use sha2::{Digest as _, Sha256};
+
+use qwerq_contracts::{Contract, Fingerprint, SchemaError, StoredFiles, descriptor_set};
+use rustc_hash::FxHashMap;
+
+use crate::session::Requester;
+use crate::shard::format::check_options;
+use crate::shard::lookup::{check_new_queue, queue_of};
+
+use crate::shard::admin::Admin;
+use crate::shard::admin::queues::lane_by::{check_keeps_lane_field, lane_field_lost_by};
+use super::compatibility::{Progress, refusal};
+use super::value_rules::{check_sense, with_rules};
+use crate::shard::Fault;
+use crate::shard::command::{Compare, RegisterCommand};
+use crate::shard::connections::reply;
+
+/// What becomes of a request about a contract.
+pub(in crate::shard::admin) enum Outcome {
+    /// It is answered.
+    Answered(Box<Result<wire::SchemaResponse, wire::Error>>),
+    /// Versions are to be compared first; the command comes back with the verdict.
+    Compare(Box<Compare>),
+}
+
+impl Outcome {
+    pub(in crate::shard::admin) fn refused(error: wire::Error) -> Outcome {
+        Outcome::Answered(Box::new(Err(error)))
+    }
+
+    pub(in crate::shard::admin) fn done(response: wire::SchemaResponse) -> Outcome {
+        Outcome::Answered(Box::new(Ok(response)))
+    }
+}
+
+impl Admin<'_> {
+    pub(in crate::shard) fn register(&mut self, mut command: RegisterCommand) -> Result<(), Fault> {
+        let requester = command.requester;
+        match self.register_version(&command)? {
+            Outcome::Answered(answer) => self.answer_schema(requester, &answer),
+            // A connection that is gone does not come back with a verdict, and needs no answer.
+            Outcome::Compare(compare) => drop(command.check.wanted.take().map(|wanted| wanted.send(compare))),
+        }
+        Ok(())
+    }
+
+    pub(in crate::shard::admin) fn answer_schema(&mut self, requester: Requester, answer: &Result<wire::SchemaResponse, wire::Error>) {
+        self.reply(match answer {
+            Ok(response) => reply::frame(requester, Opcode::SchemaResponse, response),
+            Err(error) => reply::error(requester, error),
+        });
+    }
+
+    fn register_version(&mut self, command: &RegisterCommand) -> Result<Outcome, Fault> {
+        let is_known = |queue: &Queue| queue.schemas().by_fingerprint(command.contract.fingerprint()).is_some();
+        if let Some(breach) = command.contract.breach()
+            && !self.state().queue_named(&command.queue).is_some_and(is_known)
+        {
+            return Ok(Outcome::refused(ErrorCode::SchemaInvalid.with(breach.to_string())));
+        }
+        let found = self.state().queue_named(&command.queue);
+        let options = found.map_or(&self.parts().config.queue_defaults, |queue| &queue.options);
+        let rules = command.rules.unwrap_or(options.rules);
+        let options = QueueOptions { rules, ..options.clone() };
+        let is_new = found.is_none();
+        let checked = if is_new { check_new_queue(&command.queue) } else { Ok(()) };
+        let checked = checked.and_then(|()| check_options(self.parts(), self.state(), &options));
+        if let Err(error) = checked.and_then(|()| check_sense(&command.queue, &command.contract, rules)) {
+            return Ok(Outcome::refused(error));
+        }
+        if is_new && command.dry_run {
+            return Ok(Outcome::done(with_rules(self.first_version(command), &command.contract, rules)));
+        }
+        if is_new {
+            self.commit_alone(self.state().create_queue(&command.queue, options))?;
+        }
+        let queue = self.state().queue_named(&command.queue).expect("just found or created");
+        let id = queue.id;
+        let (message_type, fingerprint) = (command.contract.message_type(), command.contract.fingerprint());
+        let without_effect = match self.check_predefined(queue, &command.contract, rules) {
+            Ok(warning) => warning,
+            Err(error) => return Ok(Outcome::refused(error)),
+        };
+        let keeps_text = without_effect.is_some();
+        let known = queue.schemas().by_fingerprint(command.contract.fingerprint()).map(|record| record.version);
+        // `force` does not pass these. A dry run without it lists them as findings.
+        if (!command.dry_run || command.force)
+            && let Err(error) = check_keeps_lane_field(queue, &command.contract)
+                .and_then(|()| self.check_dead_letter_contracts(queue, message_type, fingerprint))
+                .and_then(|()| self.check_accepts_schedules(queue, &command.contract, rules))
+                .and_then(|()| self.check_keeps_filters(queue, &command.contract, &command.check.filters, command.force))
+        {
+            return Ok(Outcome::refused(error));
+        }
+        let checked = match self.check(queue, known, command.protected, rules, &command.check) {
+            Progress::Done(checked) => checked,
+            Progress::Compare(bases, readers) => return Ok(Outcome::Compare(Box::new(Compare { candidate: None, bases, readers }))),
+        };
+        let clients = self.clients_hit(queue, &checked, command.protected, self.clock().now());
+        let refused = refusal(queue, &checked, command.protected, clients);
+        let rule_warnings = Vec::from_iter(without_effect);
+        let response = wire::SchemaResponse { existed: known.is_some(), rule_warnings, ..checked.on_wire(queue) };
+        let response = with_rules(response, &command.contract, rules);
+        if command.dry_run {
+            let record = self.new_record(queue, command);
+            let version = wire::SchemaVersion { version: known.unwrap_or(record.version), ..version_on_wire(queue, &record) };
+            let mut findings = Vec::from_iter(lane_field_lost_by(queue, &command.contract));
+            findings.extend(self.dead_letters_broken_by(queue, message_type, fingerprint));
+            findings.extend(self.schedules_broken_by(queue, &command.contract, rules));
+            findings.extend(self.filters_broken_by(queue, &command.contract, &command.check.filters, command.force));
+            let refused = refused.is_some() || !findings.is_empty();
+            findings.extend(response.findings);
+            return Ok(Outcome::done(wire::SchemaResponse { version: Some(version), refused, findings, ..response }));
+        }
+        match refused {
+            Some(error) if !command.force => return Ok(Outcome::refused(error)),
+            _ => {}
+        }
+        let version = match known {
+            Some(version) => self.register_known(id, version, command, keeps_text)?,
+            None => self.register_new(id, command)?,
+        };
+        let queue = self.state().queue(id).expect("just found or created");
+        let record = queue.schemas().version(version).expect("just registered");
+        Ok(Outcome::done(wire::SchemaResponse { version: Some(version_on_wire(queue, record)), ..response }))
+    }
+
+    /// The reply to a dry run for a queue that does not exist. A first version breaks no client.
+    fn first_version(&self, command: &RegisterCommand) -> wire::SchemaResponse {
+        let version = wire::SchemaVersion {
+            queue: command.queue.clone(),
+            version: 1,
+            message_type: command.contract.message_type().to_owned(),
+            reply_type: command.contract.reply_type().unwrap_or_default().to_owned(),
+            fingerprint: Bytes::copy_from_slice(command.contract.fingerprint()),
+            ..wire::SchemaVersion::default()
+        };
+        let rule = self.parts().config.queue_defaults.compatibility.to_string();
+        wire::SchemaResponse { version: Some(version), compatibility: rule, ..wire::SchemaResponse::default() }
+    }
+
+    /// Known content becomes active again, with the names, comments and texts that it has now, unless the version `keeps_text`.
+    fn register_known(&mut self, id: QueueId, version: u32, command: &RegisterCommand, keeps_text: bool) -> Result<u32, Fault> {
+        let queue = self.state().queue(id).expect("the caller has just found it");
+        let known = queue.schemas().version(version).expect("the caller has just found it");
+        let record = SchemaRecord {
+            version,
+            registered_at: known.registered_at,
+            registered_by: known.registered_by.clone(),
+            // A descriptor set without text does not take away the text that is there.
+            sources: if command.sources.is_empty() { known.sources.clone() } else { sources(command) },
+            ..self.new_record(queue, command)
+        };
+        let is_active = queue.schemas().active().is_some_and(|active| active.version == version);
+        let is_refreshed = record != **known && !keeps_text;
+        self.commit()?;
+        if is_refreshed {
+            self.push_files(command)?;
+            self.push_change(Body::SchemaRefreshed { queue: id, record });
+        }
+        if !is_active {
+            self.push_change(Body::SchemaActive { queue: id, version });
+        }
+        self.commit_with_rules(id, command)?;
+        if is_refreshed {
+            self.install(command, version, false);
+        }
+        self.follow_policy(&command.queue);
+        if !is_active {
+            self.follow_active(id, version);
+        }
+        Ok(version)
+    }
+
+    fn register_new(&mut self, id: QueueId, command: &RegisterCommand) -> Result<u32, Fault> {
+        let queue = self.state().queue(id).expect("the caller has just found it");
+        let record = self.new_record(queue, command);
+        let version = record.version;
+        self.push_files(command)?;
+        self.push_change(Body::SchemaVersion { queue: id, record });
+        self.commit_with_rules(id, command)?;
+        self.install(command, version, true);
+        self.follow_policy(&command.queue);
+        self.mark_contract(id, version);
+        self.tell_schema_changed(id);
+        Ok(version)
+    }
+
+    /// Commits the batch together with the option `rules`, if the command changes it.
+    fn commit_with_rules(&mut self, id: QueueId, command: &RegisterCommand) -> Result<(), Fault> {
+        let options = &self.state().queue(id).expect("the caller has just found it").options;
+        if let Some(rules) = command.rules.filter(|rules| *rules != options.rules) {
+            let options = QueueOptions { rules, ..options.clone() };
+            self.push_change(Body::QueueUpdated { queue: id, options });
+        }
+        self.commit()
+    }
+
+    /// Gives connections the contract of a command.
+    fn install(&self, command: &RegisterCommand, version: u32, is_active: bool) {
+        // Validation needs the tables only; the files are in the state.
+        let mut contract = Contract::clone(&command.contract);
+        contract.take_files();
+        self.parts().registry.install(&command.queue, version, contract, is_active);
+    }
+
+    /// Puts the files that are not stored yet into a batch of their own.
+    fn push_files(&mut self, command: &RegisterCommand) -> Result<(), Fault> {
+        self.commit()?;
+        let files = command.contract.files().iter().map(|file| (file.hash, file.content.as_ref()));
+        let texts = command.sources.iter().map(|source| (text_hash(&source.text), source.text.as_bytes()));
+        for (hash, bytes) in files.chain(texts) {
+            if self.state().schema_file(&hash).is_none() {
+                self.push(Body::SchemaFile { hash, bytes: bytes.to_vec() });
+            }
+        }
+        Ok(())
+    }
+
+    fn new_record(&self, queue: &Queue, command: &RegisterCommand) -> SchemaRecord {
+        let contract = &command.contract;
+        let by = self.sessions().get(command.requester.session).map(|session| session.client.to_string());
+        SchemaRecord {
+            version: queue.schemas().next_version(),
+            message_type: contract.message_type().to_owned(),
+            reply_type: contract.reply_type().map(str::to_owned),
+            fingerprint: *contract.fingerprint(),
+            files: contract.files().iter().map(|file| file.hash).collect(),
+            sources: sources(command),
+            registered_at: self.clock().wall(),
+            registered_by: by.unwrap_or_default(),
+        }
+    }
+
+    pub(in crate::shard) fn schema_get(&mut self, requester: Requester, get: &wire::SchemaGet) {
+        let response = queue_of(self.state(), &get.queue).and_then(|queue| {
+            let schemas = queue.schemas();
+            let record = match (<&[u8; 32]>::try_from(get.fingerprint.as_ref()), get.version) {
+                (Ok(fingerprint), _) => schemas.by_fingerprint(fingerprint),
+                (Err(_), 0) => schemas.active(),
+                (Err(_), version) => schemas.version(version),
+            };
+            let record = record.ok_or_else(|| no_such_version(queue, get.version))?;
+            Ok(wire::SchemaResponse {
+                version: Some(version_on_wire(queue, record)),
+                descriptor_set: descriptor_set(&self.schema_files(record)).into(),
+                sources: record.sources.iter().map(|(path, text)| self.source(path, text)).collect(),
+                existed: true,
+                ..wire::SchemaResponse::default()
+            })
+        });
+        self.answer_schema(requester, &response);
+    }
+
+    pub(in crate::shard) fn schema_list(&mut self, requester: Requester, list: &wire::SchemaList) {
+        let Some(session) = self.sessions().get(requester.session) else { return };
+        let queues = self.state().queues().filter(|queue| list.queue.is_empty() || *queue.name == *list.queue);
+        let queues = queues.filter(|queue| session.caller.who.knows(&queue.name));
+        let versions = queues
+            .flat_map(|queue| {
+                let all = queue.schemas().versions().iter();
+                all.filter(|record| list.all_versions || queue.schemas().active().is_some_and(|active| active.version == record.version))
+                    .map(|record| version_on_wire(queue, record))
+            })
+            .collect();
+        self.reply(reply::frame(requester, Opcode::SchemaListResponse, &wire::SchemaListResponse { versions }));
+    }
+
+    fn source(&self, path: &str, text: &[u8; 32]) -> wire::SourceFile {
+        let text = self.state().schema_file(text).expect("the state holds the texts of its versions");
+        wire::SourceFile { path: path.to_owned(), text: String::from_utf8_lossy(&text.bytes).into_owned() }
+    }
+
+    /// The raw files of a version; they are shared, not copied.
+    pub(in crate::shard::admin) fn schema_files(&self, record: &SchemaRecord) -> Vec<Bytes> {
+        let files = record.files.iter().map(|hash| {
+            let file = self.state().schema_file(hash).expect("the state holds the files of its versions");
+            Bytes::from_owner(std::sync::Arc::clone(&file.bytes))
+        });
+        files.collect()
+    }
+
+    /// Compiles all stored contracts, at start: each once, however many queues have it, and files that contracts share are linked once.
+    pub(in crate::shard) fn restore_contracts(&self) -> Result<(), Fault> {
+        let mut stored: Vec<(&Queue, &SchemaRecord)> = Vec::new();
+        for queue in self.state().queues() {
+            self.parts().policies.set(&queue.name, Some(&queue.options));
+            stored.extend(queue.schemas().versions().iter().map(|record| (queue, &**record)));
+        }
+        stored.sort_by(|(_, a), (_, b)| a.files.cmp(&b.files));
+        let mut compiled: FxHashMap<Fingerprint, (&[[u8; 32]], Contract)> = FxHashMap::default();
+        let mut linked: Option<(&[[u8; 32]], StoredFiles)> = None;
+        for (queue, record) in stored {
+            let fault =
+                |error: SchemaError| Fault::Contract { queue: queue.name.to_string(), version: record.version, reason: error.to_string() };
+            let contract = match compiled.get(&record.fingerprint) {
+                Some((files, contract)) if *files == record.files || !contract.value_rules().depends_on_files() => contract.clone(),
+                _ => {
+                    let files = match linked.take().filter(|(files, _)| *files == record.files) {
+                        Some((_, files)) => files,
+                        None => StoredFiles::link(&self.schema_files(record)).map_err(fault)?,
+                    };
+                    let contract = files.contract(&record.message_type, record.reply_type.as_deref(), record.fingerprint).map_err(fault)?;
+                    linked = Some((&record.files, files));
+                    compiled.insert(record.fingerprint, (&record.files, contract.clone()));
+                    contract
+                }
+            };
+            let active = queue.schemas().active().is_some_and(|active| active.version == record.version);
+            self.parts().registry.install(&queue.name, record.version, contract, active);
+            self.parts().registry.set_rules(&queue.name, queue.options.rules);
+            if queue.schemas().is_retired(record.version) {
+                self.parts().registry.retire(&queue.name, record.version);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn sources(command: &RegisterCommand) -> Vec<(String, [u8; 32])> {
+    command.sources.iter().map(|source| (source.path.clone(), text_hash(&source.text))).collect()
+}
+
+/// The content address of a source text. It cannot be that of a descriptor file, because no bytes are both.
+fn text_hash(text: &str) -> [u8; 32] {
+    Sha256::digest(text).into()
+}
+
+/// The queue has no such version; 0 stands for the active one, or for one by fingerprint.
+pub(in crate::shard::admin) fn no_such_version(queue: &Queue, version: u32) -> wire::Error {
+    let versions = queue.schemas().versions();
+    let text = match (versions.first(), versions.last(), version) {
+        (Some(first), Some(last), 0) => {
+            format!("queue `{}` has no version with this fingerprint; it has {} to {}", queue.name, first.version, last.version)
+        }
+        (Some(first), Some(last), version) => {
+            format!("queue `{}` has no version {version}; it has {} to {}", queue.name, first.version, last.version)
+        }
+        _ => format!("queue `{0}` has no contract; register one: qwer-q schema register -q {0} -p FILE -m TYPE", queue.name),
+    };
+    ErrorCode::SchemaNotFound.with(text).detail("queue", &queue.name)
+}
+
+pub(in crate::shard::admin) fn version_on_wire(queue: &Queue, record: &SchemaRecord) -> wire::SchemaVersion {
+    wire::SchemaVersion {
+        queue: queue.name.to_string(),
+        version: record.version,
+        message_type: record.message_type.clone(),
+        reply_type: record.reply_type.clone().unwrap_or_default(),
+        fingerprint: Bytes::copy_from_slice(&record.fingerprint),
+        registered_at_ms: record.registered_at,
+        registered_by: record.registered_by.clone(),
+        active: queue.schemas().active().is_some_and(|active| active.version == record.version),
+        retired: queue.schemas().is_retired(record.version),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use prost::Message as _;
+    use protox::prost_reflect::prost_types::FileDescriptorSet;
+
+    use super::*;
+    use crate::shard::command::{Check, Command};
+    use crate::shard::tests::{CLIENT, Stepped};
+
+    /// protoc refuses it: the ranges have a number in common.
+    const ODD: &str = "syntax = \"proto3\";\nmessage M {\n  reserved 1 to 5, 3;\n}\n";
+
+    fn descriptor_set() -> Vec<u8> {
+        let file = protox::file::File::from_source("odd.proto", ODD).expect("it parses");
+        FileDescriptorSet { file: vec![file.into()] }.encode_to_vec()
+    }
+
+    /// What the broker says to a registration.
+    async fn register(broker: &mut Stepped, queue: &str, contract: Contract) -> Result<u32, String> {
+        let (contract, check) = (Arc::new(contract), Check::default());
+        let command = RegisterCommand {
+            requester: CLIENT,
+            queue: queue.to_owned(),
+            contract,
+            sources: Arc::default(),
+            force: false,
+            dry_run: false,
+            rules: None,
+            protected: crate::shard::Protected::default(),
+            check,
+        };
+        broker.send(Command::Register(Box::new(command)));
+        while broker.is_silent() {
+            broker.turn();
+        }
+        let frame = broker.frames().await.pop().expect("an answer");
+        if frame.opcode == Opcode::Error as u8 {
+            return Err(wire::Error::decode(frame.payload).expect("an error").message);
+        }
+        let response = wire::SchemaResponse::decode(frame.payload).expect("an answer");
+        Ok(response.version.expect("a version").version)
+    }
+
+    #[tokio::test]
+    async fn a_contract_that_protoc_refuses_is_served_where_it_is_stored_and_nowhere_new() {
+        let data = tempfile::tempdir().expect("a folder");
+        let set = descriptor_set();
+        let new = || Contract::compile(&set, "M", None).expect("it has a meaning");
+        // As a version did that knew no such rule.
+        let stored = Contract::restore(&set, "M", None).expect("it has a meaning");
+        let mut broker = Stepped::start(data.path());
+        assert_eq!(register(&mut broker, "orders", stored).await, Ok(1));
+        drop(broker);
+
+        let mut broker = Stepped::start(data.path());
+        assert_eq!(register(&mut broker, "orders", new()).await, Ok(1));
+        let refused = register(&mut broker, "invoices", new()).await.expect_err("it is new there");
+        assert!(refused.starts_with("odd.proto:3:20: `reserved 3` has numbers in common with `reserved 1 to 5`"), "{refused}");
+        assert!(broker.shard.state.queue_named("invoices").is_none(), "a refusal creates no queue");
+    }
+}

@@ -1,0 +1,134 @@
+//! Moves the messages of any queue to another one, or each dead letter back to its source, in bounded steps. Only front ends ask for it.
+//!
+//! A message is checked and written as in a redrive (`redrive.rs`). The front end keeps the pace, and where the next step begins.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+use qwerq_core::dispatch::GroupKey;
+use qwerq_core::entry::Origin;
+use qwerq_core::{Queue, QueueId, Seq, Space};
+use qwerq_proto::{ErrorCode, Opcode, wire};
+
+use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
+use crate::runtime;
+use crate::session::local::MoveStep;
+use crate::session::{Action, Requester};
+use crate::token::Right;
+
+use crate::shard::admin::Admin;
+use crate::shard::admin::access::audit::value;
+use super::redrive::{Admitted, RULES_TIME, header};
+use crate::shard::Fault;
+use crate::shard::connections::reply;
+use crate::shard::dead_letters::{SOURCE_QUEUE, arriving_in, contract_queue};
+use crate::shard::lookup::queue_of;
+
+impl Admin<'_> {
+    pub(in crate::shard) fn move_messages(&mut self, requester: Requester, step: &MoveStep) -> Result<(), Fault> {
+        // Dead letters that are being written, and publishes that count in the limits of a destination, come first.
+        self.commit()?;
+        let from = queue_of(self.state(), &step.from).and_then(|from| match step.to.as_str() {
+            "" => Ok(from.id),
+            to if to == step.from => {
+                Err(ErrorCode::InvalidArgument.with(format!("the messages are in `{to}` already; name another queue")))
+            }
+            to => self.redrive_target(to).map(|_| from.id),
+        });
+        let reply = match from {
+            Ok(from) => reply::frame(requester, Opcode::Redriven, &self.move_some(requester, from, step)?),
+            Err(error) => reply::error(requester, &error),
+        };
+        self.reply(reply);
+        Ok(())
+    }
+
+    fn move_some(&mut self, requester: Requester, from: QueueId, step: &MoveStep) -> Result<wire::Redriven, Fault> {
+        let end = self.found(from).next_seq().min(step.end_seq.unwrap_or(Seq::MAX));
+        let max = if step.max == 0 { u64::MAX } else { step.max.into() };
+        let next_at = |admin: &Self, seq| admin.found(from).messages().next_at(seq).filter(|seq| *seq < end);
+        let mut outcome = wire::Redriven { next_seq: next_at(self, step.from_seq), end_seq: Some(end), ..wire::Redriven::default() };
+        let (mut by_destination, mut bytes, began) = (BTreeMap::<_, (Vec<_>, Vec<_>)>::new(), 0, runtime::now());
+        for read in 0..LISTED_MAX {
+            let Some(seq) = outcome.next_seq.filter(|_| outcome.redriven < max) else { break };
+            bytes += self.found(from).messages().get(seq).map_or(0, |facts| facts.size as usize);
+            if read > 0 && (bytes > LISTED_BYTES_MAX || runtime::since(began) >= RULES_TIME) {
+                break;
+            }
+            outcome.next_seq = next_at(self, seq + 1);
+            if self.is_held(from, seq) {
+                continue;
+            }
+            let decode = |stored: &[u8]| wire::Delivered::decode(stored).expect("what is stored was encoded by us");
+            let Some(message) = self.read_message((from, Space::Live), seq, decode)? else { continue };
+            match self.admit_moving(requester, (from, seq), &message, &step.to)? {
+                Ok((to, (only, message))) => {
+                    let (seqs, messages) = by_destination.entry((to, only)).or_default();
+                    seqs.push(seq);
+                    messages.push(message);
+                    outcome.redriven += 1;
+                }
+                Err(error) => {
+                    outcome.refused += 1;
+                    outcome.refusal.get_or_insert(error);
+                }
+            }
+        }
+        for ((to, only), (seqs, messages)) in by_destination {
+            self.push_moved(Origin::Redriven { from, seqs, to, only }, messages);
+        }
+        if outcome.redriven > 0 {
+            self.push_record(wire::AuditRecord {
+                action: Action::Redrive.name().to_owned(),
+                queue: step.from.clone(),
+                subject: step.to.clone(),
+                values: vec![value("letters", outcome.redriven, "")],
+                ..wire::AuditRecord::default()
+            });
+        }
+        self.commit()?;
+        Ok(outcome)
+    }
+
+    /// Admits a message to the queue `given`, or else to its source. In its source only the group that gave it up gets it.
+    fn admit_moving(
+        &mut self,
+        requester: Requester,
+        at: (QueueId, Seq),
+        message: &wire::Delivered,
+        given: &str,
+    ) -> Result<Result<(QueueId, Admitted), wire::Error>, Fault> {
+        let source = header(message, SOURCE_QUEUE);
+        let no_source = || ErrorCode::InvalidArgument.with("the message is no dead letter, so it has no source; name a destination");
+        let name = if given.is_empty() { source.ok_or_else(no_source) } else { Ok(given) };
+        let to = name.and_then(|name| {
+            let session = self.sessions().get(requester.session).ok_or_else(|| ErrorCode::Cancelled.with("the client has gone"))?;
+            session.caller.who.demand(Right::Publish, name)?;
+            self.redrive_target(name)
+        });
+        let to = match to {
+            Ok(to) => to,
+            Err(error) => return Ok(Err(error)),
+        };
+        // A source that was created again has no group yet, and keeps the message for its first one.
+        let anew = source != Some(&self.found(to).name) || self.found(to).groups().is_empty();
+        let contract = contract_queue(self.found(at.0), message).map(str::to_owned);
+        Ok(self.admit_unchanged(at, (message, contract.as_deref()), to, anew)?.map(|(only, mut message)| {
+            message.head.properties = arriving_in(self.found(to), message.head.properties, self.clock().now());
+            (to, (only, message))
+        }))
+    }
+
+    /// Whether a consumer has a message, or has hidden it. It would be handled twice if it moved.
+    fn is_held(&self, queue: QueueId, seq: Seq) -> bool {
+        let now = self.clock().now();
+        self.found(queue).groups().values().any(|group| {
+            let is_hidden = group.attempts().get(&seq).is_some_and(|tried| tried.not_before > now);
+            is_hidden || self.dispatch().holding(GroupKey { queue, group: group.id }, seq).is_some()
+        })
+    }
+
+    fn found(&self, id: QueueId) -> &Queue {
+        self.state().queue(id).expect("it was found after the last commit")
+    }
+}

@@ -1,0 +1,501 @@
+//! Lists, counts, purges and redrives dead letters, selected by group, id, reason, error, time and a filter. Each request reads a bounded
+//! number of them and says where to continue, so that a large dead letter queue does not block the shard.
+//!
+//! A queue may have dead letters in a named queue and in its `.dlq`. A request reads one of the two; [`OWN_DLQ_BASE`] joins them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use prost::Message;
+use qwerq_contracts::Unknown;
+use qwerq_contracts::registry::Side;
+use qwerq_core::dispatch::Reason;
+use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
+use qwerq_core::stored::{self, Content, key_hash, split_annex};
+use qwerq_core::{Body, GroupId, MessageId, NewMessage, Properties, Queue, QueueId, Seq, Space};
+use qwerq_proto::error_kind::{ErrorKind, Tally};
+use qwerq_proto::wire;
+use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, Opcode, name, secret};
+
+use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
+use crate::metrics::{Sender, Sent};
+use crate::runtime;
+use crate::session::{Action, Requester};
+use crate::shard::filters::search::Search;
+use crate::shard::lookup::{group_of, queue_of};
+use crate::shard::publish::lane::{check_lane, give_lane};
+use crate::shard::publish::priority_of;
+use crate::timestamp;
+
+use crate::shard::admin::Admin;
+use crate::shard::admin::access::audit::value;
+use super::redrive_cursors::Continuation;
+use crate::shard::Fault;
+use crate::shard::commit::log::MovedMessage;
+use crate::shard::connections::reply;
+use crate::shard::dead_letters::{CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ, is_kept, rfc3339, version_in};
+
+/// Dead letters that DEAD_LETTERS gives when the request does not say how many.
+const LISTED_DEFAULT: u32 = 100;
+
+/// Dead letters that a purge of them all looks at.
+const LETTERS_LOOKED_AT_MAX: usize = 10_000;
+
+/// How long one request redrives into a queue with value rules or filters. The next request goes on.
+pub(in crate::shard::admin) const RULES_TIME: Duration = Duration::from_millis(10);
+
+/// The group that alone gets a message, if there is one, and the message.
+pub(in crate::shard::admin) type Admitted = (Option<GroupId>, MovedMessage);
+
+/// Dead letters that were chosen, and where to go on.
+struct Chosen {
+    queue: QueueId,
+    /// What makes a position of a `seq` in that queue. `end`, `next` and `next_page` are positions.
+    base: Seq,
+    /// Where the pass ends.
+    end: Seq,
+    dead_letters: Vec<(Seq, Properties, wire::Delivered)>,
+    /// None when the request has as many as it wants.
+    next: Option<Seq>,
+    /// Where the next page begins.
+    next_page: Option<Seq>,
+    /// What the filter of the request has read, if it has one.
+    searched: Option<wire::Searched>,
+}
+
+pub(in crate::shard::admin) fn header<'a>(dead_letter: &'a wire::Delivered, name: &str) -> Option<&'a str> {
+    dead_letter.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str())
+}
+
+/// The queue whose dead letters a request means.
+fn source_name(given: &str) -> &str {
+    given.strip_suffix(name::DLQ_SUFFIX).unwrap_or(given)
+}
+
+/// Where a dead letter's message was, and its id; none: it never was in its queue.
+fn source_of(dead_letter: &wire::Delivered) -> Option<(Seq, MessageId)> {
+    Some((header(dead_letter, SOURCE_SEQ)?.parse().ok()?, MessageId(dead_letter.id.as_ref().try_into().ok()?)))
+}
+
+fn matches(wanted: &wire::DeadLetters, dead_letter: &wire::Delivered) -> bool {
+    (wanted.id.is_empty() || wanted.id == dead_letter.id)
+        && (wanted.group.is_empty() || header(dead_letter, GROUP) == Some(&wanted.group))
+        && (wanted.reason.is_empty() || header(dead_letter, REASON) == Some(&wanted.reason))
+        && wanted.since_ms.is_none_or(|since| header(dead_letter, FAILED_AT) >= Some(rfc3339(since).as_str()))
+        && wanted.until_ms.is_none_or(|until| header(dead_letter, FAILED_AT) < Some(rfc3339(until).as_str()))
+}
+
+/// Whether a dead letter has the kind of error that a request selects, if it selects one.
+fn is_of_kind(kind: Option<&ErrorKind>, dead_letter: &wire::Delivered) -> bool {
+    kind.is_none_or(|kind| kind.includes(header(dead_letter, ERROR).unwrap_or_default()))
+}
+
+/// The kind of error that a request selects and its filter, for its audit record.
+fn audited_choice(wanted: &wire::DeadLetters) -> impl Iterator<Item = wire::AuditValue> + use<> {
+    let kind = wanted.error.as_deref().map(|error| value("error", "", secret::hidden(&ErrorKind::of(error).to_string())));
+    kind.into_iter().chain((!wanted.filter.is_empty()).then(|| value("where", "", secret::hidden(&wanted.filter))))
+}
+
+/// A redrive may replace the payload of only one message. Replacing many with the same payload would be a mistake.
+fn check_payload(redrive: &wire::Redrive, wanted: &wire::DeadLetters) -> Result<(), wire::Error> {
+    match redrive.payload.is_some() && wanted.id.is_empty() {
+        false => Ok(()),
+        true => Err(ErrorCode::InvalidArgument.with("a redrive with another payload is for one message; name it by its id")),
+    }
+}
+
+impl Admin<'_> {
+    pub(in crate::shard) fn dead_letters(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<(), Fault> {
+        let wanted = wire::DeadLetters { max: if wanted.max == 0 { LISTED_DEFAULT } else { wanted.max }, ..wanted.clone() };
+        let reply = match self.choose(&wanted, Seq::MAX)? {
+            Ok(chosen) => {
+                let next_seq = chosen.next_page;
+                let placed = |(seq, _, dead_letter): (Seq, _, _)| wire::Delivered { seq: chosen.base + seq, ..dead_letter };
+                let messages = chosen.dead_letters.into_iter().map(placed).collect();
+                reply::frame(requester, Opcode::Fetched, &wire::Fetched { messages, next_seq, searched: chosen.searched })
+            }
+            Err(error) => reply::error(requester, &error),
+        };
+        self.reply(reply);
+        Ok(())
+    }
+
+    pub(in crate::shard) fn dead_letters_by_error(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<(), Fault> {
+        let reply = match self.choose(wanted, Seq::MAX)? {
+            Ok(chosen) => {
+                let mut tally = Tally::default();
+                for (_, _, dead_letter) in &chosen.dead_letters {
+                    let [reason, error, at] = [REASON, ERROR, FAILED_AT].map(|name| header(dead_letter, name).unwrap_or_default());
+                    let (reason, error, at_ms) = (reason.to_owned(), error.to_owned(), timestamp::parse_ms(at).unwrap_or_default());
+                    tally.add(wire::DeadLetterKind { reason, example: error.clone(), error, count: 1, first_ms: at_ms, last_ms: at_ms });
+                }
+                let kinds = wire::DeadLetterKinds { kinds: tally.finish().0, next_seq: chosen.next, searched: chosen.searched };
+                reply::frame(requester, Opcode::DeadLetterKinds, &kinds)
+            }
+            Err(error) => reply::error(requester, &error),
+        };
+        self.reply(reply);
+        Ok(())
+    }
+
+    pub(in crate::shard) fn dead_letters_purge(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<(), Fault> {
+        self.commit()?;
+        let reply = match self.choose_in_pass(requester, wanted)? {
+            Ok(Chosen { queue, dead_letters, next, searched, .. }) => {
+                let messages = dead_letters.len() as u64;
+                if !dead_letters.is_empty() {
+                    let sources = dead_letters.iter().filter_map(|(_, _, dead_letter)| source_of(dead_letter)).collect();
+                    self.forget_keys(source_name(&wanted.queue), &sources);
+                    self.push(Body::Removed { queue, seqs: dead_letters.into_iter().map(|(seq, ..)| seq).collect() });
+                    self.push_record(wire::AuditRecord {
+                        action: Action::DeadLettersPurge.name().to_owned(),
+                        queue: wanted.queue.clone(),
+                        values: [value("letters", messages, "")].into_iter().chain(audited_choice(wanted)).collect(),
+                        ..wire::AuditRecord::default()
+                    });
+                    self.commit()?;
+                }
+                reply::frame(requester, Opcode::QueuePurged, &wire::Purged { messages, next_seq: next, searched })
+            }
+            Err(error) => reply::error(requester, &error),
+        };
+        self.reply(reply);
+        Ok(())
+    }
+
+    /// Adds entries that forget the idempotency keys of these messages. Their dead letters are purged, so clients may publish them again.
+    fn forget_keys(&mut self, source: &str, messages: &BTreeSet<(Seq, MessageId)>) {
+        let Some(queue) = self.state().queue_named(source) else { return };
+        let (queue, remembered) = (queue.id, queue.remembered_among(messages));
+        for seqs in remembered.chunks(MESSAGES_PER_ENTRY_MAX) {
+            self.push(Body::KeysForgotten { queue, seqs: seqs.to_vec() });
+        }
+    }
+
+    /// Forgets the keys of all dead letters in `dlq`. It skips those that are older than the deduplication window, and reads a bounded
+    /// number.
+    pub(in crate::shard::admin) fn forget_keys_of_dead_letters(&mut self, dlq: QueueId) -> Result<(), Fault> {
+        let dead_letters = self.state().queue(dlq).expect("just looked up");
+        let Some(source) = dead_letters.source_name().and_then(|source| self.state().queue_named(source)) else { return Ok(()) };
+        if !source.remembers_keys() {
+            return Ok(());
+        }
+        let (name, since) = (source.name.to_string(), self.clock().now().saturating_sub(source.options.dedup_window_ms));
+        let (mut next, mut messages) = (dead_letters.messages().first_since(since), BTreeSet::new());
+        for _ in 0..LETTERS_LOOKED_AT_MAX {
+            let Some(seq) = next else { break };
+            next = self.state().queue(dlq).expect("just looked up").messages().next_at(seq + 1);
+            let source = |stored: &[u8]| source_of(&wire::Delivered::decode(stored).expect("what is stored was encoded by us"));
+            messages.extend(self.read_message((dlq, Space::Live), seq, source)?.flatten());
+        }
+        self.forget_keys(&name, &messages);
+        Ok(())
+    }
+
+    pub(in crate::shard) fn redrive(&mut self, requester: Requester, redrive: &wire::Redrive) -> Result<(), Fault> {
+        // Dead letters that are being written, and publishes that count in the target's limits, come first.
+        self.commit()?;
+        let wanted = redrive.letters.clone().unwrap_or_default();
+        // A redrive in steps may take hours and many connections, so its client keeps its end.
+        let end_seq = redrive.end_seq;
+        let (end, pass) = end_seq.map_or_else(|| self.resume_pass(requester, &wanted), |end| (end, None));
+        let chosen = match (
+            check_payload(redrive, &wanted)
+                .and_then(|()| self.redrive_target(if redrive.to.is_empty() { source_name(&wanted.queue) } else { &redrive.to })),
+            end_seq,
+        ) {
+            (Ok(to), None) => self.choose(&wanted, end)?.map(|chosen| (to, chosen)),
+            (Ok(to), Some(_)) => self.choose(&wanted, end)?.map(|chosen| (to, Chosen { next: chosen.next_page, ..chosen })),
+            (Err(error), _) => Err(error),
+        };
+        let reply = match chosen {
+            Ok((to, chosen)) => {
+                let end = chosen.end;
+                let outcome = self.redrive_all(redrive, to, chosen)?;
+                self.pause_pass(pass, outcome.next_seq, end);
+                reply::frame(requester, Opcode::Redriven, &wire::Redriven { end_seq: end_seq.map(|_| end), ..outcome })
+            }
+            Err(error) => reply::error(requester, &error),
+        };
+        self.reply(reply);
+        Ok(())
+    }
+
+    /// The queue that has a position of the dead letters which a request means by this name, and the position of its `seq` 0. `None`: it
+    /// has had no dead letters yet.
+    pub(in crate::shard::admin) fn holder(&self, given: &str, position: Seq) -> Option<(&Queue, Seq)> {
+        let state = self.state();
+        let own = state.queue_named(&format!("{}{}", source_name(given), name::DLQ_SUFFIX));
+        match state.queue_named(given).and_then(|source| state.named_dead_letter_queue(source)) {
+            Some(_) if position >= OWN_DLQ_BASE => own.map(|own| (own, OWN_DLQ_BASE)),
+            named => named.or(own).map(|holder| (holder, 0)),
+        }
+    }
+
+    /// Where the dead letters go on behind the queue that has this position, if they do.
+    pub(in crate::shard::admin) fn next_holder_at(&self, given: &str, position: Seq) -> Option<Seq> {
+        let (own, base) = self.holder(given, OWN_DLQ_BASE)?;
+        (position < base && own.stored_messages() > 0).then_some(base)
+    }
+
+    /// Whether a queue has value rules or filters, which judge each message that is moved into it.
+    fn evaluates_arrivals(&self, id: QueueId) -> bool {
+        self.state().queue(id).is_some_and(|queue| {
+            let has_rules = self.parts().registry.get(&queue.name).is_some_and(|contract| contract.ruling().is_some());
+            has_rules || queue.groups().values().any(|group| group.filter().is_some())
+        })
+    }
+
+    /// The queue that dead letters go to.
+    pub(in crate::shard::admin) fn redrive_target(&self, to: &str) -> Result<QueueId, wire::Error> {
+        if name::is_dlq(to) {
+            return Err(ErrorCode::ReservedQueue
+                .with(format!("`{to}` holds dead letters, and only the broker writes to it; redrive to another queue"))
+                .detail("queue", to));
+        }
+        Ok(queue_of(self.state(), to)?.id)
+    }
+
+    fn redrive_all(&mut self, redrive: &wire::Redrive, to: QueueId, mut chosen: Chosen) -> Result<wire::Redriven, Fault> {
+        // Many dead letters may have one id, and each gets the new payload. One request moves only as many as fit a batch.
+        let fitting = redrive.payload.as_ref().map_or(usize::MAX, |payload| (LISTED_BYTES_MAX / payload.len().max(1)).max(1));
+        chosen.next = chosen.dead_letters.get(fitting).map(|(seq, ..)| chosen.base + seq).or(chosen.next);
+        chosen.dead_letters.truncate(fitting);
+        let mut outcome = wire::Redriven { next_seq: chosen.next, searched: chosen.searched, ..wire::Redriven::default() };
+        let began = self.evaluates_arrivals(to).then(runtime::now);
+        let mut by_group: BTreeMap<Option<GroupId>, (Vec<Seq>, Vec<MovedMessage>)> = BTreeMap::new();
+        let anew = redrive.all_groups || !redrive.to.is_empty();
+        for (seq, properties, mut dead_letter) in chosen.dead_letters {
+            if outcome.redriven + outcome.refused > 0 && began.is_some_and(|began| runtime::since(began) >= RULES_TIME) {
+                outcome.next_seq = Some(chosen.base + seq);
+                break;
+            }
+            let admitted = match &redrive.payload {
+                Some(payload) => {
+                    // No version of the contract has accepted the new payload, and the annex may describe the old one.
+                    (dead_letter.payload, dead_letter.schema_version) = (payload.clone(), 0);
+                    // Rounded up, as for a publish.
+                    self.admit_dead_letter(to, (&dead_letter, &[], None), properties, (anew, self.clock().wall() + 1))
+                }
+                None => self.admit_unchanged((chosen.queue, seq), (&dead_letter, header(&dead_letter, CONTRACT_QUEUE)), to, anew)?,
+            };
+            match admitted {
+                Ok((only, message)) => {
+                    let (seqs, messages) = by_group.entry(only).or_default();
+                    seqs.push(seq);
+                    messages.push(message);
+                    outcome.redriven += 1;
+                }
+                Err(error) => {
+                    outcome.refused += 1;
+                    outcome.refusal.get_or_insert(error);
+                }
+            }
+        }
+        for (only, (seqs, messages)) in by_group {
+            self.push_moved(Origin::Redriven { from: chosen.queue, seqs, to, only }, messages);
+        }
+        if outcome.redriven > 0 {
+            let mut values = vec![value("letters", outcome.redriven, "")];
+            values.extend(redrive.letters.iter().flat_map(audited_choice));
+            if let (Some(payload), Some(wanted)) = (&redrive.payload, &redrive.letters) {
+                let id = <[u8; 16]>::try_from(wanted.id.as_ref()).map(MessageId).expect("a dead letter has this id");
+                values.push(value("payload", "", format!("of {id} replaced by {} bytes", payload.len())));
+            }
+            self.push_record(wire::AuditRecord {
+                action: Action::Redrive.name().to_owned(),
+                queue: redrive.letters.as_ref().map(|dead_letters| dead_letters.queue.clone()).unwrap_or_default(),
+                subject: redrive.to.clone(),
+                values,
+                ..wire::AuditRecord::default()
+            });
+        }
+        self.commit()?;
+        Ok(outcome)
+    }
+
+    /// Admits the stored message at a position to the queue `to`, with its payload and its annex. If `to` has no contract, the message
+    /// keeps its version of that of the queue `contract`.
+    pub(in crate::shard::admin) fn admit_unchanged(
+        &mut self,
+        (from, seq): (QueueId, Seq),
+        (message, contract): (&wire::Delivered, Option<&str>),
+        to: QueueId,
+        anew: bool,
+    ) -> Result<Result<Admitted, wire::Error>, Fault> {
+        let damaged = || ErrorCode::InvalidArgument.with("the disk has damaged this message: redrive it with the payload that it had");
+        let facts = self.state().queue(from).and_then(|queue| queue.messages().get(seq)).expect("the caller has just read it");
+        let known = message.payload.len() + message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
+        let annex = match header(message, REASON) {
+            Some(reason) if reason == Reason::Damaged.word() => None,
+            _ if facts.size as usize > known => self.read_message((from, Space::Live), seq, |stored| split_annex(stored).0.to_vec())?,
+            _ => Some(Vec::new()),
+        };
+        let Some(annex) = annex else { return Ok(Err(damaged())) };
+        let admitted = self.admit_dead_letter(to, (message, &annex, contract), facts.properties, (anew, message.published_at_ms + 1));
+        Ok(admitted.map_err(|error| match error.known_code() {
+            Some(ErrorCode::SchemaViolation) if message.schema_version == 0 => {
+                let advice = "it was stored without a contract, so consume it and publish it again";
+                wire::Error { message: format!("{}; {advice}", error.message), ..error }
+            }
+            _ => error,
+        }))
+    }
+
+    /// Admits a dead letter with its annex to the queue `to`. `now_ms` is the `now` of value rules.
+    fn admit_dead_letter(
+        &mut self,
+        to: QueueId,
+        (dead_letter, annex, contract): (&wire::Delivered, &[u8], Option<&str>),
+        properties: Properties,
+        (anew, now_ms): (bool, u64),
+    ) -> Result<Admitted, wire::Error> {
+        let queue = self.state().queue(to).expect("just looked up");
+        let group = header(dead_letter, GROUP).filter(|_| !anew);
+        let only = group
+            .map(|group| group_of(self.state(), &queue.name, group).map(|(_, id)| id))
+            .transpose()
+            .map_err(|error| wire::Error { message: format!("{}; redrive for all groups or to another queue", error.message), ..error })?;
+        let schema_version = self.check_dead_letter(queue, dead_letter)?;
+        let warning = self.check_values(queue, &dead_letter.payload, schema_version, now_ms)?;
+        let (mut lane, priority) = (dead_letter.lane.clone(), priority_of(dead_letter.priority));
+        give_lane(self.parts(), queue, schema_version, &dead_letter.payload, &mut lane)?;
+        check_lane(self.parts(), self.state(), queue, &lane, priority)?;
+        let kept = || dead_letter.headers.iter().filter(|header| is_kept(&header.name));
+        let size = dead_letter.payload.len() + kept().map(|header| header.name.len() + header.value.len()).sum::<usize>();
+        let message = NewMessage { size: size as u64, lane: &lane, idempotency_key: "" };
+        let id = <[u8; 16]>::try_from(dead_letter.id.as_ref()).map(MessageId).expect("a stored id has 16 bytes");
+        let mut stored = Vec::with_capacity(dead_letter.payload.len() + 64);
+        stored::annex(&mut stored, annex);
+        let properties = Properties { lane: key_hash(&lane), priority, expires_at: 0, ..properties };
+        let contract = contract.filter(|_| schema_version == 0).map(|queue| (CONTRACT_QUEUE, queue));
+        let content = Content {
+            id,
+            published_at: dead_letter.published_at_ms,
+            schema_version: if contract.is_some() { dead_letter.schema_version } else { schema_version },
+            headers: kept().map(|header| (header.name.as_str(), header.value.as_str())).chain(contract),
+            ordering_key: &dead_letter.ordering_key,
+            lane: &lane,
+            priority,
+            delay_key: "",
+            payload: &dead_letter.payload,
+        };
+        content.encode(&mut stored);
+        self.check_reaches_a_group(queue, only, &stored)?;
+        self.admit(to, &message, id)?;
+        if let Some(warning) = warning {
+            let session = self.own().asking.and_then(|session| self.sessions().get(session));
+            let sender = session.map_or_else(Sender::default, |session| Sender { client: &session.client, from: &session.caller.peer });
+            let sent = Sent { queue: &self.state().queue(to).expect("just looked up").name, exists: true, sender };
+            self.parts().metrics.note_broken_rules(sent, &[(&warning, &dead_letter.payload)]);
+        }
+        let size = u32::try_from(size + annex.len() + contract.map_or(0, |(name, queue)| name.len() + queue.len()))
+            .expect("a message fits a frame");
+        Ok((only, MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }))
+    }
+
+    /// The version of the target's contract that a dead letter keeps: the active one, else the one that it was accepted under.
+    fn check_dead_letter(&self, queue: &Queue, dead_letter: &wire::Delivered) -> Result<u32, wire::Error> {
+        let Some(contract) = self.parts().registry.get(&queue.name) else { return Ok(0) };
+        let Some(active) = contract.active() else { return Ok(0) };
+        let unknown = self.parts().policies.unknown(&queue.name);
+        let Err(violation) = active.contract.validate(&dead_letter.payload, unknown) else { return Ok(active.version) };
+        let accepted = contract.version(dead_letter.schema_version);
+        match accepted.filter(|version| version.contract.validate(&dead_letter.payload, unknown).is_ok()) {
+            Some(version) => Ok(version.version),
+            None => Err(violation.to_error(active.version)),
+        }
+    }
+
+    /// Checks a payload that `version` has accepted against the target's value rules. Returns the violation that the queue only warns of.
+    fn check_values(&self, queue: &Queue, payload: &[u8], version: u32, now_ms: u64) -> Result<Option<wire::Error>, wire::Error> {
+        let Some(contract) = self.parts().registry.get(&queue.name).filter(|contract| contract.ruling().is_some()) else { return Ok(None) };
+        contract.version(version).map_or(Ok(None), |version| contract.check(version, Side::Message, payload, Unknown::Accept, now_ms))
+    }
+
+    /// Chooses for a purge, among the dead letters that were there when it began.
+    fn choose_in_pass(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<Result<Chosen, wire::Error>, Fault> {
+        let (end, pass) = self.resume_pass(requester, wanted);
+        let chosen = self.choose(wanted, end)?;
+        if let Ok(chosen) = &chosen {
+            self.pause_pass(pass, chosen.next, chosen.end);
+        }
+        Ok(chosen)
+    }
+
+    /// Where the pass of a request ends, and the request. A queue without dead letters has no pass.
+    fn resume_pass(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> (Seq, Option<Continuation>) {
+        let Some((dlq, _)) = self.holder(&wanted.queue, 0) else { return (0, None) };
+        let request = Continuation { session: requester.session, dlq: dlq.id, from_seq: wanted.from_seq };
+        (self.own_mut().redrive_cursors.resume(request).unwrap_or(Seq::MAX), Some(request))
+    }
+
+    /// Remembers the end of a pass if a request from `next` on is to follow.
+    fn pause_pass(&mut self, request: Option<Continuation>, next: Option<Seq>, end: Seq) {
+        if let Some((request, from_seq)) = request.zip(next) {
+            self.own_mut().redrive_cursors.pause(Continuation { from_seq, ..request }, end);
+        }
+    }
+
+    /// The dead letters below the position `end` that match a request, as many as one request handles.
+    fn choose(&mut self, wanted: &wire::DeadLetters, end: Seq) -> Result<Result<Chosen, wire::Error>, Fault> {
+        let source = source_name(&wanted.queue);
+        // A queue that names a dead letter queue may still have dead letters in its `.dlq`, and that name means those.
+        if name::is_dlq(&wanted.queue) && self.state().queue_named(source).is_none_or(|source| source.options.dead_letter_queue.is_empty())
+        {
+            let source = wanted.queue.trim_end_matches(".dlq");
+            return Ok(Err(ErrorCode::InvalidArgument.with(format!("name the queue that the letters come from: `{source}`"))));
+        }
+        // A queue without dead letters has none to choose from.
+        let (dlq, base) = self.holder(&wanted.queue, wanted.from_seq).map_or((None, 0), |(dlq, base)| (Some(dlq), base));
+        let begun = dlq.map_or_else(|| queue_of(self.state(), source), Ok).and_then(|queue| {
+            let search = (!wanted.filter.is_empty()).then(|| self.begin_search(source, &wanted.filter));
+            Ok((queue.id, search.transpose()?))
+        });
+        let (id, mut search) = match begun {
+            Ok(begun) => begun,
+            Err(error) => return Ok(Err(error)),
+        };
+        // A pass that comes from the named queue gets a new end here.
+        let end = dlq.map_or(0, Queue::next_seq).min(end.checked_sub(base).unwrap_or(Seq::MAX));
+        let is_shared = dlq.is_some_and(|dlq| !dlq.is_dlq());
+        let mut next = dlq.and_then(|dlq| dlq.messages().next_at(wanted.from_seq - base)).filter(|seq| *seq < end);
+        let max = if wanted.max == 0 { usize::MAX } else { wanted.max as usize };
+        let kind = wanted.error.as_deref().map(ErrorKind::of);
+        let (mut dead_letters, mut looked_at, mut bytes) = (Vec::<(_, _, wire::Delivered)>::new(), 0, 0);
+        while let Some(seq) = next.filter(|_| looked_at < LISTED_MAX && bytes < LISTED_BYTES_MAX && dead_letters.len() < max) {
+            let messages = self.state().queue(id).expect("just found").messages();
+            let facts = messages.get(seq).expect("a stored message has facts");
+            if !dead_letters.is_empty() && bytes + facts.size as usize > LISTED_BYTES_MAX || search.as_ref().is_some_and(Search::is_enough)
+            {
+                break;
+            }
+            next = messages.next_at(seq + 1).filter(|seq| *seq < end);
+            looked_at += 1;
+            let dead_letter = self.read_message((id, Space::Live), seq, |stored| {
+                let dead_letter = wire::Delivered::decode(stored).expect("what is stored was encoded by us");
+                let is_its_own = !is_shared || header(&dead_letter, SOURCE_QUEUE) == Some(source);
+                let is_wanted = is_its_own && matches(wanted, &dead_letter) && is_of_kind(kind.as_ref(), &dead_letter);
+                search.as_mut().map_or(is_wanted, |search| search.takes(stored, is_wanted)).then_some(dead_letter)
+            })?;
+            let dead_letter = dead_letter.flatten();
+            // A rare kind of error would otherwise let one step read a thousand large payloads.
+            if dead_letter.is_some() || kind.is_some() || is_shared {
+                bytes += facts.size as usize;
+            }
+            dead_letters.extend(dead_letter.map(|dead_letter| (seq, facts.properties, dead_letter)));
+        }
+        // Clients read dead letters with the contract of their source.
+        let typed = self.state().queue(id).filter(|holder| is_shared && holder.schemas().active().is_some());
+        if let Some((holder, source)) = typed.zip(self.state().queue_named(source)) {
+            dead_letters.iter_mut().for_each(|(.., message)| message.schema_version = version_in(source, holder, message.schema_version));
+        }
+        let searched = search.map(|search| self.end_search(search, next.map_or(0, |next| end - next)));
+        let next_page = next.map(|seq| base + seq).or_else(|| self.next_holder_at(&wanted.queue, wanted.from_seq));
+        if let Some(from_seq) = next_page.filter(|_| next.is_none() && dead_letters.is_empty() && searched.is_none()) {
+            return self.choose(&wire::DeadLetters { from_seq, ..wanted.clone() }, Seq::MAX);
+        }
+        let next = next_page.filter(|_| dead_letters.len() < max);
+        Ok(Ok(Chosen { queue: id, base, end: base + end, next, dead_letters, next_page, searched }))
+    }
+}

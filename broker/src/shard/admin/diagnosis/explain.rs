@@ -1,0 +1,303 @@
+//! EXPLAIN: why a message, a key or a group does not move. The core knows the obstacle. To find a message by its id, or its dead letters,
+//! the shard must read stored messages. It reads a bounded number in each turn, so that a long search does not block it.
+//!
+//! The sentences are in `explanation.rs`. `causes/next_step.rs` adds the troubles and the next step.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+use qwerq_core::dispatch::{GroupKey, Head, Obstacle};
+use qwerq_core::stored::{Fields, key_hash};
+use qwerq_core::{DelayedKey, Queue, QueueId, Seq, Space};
+use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
+
+use crate::limits::KEY_BYTES_MAX;
+use crate::session::Requester;
+use crate::shard::lookup::{group_of, queue_of};
+
+use crate::shard::admin::Admin;
+use super::explanation::{DeadLetter, Teller};
+use crate::shard::Fault;
+use crate::shard::connections::reply;
+use crate::shard::dead_letters::{ERROR, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ};
+
+/// Messages that one turn looks at, at most.
+const LOOKED_AT_MAX: usize = 1_000;
+
+/// Bytes of messages after which a turn looks no further.
+const LOOKED_AT_BYTES: usize = 8 << 20;
+
+/// An EXPLAIN whose message is being looked for.
+#[derive(Debug)]
+pub(in crate::shard) struct Explaining {
+    requester: Requester,
+    request: wire::Explain,
+    place: Place,
+    delayed: Option<DelayedKey>,
+    seq: Option<Seq>,
+    dead_letters: Vec<DeadLetter>,
+    /// What this turn has looked at.
+    bytes: usize,
+}
+
+/// Where the search goes on.
+#[derive(Debug, Clone, Copy)]
+enum Place {
+    /// Behind this delayed message.
+    Delayed(Option<DelayedKey>),
+    /// At this message of the queue.
+    Live(Seq),
+    /// At this dead letter.
+    DeadLetters(Seq),
+    /// Nowhere: all is found.
+    Done,
+}
+
+impl Explaining {
+    /// Looks at a stored message: whether it has the id that is asked for.
+    fn is_meant(&mut self, stored: &[u8]) -> bool {
+        self.bytes += stored.len();
+        has_id(stored, &self.request.id)
+    }
+}
+
+impl Admin<'_> {
+    pub(in crate::shard) fn explain(&mut self, requester: Requester, request: wire::Explain) -> Result<(), Fault> {
+        if let Err(error) = self.check_explain(&request) {
+            self.reply(reply::error(requester, &error));
+            return Ok(());
+        }
+        let place = match (request.seq, request.id.is_empty()) {
+            (None, false) => Place::Delayed(None),
+            (Some(seq), _) => self.after_message(&request, seq),
+            (None, true) => Place::Done,
+        };
+        self.search(Explaining { requester, seq: request.seq, request, place, delayed: None, dead_letters: Vec::new(), bytes: 0 })
+    }
+
+    fn check_explain(&self, request: &wire::Explain) -> Result<(), wire::Error> {
+        if request.group.is_empty() {
+            queue_of(self.state(), &request.queue)?;
+        } else {
+            group_of(self.state(), &request.queue, &request.group)?;
+        }
+        let subjects =
+            usize::from(!request.id.is_empty()) + usize::from(request.seq.is_some()) + usize::from(!request.ordering_key.is_empty());
+        if subjects > 1 {
+            return Err(ErrorCode::InvalidArgument
+                .with("ask about a message by its id or its position, or about an ordering key, not about several"));
+        }
+        if request.ordering_key.len() > KEY_BYTES_MAX {
+            let text = format!("an ordering key has at most {KEY_BYTES_MAX} bytes, this one {}", request.ordering_key.len());
+            return Err(ErrorCode::InvalidArgument.with(text));
+        }
+        if !request.id.is_empty() && request.id.len() != MESSAGE_ID_BYTES {
+            return Err(
+                ErrorCode::InvalidArgument.with(format!("a message id has {MESSAGE_ID_BYTES} bytes, this one {}", request.id.len()))
+            );
+        }
+        Ok(())
+    }
+
+    /// Goes on looking; answers once everything is found.
+    pub(in crate::shard::admin) fn search(&mut self, mut search: Explaining) -> Result<(), Fault> {
+        let id = match queue_of(self.state(), &search.request.queue) {
+            Ok(queue) => queue.id,
+            Err(error) => {
+                self.reply(reply::error(search.requester, &error));
+                return Ok(());
+            }
+        };
+        search.bytes = 0;
+        for _ in 0..LOOKED_AT_MAX {
+            if search.bytes >= LOOKED_AT_BYTES {
+                break;
+            }
+            search.place = match search.place {
+                Place::Delayed(after) => self.look_at_delayed(id, after, &mut search)?,
+                Place::Live(seq) => self.look_at_message(id, seq, &mut search)?,
+                Place::DeadLetters(seq) => self.look_at_dead_letter(id, seq, &mut search)?,
+                Place::Done => {
+                    let heads = self.heads(id, &search);
+                    let lanes = self.lanes_of(id, &heads)?;
+                    let mut explanations = self.explanations(id, &search, &heads, &lanes);
+                    let is_about_groups = search.seq.is_none() && search.request.id.is_empty() && search.request.ordering_key.is_empty();
+                    self.add_next_steps(id, &mut explanations, (&heads, &lanes), is_about_groups)?;
+                    let explained = wire::Explained { explanations };
+                    self.reply(reply::frame(search.requester, Opcode::Explained, &explained));
+                    return Ok(());
+                }
+            };
+        }
+        self.own_mut().searches.push_back(search);
+        Ok(())
+    }
+
+    /// Goes on with one of the searches: one step a turn, however many there are.
+    pub(in crate::shard) fn search_further(&mut self) -> Result<(), Fault> {
+        self.own_mut().searches.pop_front().map_or(Ok(()), |search| self.search(search))
+    }
+
+    fn look_at_delayed(&mut self, id: QueueId, after: Option<DelayedKey>, search: &mut Explaining) -> Result<Place, Fault> {
+        let queue = self.state().queue(id).expect("just looked up");
+        let Some(key) = queue.delayed().after(after) else { return Ok(Place::Live(0)) };
+        if self.read_message((id, Space::Delayed), key.number, |stored| search.is_meant(stored))? != Some(true) {
+            return Ok(Place::Delayed(Some(key)));
+        }
+        search.delayed = Some(key);
+        Ok(Place::Done)
+    }
+
+    fn look_at_message(&mut self, id: QueueId, from: Seq, search: &mut Explaining) -> Result<Place, Fault> {
+        let Some(seq) = self.state().queue(id).expect("just looked up").messages().next_at(from) else { return Ok(Place::DeadLetters(0)) };
+        if self.read_message((id, Space::Live), seq, |stored| search.is_meant(stored))? != Some(true) {
+            return Ok(Place::Live(seq + 1));
+        }
+        search.seq = Some(seq);
+        Ok(self.after_message(&search.request, seq))
+    }
+
+    /// Only a settled message can have a dead letter.
+    fn after_message(&self, request: &wire::Explain, seq: Seq) -> Place {
+        let Ok(queue) = queue_of(self.state(), &request.queue) else { return Place::Done };
+        let mut groups = queue.groups().values().filter(|group| request.group.is_empty() || request.group == group.name);
+        let is_gone = queue.messages().get(seq).is_none() || groups.any(|group| group.is_settled(seq));
+        if is_gone && seq < queue.next_seq() { Place::DeadLetters(0) } else { Place::Done }
+    }
+
+    fn look_at_dead_letter(&mut self, source: QueueId, from: Seq, search: &mut Explaining) -> Result<Place, Fault> {
+        let source = self.state().queue(source).expect("just looked up");
+        let Some((dlq, base)) = self.holder(&source.name, from).filter(|_| !source.is_dlq()) else { return Ok(Place::Done) };
+        let (source, queue) = (source.name.to_string(), dlq.name.to_string());
+        let Some(seq) = dlq.messages().next_at(from - base) else {
+            return Ok(self.next_holder_at(&source, from).map_or(Place::Done, Place::DeadLetters));
+        };
+        let decode = |stored: &[u8]| {
+            let may_be_meant = search.is_meant(stored) || search.seq.is_some();
+            may_be_meant.then(|| wire::Delivered::decode(stored).expect("what is stored was encoded by us"))
+        };
+        if let Some(delivered) = self.read_message((dlq.id, Space::Live), seq, decode)?.flatten() {
+            let header = |name: &str| delivered.headers.iter().find(|header| header.name == name).map(|header| header.value.clone());
+            let source_seq = header(SOURCE_SEQ).and_then(|text| text.parse().ok());
+            if header(SOURCE_QUEUE) == Some(source) && (search.seq.is_none() || source_seq == search.seq) {
+                let (group, reason) = (header(GROUP), header(REASON).unwrap_or_default());
+                search.dead_letters.push(DeadLetter { queue, seq, source_seq, group, reason, error: header(ERROR).unwrap_or_default() });
+            }
+        }
+        Ok(Place::DeadLetters(base + seq + 1))
+    }
+
+    /// What is in the way in each group that is asked about, by the group's name.
+    fn heads(&self, id: QueueId, search: &Explaining) -> BTreeMap<String, Head> {
+        let (now, state, dispatch, request) = (self.clock().now(), self.state(), self.dispatch(), &search.request);
+        let head = |key| match search.seq {
+            Some(seq) => Head { seq: Some(seq), obstacle: dispatch.explain_message(state, now, key, seq) },
+            None if request.ordering_key.is_empty() => dispatch.explain_group(state, now, key),
+            None => dispatch.explain_key(state, now, key, key_hash(&request.ordering_key)),
+        };
+        let groups = state.queue(id).expect("just looked up").groups().values();
+        let asked = groups.filter(|group| request.group.is_empty() || request.group == group.name);
+        asked.map(|group| (group.name.clone(), head(GroupKey { queue: id, group: group.id }))).collect()
+    }
+
+    /// The names of the lanes of the messages that the explanations speak of. Only their stored forms have them.
+    fn lanes_of(&mut self, id: QueueId, heads: &BTreeMap<String, Head>) -> Result<BTreeMap<Seq, String>, Fault> {
+        let mut lanes = BTreeMap::new();
+        for head in heads.values() {
+            let Some(seq) = (if let Obstacle::KeyBlocked { by, .. } = head.obstacle { Some(by) } else { head.seq }) else { continue };
+            let facts = self.state().queue(id).and_then(|queue| queue.messages().get(seq));
+            if facts.is_some_and(|facts| facts.properties.lane != 0) && !lanes.contains_key(&seq) {
+                let name = self.read_message((id, Space::Live), seq, |stored| Fields::of(stored).lane().to_owned())?;
+                lanes.extend(name.map(|name| (seq, name)));
+            }
+        }
+        Ok(lanes)
+    }
+
+    fn explanations(
+        &self,
+        id: QueueId,
+        search: &Explaining,
+        heads: &BTreeMap<String, Head>,
+        lanes: &BTreeMap<Seq, String>,
+    ) -> Vec<wire::Explanation> {
+        let queue = self.state().queue(id).expect("just looked up");
+        let request = &search.request;
+        let client = |session| self.sessions().get(session).map_or("", |session| &*session.client);
+        let teller = Teller { queue, now: self.clock().now(), clock: self.clock(), client: &client, lanes };
+        if let Some(key) = search.delayed {
+            return vec![teller.delayed(key)];
+        }
+        let is_asked = |group: &str| request.group.is_empty() || request.group == group;
+        if search.seq.is_none() && !request.id.is_empty() {
+            let dead_letters = search.dead_letters.iter().filter(|dead_letter| dead_letter.group.as_deref().is_none_or(is_asked));
+            let told: Vec<_> = dead_letters.map(|dead_letter| teller.dead_lettered(dead_letter)).collect();
+            return if told.is_empty() { vec![teller.unknown(&request.group, "with that id")] } else { told };
+        }
+        if heads.is_empty() {
+            return vec![self.explain_without_group(&teller, queue, search)];
+        }
+        let explain = |(name, head): (&String, &Head)| {
+            let group = queue.group(name).expect("just listed");
+            let Some(seq) = search.seq else {
+                return if request.ordering_key.is_empty() {
+                    teller.group(name, head, self.dispatch().group_stats(GroupKey { queue: id, group: group.id }), queue.lag(group))
+                } else {
+                    teller.key(name, &request.ordering_key, head)
+                };
+            };
+            match &head.obstacle {
+                Obstacle::Settled => {
+                    match search.dead_letters.iter().find(|dead_letter| dead_letter.group.as_deref().is_none_or(|name| name == group.name))
+                    {
+                        Some(dead_letter) => teller.dead_lettered(dead_letter),
+                        None => teller.message(&group.name, seq, &Obstacle::Settled),
+                    }
+                }
+                obstacle => teller.message(name, seq, obstacle),
+            }
+        };
+        heads.iter().map(explain).collect()
+    }
+
+    fn explain_without_group(&self, teller: &Teller<'_>, queue: &Queue, search: &Explaining) -> wire::Explanation {
+        match (search.seq, search.dead_letters.first()) {
+            (Some(_), Some(dead_letter)) => teller.dead_lettered(dead_letter),
+            (Some(seq), None) if queue.messages().get(seq).is_none() => teller.unknown("", &format!("at position {seq}")),
+            (seq, _) => teller.no_group(seq),
+        }
+    }
+}
+
+/// Whether a stored form, which begins with the id, has this one.
+fn has_id(stored: &[u8], id: &[u8]) -> bool {
+    const FIELD: &[u8] = &[6 << 3 | 2, 16];
+    stored.strip_prefix(FIELD).is_some_and(|rest| rest.starts_with(id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use qwerq_core::MessageId;
+    use qwerq_core::stored::Content;
+
+    #[test]
+    fn a_stored_form_begins_with_its_id() {
+        let mut stored = Vec::new();
+        let headers = std::iter::empty::<(&str, &str)>();
+        let id = MessageId([7; 16]);
+        Content {
+            id,
+            published_at: 1,
+            schema_version: 0,
+            headers,
+            ordering_key: "",
+            lane: "",
+            priority: qwerq_core::Priority::DEFAULT,
+            delay_key: "",
+            payload: &[8; 16],
+        }
+        .encode(&mut stored);
+        assert!(has_id(&stored, &[7; 16]) && !has_id(&stored, &[8; 16]));
+    }
+}

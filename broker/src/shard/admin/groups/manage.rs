@@ -1,0 +1,128 @@
+//! Administration of consumer groups: create, delete, expire, seek, and commit an offset.
+//!
+//! It knows no leases. `delivery/new_groups.rs` creates all groups, also those that consumers name.
+
+use qwerq_core::dispatch::GroupKey;
+use qwerq_core::options::Mode;
+use qwerq_core::{Body, GroupEffect};
+use qwerq_proto::{ErrorCode, Opcode, wire};
+
+use crate::session::Requester;
+use crate::shard::Fault;
+use crate::shard::connections::reply;
+use crate::shard::lookup::{check_name, group_of, queue_of, start_of};
+
+use crate::shard::admin::Admin;
+use crate::shard::admin::access::audit::{RECORD_BYTES_MAX, value};
+
+impl Admin<'_> {
+    /// Answers GROUP_CREATE. `is_made`: the request was valid, and its group is committed.
+    pub(in crate::shard) fn group_create(&mut self, requester: Requester, request: &wire::GroupRequest, is_made: bool) {
+        let outcome = queue_of(self.state(), &request.queue).and_then(|queue| {
+            check_name("group", &request.group)?;
+            let exists = || format!("queue `{}` has a group `{}` already; `group seek` moves it", queue.name, request.group);
+            if is_made { Ok(()) } else { Err(ErrorCode::GroupExists.with(exists())) }
+        });
+        self.reply(match outcome {
+            Ok(()) => reply::frame(requester, Opcode::Done, &wire::Done::default()),
+            Err(error) => reply::error(requester, &error),
+        });
+    }
+
+    pub(in crate::shard) fn group_delete(&mut self, requester: Requester, request: &wire::GroupRequest) -> Result<(), Fault> {
+        self.change_group(requester, request, None, false)?;
+        self.end_subscriptions();
+        Ok(())
+    }
+
+    /// SEEK: a group begins anew somewhere else.
+    pub(in crate::shard) fn seek(&mut self, requester: Requester, request: &wire::GroupRequest) -> Result<(), Fault> {
+        self.change_group(requester, request, Some(request.start_at.unwrap_or_default()), false)
+    }
+
+    /// GROUP_PREVIEW: the reply that a seek or a deletion would get.
+    pub(in crate::shard) fn group_preview(&mut self, requester: Requester, request: &wire::GroupRequest) -> Result<(), Fault> {
+        self.change_group(requester, request, request.start_at, true)
+    }
+
+    /// Moves a group, or without `to` deletes it, and replies with the counts.
+    fn change_group(
+        &mut self,
+        requester: Requester,
+        request: &wire::GroupRequest,
+        to: Option<wire::StartAt>,
+        dry_run: bool,
+    ) -> Result<(), Fault> {
+        // What was published and settled before comes first.
+        self.commit()?;
+        let planned = group_of(self.state(), &request.queue, &request.group).and_then(|(queue, group)| match to {
+            None => Ok(Body::GroupDeleted { queue: queue.id, group }),
+            Some(wire::StartAt { at: None }) => {
+                Err(ErrorCode::InvalidArgument.with("say where the group continues: beginning, end, an offset or a time"))
+            }
+            Some(to) => Ok(Body::Sought { queue: queue.id, group, to: start_of(queue, self.clock(), Some(&to)) }),
+        });
+        let reply = match planned {
+            Ok(body) => {
+                let GroupEffect { dropped, removed, repeated } = self.effect_of(&body).expect("the group was just found");
+                if !dry_run {
+                    self.commit_change(body)?;
+                }
+                reply::frame(
+                    requester,
+                    Opcode::Done,
+                    &wire::Done { dropped: Some(dropped), removed: Some(removed), repeated: Some(repeated) },
+                )
+            }
+            Err(error) => reply::error(requester, &error),
+        };
+        self.reply(reply);
+        Ok(())
+    }
+
+    /// Deletes a group that nobody has used for the queue's `group_expiry`. If messages go with it, the log and the audit trail say so.
+    pub(in crate::shard) fn expire_group(&mut self, GroupKey { queue, group }: GroupKey) {
+        let body = Body::GroupDeleted { queue, group };
+        let Some(effect) = self.effect_of(&body).filter(|effect| *effect != GroupEffect::default()) else { return self.push(body) };
+        let queue = self.state().queue(queue).expect("it has an effect");
+        let (queue, group) = (&*queue.name, &*queue.groups()[&group].name);
+        tracing::info!(queue, group, effect.dropped, effect.removed, "a group has expired before it settled its messages (--group-expiry)");
+        if self.has_room(RECORD_BYTES_MAX) { self.push_change(body) } else { self.push(body) }
+    }
+
+    /// What an entry that deletes or moves a group would do. `None`: it is another entry, or the group is gone.
+    fn effect_of(&self, body: &Body) -> Option<GroupEffect> {
+        let (Body::GroupDeleted { queue, group } | Body::Sought { queue, group, .. }) = body else { return None };
+        let queue = self.state().queue(*queue)?;
+        let group = queue.groups().get(group)?;
+        Some(if let Body::Sought { to, .. } = body { queue.effect_of_seek(group, *to) } else { queue.effect_of_deletion(group) })
+    }
+
+    /// The same counts for the audit trail, without those that are 0.
+    pub(in crate::shard::admin) fn audited_effect(&self, body: &Body) -> Vec<wire::AuditValue> {
+        let GroupEffect { dropped, removed, repeated } = self.effect_of(body).unwrap_or_default();
+        let counts = [("dropped", dropped), ("removed", removed), ("repeated", repeated)];
+        counts.into_iter().filter(|(_, count)| *count > 0).map(|(name, count)| value(name, "", count)).collect()
+    }
+
+    /// COMMIT_OFFSET: a group of a stream is done with everything up to an offset.
+    pub(in crate::shard) fn commit_offset(&mut self, requester: Requester, commit: &wire::CommitOffset) -> Result<(), Fault> {
+        self.commit()?;
+        let outcome = group_of(self.state(), &commit.queue, &commit.group).and_then(|(queue, group)| {
+            if queue.options.mode != Mode::Stream {
+                return Err(ErrorCode::WrongMode
+                    .with(format!("`{}` is a queue, and only streams have offsets to commit; acknowledge each message", queue.name)));
+            }
+            if commit.offset >= queue.next_seq() {
+                return Err(ErrorCode::InvalidArgument.with(format!(
+                    "offset {} is beyond the end of `{}`, which is {}",
+                    commit.offset,
+                    queue.name,
+                    queue.next_seq()
+                )));
+            }
+            Ok(Body::SettledThrough { queue: queue.id, group, through: commit.offset })
+        });
+        self.commit_and_answer(requester, outcome)
+    }
+}

@@ -1,0 +1,121 @@
+//! What front ends ask about queues: options together with labels, views of both, and names.
+//!
+//! A label means nothing to the broker. `manage.rs` checks the options.
+
+use std::sync::Arc;
+
+use qwerq_core::options::Labels;
+use qwerq_core::{Body, Queue, QueueOptions};
+use qwerq_proto::{ErrorCode, excerpt, wire};
+
+use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX};
+use crate::policies::QueueView;
+use crate::queue_options::{merged, options_on_wire};
+use crate::session::Requester;
+use crate::session::local::{QueueChange, QueueNames};
+
+use crate::shard::admin::Admin;
+use crate::shard::Fault;
+use crate::shard::format::check_options;
+use crate::shard::lookup::{check_new_queue, queue_of};
+
+/// Names that one turn lists.
+const NAMES_AT_ONCE: usize = 4_096;
+
+impl Admin<'_> {
+    pub(in crate::shard) fn create_with_labels(&mut self, requester: Requester, change: &QueueChange) -> Result<(), Fault> {
+        // The batch may have a queue of that name.
+        self.commit()?;
+        let planned = check_new_queue(&change.name).and_then(|()| {
+            if self.state().queue_named(&change.name).is_some() {
+                let text = format!("queue `{0}` exists; see `qwer-q queue info {0}`", change.name);
+                return Err(ErrorCode::QueueExists.with(text).detail("queue", &change.name));
+            }
+            let options = merged(&self.parts().config.queue_defaults, &change.options, true)?;
+            self.check_dead_letter_queue(&change.name, &options.dead_letter_queue)?;
+            // The first fetch with receipts would need a commit for the key.
+            let options = self.with_labels(QueueOptions { receipt_key: Some(rand::random()), ..options }, &change.labels)?;
+            Ok(self.state().create_queue(&change.name, options))
+        });
+        self.commit_and_answer(requester, planned)?;
+        self.follow_policy(&change.name);
+        Ok(())
+    }
+
+    pub(in crate::shard) fn update_with_labels(&mut self, requester: Requester, change: &QueueChange) -> Result<(), Fault> {
+        let planned = queue_of(self.state(), &change.name).and_then(|queue| {
+            let options = self.with_labels(self.plan_update(queue, &change.options)?, &change.labels)?;
+            Ok(Body::QueueUpdated { queue: queue.id, options })
+        });
+        self.commit_and_answer(requester, planned)?;
+        self.follow_policy(&change.name);
+        Ok(())
+    }
+
+    /// `options` with each of these labels set or removed.
+    pub(in crate::shard::admin) fn with_labels(&self, mut options: QueueOptions, labels: &[(String, Option<String>)]) -> Result<QueueOptions, wire::Error> {
+        for (name, value) in labels {
+            match value {
+                Some(value) => options.labels.insert(name.clone(), value.clone()),
+                None => options.labels.remove(name),
+            };
+        }
+        check_labels(&options.labels)?;
+        check_options(self.parts(), self.state(), &options)?;
+        Ok(options)
+    }
+
+    /// The view of a queue. Only a node that `leads` hears of changes, so only that one keeps it for later requests.
+    pub(in crate::shard) fn view_of(&self, name: &str, leads: bool) -> Option<Arc<QueueView>> {
+        let queue = self.state().queue_named(name)?;
+        let view = Arc::new(QueueView {
+            name: Arc::clone(&queue.name),
+            created_at_ms: self.clock().wall_at(queue.created_at),
+            options: options_on_wire(&queue.options, self.parts().config.schema_mode),
+            labels: queue.options.labels.clone(),
+        });
+        if leads {
+            self.parts().policies.views.add(Arc::clone(&view));
+        }
+        Some(view)
+    }
+
+    /// The next names, whoever may see them. Empty: there are no more.
+    pub(in crate::shard) fn names(&self, wanted: &QueueNames) -> Vec<Arc<str>> {
+        let (state, QueueNames { prefix, after, .. }) = (self.state(), wanted);
+        let has_prefix = |queue: &&Queue| queue.name.starts_with(prefix);
+        let queues: Box<dyn Iterator<Item = &Queue>> = match &wanted.dead_letter_queue {
+            Some(target) => Box::new(state.dead_letter_sources(target).filter(has_prefix)),
+            None => Box::new(state.queue_named(prefix).into_iter().chain(state.queues_after(after.max(prefix)).take_while(has_prefix))),
+        };
+        queues.filter(|queue| *queue.name > **after).take(NAMES_AT_ONCE).map(|queue| Arc::clone(&queue.name)).collect()
+    }
+}
+
+/// The labels that a QUEUE_UPDATE sets and removes. A front end writes them into its answers, so they must be text that XML can carry.
+pub(in crate::shard::admin) fn changed_labels(update: &wire::QueueUpdate) -> Result<Vec<(String, Option<String>)>, wire::Error> {
+    let is_odd = |character| matches!(character, '\0'..='\x08' | '\x0b' | '\x0c' | '\x0e'..='\x1f' | '\u{fffe}' | '\u{ffff}');
+    if let Some(label) = update.labels.iter().find(|label| label.name.contains(is_odd) || label.value.contains(is_odd)) {
+        let text = format!("the label `{}` has a control character; remove it", excerpt(&label.name));
+        return Err(ErrorCode::InvalidArgument.with(text).detail("field", "labels"));
+    }
+    let removed = update.removed_labels.iter().map(|name| (name.clone(), None));
+    Ok(removed.chain(update.labels.iter().map(|label| (label.name.clone(), Some(label.value.clone())))).collect())
+}
+
+/// `None`: the queue has no label.
+pub(in crate::shard::admin) fn labels_on_wire(queue: &Queue) -> Option<wire::QueueLabels> {
+    let labels: Vec<_> =
+        queue.options.labels.iter().map(|(name, value)| wire::Header { name: name.clone(), value: value.clone() }).collect();
+    (!labels.is_empty()).then(|| wire::QueueLabels { queue: queue.name.to_string(), labels })
+}
+
+fn check_labels(labels: &Labels) -> Result<(), wire::Error> {
+    let (count, bytes) = (labels.len(), labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>());
+    if count <= LABELS_MAX && bytes <= LABEL_BYTES_MAX {
+        return Ok(());
+    }
+    let text =
+        format!("the queue would have {count} labels of {bytes} bytes, and may have {LABELS_MAX} of {LABEL_BYTES_MAX} bytes; remove some");
+    Err(ErrorCode::InvalidArgument.with(text).detail("field", "labels"))
+}

@@ -1,0 +1,61 @@
+//! Finds the lane that an operator means. A lane from an enum or an integer is stored under its number, and people write the value's name.
+//!
+//! It changes nothing: `control.rs` does.
+
+use qwerq_contracts::LaneField;
+use qwerq_core::Queue;
+use qwerq_core::controls::OwnLimits;
+use qwerq_core::stored::key_hash;
+use qwerq_proto::queue_option::given;
+use qwerq_proto::wire::control::Change;
+use qwerq_proto::{excerpt, wire};
+
+use crate::shard::admin::Admin;
+
+/// Values of an enum that a note lists.
+const LISTED_MAX: usize = 10;
+
+impl Admin<'_> {
+    /// The request with its lane as messages have it, and a note if the name is not that of a lane.
+    pub(in crate::shard::admin) fn with_stored_lane(&self, request: &wire::Control) -> (wire::Control, Option<String>) {
+        let (lane, note) = self.stored_lane(request).unzip();
+        (wire::Control { lane: lane.or_else(|| request.lane.clone()), ..request.clone() }, note)
+    }
+
+    /// `None`: the request needs no other lane and no note.
+    fn stored_lane(&self, request: &wire::Control) -> Option<(String, String)> {
+        let (name, queue) = (request.lane.as_deref()?, self.state().queue_named(&request.queue)?);
+        let (path, contract) = (&queue.options.lane_by, self.parts().registry.get(&queue.name)?);
+        let field = contract.active()?.contract.lane_field(path).ok()?;
+        let (lane, shown) = (field.lane_named(name), excerpt(name));
+        // An exception may be older than `lane_by`, and must stay removable.
+        let removes = |lane: &str| self.removes_something(queue, request, lane);
+        if removes(name) && !lane.as_deref().is_some_and(removes) {
+            return None;
+        }
+        match lane {
+            Some(lane) if lane == name => None,
+            Some(lane) if lane.is_empty() => Some((lane, format!("`{shown}` is the unnamed lane, as is every message without `{path}`"))),
+            Some(lane) => Some((lane.clone(), format!("`{shown}` is lane {lane} in `qwer-q lane list {}`", queue.name))),
+            None => Some((name.to_owned(), format!("no new message has the lane `{shown}`: lanes come from `{path}`; {}", advice(&field)))),
+        }
+    }
+
+    /// Whether a request would only end a pause or remove own options, and this lane has them.
+    fn removes_something(&self, queue: &Queue, request: &wire::Control, lane: &str) -> bool {
+        let controls = queue.controls(queue.group(&request.group).map(|group| group.id));
+        let Some(exception) = controls.and_then(|controls| controls.lanes.get(&key_hash(lane))) else { return false };
+        match &request.change {
+            Some(Change::Resume(_)) => exception.pause.holds(self.clock().now()),
+            Some(Change::Update(changes)) => {
+                exception.limits != OwnLimits::default() && changes.set.as_ref().is_none_or(|set| given(set).is_empty())
+            }
+            Some(Change::Pause(_)) | None => false,
+        }
+    }
+}
+
+fn advice(field: &LaneField<'_>) -> String {
+    let names: Vec<_> = field.values().take(LISTED_MAX).map(|(name, _)| excerpt(name).to_string()).collect();
+    if names.is_empty() { "give a number".to_owned() } else { format!("give a value such as {}", names.join(", ")) }
+}

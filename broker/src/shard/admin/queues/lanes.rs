@@ -1,0 +1,218 @@
+//! LANE_LIST: the largest lanes of a queue, and those with an exception. The core counts them, and the shard reads their names from stored
+//! messages. Both happen in bounded steps, one in each turn.
+//!
+//! Requests are served one after the other, so only one count takes memory. `control.rs` sets the exceptions.
+
+use std::collections::VecDeque;
+
+use qwerq_core::controls::{Controls, GroupOptions, LaneException, OwnLimits};
+use qwerq_core::options::Mode;
+use qwerq_core::stored::Fields;
+use qwerq_core::{Group, GroupId, LaneCensus, LaneCount, Queue, QueueId, Space};
+use qwerq_proto::queue_option::given;
+use qwerq_proto::{ErrorCode, Opcode, wire};
+
+use crate::shard::admin::Admin;
+use super::own_options;
+use crate::limits::LISTED_MAX;
+use crate::session::Requester;
+use crate::shard::Fault;
+use crate::shard::connections::reply;
+use crate::shard::lookup::{group_of, queue_of};
+
+/// The largest lanes that a reply has if the request does not say.
+const LISTED_DEFAULT: usize = 20;
+
+/// Look-ups of the count in one turn: about a millisecond.
+const LOOK_UPS_PER_TURN: usize = 10_000;
+
+/// Messages, and bytes of them, after which a turn reads no further names.
+const READ_PER_TURN: (usize, usize) = (100, 4 << 20);
+
+/// Requests that may wait.
+const WAITING_MAX: usize = 256;
+
+/// The requests that are not answered yet. The shard works on the first one.
+#[derive(Default)]
+pub(in crate::shard) struct LaneLists(VecDeque<Listing>);
+
+impl LaneLists {
+    /// Whether a request needs another turn.
+    pub(in crate::shard) fn are_waiting(&self) -> bool {
+        !self.0.is_empty()
+    }
+}
+
+struct Listing {
+    requester: Requester,
+    queue: QueueId,
+    /// `None`: all groups.
+    group: Option<GroupId>,
+    limit: usize,
+    stage: Stage,
+}
+
+enum Stage {
+    Waiting,
+    Counting(Box<LaneCensus>),
+    /// These lanes need their names, and then go into the reply.
+    Naming(std::vec::IntoIter<LaneCount>, wire::Lanes),
+}
+
+/// Refuses a stream and a dead letter queue.
+pub(in crate::shard::admin) fn check_has_lanes(queue: &Queue) -> Result<(), wire::Error> {
+    let what = match queue.options.mode {
+        Mode::Stream => "a stream",
+        Mode::Queue if queue.is_dlq() => "a dead letter queue",
+        Mode::Queue => return Ok(()),
+    };
+    Err(ErrorCode::WrongMode.with(format!(
+        "`{}` is {what}, which has no lanes; limit or pause a whole group with `qwer-q group update` or `qwer-q group pause`",
+        queue.name
+    )))
+}
+
+/// The controls that hold for `group`, each with the name of the group that has them: the queue's, and then its own.
+fn scopes<'a>(queue: &'a Queue, group: Option<&'a Group>) -> impl Iterator<Item = (&'a str, &'a Controls)> {
+    let named = std::iter::once(("", None)).chain(group.map(|group| (group.name.as_str(), Some(group.id))));
+    named.filter_map(move |(name, id)| Some((name, queue.controls(id)?)))
+}
+
+impl Admin<'_> {
+    /// LANE_LIST.
+    pub(in crate::shard) fn lane_list(&mut self, requester: Requester, request: &wire::LaneList) {
+        match self.listing(requester, request) {
+            Ok(listing) => self.own_mut().lane_lists.0.push_back(listing),
+            Err(error) => self.reply(reply::error(requester, &error)),
+        }
+    }
+
+    fn listing(&self, requester: Requester, request: &wire::LaneList) -> Result<Listing, wire::Error> {
+        let queue = queue_of(self.state(), &request.queue)?;
+        check_has_lanes(queue)?;
+        let group = match request.group.as_str() {
+            "" => queue.groups().keys().next().copied().filter(|_| queue.groups().len() == 1),
+            name => Some(group_of(self.state(), &request.queue, name)?.1),
+        };
+        if self.own().lane_lists.0.len() >= WAITING_MAX {
+            return Err(ErrorCode::Overloaded.with(format!("{WAITING_MAX} lists of lanes are being counted; try again later")));
+        }
+        let limit = if request.limit == 0 { LISTED_DEFAULT } else { LISTED_MAX.min(request.limit as usize) };
+        Ok(Listing { requester, queue: queue.id, group, limit, stage: Stage::Waiting })
+    }
+
+    /// Takes one step for the first request, and answers it if it is complete.
+    pub(in crate::shard) fn list_lanes_further(&mut self) -> Result<(), Fault> {
+        let Some(mut listing) = self.own_mut().lane_lists.0.pop_front() else { return Ok(()) };
+        if self.sessions().get(listing.requester.session).is_none() {
+            return Ok(());
+        }
+        if let Err(error) = self.count_lanes(&mut listing) {
+            self.reply(reply::error(listing.requester, &error));
+            return Ok(());
+        }
+        if let Stage::Naming(counts, lanes) = &mut listing.stage {
+            let (mut messages, mut bytes) = (0, 0);
+            while (messages < READ_PER_TURN.0 && bytes < READ_PER_TURN.1)
+                && let Some(count) = counts.next()
+            {
+                messages += 1;
+                match self.name_of_lane((listing.queue, listing.group), &count, &mut bytes)? {
+                    Some(name) => lanes.lanes.push(self.lane_on_wire((listing.queue, listing.group), name, &count)),
+                    None => lanes.total -= 1,
+                }
+            }
+            if counts.as_slice().is_empty() {
+                self.reply(reply::frame(listing.requester, Opcode::Lanes, &*lanes));
+                return Ok(());
+            }
+        }
+        self.own_mut().lane_lists.0.push_front(listing);
+        Ok(())
+    }
+
+    /// The queue and the group of a request, which may have been deleted since its last step.
+    fn listed_scope(&self, (queue, group): (QueueId, Option<GroupId>)) -> Result<(&Queue, Option<&Group>), wire::Error> {
+        let gone = |code: ErrorCode, what: &str| code.with(format!("the {what} was deleted while its lanes were counted"));
+        let queue = self.state().queue(queue).ok_or_else(|| gone(ErrorCode::QueueNotFound, "queue"))?;
+        let group = group.map(|group| queue.groups().get(&group).ok_or_else(|| gone(ErrorCode::GroupNotFound, "group")));
+        Ok((queue, group.transpose()?))
+    }
+
+    fn count_lanes(&self, listing: &mut Listing) -> Result<(), wire::Error> {
+        let ((queue, group), now) = (self.listed_scope((listing.queue, listing.group))?, self.clock().now());
+        if matches!(listing.stage, Stage::Waiting) {
+            let exceptions = scopes(queue, group).flat_map(|(_, controls)| &controls.lanes);
+            let wanted = exceptions.filter(|(_, exception)| exception.is_in_force(now)).map(|(lane, _)| *lane);
+            listing.stage = Stage::Counting(Box::new(LaneCensus::new(queue, listing.limit, wanted.collect())));
+        }
+        let Stage::Counting(census) = &mut listing.stage else { return Ok(()) };
+        let groups = group.map_or_else(|| queue.groups().values().collect(), |group| vec![group]);
+        if let Some((counts, total)) = census.step(queue, &groups, self.dispatch(), LOOK_UPS_PER_TURN) {
+            let (notes, group) = (self.notes_on_lanes(queue, group), group.map_or_else(String::new, |group| group.name.clone()));
+            listing.stage = Stage::Naming(counts.into_iter(), wire::Lanes { lanes: Vec::new(), total, group, notes });
+        }
+        Ok(())
+    }
+
+    /// The pauses of all lanes, and what the list does not show: the settings of single groups, and delayed messages.
+    fn notes_on_lanes(&self, queue: &Queue, group: Option<&Group>) -> Vec<String> {
+        let now = self.clock().now();
+        let mut notes: Vec<_> = scopes(queue, group).filter_map(|(name, own)| self.pause_note(queue, name, None, own.pause)).collect();
+        let differs = |own: &Controls| own.options.lane_limits != OwnLimits::default() || own.lanes.values().any(|it| it.is_in_force(now));
+        let mut others = queue.groups().values().filter(|other| group.is_none() && queue.controls(Some(other.id)).is_some_and(differs));
+        if let Some(first) = others.next() {
+            let (name, more) = (&first.name, others.count());
+            let who = if more == 0 { format!("group {name} has") } else { format!("group {name} and {more} more have") };
+            notes.push(format!("{who} own limits or pauses for lanes; `qwer-q lane list {} -g {name}` shows them", queue.name));
+        }
+        let (name, delayed) = (&queue.name, queue.delayed().count());
+        if delayed > 0 && queue.options.lane_max_messages != 0 {
+            notes.push(format!(
+                "delayed messages ({delayed}) are not in this list, but count toward --lane-max-messages; `qwer-q peek {name} --delayed` shows them"
+            ));
+        }
+        notes
+    }
+
+    /// `None`: the messages that had the name have left since the count, or are damaged.
+    fn name_of_lane(&mut self, scope: (QueueId, Option<GroupId>), count: &LaneCount, bytes: &mut usize) -> Result<Option<String>, Fault> {
+        let (queue, group) = self.listed_scope(scope).expect("this step has found them");
+        let exception = scopes(queue, group).find_map(|(_, controls)| controls.lanes.get(&count.lane));
+        if exception.is_some() || count.lane == 0 {
+            return Ok(Some(exception.map_or_else(String::new, |exception| exception.name.clone())));
+        }
+        let is_there = |seq: &u64| queue.messages().get(*seq).is_some_and(|facts| facts.properties.lane == count.lane);
+        for seq in count.samples.into_iter().filter(is_there).collect::<Vec<_>>() {
+            let read = |stored: &[u8]| {
+                *bytes += stored.len();
+                Fields::of(stored).lane().to_owned()
+            };
+            if let Some(name) = self.read_message((scope.0, Space::Live), seq, read)? {
+                return Ok(Some(name));
+            }
+        }
+        Ok(None)
+    }
+
+    fn lane_on_wire(&self, scope: (QueueId, Option<GroupId>), name: String, count: &LaneCount) -> wire::Lane {
+        let (queue, group) = self.listed_scope(scope).expect("this step has found them");
+        let exceptions: Vec<(&str, &LaneException)> =
+            scopes(queue, group).filter_map(|(of, controls)| Some((of, controls.lanes.get(&count.lane)?))).collect();
+        let on_wire = |limits| own_options::on_wire(GroupOptions { limits, ..GroupOptions::default() });
+        let own = exceptions.iter().fold(OwnLimits::default(), |own, (_, exception)| OwnLimits {
+            max_in_flight: exception.limits.max_in_flight.or(own.max_in_flight),
+            rate: exception.limits.rate.or(own.rate),
+        });
+        let limits = group.map_or_else(|| queue.usual_rules(), |group| queue.rules(group)).lane_limits(count.lane);
+        wire::Lane {
+            name,
+            waiting: count.waiting,
+            in_flight: count.in_flight,
+            oldest_age_ms: count.oldest_at.map(|at| self.clock().now().saturating_sub(at)),
+            options: Some(on_wire(OwnLimits { max_in_flight: Some(limits.max_in_flight), rate: Some(limits.rate) })),
+            own_options: given(&on_wire(own)).into_iter().map(|(option, _)| option.name.to_owned()).collect(),
+            pauses: exceptions.iter().filter_map(|(of, exception)| self.pause_on_wire(of, exception.pause)).collect(),
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! Queues: create, update, purge, delete and describe them; their labels and lanes; pauses and limits.
+
+pub(super) mod control;
+pub(super) mod controls_view;
+pub(super) mod labels;
+pub(super) mod lane_by;
+pub(super) mod lane_names;
+pub(super) mod lanes;
+pub(in crate::shard) mod manage;
+pub(super) mod own_options;

@@ -1,0 +1,83 @@
+//! The own options of a group or a lane between the wire and the core. A lane has the two limits of [`GroupOptions::limits`] only.
+//!
+//! It knows no state. The table in `qwerq_proto::queue_option` says which scope takes which option.
+
+use qwerq_core::controls::{GroupOptions, OwnLimits};
+use qwerq_proto::controls::INHERIT;
+use qwerq_proto::queue_option::{Scope, given};
+use qwerq_proto::{ErrorCode, excerpt, wire};
+
+use crate::shard::admin::access::audit::value;
+use crate::queue_options::{rate_on_wire, read_rate};
+
+/// The options that have an own value.
+pub(in crate::shard::admin) fn on_wire(options: GroupOptions) -> wire::QueueOptions {
+    let GroupOptions { limits, lane_limits, max_deliveries, retry_backoff_ms, visibility_timeout_ms } = options;
+    wire::QueueOptions {
+        max_in_flight: limits.max_in_flight,
+        rate: limits.rate.map(rate_on_wire),
+        lane_max_in_flight: lane_limits.max_in_flight,
+        lane_rate: lane_limits.rate.map(rate_on_wire),
+        max_deliveries,
+        retry_backoff_first_ms: retry_backoff_ms.map(|(first, _)| first),
+        retry_backoff_max_ms: retry_backoff_ms.map(|(_, max)| max),
+        visibility_timeout_ms,
+        ..wire::QueueOptions::default()
+    }
+}
+
+/// `before` with the changes. If they give half of a retry backoff, the other half is the one of `queue_backoff_ms`.
+pub(in crate::shard::admin) fn changed(
+    scope: Scope,
+    before: GroupOptions,
+    changes: &wire::OptionChanges,
+    queue_backoff_ms: (u64, u64),
+) -> Result<GroupOptions, wire::Error> {
+    let (mut options, mut set) = (on_wire(before), changes.set.clone().unwrap_or_default());
+    for name in &changes.inherit {
+        let option = scope.options().find(|option| option.name == name).ok_or_else(|| unknown(scope, name))?;
+        option.transfer(&mut options, &mut wire::QueueOptions::default());
+    }
+    if options.retry_backoff_first_ms.is_none() || options.retry_backoff_max_ms.is_none() {
+        (options.retry_backoff_first_ms, options.retry_backoff_max_ms) = (None, None);
+    }
+    for option in scope.options() {
+        option.transfer(&mut set, &mut options);
+    }
+    if let Some((option, _)) = given(&set).first() {
+        return Err(unknown(scope, option.name));
+    }
+    if options.visibility_timeout_ms == Some(0) || options.max_deliveries == Some(0) {
+        return Err(ErrorCode::InvalidArgument.with("visibility_timeout and max_deliveries are at least 1"));
+    }
+    let limits = |max_in_flight, rate: &Option<String>| -> Result<OwnLimits, wire::Error> {
+        Ok(OwnLimits { max_in_flight, rate: rate.as_deref().map(read_rate).transpose()? })
+    };
+    let (first, max) = (options.retry_backoff_first_ms, options.retry_backoff_max_ms);
+    Ok(GroupOptions {
+        limits: limits(options.max_in_flight, &options.rate)?,
+        lane_limits: limits(options.lane_max_in_flight, &options.lane_rate)?,
+        max_deliveries: options.max_deliveries,
+        retry_backoff_ms: first.or(max).map(|_| (first.unwrap_or(queue_backoff_ms.0), max.unwrap_or(queue_backoff_ms.1))),
+        visibility_timeout_ms: options.visibility_timeout_ms,
+    })
+}
+
+fn unknown(scope: Scope, name: &str) -> wire::Error {
+    let what = if scope == Scope::Lane { "lane" } else { "group" };
+    let known: Vec<_> = scope.options().map(|option| option.name).collect();
+    ErrorCode::InvalidArgument.with(format!("a {what} has no option `{}`; use one of {}", excerpt(name), known.join(", ")))
+}
+
+/// The options that differ, for the audit trail.
+pub(in crate::shard::admin) fn differences(before: GroupOptions, after: GroupOptions) -> Vec<wire::AuditValue> {
+    let sides = [before, after].map(|options| given(&on_wire(options)));
+    let differences = Scope::Group.options().filter_map(|option| {
+        let [before, after] = sides.each_ref().map(|own| {
+            let found = own.iter().find(|(other, _)| other.name == option.name);
+            found.map_or_else(|| INHERIT.to_owned(), |(_, value)| option.kind.written(value))
+        });
+        (before != after).then(|| value(option.name, before, after))
+    });
+    differences.collect()
+}

@@ -1,0 +1,132 @@
+//! Describes and lists schedules: their next times, their last run, what they have missed, and why they wait.
+//!
+//! It changes nothing. Read on in `manage.rs`.
+
+use jiff::tz::TimeZone;
+use qwerq_core::schedule::{Key, Schedule, Times, Timing, Waiting};
+use qwerq_core::{Millis, Queue};
+use qwerq_proto::{Opcode, wire};
+
+use crate::session::Requester;
+use crate::shard::connections::reply;
+use crate::shard::lookup::queue_of;
+use crate::shard::publish::scheduled::item_of;
+use crate::shard::schedules::calendar::Calendar;
+use crate::shard::schedules::expression::warning_of;
+use crate::shard::schedules::zone;
+use crate::token::{Right, Who};
+
+use crate::shard::admin::Admin;
+
+/// The next times that the description of one schedule has.
+const NEXT_TIMES: usize = 5;
+
+/// Schedules in one page of a list. The shard does nothing else while it makes one.
+const LISTED_MAX: usize = 200;
+
+impl Admin<'_> {
+    pub(in crate::shard) fn schedule_info(&mut self, requester: Requester, request: &wire::ScheduleName) {
+        self.reply(match self.schedule_of(&request.queue, &request.name) {
+            Ok((key, schedule)) => {
+                let message = Some(item_of(&schedule.definition.message));
+                reply::frame(
+                    requester,
+                    Opcode::ScheduleInfoResponse,
+                    &wire::ScheduleInfo { message, ..self.describe_schedule(&key, schedule) },
+                )
+            }
+            Err(error) => reply::error(requester, &error),
+        });
+    }
+
+    pub(in crate::shard) fn schedule_list(&mut self, requester: Requester, list: &wire::ScheduleList) {
+        let Some(who) = self.sessions().get(requester.session).map(|session| session.caller.who.clone()) else { return };
+        self.reply(match self.listed_schedules(list, &who) {
+            Ok(listed) => reply::frame(requester, Opcode::ScheduleListResponse, &listed),
+            Err(error) => reply::error(requester, &error),
+        });
+    }
+
+    /// A page ends at `QUEUE/NAME`. No name has a slash.
+    fn listed_schedules(&self, list: &wire::ScheduleList, who: &Who) -> Result<wire::ScheduleListResponse, wire::Error> {
+        let state = self.state();
+        let (last_queue, last_name) = list.after.split_once('/').unwrap_or_default();
+        let queues: Box<dyn Iterator<Item = &Queue>> = match list.queue.as_str() {
+            "" => Box::new(state.queue_named(last_queue).into_iter().chain(state.queues_after(last_queue))),
+            name => Box::new(std::iter::once(queue_of(state, name)?)),
+        };
+        let mut found = queues
+            .filter(|queue| who.may(Right::Look, &queue.name))
+            .flat_map(|queue| state.schedules().of(queue.id, if *queue.name == *last_queue { last_name } else { "" }));
+        let schedules: Vec<_> = found.by_ref().take(LISTED_MAX).map(|(key, schedule)| self.described(key, schedule, 1)).collect();
+        let last = schedules.last().filter(|_| found.next().is_some());
+        let next = last.map(|last| format!("{}/{}", last.queue, last.name)).unwrap_or_default();
+        Ok(wire::ScheduleListResponse { schedules, next })
+    }
+
+    /// A schedule as it is now, without its message.
+    pub(in crate::shard::admin) fn describe_schedule(&self, key: &Key, schedule: &Schedule) -> wire::ScheduleInfo {
+        self.described(key, schedule, NEXT_TIMES)
+    }
+
+    fn described(&self, key: &Key, schedule: &Schedule, next_times: usize) -> wire::ScheduleInfo {
+        let Schedule { definition, progress, .. } = schedule;
+        let queue = &*self.state().queue(key.0).expect("a schedule has its queue").name;
+        let (wall, zone) = (self.clock().wall(), zone::find(&definition.zone).unwrap_or(TimeZone::UTC));
+        let time = |at_ms: Millis| wire::ScheduleTime { at_ms, local: zone::local(&zone, at_ms) };
+        let calendar = Calendar::of(definition, schedule.start);
+        let times = calendar.as_ref().ok().filter(|_| !schedule.is_paused);
+        let next = |after: &Millis| times?.next(*after, 0);
+        let update = || format!("`qwer-q schedule update {} -q {queue}`", key.1);
+        let waiting = times.map_or(0, |times| times.count(progress.through, wall));
+        let (cause, cause_text) = match (&calendar, self.agenda().waiting(key).filter(|_| waiting > 0)) {
+            (Err(why), _) => ("unknown-times", format!("{why}; give the schedule other times with {}", update())),
+            _ if schedule.is_clock_set_back(wall) => {
+                let last = time(progress.through).local;
+                (
+                    "clock-set-back",
+                    format!(
+                        "the clock was set back, so the schedule waits until {last} has passed; {} begins anew, \
+                         and `qwer-q schedule update --all` does so for all schedules",
+                        update()
+                    ),
+                )
+            }
+            (_, Some(Waiting::Unsettled(seq))) => {
+                ("unsettled", format!("no group has settled the previous message; see `qwer-q explain {queue} --seq {seq}`"))
+            }
+            (_, Some(Waiting::Refused(why))) => ("refused", format!("the queue refuses the message: {why}")),
+            (_, None) => ("", String::new()),
+        };
+        let (cron, every_ms) = match &definition.timing {
+            Timing::Cron(expression) => (expression.clone(), 0),
+            Timing::Every(interval) => (String::new(), *interval),
+        };
+        let [missed_down, missed_refused, missed_unsettled] = progress.missed;
+        wire::ScheduleInfo {
+            queue: queue.to_owned(),
+            name: key.1.to_string(),
+            warning: warning_of(&cron).unwrap_or_default(),
+            cron,
+            every_ms,
+            tz: definition.zone.clone(),
+            missed: definition.missed.word().to_owned(),
+            message: None,
+            paused: schedule.is_paused,
+            next: std::iter::successors(next(&progress.through.max(wall)), next).take(next_times).map(time).collect(),
+            last_run: progress.last_run.map(|run| wire::ScheduleRun {
+                scheduled_for: Some(time(run.time)),
+                published_at: Some(time(run.at)),
+                seq: run.seq,
+            }),
+            runs: progress.runs,
+            missed_down,
+            missed_refused,
+            missed_unsettled,
+            dropped: progress.dropped,
+            waiting,
+            cause: cause.to_owned(),
+            cause_text,
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! What the broker would say about a schedule or about filters, as far as that needs no queue. `qwer-q apply` asks before its first change.
+//!
+//! It knows no state, and has no rule of its own. `definition.rs` has those of a schedule.
+
+use qwerq_core::schedule::Timing;
+use qwerq_proto::wire;
+
+use super::definition::definition_of;
+use crate::limits;
+use crate::metrics::now_ms;
+use crate::shard::publish::scheduled::{item_of, size_of_run};
+use crate::shard::schedules::expression::warning_of;
+
+/// The most bytes that the filters of one queue's groups have together.
+pub const GROUP_FILTERS_BYTES_MAX: usize = limits::GROUP_FILTERS_BYTES_MAX;
+
+/// The most entries of a list in one request.
+pub const LIST_ENTRIES_MAX: usize = limits::LIST_ENTRIES_MAX;
+
+/// The most schedules of a broker.
+pub const SCHEDULES_MAX: usize = limits::SCHEDULES_MAX;
+
+/// The most bytes that the messages of all schedules have together.
+pub const SCHEDULES_BYTES_MAX: usize = limits::SCHEDULES_BYTES_MAX;
+
+/// A schedule as the broker would store it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Schedule {
+    /// The request that sets all of it. Equal schedules have equal requests.
+    pub set: wire::ScheduleSet,
+    /// What its message counts toward [`SCHEDULES_BYTES_MAX`].
+    pub stored_bytes: usize,
+    /// What its message counts toward the queue's `max_message_bytes`.
+    pub message_bytes: u64,
+    /// What other schedulers make of its expression, if that differs.
+    pub warning: Option<String>,
+}
+
+/// The schedule that SCHEDULE_CREATE would make of a request.
+///
+/// # Errors
+/// The broker's refusal.
+pub fn schedule(set: &wire::ScheduleSet) -> Result<Schedule, wire::Error> {
+    let definition = definition_of(set, None, now_ms())?;
+    let mut item = item_of(&definition.message);
+    item.headers.sort_by(|a, b| a.name.cmp(&b.name));
+    let (cron, every_ms) = match definition.timing {
+        Timing::Cron(expression) => (Some(expression), None),
+        Timing::Every(interval) => (None, Some(interval)),
+    };
+    let (message_bytes, warning) = (size_of_run(&item), cron.as_deref().and_then(warning_of));
+    let set = wire::ScheduleSet {
+        queue: set.queue.clone(),
+        name: set.name.clone(),
+        cron,
+        every_ms,
+        tz: Some(definition.zone),
+        missed: Some(definition.missed.word().to_owned()),
+        payload: Some(item.payload),
+        headers: item.headers,
+        replaces_headers: true,
+        ordering_key: Some(item.ordering_key),
+        lane: Some(item.lane),
+        priority: Some(definition.message.priority.number().into()),
+        ttl_ms: item.ttl_ms,
+    };
+    Ok(Schedule { set, stored_bytes: definition.message.bytes(), message_bytes, warning })
+}
