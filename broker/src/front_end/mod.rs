@@ -2,9 +2,13 @@
 //!
 //! The program passes its [`FrontEnd`]s to [`serve`](crate::serve()). Each one gets a [`Port`] for its connections, and a [`Broker`] for
 //! sessions and read-only views. Besides this module it may use the plain values of `config`, `metrics`, `quantity`, `queue_options`,
-//! `timestamp`, `token` and `troubles`. It never sees the shard, its commands, the journal or the store. Read on in `net/handle.rs` and
-//! `net/local.rs`.
+//! `timestamp`, `token` and `troubles`. It never sees the shard, its commands, the journal or the store. Read on in `handle.rs` and
+//! `local.rs`.
 
+mod handle;
+mod hop;
+mod local;
+mod local_requests;
 mod stand_in;
 mod threads;
 
@@ -18,13 +22,17 @@ pub use crate::limits::{
     ALLOWANCE_BYTES, ANNEX_BYTES_MAX, ENTRY_MEMORY_BYTES, HEARTBEAT, PROGRESS_BYTES, PUBLISH_HEADERS_MAX, PUBLISH_WINDOW_BYTES,
     PUBLISH_WINDOW_REQUESTS, STALL_TIMEOUT,
 };
-pub use crate::net::{Broker, ConnectionInfo, Hop, LocalSession, Phase, Received, Stream, Task};
+pub use crate::net::{ConnectionInfo, Phase};
 pub use crate::policies::QueueView;
 pub use crate::session::local::{MoveStep, QueueChange, QueueNames, Receive, Redeem};
 pub use crate::session::{Budget, Caller, Room, Way};
 pub use crate::shard::ConsumerInfo;
 pub use crate::system::set_notsent_lowat;
 pub use crate::tls::{Tls, is_spoken as speaks_tls};
+pub use handle::{Broker, Stream, Task};
+pub use hop::Hop;
+pub use local::LocalSession;
+pub use local_requests::Received;
 pub use qwerq_core::dispatch::{Redeemed, Redemption};
 pub use qwerq_core::options::Labels;
 pub use stand_in::StandIn;

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use super::Broker;
 use crate::config::Config;
 use crate::metrics::{QueueStats, Stats};
-use crate::net::{Broker, Phase, Shared};
+use crate::net::{Phase, Shared};
 use crate::shard::Command;
 
 /// A broker that stores nothing. It answers [`Broker::stats`], and no request of a session.

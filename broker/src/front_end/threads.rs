@@ -7,8 +7,9 @@ use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
+use super::Broker;
 use super::{FrontEnd, Port, Task};
-use crate::net::{Broker, Shared};
+use crate::net::Shared;
 
 const THREADS: usize = 2;
 

@@ -44,7 +44,7 @@ pub(super) fn change(
 }
 
 /// Makes a change, and notes it or its refusal in the audit trail. It must run to its end, because the change goes on in any case.
-pub(super) async fn carry_out(shared: &Shared, caller: Arc<Caller>, change: wire::ClusterChange) -> Result<(), wire::Error> {
+pub(crate) async fn carry_out(shared: &Shared, caller: Arc<Caller>, change: wire::ClusterChange) -> Result<(), wire::Error> {
     let cluster = shared.cluster.as_ref().ok_or_else(cluster::runs_alone)?;
     let action = action_of_change(&change);
     let outcome = async {

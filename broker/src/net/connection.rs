@@ -110,7 +110,7 @@ fn hello_timeout() -> wire::Error {
 }
 
 /// Serves one client over a WebSocket whose handshake is done.
-pub(super) async fn serve_websocket(
+pub(crate) async fn serve_websocket(
     stream: impl AsyncRead + AsyncWrite + Send + 'static,
     socket: Option<RawFd>,
     peer: &str,

@@ -10,7 +10,7 @@ use crate::system::past;
 
 /// The connections of a broker.
 #[derive(Debug, Default)]
-pub(super) struct Connections {
+pub(crate) struct Connections {
     open: Mutex<BTreeMap<SessionId, ConnectionInfo>>,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct Entry {
 
 impl Connections {
     /// Every connection, oldest first.
-    pub(super) fn list(&self) -> Vec<ConnectionInfo> {
+    pub(crate) fn list(&self) -> Vec<ConnectionInfo> {
         self.lock().values().cloned().collect()
     }
 

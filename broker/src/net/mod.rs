@@ -3,18 +3,15 @@
 //! A connection decodes, authorises and validates; what remains becomes a command for the shard, in order. Replies come back through the
 //! connection's outbox. Read on in `connection.rs`, then `requests.rs`.
 
-mod cluster;
-mod connection;
+pub(crate) mod cluster;
+pub(crate) mod connection;
 mod connections;
 mod filters;
-mod handle;
 mod hello;
-mod hop;
-mod local;
-mod local_requests;
 mod phase;
-mod requests;
+pub(crate) mod requests;
 mod rules;
+mod stats;
 mod status;
 mod transport;
 mod websocket;
@@ -49,10 +46,6 @@ use qwerq_contracts::registry::Registry;
 
 pub use connections::ConnectionInfo;
 use connections::Connections;
-pub use handle::{Broker, Stream, Task};
-pub use hop::Hop;
-pub use local::LocalSession;
-pub use local_requests::Received;
 use phase::Lifecycle;
 pub use phase::Phase;
 
@@ -72,7 +65,7 @@ pub(crate) struct Shared {
     /// Calls in flight.
     pub(crate) calls: Arc<Calls>,
     /// Who is connected.
-    connections: Arc<Connections>,
+    pub(crate) connections: Arc<Connections>,
     /// Memory for what is under way.
     pub(crate) budget: Arc<Budget>,
     /// File descriptors for connections.
@@ -88,9 +81,9 @@ pub(crate) struct Shared {
     pub(crate) lifecycle: Lifecycle,
     next_session: AtomicU64,
     /// Connections over WebSocket, which a front end has accepted.
-    websockets: TaskTracker,
+    pub(crate) websockets: TaskTracker,
     /// By when connections over WebSocket are to end, once they are.
-    draining: watch::Sender<Option<Instant>>,
+    pub(crate) draining: watch::Sender<Option<Instant>>,
 }
 
 impl Shared {
@@ -144,7 +137,7 @@ impl Shared {
     }
 
     /// Notes in the audit trail that a client was kept out because of its token or its origin. It ignores other errors.
-    fn turned_away(&self, peer: &str, way: Way, error: &wire::Error) {
+    pub(crate) fn turned_away(&self, peer: &str, way: Way, error: &wire::Error) {
         if !matches!(error.known_code(), Some(ErrorCode::Unauthorized | ErrorCode::OriginRefused)) {
             return;
         }
@@ -154,7 +147,7 @@ impl Shared {
     }
 
     /// Notes in the audit trail that a caller was refused an action.
-    fn denied(&self, caller: &Caller, action: &str, error: &wire::Error) {
+    pub(crate) fn denied(&self, caller: &Caller, action: &str, error: &wire::Error) {
         self.note_denied(Denied { action: action.into(), queue: detail(error, "queue"), ..denied_to(caller) }, error);
     }
 
@@ -168,7 +161,7 @@ impl Shared {
     ///
     /// # Errors
     /// `not-leader`: this node cannot know them.
-    async fn learn_tokens(&self, peer: Option<IpAddr>) -> Result<(), wire::Error> {
+    pub(crate) async fn learn_tokens(&self, peer: Option<IpAddr>) -> Result<(), wire::Error> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
         if let Err(error) = cluster.catch_up().await {
             // Guessing must not be faster here than at the leader.
@@ -181,16 +174,16 @@ impl Shared {
         timeout(CATCH_UP_TIMEOUT, passed).await.map(drop).map_err(|_| cluster.status().not_leader())
     }
 
-    fn new_outbox(&self) -> Arc<Outbox> {
+    pub(crate) fn new_outbox(&self) -> Arc<Outbox> {
         Arc::new(Outbox::new(&self.budget.answers))
     }
 
-    fn new_session(&self) -> SessionId {
+    pub(crate) fn new_session(&self) -> SessionId {
         SessionId(self.next_session.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Hands a command to the shard. When the shard is gone the process is ending, and so is every connection.
-    fn send(&self, command: Command) {
+    pub(crate) fn send(&self, command: Command) {
         let _ = self.shard.send(command);
     }
 }
@@ -229,7 +222,7 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, mut stop: watch::Rece
 }
 
 /// Completes when the broker stops, with the moment by which connections are to end. A sender that is gone means: now.
-async fn stopped(stop: &mut watch::Receiver<Option<Instant>>) -> Instant {
+pub(crate) async fn stopped(stop: &mut watch::Receiver<Option<Instant>>) -> Instant {
     let until = stop.wait_for(Option::is_some).await;
     until.ok().and_then(|until| *until).unwrap_or_else(Instant::now)
 }

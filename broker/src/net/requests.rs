@@ -23,31 +23,31 @@ use qwerq_contracts::compatibility::Candidate;
 use qwerq_contracts::registry::QueueContract;
 
 use super::rules::{self, Pace};
-use super::{Broker, Shared, cluster, filters};
+use super::{Shared, cluster, filters};
 
 /// Longest path of a source file of a contract, in bytes. The broker stores it.
 const PATH_BYTES_MAX: usize = 4_096;
 
 /// Whose requests are handled.
 #[derive(Debug)]
-pub(super) struct Client {
-    pub(super) session: SessionId,
-    pub(super) caller: Arc<Caller>,
+pub(crate) struct Client {
+    pub(crate) session: SessionId,
+    pub(crate) caller: Arc<Caller>,
     /// What it may publish before it is answered.
-    pub(super) window: Arc<Window>,
+    pub(crate) window: Arc<Window>,
     /// The name that it gives itself.
     name: Excerpt,
     pace: Pace,
 }
 
 impl Client {
-    pub(super) fn new(session: SessionId, caller: Arc<Caller>, name: &str) -> Client {
+    pub(crate) fn new(session: SessionId, caller: Arc<Caller>, name: &str) -> Client {
         Client { session, caller, window: Arc::default(), name: excerpt(&secret::hidden(name)), pace: Pace::default() }
     }
 
     /// Counts a publish of so many bytes in its window.
     #[inline]
-    pub(super) fn enter_window(&self, bytes: u64) -> Result<Place, wire::Error> {
+    pub(crate) fn enter_window(&self, bytes: u64) -> Result<Place, wire::Error> {
         self.window.enter(bytes, PUBLISH_WINDOW_REQUESTS, u64::from(PUBLISH_WINDOW_BYTES)).ok_or_else(|| {
             let text = format!(
                 "more than {PUBLISH_WINDOW_REQUESTS} requests or {PUBLISH_WINDOW_BYTES} bytes are unanswered; wait for PUBLISH_ACKs"
@@ -57,7 +57,7 @@ impl Client {
     }
 
     /// The client as the list of refusals names it.
-    pub(super) fn sender(&self) -> Sender<'_> {
+    pub(crate) fn sender(&self) -> Sender<'_> {
         Sender { client: &self.name, from: &self.caller.peer }
     }
 }
@@ -121,7 +121,7 @@ impl Ask<'_> {
 ///
 /// # Errors
 /// The protocol error after which the connection closes. Everything else is answered as a reply.
-pub(super) async fn handle(
+pub(crate) async fn handle(
     shared: &Arc<Shared>,
     client: &Client,
     frame: Frame,
@@ -265,7 +265,7 @@ async fn wait_for_large_reply(shared: &Shared, requester: Requester, operation: 
 /// Answers STATUS. What follows on this connection waits for it, so a client has one in progress at most.
 async fn answer_status(shared: &Arc<Shared>, requester: Requester, caller: &Caller, status: wire::Status) {
     shared.budget.answers.until_not_full().await;
-    match Broker::new(Arc::clone(shared)).status(caller, &status).await {
+    match shared.status(caller, &status).await {
         Ok(status) => reply(shared, requester, Opcode::StatusResponse, &status),
         Err(error) => reply(shared, requester, Opcode::Error, &error),
     }
@@ -280,7 +280,7 @@ fn may_wait(requester: Requester, fetch: wire::Fetch) -> Result<wire::Fetch, wir
 }
 
 /// Answers a request that was permitted.
-pub(super) fn reply(shared: &Shared, requester: Requester, opcode: Opcode, message: &impl Message) {
+pub(crate) fn reply(shared: &Shared, requester: Requester, opcode: Opcode, message: &impl Message) {
     answer(shared, (requester.session, requester.request_id), opcode, message);
 }
 
@@ -316,7 +316,7 @@ async fn publish(
 
 /// Checks the payloads of a publish, and gives it to the shard.
 #[inline]
-pub(super) async fn hand_over(shared: &Shared, client: &Client, mut command: Box<PublishCommand>) {
+pub(crate) async fn hand_over(shared: &Shared, client: &Client, mut command: Box<PublishCommand>) {
     if shared.tracer.is_some() {
         command.traced = traced(&command.publish.items);
     }

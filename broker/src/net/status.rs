@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use qwerq_proto::{ErrorCode, Opcode, excerpt, name, wire};
 
-use super::Broker;
-use crate::cluster::Role;
+use super::Shared;
+use crate::cluster::{Cluster, Role};
 use crate::metrics::{GroupsOf, QueueStats, Stats};
 use crate::session::{Caller, action_of};
 use crate::shard::{Command, queue_not_found};
@@ -24,20 +24,18 @@ const LIMIT_MAX: usize = 1_000;
 /// How many troubles the shard describes in one turn.
 const CAUSES_AT_ONCE: usize = 5;
 
-/// What is wrong.
-impl Broker {
+impl Shared {
     /// The troubles of these queues, in their order. A queue's dead letters count only if its dead letter queue is among them.
-    #[must_use]
-    pub fn check(&self, queues: &[QueueStats]) -> Vec<Checked> {
+    pub(crate) fn check(&self, queues: &[QueueStats]) -> Vec<Checked> {
         troubles::check(queues, &self.surroundings())
     }
 
     fn surroundings(&self) -> Surroundings {
-        Surroundings::of(&self.shared.registry, &self.shared.metrics, &self.shared.calls)
+        Surroundings::of(&self.registry, &self.metrics, &self.calls)
     }
 
     /// The figures of one queue, and of its dead letter queue if it has one. Empty: the queue does not exist, or `caller` may not see it.
-    pub async fn stats_with_dead_letters(&self, caller: &Caller, queue: &str) -> Vec<QueueStats> {
+    pub(crate) async fn stats_with_dead_letters(&self, caller: &Caller, queue: &str) -> Vec<QueueStats> {
         let Some(own) = self.stats_of(caller, queue).await else { return Vec::new() };
         [own].into_iter().chain(self.stats_of(caller, &format!("{queue}{}", name::DLQ_SUFFIX)).await).collect()
     }
@@ -46,9 +44,9 @@ impl Broker {
     ///
     /// # Errors
     /// `not-leader` if another node leads. For one queue also `forbidden` and `queue-not-found`.
-    pub async fn status(&self, caller: &Caller, request: &wire::Status) -> Result<wire::StatusResponse, wire::Error> {
+    pub(crate) async fn status(&self, caller: &Caller, request: &wire::Status) -> Result<wire::StatusResponse, wire::Error> {
         let (queue, limit) = (request.queue.as_str(), request.limit as usize);
-        let follows = self.cluster_status().filter(|cluster| cluster.role != Role::Leader);
+        let follows = self.cluster.as_ref().map(Cluster::status).filter(|cluster| cluster.role != Role::Leader);
         if let Some(cluster) = follows.as_ref().filter(|cluster| cluster.leader.is_some() || !queue.is_empty()) {
             return Err(cluster.not_leader());
         }
@@ -58,7 +56,7 @@ impl Broker {
             stats.queues.retain(|_| follows.is_none());
             return self.status_from(caller, &stats, &self.check(&stats.queues), limit).await;
         }
-        self.demand(caller, &action_of(Opcode::Status), Right::Look, &excerpt(queue))?;
+        caller.who.demand(Right::Look, &excerpt(queue)).inspect_err(|error| self.denied(caller, &action_of(Opcode::Status), error))?;
         // Dead letters are a trouble of their source queue, so both names give the same answer while that queue exists.
         let mut queues = match queue.strip_suffix(name::DLQ_SUFFIX) {
             Some(source) => self.stats_with_dead_letters(caller, &excerpt(source)).await,
@@ -75,19 +73,19 @@ impl Broker {
         self.describe(&stats, &self.check(&stats.queues), Vec::new(), limit).await
     }
 
-    /// The same as STATUS for all queues, for a caller that has all their [figures](Broker::stats) and [checks](Broker::check) already.
+    /// The same as STATUS for all queues, for a caller that has all their figures and checks already.
     ///
     /// # Errors
     /// `draining`: the shard has ended.
-    pub async fn status_from(
+    pub(crate) async fn status_from(
         &self,
         caller: &Caller,
         stats: &Stats,
         checked: &[Checked],
         limit: usize,
     ) -> Result<wire::StatusResponse, wire::Error> {
-        let cluster = self.cluster_status();
-        let mut of_broker = troubles::of_broker(stats, cluster.as_ref(), self.metrics());
+        let cluster = self.cluster.as_ref().map(Cluster::status);
+        let mut of_broker = troubles::of_broker(stats, cluster.as_ref(), &self.metrics);
         if cluster.is_none_or(|cluster| cluster.role == Role::Leader) {
             of_broker.extend(self.surroundings().of_missing(&stats.queues, |queue| caller.who.may(Right::Look, queue)));
         }
@@ -124,7 +122,7 @@ impl Broker {
         }
         described.sort_by_key(|trouble| trouble.severity != "bad");
         described.truncate(limit);
-        let certificates = self.metrics().tls_valid_until.iter().map(|until| until.get().saturating_mul(1_000));
+        let certificates = self.metrics.tls_valid_until.iter().map(|until| until.get().saturating_mul(1_000));
         Ok(wire::StatusResponse {
             troubles: described,
             total: total as u64,
@@ -132,7 +130,7 @@ impl Broker {
             troubled_queues: checked.iter().filter(|checked| !checked.troubles.is_empty()).count() as u64,
             at_ms: stats.at_ms,
             disk_free_bytes: stats.disk_free_bytes,
-            cluster: self.cluster_status().as_ref().map(troubles::cluster_text).unwrap_or_default(),
+            cluster: self.cluster.as_ref().map(Cluster::status).as_ref().map(troubles::cluster_text).unwrap_or_default(),
             certificate_until_ms: certificates.filter(|until| *until > 0).min(),
             data_format: stats.data_format.into(),
             oldest_release: qwerq_core::Format(stats.data_format).oldest_release().to_owned(),

@@ -1,6 +1,6 @@
 //! The requests that only a front end can make, and the right that each one needs. The protocol has no frames for them.
 //!
-//! This module does not know what they do. `net/local_requests.rs` sends them, and says what comes back.
+//! This module does not know what they do. `front_end/local_requests.rs` sends them, and says what comes back.
 
 use bytes::Bytes;
 use qwerq_core::dispatch::Redemption;

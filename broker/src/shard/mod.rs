@@ -44,8 +44,8 @@ use crate::runtime;
 use crate::store::Store;
 
 pub(crate) use admin::access::audit::denied_to;
-pub use admin::schedules::preview;
 pub use admin::contracts::compatibility::compare;
+pub use admin::schedules::preview;
 pub(crate) use clock::logical_now;
 pub use command::{
     ActivateCommand, Check, Command, Compare, ConsumerInfo, FieldLanes, FilterErrors, Protected, PublishCommand, RegisterCommand,

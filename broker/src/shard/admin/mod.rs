@@ -25,12 +25,12 @@ use crate::session::Requester;
 use super::Fault;
 use super::connections::reply;
 use access::backups::LastBackup;
+use clients::holders::Holders;
 use clients::seen::Clients;
+use dead_letters::redrive_cursors::RedriveCursors;
 use diagnosis::explain::Explaining;
 use messages::failed_attempts::FailedAttempts;
-use clients::holders::Holders;
 use queues::lanes::LaneLists;
-use dead_letters::redrive_cursors::RedriveCursors;
 use view::Admin;
 
 /// The state that only administration reads. The rest of the shard reports to it.

@@ -11,8 +11,8 @@ use qwerq_proto::wire;
 use crate::session::Action;
 use crate::shard::Fault;
 
-use crate::shard::admin::Admin;
 use super::audit::value;
+use crate::shard::admin::Admin;
 
 /// The action of a backup that its client has stored whole.
 const END: &str = "backup.end";

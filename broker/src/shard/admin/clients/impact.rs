@@ -7,8 +7,8 @@ use qwerq_contracts::compatibility::{Reader, Verdict, is_break};
 use qwerq_core::{Millis, Queue};
 use qwerq_proto::wire;
 
-use crate::shard::admin::Admin;
 use super::seen::{Role, Seen, Who};
+use crate::shard::admin::Admin;
 
 /// A finding names at most this many clients that it breaks, and this many that it does not.
 const NAMED_MAX: usize = 20;
@@ -67,7 +67,13 @@ impl ReadingClients {
 
     /// Adds to each finding the clients that it breaks and those that it does not. Adds the findings that only a client's version shows.
     /// Returns all clients that break.
-    pub(in crate::shard::admin) fn check(&self, verdict: &Verdict, queue: &Queue, findings: &mut Vec<wire::SchemaFinding>, now: Millis) -> BTreeSet<Who> {
+    pub(in crate::shard::admin) fn check(
+        &self,
+        verdict: &Verdict,
+        queue: &Queue,
+        findings: &mut Vec<wire::SchemaFinding>,
+        now: Millis,
+    ) -> BTreeSet<Who> {
         let is_refused = findings.iter().any(is_break);
         let key = |finding: &wire::SchemaFinding| (finding.rule.clone(), finding.path.clone(), finding.after.clone());
         let mut places = HashMap::new();

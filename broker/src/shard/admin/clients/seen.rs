@@ -10,12 +10,12 @@ use qwerq_core::{Millis, Queue, QueueId, SessionId};
 use qwerq_proto::{COMMAND_LINE, Opcode, excerpt, wire};
 use rustc_hash::FxHashMap;
 
-use crate::shard::admin::Admin;
 use super::stored::{Noted, is_same_day};
-use crate::shard::admin::contracts::compatibility::Checked;
 use crate::calls::CallUse;
 use crate::session::Requester;
 use crate::shard::Protected;
+use crate::shard::admin::Admin;
+use crate::shard::admin::contracts::compatibility::Checked;
 use crate::shard::clock::Clock;
 use crate::shard::connections::reply;
 use crate::shard::lookup::queue_of;
@@ -331,7 +331,13 @@ impl Admin<'_> {
 
     /// Names the clients that the breaking changes affect: readers and writers of an old version. It leaves out consumers that declare
     /// their fields and read no broken one. It leaves out writers if only known clients are protected.
-    pub(in crate::shard::admin) fn clients_hit(&self, queue: &Queue, checked: &Checked, protected: Protected, now: Millis) -> Option<String> {
+    pub(in crate::shard::admin) fn clients_hit(
+        &self,
+        queue: &Queue,
+        checked: &Checked,
+        protected: Protected,
+        now: Millis,
+    ) -> Option<String> {
         let readers = checked.findings.iter().any(|finding| finding.breaks_old_readers);
         let writers = protected == Protected::Everybody && checked.findings.iter().any(|finding| finding.breaks_new_readers);
         let has_reply = queue.schemas().active().is_some_and(|active| active.reply_type.is_some());

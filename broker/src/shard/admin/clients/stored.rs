@@ -13,9 +13,9 @@ use qwerq_proto::{duration, name, wire};
 use rustc_hash::FxHashMap;
 use sha2::{Digest as _, Sha256};
 
-use crate::shard::admin::Admin;
 use super::seen::{Clients, READS_MAX, REMEMBERED_MAX, REMEMBERED_MS, Role, Use, Who};
 use crate::runtime;
+use crate::shard::admin::Admin;
 
 const DAY_MS: Millis = 24 * 60 * 60 * 1_000;
 

@@ -56,7 +56,14 @@ impl Checked {
 impl Admin<'_> {
     /// Checks a candidate, which is the version `known` if it is registered already, against what the queue's rule names. `rules` is the
     /// option that the queue has afterwards.
-    pub(in crate::shard::admin) fn check(&self, queue: &Queue, known: Option<u32>, protected: Protected, rules: Rules, check: &Check) -> Progress {
+    pub(in crate::shard::admin) fn check(
+        &self,
+        queue: &Queue,
+        known: Option<u32>,
+        protected: Protected,
+        rules: Rules,
+        check: &Check,
+    ) -> Progress {
         let now = self.clock().now();
         let versions = versions_that_count(queue, known);
         if versions.is_empty() {
@@ -126,7 +133,12 @@ fn versions_that_count(queue: &Queue, known: Option<u32>) -> Vec<u32> {
 }
 
 /// The error for a version that the check refuses. `clients` names the affected clients.
-pub(in crate::shard::admin) fn refusal(queue: &Queue, checked: &Checked, protected: Protected, clients: Option<String>) -> Option<wire::Error> {
+pub(in crate::shard::admin) fn refusal(
+    queue: &Queue,
+    checked: &Checked,
+    protected: Protected,
+    clients: Option<String>,
+) -> Option<wire::Error> {
     let for_clients = protected == Protected::KnownClients && checked.untrusted_because.is_empty();
     let hits = |finding: &wire::SchemaFinding| finding.clients.iter().any(|client| client.breaks);
     let counts = |finding: &&wire::SchemaFinding| if for_clients && !is_stricter_rule(finding) { hits(finding) } else { is_break(finding) };

@@ -15,11 +15,11 @@ use crate::session::Requester;
 use crate::shard::format::check_options;
 use crate::shard::lookup::{check_new_queue, queue_of};
 
-use crate::shard::admin::Admin;
-use crate::shard::admin::queues::lane_by::{check_keeps_lane_field, lane_field_lost_by};
 use super::compatibility::{Progress, refusal};
 use super::value_rules::{check_sense, with_rules};
 use crate::shard::Fault;
+use crate::shard::admin::Admin;
+use crate::shard::admin::queues::lane_by::{check_keeps_lane_field, lane_field_lost_by};
 use crate::shard::command::{Compare, RegisterCommand};
 use crate::shard::connections::reply;
 

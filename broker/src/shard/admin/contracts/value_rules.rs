@@ -41,7 +41,12 @@ impl Admin<'_> {
     ///
     /// # Errors
     /// The refusal, under `enforce`.
-    pub(in crate::shard::admin) fn check_predefined(&self, queue: &Queue, new: &Contract, rules: Rules) -> Result<Option<String>, wire::Error> {
+    pub(in crate::shard::admin) fn check_predefined(
+        &self,
+        queue: &Queue,
+        new: &Contract,
+        rules: Rules,
+    ) -> Result<Option<String>, wire::Error> {
         let contract = self.parts().registry.get(&queue.name);
         let Some(known) = contract.as_ref().and_then(|contract| contract.by_fingerprint(new.fingerprint())) else { return Ok(None) };
         let Some(rule) = new.predefined_rule_changed_since(&known.contract) else { return Ok(None) };

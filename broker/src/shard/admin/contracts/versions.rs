@@ -6,12 +6,12 @@ use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
 use crate::session::Requester;
 use crate::shard::lookup::queue_of;
 
-use crate::shard::admin::Admin;
-use crate::shard::admin::queues::lane_by::check_needs_no_contract;
 use super::compatibility::{Progress, refusal};
 use super::register::{Outcome, no_such_version, version_on_wire};
 use super::value_rules::with_rules;
 use crate::shard::Fault;
+use crate::shard::admin::Admin;
+use crate::shard::admin::queues::lane_by::check_needs_no_contract;
 use crate::shard::command::{ActivateCommand, Compare};
 use crate::shard::connections::reply;
 use crate::shard::connections::sessions::Session;

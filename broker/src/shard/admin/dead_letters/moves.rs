@@ -16,10 +16,10 @@ use crate::session::local::MoveStep;
 use crate::session::{Action, Requester};
 use crate::token::Right;
 
-use crate::shard::admin::Admin;
-use crate::shard::admin::access::audit::value;
 use super::redrive::{Admitted, RULES_TIME, header};
 use crate::shard::Fault;
+use crate::shard::admin::Admin;
+use crate::shard::admin::access::audit::value;
 use crate::shard::connections::reply;
 use crate::shard::dead_letters::{SOURCE_QUEUE, arriving_in, contract_queue};
 use crate::shard::lookup::queue_of;

@@ -27,10 +27,10 @@ use crate::shard::publish::lane::{check_lane, give_lane};
 use crate::shard::publish::priority_of;
 use crate::timestamp;
 
-use crate::shard::admin::Admin;
-use crate::shard::admin::access::audit::value;
 use super::redrive_cursors::Continuation;
 use crate::shard::Fault;
+use crate::shard::admin::Admin;
+use crate::shard::admin::access::audit::value;
 use crate::shard::commit::log::MovedMessage;
 use crate::shard::connections::reply;
 use crate::shard::dead_letters::{CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ, is_kept, rfc3339, version_in};

@@ -43,7 +43,12 @@ impl Admin<'_> {
     }
 
     /// The finding for a version that would leave a queue and its dead letter queue with contracts that do not agree.
-    pub(in crate::shard::admin) fn dead_letters_broken_by(&self, queue: &Queue, message_type: &str, fingerprint: &[u8; 32]) -> Option<wire::SchemaFinding> {
+    pub(in crate::shard::admin) fn dead_letters_broken_by(
+        &self,
+        queue: &Queue,
+        message_type: &str,
+        fingerprint: &[u8; 32],
+    ) -> Option<wire::SchemaFinding> {
         let target = self.typed_target(queue).map(|target| (queue, target, target));
         let sources = self.state().dead_letter_sources(&queue.name).filter(|_| queue.options.mode == Mode::Queue);
         let mut pairs = target.into_iter().chain(sources.map(|source| (source, queue, source)));
@@ -66,7 +71,12 @@ impl Admin<'_> {
     }
 
     /// Checks a version that is to become the active one of a queue. `force` does not override this.
-    pub(in crate::shard::admin) fn check_dead_letter_contracts(&self, queue: &Queue, message_type: &str, fingerprint: &[u8; 32]) -> Result<(), wire::Error> {
+    pub(in crate::shard::admin) fn check_dead_letter_contracts(
+        &self,
+        queue: &Queue,
+        message_type: &str,
+        fingerprint: &[u8; 32],
+    ) -> Result<(), wire::Error> {
         let Some(wire::SchemaFinding { before, instead, .. }) = self.dead_letters_broken_by(queue, message_type, fingerprint) else {
             return Ok(());
         };
@@ -75,7 +85,11 @@ impl Admin<'_> {
     }
 
     /// The same for a registered version.
-    pub(in crate::shard::admin) fn check_version_suits_dead_letters(&self, queue: &Queue, version: &SchemaRecord) -> Result<(), wire::Error> {
+    pub(in crate::shard::admin) fn check_version_suits_dead_letters(
+        &self,
+        queue: &Queue,
+        version: &SchemaRecord,
+    ) -> Result<(), wire::Error> {
         self.check_dead_letter_contracts(queue, &version.message_type, &version.fingerprint)
     }
 

@@ -15,9 +15,9 @@ use crate::limits::KEY_BYTES_MAX;
 use crate::session::Requester;
 use crate::shard::lookup::{group_of, queue_of};
 
-use crate::shard::admin::Admin;
 use super::explanation::{DeadLetter, Teller};
 use crate::shard::Fault;
+use crate::shard::admin::Admin;
 use crate::shard::connections::reply;
 use crate::shard::dead_letters::{ERROR, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ};
 

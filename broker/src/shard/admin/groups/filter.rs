@@ -13,8 +13,8 @@ use qwerq_core::{Group, GroupId, Queue};
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, FILTER_RULE, printable, wire};
 
-use crate::shard::admin::Admin;
 use crate::limits::GROUP_FILTERS_BYTES_MAX;
+use crate::shard::admin::Admin;
 use crate::shard::command::FilterErrors;
 use crate::shard::filters::matcher::{Matcher, version_for};
 use crate::shard::format;
@@ -62,7 +62,12 @@ impl Admin<'_> {
     }
 
     /// Checks that a message would reach a group if it came into a queue: the group `only`, or any.
-    pub(in crate::shard::admin) fn check_reaches_a_group(&self, queue: &Queue, only: Option<GroupId>, stored: &[u8]) -> Result<(), wire::Error> {
+    pub(in crate::shard::admin) fn check_reaches_a_group(
+        &self,
+        queue: &Queue,
+        only: Option<GroupId>,
+        stored: &[u8],
+    ) -> Result<(), wire::Error> {
         let takes = |group: &Group| {
             let Some(filter) = group.filter() else { return true };
             Matcher::new(&self.parts().registry, &queue.name, &filter.expression).ok().is_none_or(|matcher| matcher.lets_pass(stored))
@@ -173,7 +178,10 @@ impl Admin<'_> {
 }
 
 /// Checks the filters that a queue has when these groups have these ones. Warns if the queue then drops new messages.
-pub(in crate::shard::admin) fn check_filters_together(queue: &Queue, changed: &BTreeMap<GroupId, &str>) -> Result<Option<String>, wire::Error> {
+pub(in crate::shard::admin) fn check_filters_together(
+    queue: &Queue,
+    changed: &BTreeMap<GroupId, &str>,
+) -> Result<Option<String>, wire::Error> {
     if changed.values().all(|filter| filter.is_empty()) {
         return Ok(None);
     }

@@ -14,9 +14,9 @@ use crate::shard::Fault;
 use crate::shard::connections::reply;
 use crate::shard::lookup::{group_of, queue_of};
 
+use super::list::{SETTLED, WAITING, check_id, not_found};
 use crate::shard::admin::Admin;
 use crate::shard::admin::access::audit::value;
-use super::list::{SETTLED, WAITING, check_id, not_found};
 
 /// The error of a dead letter whose operator has given no reason.
 const NO_REASON: &str = "rejected by an operator";

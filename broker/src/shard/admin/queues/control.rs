@@ -14,13 +14,13 @@ use qwerq_proto::queue_option::Scope;
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, LANE_BYTES_MAX, Opcode, secret, wire};
 
-use crate::shard::admin::access::audit::value;
-use crate::shard::admin::groups::filter::{check_filters_together, expression_of};
 use super::lanes::check_has_lanes;
-use crate::shard::admin::Admin;
 use super::own_options;
 use crate::session::{Requester, action_of_control};
 use crate::shard::Fault;
+use crate::shard::admin::Admin;
+use crate::shard::admin::access::audit::value;
+use crate::shard::admin::groups::filter::{check_filters_together, expression_of};
 use crate::shard::connections::reply;
 use crate::shard::format::check_flow_control;
 use crate::shard::lookup::{check_name, queue_of, start_of};

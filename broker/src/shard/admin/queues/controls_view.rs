@@ -8,11 +8,11 @@ use qwerq_core::{Group, Queue};
 use qwerq_proto::controls::named;
 use qwerq_proto::{Opcode, excerpt, wire};
 
-use crate::shard::admin::groups::filter::expression_of;
-use crate::shard::admin::Admin;
 use super::own_options;
 use crate::limits::GROUP_CONTROLS_LISTED_MAX;
 use crate::session::Requester;
+use crate::shard::admin::Admin;
+use crate::shard::admin::groups::filter::expression_of;
 use crate::shard::connections::reply;
 use crate::shard::lookup::queue_of;
 use crate::timestamp;

@@ -14,8 +14,8 @@ use crate::queue_options::{merged, options_on_wire};
 use crate::session::Requester;
 use crate::session::local::{QueueChange, QueueNames};
 
-use crate::shard::admin::Admin;
 use crate::shard::Fault;
+use crate::shard::admin::Admin;
 use crate::shard::format::check_options;
 use crate::shard::lookup::{check_new_queue, queue_of};
 
@@ -53,7 +53,11 @@ impl Admin<'_> {
     }
 
     /// `options` with each of these labels set or removed.
-    pub(in crate::shard::admin) fn with_labels(&self, mut options: QueueOptions, labels: &[(String, Option<String>)]) -> Result<QueueOptions, wire::Error> {
+    pub(in crate::shard::admin) fn with_labels(
+        &self,
+        mut options: QueueOptions,
+        labels: &[(String, Option<String>)],
+    ) -> Result<QueueOptions, wire::Error> {
         for (name, value) in labels {
             match value {
                 Some(value) => options.labels.insert(name.clone(), value.clone()),

@@ -12,11 +12,11 @@ use qwerq_core::{Group, GroupId, LaneCensus, LaneCount, Queue, QueueId, Space};
 use qwerq_proto::queue_option::given;
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
-use crate::shard::admin::Admin;
 use super::own_options;
 use crate::limits::LISTED_MAX;
 use crate::session::Requester;
 use crate::shard::Fault;
+use crate::shard::admin::Admin;
 use crate::shard::connections::reply;
 use crate::shard::lookup::{group_of, queue_of};
 

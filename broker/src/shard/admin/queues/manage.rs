@@ -11,10 +11,10 @@ use crate::queue_options::{has_lane_options, merged, options_on_wire};
 use crate::session::{Operation, Requester};
 use crate::token::{Right, Who};
 
-use crate::shard::admin::Admin;
 use super::labels::{changed_labels, labels_on_wire};
-use crate::shard::admin::contracts::register;
 use crate::shard::Fault;
+use crate::shard::admin::Admin;
+use crate::shard::admin::contracts::register;
 use crate::shard::command::Command;
 use crate::shard::connections::reply;
 use crate::shard::format::check_options;

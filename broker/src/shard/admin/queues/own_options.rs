@@ -7,8 +7,8 @@ use qwerq_proto::controls::INHERIT;
 use qwerq_proto::queue_option::{Scope, given};
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
-use crate::shard::admin::access::audit::value;
 use crate::queue_options::{rate_on_wire, read_rate};
+use crate::shard::admin::access::audit::value;
 
 /// The options that have an own value.
 pub(in crate::shard::admin) fn on_wire(options: GroupOptions) -> wire::QueueOptions {

@@ -10,8 +10,8 @@ use qwerq_core::Queue;
 use qwerq_core::options::Rules;
 use qwerq_proto::{ErrorCode, SCHEDULE_RULE, printable, wire};
 
-use crate::shard::admin::Admin;
 use crate::runtime;
+use crate::shard::admin::Admin;
 
 /// The most schedules that one answer names.
 const NAMED_MAX: usize = 20;
@@ -23,7 +23,12 @@ const INSTEAD: &str = "give the schedule a message that both versions accept, or
 
 impl Admin<'_> {
     /// A finding for each schedule whose message a contract refuses under `rules`, unless the queue checks in that way already.
-    pub(in crate::shard::admin) fn schedules_broken_by(&self, queue: &Queue, contract: &Contract, rules: Rules) -> Vec<wire::SchemaFinding> {
+    pub(in crate::shard::admin) fn schedules_broken_by(
+        &self,
+        queue: &Queue,
+        contract: &Contract,
+        rules: Rules,
+    ) -> Vec<wire::SchemaFinding> {
         let active = queue.schemas().active();
         let begins_to_enforce = rules == Rules::Enforce && queue.options.rules != Rules::Enforce;
         if !begins_to_enforce && active.is_some_and(|active| active.fingerprint == *contract.fingerprint()) {
@@ -53,7 +58,12 @@ impl Admin<'_> {
     }
 
     /// Checks a contract that is to become the active one.
-    pub(in crate::shard::admin) fn check_accepts_schedules(&self, queue: &Queue, contract: &Contract, rules: Rules) -> Result<(), wire::Error> {
+    pub(in crate::shard::admin) fn check_accepts_schedules(
+        &self,
+        queue: &Queue,
+        contract: &Contract,
+        rules: Rules,
+    ) -> Result<(), wire::Error> {
         let findings = self.schedules_broken_by(queue, contract, rules);
         let Some(first) = findings.first() else { return Ok(()) };
         let lines: String = findings.iter().map(|finding| format!("\n  {}: {}", finding.path, printable::line(&finding.after))).collect();

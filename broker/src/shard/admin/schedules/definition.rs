@@ -18,7 +18,11 @@ use crate::shard::admin::access::audit::value;
 const INTERVALS_MS: RangeInclusive<u64> = 1_000..=3_650 * 24 * 60 * 60 * 1_000;
 
 /// The definition that a request gives a schedule at the time `wall`. What the request leaves out is as in `known`, or has its default.
-pub(in crate::shard::admin) fn definition_of(set: &wire::ScheduleSet, known: Option<&Definition>, wall: Millis) -> Result<Definition, wire::Error> {
+pub(in crate::shard::admin) fn definition_of(
+    set: &wire::ScheduleSet,
+    known: Option<&Definition>,
+    wall: Millis,
+) -> Result<Definition, wire::Error> {
     let timing = timing_of(set)?.or_else(|| known.map(|known| known.timing.clone()));
     let timing = timing.ok_or_else(|| invalid("cron", "say when the schedule runs: give a cron expression or an interval"))?;
     let zone = set.tz.as_deref().or(known.map(|known| known.zone.as_str())).unwrap_or("UTC");

@@ -15,9 +15,9 @@ use crate::shard::lookup::{check_name, queue_of};
 use crate::shard::publish::scheduled::check_message;
 use crate::shard::schedules::calendar::Calendar;
 
+use super::definition::{audited, definition_of};
 use crate::shard::admin::Admin;
 use crate::shard::admin::access::audit::value;
-use super::definition::{audited, definition_of};
 
 /// A request that is not refused: its schedule, and the change with its values for the audit trail, unless there is nothing to change.
 type Planned = (Key, Option<(Change, Vec<wire::AuditValue>)>);

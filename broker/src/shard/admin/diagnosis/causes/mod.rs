@@ -15,8 +15,8 @@ use std::sync::Arc;
 use qwerq_core::{Millis, Queue, QueueId, Seq, SessionId};
 use qwerq_proto::wire;
 
-use crate::shard::admin::Admin;
 use crate::shard::Fault;
+use crate::shard::admin::Admin;
 use crate::troubles::{Report, Trouble};
 
 impl Admin<'_> {

@@ -14,6 +14,7 @@ use qwerq_core::entry::MESSAGES_PER_ENTRY_MAX;
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
 use crate::limits::{ANNEX_BYTES_MAX, ITEM_MEMORY_BYTES, MESSAGE_BYTES_MAX};
+use crate::net::requests;
 use crate::policies::QueueView;
 use crate::session::local::{self, LocalRequest, MoveStep, QueueChange, QueueNames, Receive, ReceivedFields, Redeem};
 use crate::session::{Caller, Claim, Requester, Room, action_of};
@@ -22,7 +23,7 @@ use crate::timestamp;
 use crate::token::Right;
 
 use super::local::decode_answer;
-use super::{Broker, LocalSession, requests};
+use super::{Broker, LocalSession};
 
 /// A message that [`LocalSession::receive`] has leased.
 #[derive(Debug, Clone, PartialEq)]
@@ -186,7 +187,7 @@ impl Broker {
     pub async fn queue(&self, name: &str) -> Option<Arc<QueueView>> {
         match self.shared.policies.views.get(name) {
             Some(view) => Some(view),
-            None => self.ask(|reply| Command::ViewOf(name.to_owned(), reply)).await.flatten(),
+            None => self.shared.ask(|reply| Command::ViewOf(name.to_owned(), reply)).await.flatten(),
         }
     }
 
@@ -195,7 +196,7 @@ impl Broker {
         let limit = if wanted.limit == 0 { usize::MAX } else { wanted.limit };
         let mut names = Vec::new();
         while names.len() < limit {
-            let page = self.ask(|reply| Command::Names(Box::new(wanted.clone()), reply)).await.unwrap_or_default();
+            let page = self.shared.ask(|reply| Command::Names(Box::new(wanted.clone()), reply)).await.unwrap_or_default();
             let Some(last) = page.last() else { break };
             wanted.after = last.to_string();
             names.extend(page.into_iter().filter(|name| caller.who.knows(name)));

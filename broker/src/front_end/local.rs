@@ -15,12 +15,12 @@ use tokio::time::timeout;
 
 use crate::limits::QUORUM_TIMEOUT;
 use crate::metrics::{Refusal, Sent};
+use crate::net::requests::{self, Client};
 use crate::session::{Caller, Outbox, Room, action_of};
 use crate::shard::Command;
 use crate::token::Right;
 
-use super::requests::Client;
-use super::{Broker, requests};
+use super::Broker;
 
 /// A session of this process, open until it is dropped. What it asked for and did not wait to hear is cancelled then.
 #[derive(Debug)]

@@ -15,17 +15,18 @@ use qwerq_contracts::registry::Registry;
 use qwerq_core::SubscriptionKey;
 use qwerq_core::dispatch::Bounds;
 use qwerq_proto::{ErrorCode, wire};
-use tokio::sync::oneshot;
 
 pub use crate::cluster::FrontEndStream as Stream;
 use crate::cluster::{Cluster, ClusterStatus};
 use crate::config::Config;
 use crate::metrics::{GroupsOf, Metrics, QueueStats, Stats};
+use crate::net::{ConnectionInfo, Phase, Shared, cluster, connection, stopped};
 use crate::session::{Caller, Way, action_of_change};
 use crate::shard::{Command, ConsumerInfo};
 use crate::token::{Right, Tokens};
+use crate::troubles::Checked;
 
-use super::{ConnectionInfo, LocalSession, Phase, Shared, cluster, connection, stopped};
+use super::LocalSession;
 
 /// A future that can be spawned.
 pub type Task<T = ()> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -173,27 +174,50 @@ impl Broker {
 impl Broker {
     /// The figures of the queues that `caller` may see.
     pub async fn stats(&self, caller: &Caller, groups_of: GroupsOf) -> Stats {
-        let mut stats = self.whole_stats(groups_of).await;
-        stats.hide(|queue| caller.who.may(Right::Look, queue));
-        stats
+        self.shared.stats(caller, groups_of).await
     }
 
-    /// The figures of all queues. The shard reports a part of the queues in each turn, so that it is never busy for long.
+    /// The figures of all queues.
     pub async fn whole_stats(&self, groups_of: GroupsOf) -> Stats {
-        let mut stats = self.stats_after(groups_of, Arc::from("")).await;
-        while stats.is_partial {
-            let last = stats.queues.last().map_or_else(|| Arc::from(""), |queue| Arc::clone(&queue.name));
-            stats.append(self.stats_after(groups_of, last).await);
-        }
-        stats
+        self.shared.whole_stats(groups_of).await
     }
 
     /// The figures of one queue. `None`: the queue does not exist, or `caller` may not see it.
     pub async fn stats_of(&self, caller: &Caller, queue: &str) -> Option<QueueStats> {
-        if !caller.who.may(Right::Look, queue) {
-            return None;
-        }
-        self.ask(|reply| Command::StatsOf(queue.to_owned(), reply)).await.flatten()
+        self.shared.stats_of(caller, queue).await
+    }
+
+    /// The same, followed by the figures of its dead letter queue if it has one.
+    pub async fn stats_with_dead_letters(&self, caller: &Caller, queue: &str) -> Vec<QueueStats> {
+        self.shared.stats_with_dead_letters(caller, queue).await
+    }
+
+    /// The troubles of these queues, in their order. A queue's dead letters count only if its dead letter queue is among them.
+    #[must_use]
+    pub fn check(&self, queues: &[QueueStats]) -> Vec<Checked> {
+        self.shared.check(queues)
+    }
+
+    /// Answers STATUS.
+    ///
+    /// # Errors
+    /// `not-leader` if another node leads. For one queue also `forbidden` and `queue-not-found`.
+    pub async fn status(&self, caller: &Caller, request: &wire::Status) -> Result<wire::StatusResponse, wire::Error> {
+        self.shared.status(caller, request).await
+    }
+
+    /// The same for all queues, for a caller that has their [figures](Broker::stats) and [checks](Broker::check) already.
+    ///
+    /// # Errors
+    /// `draining`: the shard has ended.
+    pub async fn status_from(
+        &self,
+        caller: &Caller,
+        stats: &Stats,
+        checked: &[Checked],
+        limit: usize,
+    ) -> Result<wire::StatusResponse, wire::Error> {
+        self.shared.status_from(caller, stats, checked, limit).await
     }
 
     /// For each queue its backlog in the last hour: at most 30 values, the oldest first. A queue has none if the broker keeps no history
@@ -201,29 +225,18 @@ impl Broker {
     pub async fn backlog_trends(&self, caller: &Caller, mut queues: Vec<String>) -> Vec<Vec<u64>> {
         queues.iter_mut().filter(|queue| !caller.who.may(Right::Look, queue)).for_each(String::clear);
         let count = queues.len();
-        self.ask(|reply| Command::BacklogTrends(queues, reply)).await.unwrap_or_else(|| vec![Vec::new(); count])
+        self.shared.ask(|reply| Command::BacklogTrends(queues, reply)).await.unwrap_or_else(|| vec![Vec::new(); count])
     }
 
     /// The queue of each lease, or `None` for a stale lease.
     pub async fn leased_from(&self, leases: Vec<Bytes>) -> Vec<Option<Arc<str>>> {
-        self.ask(|reply| Command::LeasedFrom(leases, reply)).await.unwrap_or_default()
+        self.shared.ask(|reply| Command::LeasedFrom(leases, reply)).await.unwrap_or_default()
     }
 
     /// The consumers of `queue`, or of all queues, that `caller` may see. `None`: the shard has ended.
     pub async fn consumers(&self, caller: &Caller, queue: Option<&str>) -> Option<Vec<ConsumerInfo>> {
-        let mut consumers = self.ask(|reply| Command::Consumers(queue.map(str::to_owned), reply)).await?;
+        let mut consumers = self.shared.ask(|reply| Command::Consumers(queue.map(str::to_owned), reply)).await?;
         consumers.retain(|consumer| caller.who.may(Right::Look, &consumer.queue));
         Some(consumers)
-    }
-
-    pub(super) async fn stats_after(&self, groups_of: GroupsOf, after: Arc<str>) -> Stats {
-        self.ask(|reply| Command::Stats(groups_of, after, reply)).await.unwrap_or_default()
-    }
-
-    /// `None`: the shard has ended, and has dropped the command.
-    pub(super) async fn ask<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Option<T> {
-        let (reply, answer) = oneshot::channel();
-        self.shared.send(command(reply));
-        answer.await.ok()
     }
 }

@@ -1,0 +1,49 @@
+//! Asks the shard for the figures of queues. After the shard has ended they are empty.
+
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+
+use super::Shared;
+use crate::metrics::{GroupsOf, QueueStats, Stats};
+use crate::session::Caller;
+use crate::shard::Command;
+use crate::token::Right;
+
+impl Shared {
+    /// The figures of the queues that `caller` may see.
+    pub(crate) async fn stats(&self, caller: &Caller, groups_of: GroupsOf) -> Stats {
+        let mut stats = self.whole_stats(groups_of).await;
+        stats.hide(|queue| caller.who.may(Right::Look, queue));
+        stats
+    }
+
+    /// The figures of all queues. The shard reports a part of the queues in each turn, so that it is never busy for long.
+    pub(crate) async fn whole_stats(&self, groups_of: GroupsOf) -> Stats {
+        let mut stats = self.stats_after(groups_of, Arc::from("")).await;
+        while stats.is_partial {
+            let last = stats.queues.last().map_or_else(|| Arc::from(""), |queue| Arc::clone(&queue.name));
+            stats.append(self.stats_after(groups_of, last).await);
+        }
+        stats
+    }
+
+    /// The figures of one queue. `None`: the queue does not exist, or `caller` may not see it.
+    pub(crate) async fn stats_of(&self, caller: &Caller, queue: &str) -> Option<QueueStats> {
+        if !caller.who.may(Right::Look, queue) {
+            return None;
+        }
+        self.ask(|reply| Command::StatsOf(queue.to_owned(), reply)).await.flatten()
+    }
+
+    pub(super) async fn stats_after(&self, groups_of: GroupsOf, after: Arc<str>) -> Stats {
+        self.ask(|reply| Command::Stats(groups_of, after, reply)).await.unwrap_or_default()
+    }
+
+    /// `None`: the shard has ended, and has dropped the command.
+    pub(crate) async fn ask<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Option<T> {
+        let (reply, answer) = oneshot::channel();
+        self.send(command(reply));
+        answer.await.ok()
+    }
+}
