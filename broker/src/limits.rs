@@ -46,8 +46,8 @@ pub(crate) const DEAD_LETTER_TEXT_BYTES_MAX: usize = 4 << 10;
 /// Most bytes of their names and values. Besides these two texts they name two queues and a group; times and numbers are short.
 pub(crate) const DEAD_LETTER_OVERHEAD_BYTES: usize = 12 << 10;
 
-/// Largest annex of a message: bytes that a front end keeps with it.
-pub const ANNEX_BYTES_MAX: usize = 3 << 20;
+/// Largest attachment of a message: bytes that a front end keeps with it.
+pub const ATTACHMENT_BYTES_MAX: usize = 3 << 20;
 
 /// Most labels of a queue.
 pub(crate) const LABELS_MAX: usize = 128;

@@ -66,7 +66,7 @@ fn the_runtimes_wire_messages_are_current() {
 /// Fields that the client has no use for. Most need a feature of HELLO that it does not ask for: an older broker would ignore a filter, and
 /// purge all dead letters.
 const UNUSED_FIELDS: [(&str, &[&str]); 19] = [
-    ("PublishItem", &["annex"]),
+    ("PublishItem", &["attachment"]),
     ("QueueOptions", &["groups", "dead_letter_queue", "on_unmatched"]),
     ("QueueUpdate", &["labels", "removed_labels"]),
     ("QueueInfo", &["unmatched", "unmatched_dropped"]),

@@ -118,9 +118,9 @@ pub struct PublishItem {
     /// Names a delayed message, and replaces the one that has this name. At most 256 bytes. Empty: none. Needs `flow-control`.
     #[prost(string, tag = "11")]
     pub delay_key: ::prost::alloc::string::String,
-    /// The `annex` of a `StoredMessage`, at most 3 MiB. The publish then needs the right `manage` too. Needs `0.1.1`.
+    /// The `attachment` of a `StoredMessage`, at most 3 MiB. The publish then needs the right `manage` too. Needs `0.1.1`.
     #[prost(bytes = "bytes", tag = "12")]
-    pub annex: ::prost::bytes::Bytes,
+    pub attachment: ::prost::bytes::Bytes,
 }
 /// PUBLISH_ACK: the reply to PUBLISH.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1436,7 +1436,7 @@ pub struct StoredMessage {
     pub expires_at_ms: ::core::option::Option<u64>,
     /// What the SQS port keeps beside the message, such as binary attributes. Only that port reads it. Needs `0.1.1`.
     #[prost(bytes = "bytes", tag = "4")]
-    pub annex: ::prost::bytes::Bytes,
+    pub attachment: ::prost::bytes::Bytes,
 }
 /// CANCEL_DELAYED: removes a message that is not due yet. Set one of `delay_key` and `id`. It must be correlated.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

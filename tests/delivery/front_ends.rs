@@ -51,10 +51,10 @@ async fn create(session: &mut LocalSession, name: &str, dead_letter_queue: &str)
     session.create_queue(QueueChange { name: name.into(), options, labels: Vec::new() }).await.expect("it is new");
 }
 
-async fn publish(session: &mut LocalSession, queue: &str, item: wire::PublishItem, annex: &[u8]) {
+async fn publish(session: &mut LocalSession, queue: &str, item: wire::PublishItem, attachment: &[u8]) {
     let publish = wire::Publish {
         queue: queue.into(),
-        items: vec![wire::PublishItem { annex: Bytes::copy_from_slice(annex), ..item }],
+        items: vec![wire::PublishItem { attachment: Bytes::copy_from_slice(attachment), ..item }],
         ..Default::default()
     };
     let ack = session.publish_existing(publish).await.expect("the queue exists");
@@ -85,25 +85,25 @@ async fn give_back(session: &mut LocalSession, queue: &str, received: &Received)
 }
 
 #[test]
-fn an_annex_survives_a_delay_a_restart_a_chain_a_move_and_a_redrive_and_no_other_client_sees_it() {
-    let (data, annex) = (tempfile::tempdir().expect("a temporary directory"), b"the annex ".repeat(200_000));
+fn an_attachment_survives_a_delay_a_restart_a_chain_a_move_and_a_redrive_and_no_other_client_sees_it() {
+    let (data, attachment) = (tempfile::tempdir().expect("a temporary directory"), b"attachment".repeat(200_000));
     let payload = "p".repeat(1 << 20);
     with_broker(data.path(), async |mut session| {
         for (name, target) in [("last", "none"), ("failed", "last"), ("orders", "failed")] {
             create(&mut session, name, target).await;
         }
-        publish(&mut session, "orders", wire::PublishItem { delay_ms: Some(20), ..item(&payload) }, &annex).await;
+        publish(&mut session, "orders", wire::PublishItem { delay_ms: Some(20), ..item(&payload) }, &attachment).await;
     });
     with_broker(data.path(), async |mut session| {
         for (queue, deliveries, source) in [("orders", 1, None), ("failed", 2, Some("orders"))] {
             let got = one(&mut session, waiting(queue)).await;
-            assert_eq!((got.deliveries, got.source_queue.as_deref(), got.annex == annex), (deliveries, source, true));
+            assert_eq!((got.deliveries, got.source_queue.as_deref(), got.attachment == attachment), (deliveries, source, true));
             give_back(&mut session, queue, &got).await;
         }
         let step = MoveStep { from: "last".into(), to: "orders".into(), ..Default::default() };
         assert_eq!(session.move_messages(step).await.map(|moved| (moved.redriven, moved.next_seq)), Ok((1, None)));
         let got = one(&mut session, waiting("orders")).await;
-        assert_eq!((got.deliveries, got.message.headers.len(), got.annex == annex), (1, 0, true));
+        assert_eq!((got.deliveries, got.message.headers.len(), got.attachment == attachment), (1, 0, true));
         give_back(&mut session, "orders", &got).await;
 
         let peeked = session.ask_frame(Opcode::Peek, &wire::Peek { queue: "failed".into(), ..Default::default() }).await;
@@ -114,13 +114,13 @@ fn an_annex_survives_a_delay_a_restart_a_chain_a_move_and_a_redrive_and_no_other
         let letters = Some(wire::DeadLetters { queue: "orders".into(), ..Default::default() });
         let _: wire::Redriven = session.ask(Opcode::Redrive, &wire::Redrive { letters, ..Default::default() }).await.expect("it is there");
         let got = one(&mut session, waiting("orders")).await;
-        assert!(got.annex == annex && got.message.payload == payload);
+        assert!(got.attachment == attachment && got.message.payload == payload);
 
         give_back(&mut session, "orders", &got).await;
         let letters = Some(wire::DeadLetters { queue: "orders".into(), id: got.message.id, ..Default::default() });
         let redrive = wire::Redrive { letters, payload: Some("corrected".into()), ..Default::default() };
         let _: wire::Redriven = session.ask(Opcode::Redrive, &redrive).await.expect("it is there");
-        assert_eq!(one(&mut session, waiting("orders")).await.annex, "");
+        assert_eq!(one(&mut session, waiting("orders")).await.attachment, "");
     });
 }
 

@@ -27,7 +27,7 @@ mod filters;
 mod flow;
 // Frames that break the protocol: what the answer is, and that nobody else notices.
 mod frames;
-// What only front ends can ask for: labels, annexes, receipts and moves.
+// What only front ends can ask for: labels, attachments, receipts and moves.
 mod front_ends;
 // How a message gets its lane and priority, and when a lane is full.
 mod lane_options;

@@ -2,7 +2,7 @@
 //!
 //! The journal, the store and the MESSAGE frame hold the same bytes. A test in the broker compares this encoder with prost's.
 //!
-//! An *annex* may stand before them, as field 14: bytes that a front end keeps with the message. Only a delivery with a receipt has it.
+//! An *attachment* may stand before them, as field 14: bytes that a front end keeps with the message. Only a delivery with a receipt has it.
 
 use crate::ids::{MessageId, Millis};
 use crate::properties::Priority;
@@ -60,21 +60,21 @@ impl<'a, H: Iterator<Item = (&'a str, &'a str)>> Content<'a, H> {
     }
 }
 
-const ANNEX: u8 = 14;
+const ATTACHMENT: u8 = 14;
 
-/// Appends an annex, unless it is empty. The rest of the stored form follows.
+/// Appends an attachment, unless it is empty. The rest of the stored form follows.
 #[inline]
-pub fn annex(out: &mut Vec<u8>, annex: &[u8]) {
-    if !annex.is_empty() {
-        field_bytes(out, ANNEX, annex);
+pub fn attachment(out: &mut Vec<u8>, attachment: &[u8]) {
+    if !attachment.is_empty() {
+        field_bytes(out, ATTACHMENT, attachment);
     }
 }
 
-/// The annex of a stored form, which is mostly empty, and the rest.
+/// The attachment of a stored form, which is mostly empty, and the rest.
 #[must_use]
 #[inline]
-pub fn split_annex(stored: &[u8]) -> (&[u8], &[u8]) {
-    if stored.first() != Some(&(ANNEX << 3 | 2)) {
+pub fn split_attachment(stored: &[u8]) -> (&[u8], &[u8]) {
+    if stored.first() != Some(&(ATTACHMENT << 3 | 2)) {
         return (&[], stored);
     }
     let mut rest = &stored[1..];
@@ -263,11 +263,11 @@ mod tests {
         assert_eq!((fields.id(), fields.lane()), (Some([9; 16]), "acme"));
         assert_eq!(fields.payload(), (&b"payload"[..], true));
         assert_eq!((fields.header("trace"), fields.header("empty"), fields.header("trac")), (Some("1"), Some(""), None));
-        let mut with_annex = Vec::new();
-        annex(&mut with_annex, &[6; 200]);
-        with_annex.extend_from_slice(&stored);
-        assert_eq!((split_annex(&with_annex), split_annex(&stored)), ((&[6; 200][..], &stored[..]), (&[][..], &stored[..])));
-        assert_eq!((Fields::of(&with_annex).id(), Fields::of(&with_annex).payload()), (fields.id(), fields.payload()));
+        let mut with_attachment = Vec::new();
+        attachment(&mut with_attachment, &[6; 200]);
+        with_attachment.extend_from_slice(&stored);
+        assert_eq!((split_attachment(&with_attachment), split_attachment(&stored)), ((&[6; 200][..], &stored[..]), (&[][..], &stored[..])));
+        assert_eq!((Fields::of(&with_attachment).id(), Fields::of(&with_attachment).payload()), (fields.id(), fields.payload()));
         for cut in 0..stored.len() {
             let _ = Fields::of(&stored[..cut]).header("nothing");
         }

@@ -212,7 +212,8 @@ fn gives_positions(key: &[u8]) -> bool {
 fn facts_of(stored: &[u8]) -> Facts {
     let message = wire::Delivered::decode(stored).unwrap_or_default();
     let headers = message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
-    let size = u32::try_from(message.payload.len() + headers + qwerq_core::stored::split_annex(stored).0.len()).unwrap_or(u32::MAX - 1);
+    let size =
+        u32::try_from(message.payload.len() + headers + qwerq_core::stored::split_attachment(stored).0.len()).unwrap_or(u32::MAX - 1);
     let at = if stored.is_empty() { now() } else { message.published_at_ms };
     let priority = message.priority.and_then(Priority::new).unwrap_or(Priority::DEFAULT);
     Facts {

@@ -1,4 +1,4 @@
-//! What only a front end can ask for: labels of a new queue, annexes of deliveries, receipts, and moves between any two queues.
+//! What only a front end can ask for: labels of a new queue, attachments of deliveries, receipts, and moves between any two queues.
 //!
 //! Each request passes the check of rights, and is answered through the session's outbox, as those of the protocol are. None creates a
 //! queue by the way. `session/local.rs` has their types and rights, and docs/adr/0060 the reasons.
@@ -13,7 +13,7 @@ use qwerq_core::dispatch::{RUN_MAX, Redeemed};
 use qwerq_core::entry::MESSAGES_PER_ENTRY_MAX;
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
-use crate::limits::{ANNEX_BYTES_MAX, ITEM_MEMORY_BYTES, MESSAGE_BYTES_MAX};
+use crate::limits::{ATTACHMENT_BYTES_MAX, ITEM_MEMORY_BYTES, MESSAGE_BYTES_MAX};
 use crate::net::requests;
 use crate::policies::QueueView;
 use crate::session::local::{self, LocalRequest, MoveStep, QueueChange, QueueNames, Receive, ReceivedFields, Redeem};
@@ -33,7 +33,7 @@ pub struct Received {
     /// What [`LocalSession::redeem`] takes. The broker has signed it with a key of the queue.
     pub receipt: Bytes,
     /// As it was published. Empty: none.
-    pub annex: Bytes,
+    pub attachment: Bytes,
     /// When the message was delivered first. If that delivery had no receipt: when it ended.
     pub first_delivered_at_ms: u64,
     /// Its attempt. For a dead letter also the attempts in the queues that it was in before.
@@ -54,14 +54,14 @@ struct Encoded {
 impl Received {
     fn decode(encoded: Bytes) -> Result<Received, wire::Error> {
         let mut message: wire::Delivered = decode_answer(Opcode::Fetch, encoded.clone())?;
-        let ReceivedFields { annex, first_delivered_at_ms } = decode_answer(Opcode::Fetch, encoded)?;
+        let ReceivedFields { attachment, first_delivered_at_ms } = decode_answer(Opcode::Fetch, encoded)?;
         let receipt = std::mem::take(&mut message.lease_id);
         let header = |name| message.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str());
         let earlier: u32 = header(ATTEMPTS).and_then(|count| count.parse().ok()).unwrap_or(0);
         let before = header(FIRST_FAILED_AT).filter(|_| earlier > 0).and_then(|at| timestamp::parse_ms(at).ok());
         Ok(Received {
             receipt,
-            annex,
+            attachment,
             first_delivered_at_ms: before.unwrap_or(first_delivered_at_ms),
             deliveries: message.attempt.saturating_add(earlier),
             source_queue: header(SOURCE_QUEUE).map(str::to_owned),
@@ -99,9 +99,9 @@ impl LocalSession {
         self.request(Opcode::QueueUpdate, LocalRequest::Update(Box::new(change))).await
     }
 
-    /// PUBLISH to a queue that exists. An item may have an annex without the right `manage`.
+    /// PUBLISH to a queue that exists. An item may have an attachment without the right `manage`.
     ///
-    /// An annex stays with its message, and only [`LocalSession::receive`] and a dump give it out. It counts toward `max_bytes`, but not
+    /// An attachment stays with its message, and only [`LocalSession::receive`] and a dump give it out. It counts toward `max_bytes`, but not
     /// toward `max_message_bytes`. A redrive with another payload drops it.
     ///
     /// # Errors
@@ -110,8 +110,8 @@ impl LocalSession {
         let requester = self.permit(Opcode::Publish, local::claim(Right::Publish, &publish.queue))?;
         let (items, bytes) = (publish.items.len(), publish.encoded_len());
         check_count("messages", items, MESSAGES_PER_ENTRY_MAX)?;
-        if bytes > MESSAGE_BYTES_MAX as usize || publish.items.iter().any(|item| item.annex.len() > ANNEX_BYTES_MAX) {
-            let text = format!("the messages have {bytes} bytes with their annexes; send fewer or smaller ones");
+        if bytes > MESSAGE_BYTES_MAX as usize || publish.items.iter().any(|item| item.attachment.len() > ATTACHMENT_BYTES_MAX) {
+            let text = format!("the messages have {bytes} bytes with their attachments; send fewer or smaller ones");
             return Err(ErrorCode::MessageTooLarge.with(text));
         }
         let shared = &self.broker.shared;

@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 pub use crate::accept::{Accepted, Acceptor, Descriptors};
 pub use crate::cluster::{ClusterStatus, Member, Role, State as NodeState, runs_alone};
 pub use crate::limits::{
-    ALLOWANCE_BYTES, ANNEX_BYTES_MAX, ENTRY_MEMORY_BYTES, HEARTBEAT, PROGRESS_BYTES, PUBLISH_HEADERS_MAX, PUBLISH_WINDOW_BYTES,
+    ALLOWANCE_BYTES, ATTACHMENT_BYTES_MAX, ENTRY_MEMORY_BYTES, HEARTBEAT, PROGRESS_BYTES, PUBLISH_HEADERS_MAX, PUBLISH_WINDOW_BYTES,
     PUBLISH_WINDOW_REQUESTS, STALL_TIMEOUT,
 };
 pub use crate::net::{ConnectionInfo, Phase};

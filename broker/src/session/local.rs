@@ -22,7 +22,7 @@ pub struct QueueChange {
     pub labels: Vec<(String, Option<String>)>,
 }
 
-/// A fetch whose messages come with receipts and annexes. It takes a suspect as it takes other messages.
+/// A fetch whose messages come with receipts and attachments. It takes a suspect as it takes other messages.
 #[derive(Debug, Clone, Default)]
 pub struct Receive {
     /// The queue or stream. It must exist.
@@ -123,7 +123,7 @@ pub(crate) fn consuming<'a>(queue: &'a str, group: &'a str) -> Claim<'a> {
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ReceivedFields {
     #[prost(bytes = "bytes", tag = "14")]
-    pub(crate) annex: Bytes,
+    pub(crate) attachment: Bytes,
     #[prost(uint64, tag = "1000")]
     pub(crate) first_delivered_at_ms: u64,
 }

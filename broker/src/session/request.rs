@@ -169,9 +169,9 @@ pub(super) fn named_or_default(group: &str) -> &str {
     if group.is_empty() { DEFAULT_GROUP } else { group }
 }
 
-/// An annex names the sender and has the body that SQS consumers get, and no contract checks it. So it needs `manage` too.
-fn with_annexes<'a>(publish: &'a wire::Publish, claim: Claim<'a>) -> Claim<'a> {
-    Claim { besides: publish.items.iter().any(|item| !item.annex.is_empty()).then_some((Right::Manage, claim.queue)), ..claim }
+/// An attachment names the sender and has the body that SQS consumers get, and no contract checks it. So it needs `manage` too.
+fn with_attachments<'a>(publish: &'a wire::Publish, claim: Claim<'a>) -> Claim<'a> {
+    Claim { besides: publish.items.iter().any(|item| !item.attachment.is_empty()).then_some((Right::Manage, claim.queue)), ..claim }
 }
 
 /// A schedule publishes, so whoever changes one needs `publish` too.

@@ -24,7 +24,7 @@ macro_rules! opcode_table {
             // Each of these has its own handler in the broker's `net/requests.rs`. CLUSTER_CHANGE has an audit name for each kind of
             // change.
             requests {
-                Publish = 0x01, "PUBLISH", client, Publish -> PublishAck { needs: Right(Publish), queue: queue, also: with_annexes };
+                Publish = 0x01, "PUBLISH", client, Publish -> PublishAck { needs: Right(Publish), queue: queue, also: with_attachments };
                 Consume = 0x03, "CONSUME", client, Consume -> ConsumeAck { needs: Right(Consume), queue: queue, also: subscription };
                 Ack = 0x05, "ACK", client, Settle -> Settled { needs: Nothing };
                 Nack = 0x06, "NACK", client, Settle -> Settled { needs: Nothing };

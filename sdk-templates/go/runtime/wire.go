@@ -52,7 +52,7 @@ type wirePublishItem struct {
 	Lane           string        `wire:"9,lane"`
 	Priority       *uint32       `wire:"10,priority"`
 	DelayKey       string        `wire:"11,delay_key"`
-	Annex          []byte        `wire:"12,annex"`
+	Attachment     []byte        `wire:"12,attachment"`
 }
 
 type wirePublishAck struct {
@@ -605,7 +605,7 @@ type wireStoredMessage struct {
 	Message     *wireDelivered `wire:"1,message"`
 	DueAtMS     *uint64        `wire:"2,due_at_ms"`
 	ExpiresAtMS *uint64        `wire:"3,expires_at_ms"`
-	Annex       []byte         `wire:"4,annex"`
+	Attachment  []byte         `wire:"4,attachment"`
 }
 
 type wireCancelDelayed struct {

@@ -73,7 +73,7 @@ impl DumpFile {
             self.add(
                 page.messages
                     .into_iter()
-                    .map(|stored| Entry::new(stored.message, stored.due_at, stored.expires_at).with_annex(&stored.annex)),
+                    .map(|stored| Entry::new(stored.message, stored.due_at, stored.expires_at).with_attachment(&stored.attachment)),
             )
             .await?;
             let Some(next) = page.next else { break };

@@ -19,8 +19,8 @@ use crate::input::time;
 /// The version of the format.
 const VERSION: u64 = 1;
 
-/// The header that has a message's annex in base64. An older version leaves out such a header with a warning, and would refuse a new key.
-const ANNEX_HEADER: &str = "qwerq-sqs";
+/// The header that has a message's attachment in base64. An older version leaves out such a header with a warning, and would refuse a new key.
+const ATTACHMENT_HEADER: &str = "qwerq-sqs";
 
 /// The first line.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -78,7 +78,7 @@ pub(super) struct Dumped {
     pub(super) message: Message,
     pub(super) expires_at: Option<SystemTime>,
     /// What the SQS port keeps beside the message.
-    pub(super) annex: Option<Vec<u8>>,
+    pub(super) attachment: Option<Vec<u8>>,
 }
 
 impl Entry {
@@ -97,15 +97,16 @@ impl Entry {
         }
     }
 
-    pub(super) fn with_annex(mut self, annex: &[u8]) -> Entry {
-        self.headers.extend((!annex.is_empty()).then(|| (ANNEX_HEADER.to_owned(), BASE64.encode(annex))));
+    pub(super) fn with_attachment(mut self, attachment: &[u8]) -> Entry {
+        self.headers.extend((!attachment.is_empty()).then(|| (ATTACHMENT_HEADER.to_owned(), BASE64.encode(attachment))));
         self
     }
 
     /// `keeps` chooses the headers by their names.
     fn read(mut self, keeps: &mut dyn FnMut(&str) -> bool) -> Result<Dumped, String> {
-        let annex = self.headers.iter().position(|(name, _)| name == ANNEX_HEADER).map(|at| BASE64.decode(self.headers.remove(at).1));
-        let annex = annex.transpose().map_err(|error| format!("{ANNEX_HEADER}: {error}"))?;
+        let attachment =
+            self.headers.iter().position(|(name, _)| name == ATTACHMENT_HEADER).map(|at| BASE64.decode(self.headers.remove(at).1));
+        let attachment = attachment.transpose().map_err(|error| format!("{ATTACHMENT_HEADER}: {error}"))?;
         let at = |text: Option<String>| text.map(|text| time::parse(&text)).transpose();
         let mut options = PublishOptions {
             id: Some(self.id.parse().map_err(|error| format!("id: {error}"))?),
@@ -124,7 +125,7 @@ impl Entry {
             options = options.delay_key(key);
         }
         let payload = BASE64.decode(&self.payload_base64).map_err(|error| format!("payload_base64: {error}"))?;
-        Ok(Dumped { message: Message::new(payload).with(options), expires_at: at(self.expires_at)?, annex })
+        Ok(Dumped { message: Message::new(payload).with(options), expires_at: at(self.expires_at)?, attachment })
     }
 }
 

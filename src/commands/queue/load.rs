@@ -84,7 +84,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
         // Other publishers need the rest of the queue's keys.
         keyed_through: args.skip.saturating_add(keys_max / 2),
         may_have_delayed,
-        takes_annexes: None,
+        takes_attachments: None,
         counts: Counts::default(),
         broker_headers: BTreeSet::new(),
         progress: progress::counter("{spinner} {human_pos} messages, {per_sec}", true),
@@ -167,8 +167,8 @@ struct Load {
     keyed_through: u64,
     /// Whether the queue had delayed messages before the load, as far as the token can tell.
     may_have_delayed: bool,
-    /// Whether the broker takes annexes from this token. `None`: no message has had one yet.
-    takes_annexes: Option<bool>,
+    /// Whether the broker takes attachments from this token. `None`: no message has had one yet.
+    takes_attachments: Option<bool>,
     counts: Counts,
     /// The `qwerq-` headers that were left out.
     broker_headers: BTreeSet<String>,
@@ -213,10 +213,10 @@ impl Load {
                     if self.may_have_delayed && options.deliver_at.is_none() && options.get_delay_key().is_some() {
                         *options = std::mem::take(options).delay_key("");
                     }
-                    if let Some(annex) = dumped.annex.take()
-                        && self.takes_annexes().await.map_err(|failure| self.stopped(failure))?
+                    if let Some(attachment) = dumped.attachment.take()
+                        && self.takes_attachments().await.map_err(|failure| self.stopped(failure))?
                     {
-                        *options = std::mem::take(options).annex(annex.into());
+                        *options = std::mem::take(options).attachment(attachment.into());
                     }
                     number += 1;
                     if number > skip {
@@ -238,14 +238,14 @@ impl Load {
         }
     }
 
-    /// Asks the broker once, and warns if the annexes are lost.
-    async fn takes_annexes(&mut self) -> Result<bool, Failure> {
-        if let Some(known) = self.takes_annexes {
+    /// Asks the broker once, and warns if the attachments are lost.
+    async fn takes_attachments(&mut self) -> Result<bool, Failure> {
+        if let Some(known) = self.takes_attachments {
             return Ok(known);
         }
         let queue = self.publisher.queue();
-        let advice = match self.publisher.client().check_may_publish_annexes(queue).await {
-            Ok(()) => return Ok(*self.takes_annexes.insert(true)),
+        let advice = match self.publisher.client().check_may_publish_attachments(queue).await {
+            Ok(()) => return Ok(*self.takes_attachments.insert(true)),
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => "update the broker",
             Err(error) if error.code() == Some(ErrorCode::Forbidden) => "use a token with the right `manage`",
             Err(error) => return Err(broker::failure(error, Some(queue))),
@@ -254,7 +254,7 @@ impl Load {
             "warning: the loaded messages lose what only SQS consumers get, such as binary attributes and the types of attributes; \
              to keep it, {advice}"
         ));
-        Ok(*self.takes_annexes.insert(false))
+        Ok(*self.takes_attachments.insert(false))
     }
 
     /// Publishes the batch. After a refusal it tries smaller parts, until it has found the message that is refused.

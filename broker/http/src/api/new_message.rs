@@ -100,7 +100,7 @@ impl NewMessage {
             lane: self.lane.unwrap_or_default(),
             priority: self.priority,
             delay_key: self.delay_key.unwrap_or_default(),
-            annex: bytes::Bytes::new(),
+            attachment: bytes::Bytes::new(),
         })
     }
 }

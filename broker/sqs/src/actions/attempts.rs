@@ -46,7 +46,7 @@ impl Attempts {
         if attempt.received.is_empty() {
             return;
         }
-        let bytes = attempt.received.iter().map(|received| received.message.encoded_len() + received.annex.len()).sum();
+        let bytes = attempt.received.iter().map(|received| received.message.encoded_len() + received.attachment.len()).sum();
         all.push_back(Kept { key, attempt: attempt.clone(), bytes, since: Instant::now() });
         let mut total: usize = all.iter().map(|kept| kept.bytes).sum();
         while total > BYTES_MAX || all.len() > COUNT_MAX {

@@ -17,7 +17,7 @@ use super::send::TRACE_HEADER;
 use crate::error::Error;
 use crate::message::attributes::Attributes;
 use crate::message::handle::Handle;
-use crate::message::{Annex, md5, number_of, uuid};
+use crate::message::{Attachment, md5, number_of, uuid};
 use crate::names::{ACCOUNT, QueueName};
 use crate::parameter::{Integer, VISIBILITY_S_MAX, WAIT_S_MAX, check_id, invalid, is_text, ms, within};
 use crate::settings::Settings;
@@ -137,9 +137,9 @@ async fn hide_again(call: &mut Call<'_>, name: &QueueName, earlier: &Attempt, fo
 }
 
 async fn message(call: &mut Call<'_>, name: &QueueName, wanted: &Wanted, mut received: Received, received_at_ms: u64) -> Message {
-    let mut annex = Annex::decode(&received.annex[..]).unwrap_or_default();
-    let mut own = Attributes::of_stored(std::mem::take(&mut received.message.headers), std::mem::take(&mut annex.attributes));
-    let text = match std::mem::take(&mut annex.text) {
+    let mut attachment = Attachment::decode(&received.attachment[..]).unwrap_or_default();
+    let mut own = Attributes::of_stored(std::mem::take(&mut received.message.headers), std::mem::take(&mut attachment.attributes));
+    let text = match std::mem::take(&mut attachment.text) {
         text if text.is_empty() => text_of_payload(call, &name.queue, &received).await,
         text => Some(text),
     };
@@ -148,7 +148,7 @@ async fn message(call: &mut Call<'_>, name: &QueueName, wanted: &Wanted, mut rec
         BASE64.encode(&received.message.payload)
     });
     own.keep(&wanted.own);
-    let mut attributes = if wanted.system.is_empty() { BTreeMap::new() } else { system_attributes(call, name, &received, annex) };
+    let mut attributes = if wanted.system.is_empty() { BTreeMap::new() } else { system_attributes(call, name, &received, attachment) };
     attributes.retain(|name, value| !value.is_empty() && wanted.system.iter().any(|wanted| wanted == "All" || wanted == name));
     Message {
         message_id: uuid(number_of(&received.message.id)),
@@ -177,19 +177,20 @@ async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) 
 }
 
 /// An empty value stands for an attribute that the message does not have.
-fn system_attributes(call: &Call<'_>, name: &QueueName, received: &Received, annex: Annex) -> BTreeMap<&'static str, String> {
+fn system_attributes(call: &Call<'_>, name: &QueueName, received: &Received, attachment: Attachment) -> BTreeMap<&'static str, String> {
     let message = &received.message;
-    let group_id = [&annex.group_id, &message.ordering_key, &message.lane].into_iter().find(|id| !id.is_empty() && is_text(id)).cloned();
+    let group_id =
+        [&attachment.group_id, &message.ordering_key, &message.lane].into_iter().find(|id| !id.is_empty() && is_text(id)).cloned();
     let is_dead_in_fifo = name.is_fifo() && received.source_queue.is_some();
     BTreeMap::from([
-        ("SenderId", if annex.sender.is_empty() { ACCOUNT.to_owned() } else { annex.sender }),
+        ("SenderId", if attachment.sender.is_empty() { ACCOUNT.to_owned() } else { attachment.sender }),
         ("SentTimestamp", message.published_at_ms.to_string()),
         ("ApproximateReceiveCount", received.deliveries.to_string()),
         ("ApproximateFirstReceiveTimestamp", received.first_delivered_at_ms.to_string()),
         ("MessageGroupId", group_id.unwrap_or_default()),
-        ("MessageDeduplicationId", if is_dead_in_fifo { uuid(number_of(&message.id)) } else { annex.deduplication_id }),
+        ("MessageDeduplicationId", if is_dead_in_fifo { uuid(number_of(&message.id)) } else { attachment.deduplication_id }),
         ("SequenceNumber", if name.is_fifo() { number_of(&message.id).to_string() } else { String::new() }),
-        (TRACE_HEADER, annex.trace_header),
+        (TRACE_HEADER, attachment.trace_header),
         ("DeadLetterQueueSourceArn", received.source_queue.as_ref().map(|source| call.place.arn(source)).unwrap_or_default()),
     ])
 }

@@ -13,7 +13,7 @@ use super::Call;
 use super::batch::{self, Outcome};
 use crate::error::{Error, Kind};
 use crate::message::attributes::{Attributes, Given};
-use crate::message::{Annex, hex, md5, number_of, uuid};
+use crate::message::{Attachment, hex, md5, number_of, uuid};
 use crate::names::QueueName;
 use crate::parameter::{DELAY_S_MAX, Integer, MESSAGE_BYTES_MAX, Text, check_id, invalid, is_text, missing, ms, required, within};
 use crate::settings::{CONTENT_BASED, PER_GROUP, SCOPE, Settings};
@@ -103,8 +103,8 @@ async fn publish(
     let target = Target { call, name: &name, settings, typed: typed.as_ref() };
     let (mut items, mut results) = (Vec::new(), Vec::new());
     for message in messages {
-        results.push(target.prepare(message).map(|(item, annex, sent)| {
-            items.push(wire::PublishItem { annex: Bytes::from(annex.encode_to_vec()), ..item });
+        results.push(target.prepare(message).map(|(item, attachment, sent)| {
+            items.push(wire::PublishItem { attachment: Bytes::from(attachment.encode_to_vec()), ..item });
             sent
         }));
     }
@@ -147,7 +147,7 @@ struct Target<'a> {
 
 impl Target<'_> {
     /// Checks a message. Returns what the broker stores, and the result without the id.
-    fn prepare(&self, mut message: NewMessage) -> Result<(wire::PublishItem, Annex, Sent), Error> {
+    fn prepare(&self, mut message: NewMessage) -> Result<(wire::PublishItem, Attachment, Sent), Error> {
         let (bytes, bytes_max) = (message.bytes(), self.settings.message_bytes_max());
         let body = required("MessageBody", message.message_body.take().map(|body| body.0))?;
         if bytes > bytes_max {
@@ -166,21 +166,21 @@ impl Target<'_> {
             md5_of_system_attributes: system_attributes.md5(),
             sequence_number: None,
         };
-        let (mut item, mut annex) = self.order(message, &body)?;
-        (item.headers, annex.attributes) = attributes.into_stored();
-        annex.trace_header = self.trace_header(&system_attributes)?;
+        let (mut item, mut attachment) = self.order(message, &body)?;
+        (item.headers, attachment.attributes) = attributes.into_stored();
+        attachment.trace_header = self.trace_header(&system_attributes)?;
         if let who @ Who::Token(_) = &self.call.session.caller().who {
-            annex.sender = who.to_string();
+            attachment.sender = who.to_string();
         }
         match self.typed {
-            Some(typed) => (item.payload, annex.text) = (self.convert(typed, &body)?, body),
+            Some(typed) => (item.payload, attachment.text) = (self.convert(typed, &body)?, body),
             None => item.payload = body.into(),
         }
-        Ok((item, annex, sent))
+        Ok((item, attachment, sent))
     }
 
     /// What decides when a message is delivered: its delay, its group and its deduplication id.
-    fn order(&self, message: NewMessage, body: &str) -> Result<(wire::PublishItem, Annex), Error> {
+    fn order(&self, message: NewMessage, body: &str) -> Result<(wire::PublishItem, Attachment), Error> {
         let not_for = |queues| format!("The request includes a parameter that is not valid for {queues} queues.");
         let delay_s = within("DelaySeconds", message.delay_seconds, 0..=DELAY_S_MAX)?;
         check_id("MessageGroupId", message.message_group_id.as_deref())?;
@@ -191,7 +191,7 @@ impl Target<'_> {
             }
             let group_id = message.message_group_id.unwrap_or_default();
             let item = wire::PublishItem { delay_ms: delay_s.map(ms), lane: group_id.clone(), ..wire::PublishItem::default() };
-            return Ok((item, Annex { group_id, ..Annex::default() }));
+            return Ok((item, Attachment { group_id, ..Attachment::default() }));
         }
         check_fifo_ids(&message, self.settings)?;
         if let Some(delay_s @ 1..) = delay_s {
@@ -206,7 +206,7 @@ impl Target<'_> {
         };
         Ok((
             wire::PublishItem { ordering_key, idempotency_key, ..wire::PublishItem::default() },
-            Annex { deduplication_id, ..Annex::default() },
+            Attachment { deduplication_id, ..Attachment::default() },
         ))
     }
 

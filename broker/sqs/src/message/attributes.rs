@@ -103,7 +103,7 @@ impl Attributes {
         attributes
     }
 
-    /// The headers, and what the annex keeps.
+    /// The headers, and what the attachment keeps.
     pub(crate) fn into_stored(self) -> (Vec<wire::Header>, Vec<TypedAttribute>) {
         let (mut headers, mut typed) = (Vec::new(), Vec::new());
         for (name, Attribute { data_type, value }) in self.0 {

@@ -1,6 +1,6 @@
 //! A message of SQS, and how the broker stores it.
 //!
-//! The body is the payload, and attributes with text are headers. All else is in the [`Annex`], which only this port reads.
+//! The body is the payload, and attributes with text are headers. All else is in the [`Attachment`], which only this port reads.
 
 pub(crate) mod attributes;
 pub(crate) mod handle;
@@ -9,7 +9,7 @@ use md5::{Digest, Md5};
 
 /// What the broker keeps beside a message. It is stored, so the numbers of its fields never change.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Annex {
+pub(crate) struct Attachment {
     /// The body as it was sent, if a contract has turned it into protobuf.
     #[prost(string, tag = "1")]
     pub(crate) text: String,

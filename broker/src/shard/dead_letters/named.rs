@@ -5,7 +5,7 @@
 
 use prost::Message;
 use qwerq_core::dispatch::Reason;
-use qwerq_core::stored::{self, Content, Fields, split_annex};
+use qwerq_core::stored::{self, Content, Fields, split_attachment};
 use qwerq_core::{MessageId, Millis, Properties, Queue};
 use qwerq_proto::wire;
 
@@ -62,7 +62,7 @@ pub(super) fn prepare(stored: &mut Vec<u8>, source: &Queue, target: Option<&Queu
     let (kept, lost): (Vec<_>, Vec<_>) = message.headers.iter().partition(|header| is_kept(&header.name));
     let contract = contract_queue(source, &message).filter(|queue| target.is_none() && *queue != &*source.name);
     let mut anew = Vec::with_capacity(stored.len());
-    stored::annex(&mut anew, split_annex(stored).0);
+    stored::attachment(&mut anew, split_attachment(stored).0);
     let content = Content {
         id: MessageId(message.id.as_ref().try_into().expect("a stored id has 16 bytes")),
         published_at: message.published_at_ms,

@@ -17,7 +17,7 @@ pub(super) mod transit;
 use std::collections::BTreeMap;
 
 use qwerq_core::dispatch::Reading;
-use qwerq_core::stored::{field_bytes, field_varint, split_annex, varint, varint_len};
+use qwerq_core::stored::{field_bytes, field_varint, split_attachment, varint, varint_len};
 use qwerq_core::{Delivery, Millis, QueueId, Seq, SubscriptionKey};
 use qwerq_proto::{LEASE_ID_BYTES, MAX_FRAME_BYTES, Opcode, encode_payload_frame, wire};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -262,7 +262,7 @@ fn begin_frame(frame: &mut Vec<u8>, key: SubscriptionKey) {
 
 /// Appends one `Delivered` as the given field of its frame's message: the delivery's own fields, then the stored message.
 pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery, stored: &[u8]) {
-    let (_, stored) = split_annex(stored);
+    let (_, stored) = split_attachment(stored);
     let skipped_len = if delivery.skipped == 0 { 0 } else { 1 + varint_len(delivery.skipped) };
     let attempt_len = varint_len(u64::from(delivery.attempt));
     let own = 2 + LEASE_ID_BYTES + 1 + varint_len(delivery.seq) + 1 + attempt_len + skipped_len + 1 + varint_len(delivery.lease_ms);
@@ -280,7 +280,7 @@ pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery,
 
 /// Appends a stored message to the FETCHED of a PEEK.
 pub(super) fn put_peeked(fetched: &mut Vec<u8>, seq: Seq, stored: &[u8]) {
-    let (_, stored) = split_annex(stored);
+    let (_, stored) = split_attachment(stored);
     fetched.push(1 << 3 | 2);
     varint(fetched, (1 + varint_len(seq) + stored.len()) as u64);
     field_varint(fetched, 2, seq);
@@ -289,7 +289,7 @@ pub(super) fn put_peeked(fetched: &mut Vec<u8>, seq: Seq, stored: &[u8]) {
 
 /// Appends one `Delivered` without a lease.
 fn put_reading(frame: &mut Vec<u8>, reading: &Reading, stored: &[u8]) {
-    let (_, stored) = split_annex(stored);
+    let (_, stored) = split_attachment(stored);
     let skipped_len = if reading.skipped == 0 { 0 } else { 1 + varint_len(reading.skipped) };
     let own = 1 + varint_len(reading.seq) + 2 + skipped_len;
     frame.push(DELIVER_MESSAGES << 3 | 2);

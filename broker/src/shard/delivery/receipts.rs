@@ -60,7 +60,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Appends a delivery to a FETCHED, with its receipt and its annex. Says whether its message could be read.
+    /// Appends a delivery to a FETCHED, with its receipt and its attachment. Says whether its message could be read.
     pub(super) fn put_with_receipt(&mut self, now: Millis, group: GroupKey, delivery: &Delivery, out: &mut Vec<u8>) -> Result<bool, Fault> {
         let queue = self.state.queue(group.queue).expect("a delivery comes from a queue");
         let key = queue.options.receipt_key.expect("the queue got its key before the fetch");

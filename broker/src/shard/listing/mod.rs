@@ -8,7 +8,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use prost::Message;
-use qwerq_core::stored::split_annex;
+use qwerq_core::stored::split_attachment;
 use qwerq_core::{DelayedKey, DelayedMessage, Millis, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, Opcode, excerpt, wire};
 
@@ -130,16 +130,16 @@ impl Shard {
         let mut messages = Vec::with_capacity(page.messages.len());
         for (cursor, Listed { stored: (space, number), expires_at, .. }) in page.messages {
             let decode = |stored: &[u8]| {
-                let (annex, rest) = split_annex(stored);
-                (wire::Delivered::decode(rest).expect("what is stored was encoded by us"), Bytes::copy_from_slice(annex))
+                let (attachment, rest) = split_attachment(stored);
+                (wire::Delivered::decode(rest).expect("what is stored was encoded by us"), Bytes::copy_from_slice(attachment))
             };
-            let Some((message, annex)) = self.payloads.with_in((page.queue, space), number, decode)? else { continue };
+            let Some((message, attachment)) = self.payloads.with_in((page.queue, space), number, decode)? else { continue };
             let (seq, due_at_ms) = match cursor {
                 Cursor::Live(seq) => (seq, None),
                 Cursor::Delayed(key) => (0, Some(self.clock.wall_at(key.due))),
             };
             let expires_at_ms = (expires_at != 0).then(|| self.clock.wall_at(expires_at));
-            messages.push(wire::StoredMessage { message: Some(wire::Delivered { seq, ..message }), due_at_ms, expires_at_ms, annex });
+            messages.push(wire::StoredMessage { message: Some(wire::Delivered { seq, ..message }), due_at_ms, expires_at_ms, attachment });
         }
         let next = page.next.map(|cursor| cursor.to_string()).unwrap_or_default();
         self.replies.push(reply::frame(requester, Opcode::StoredPage, &wire::StoredPage { messages, next, later: page.later }));

@@ -4,7 +4,7 @@ use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::stored::Fields;
 use qwerq_core::{DelayedKey, DelayedMessage, MessageId, Millis, QueueId, Space};
 
-use crate::limits::{ANNEX_BYTES_MAX, MESSAGE_BYTES_MAX, MOVED_BYTES};
+use crate::limits::{ATTACHMENT_BYTES_MAX, MESSAGE_BYTES_MAX, MOVED_BYTES};
 
 use crate::shard::commit::log::MovedMessage;
 use crate::shard::{Fault, Shard};
@@ -37,8 +37,8 @@ impl Shard {
     }
 
     fn largest_message(&self, queue: QueueId) -> usize {
-        let without_annex = self.state.queue(queue).map_or(0, |queue| queue.options.max_message_bytes as usize);
-        (without_annex + ANNEX_BYTES_MAX).min(MESSAGE_BYTES_MAX as usize)
+        let without_attachment = self.state.queue(queue).map_or(0, |queue| queue.options.max_message_bytes as usize);
+        (without_attachment + ATTACHMENT_BYTES_MAX).min(MESSAGE_BYTES_MAX as usize)
     }
 
     fn move_due(&mut self, now: Millis, queue: QueueId, messages: &[(DelayedKey, DelayedMessage)]) -> Result<(), Fault> {

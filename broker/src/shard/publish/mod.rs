@@ -20,7 +20,7 @@ use qwerq_core::{
 use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, MESSAGE_ID_BYTES, PRIORITY_MAX, excerpt, name};
 
-use crate::limits::{ANNEX_BYTES_MAX, BATCH_ITEM_BYTES, KEY_BYTES_MAX, MOVED_BYTES};
+use crate::limits::{ATTACHMENT_BYTES_MAX, BATCH_ITEM_BYTES, KEY_BYTES_MAX, MOVED_BYTES};
 use crate::policies::contract_required;
 use crate::session::check_headers;
 use crate::store::Write;
@@ -109,11 +109,11 @@ impl Shard {
                         let id = self.message_id(queue, item, now);
                         let target = self.state.queue(queue).expect("just found or created");
                         let (mut head, replaced) = accept(&mut self.pending, target, &self.clock, now, item, id);
-                        let (due, annex) = (head.due, &item.annex);
-                        head.size += u32::try_from(annex.len()).expect("an annex is bounded");
+                        let (due, attachment) = (head.due, &item.attachment);
+                        head.size += u32::try_from(attachment.len()).expect("an attachment is bounded");
                         let content = content(item, id, self.clock.wall_at(now), command.schema_version);
                         writer.item_with_delay_key(self.log.buffer(), head, &item.delay_key, |out| {
-                            stored::annex(out, annex);
+                            stored::attachment(out, attachment);
                             content.encode(out);
                         });
                         if due == 0 { ItemReply::Stored { id, entry, at, replaced } } else { ItemReply::Delayed { id, replaced } }
@@ -315,7 +315,7 @@ fn accept(pending: &mut Pending, queue: &Queue, clock: &Clock, now: Millis, item
 fn invalid_message(command: &PublishCommand, position: usize, id: MessageId, error: &wire::Error, now: Millis) -> MovedMessage {
     let item = &command.publish.items[position];
     let mut stored = Vec::new();
-    stored::annex(&mut stored, &item.annex);
+    stored::attachment(&mut stored, &item.attachment);
     content(item, id, now, command.schema_version).encode(&mut stored);
     let detail = |name: &str| error.details.get(name).map_or("", String::as_str);
     let place = if error.details.contains_key("rule") { "rule" } else { "offset" };
@@ -338,7 +338,7 @@ fn invalid_message(command: &PublishCommand, position: usize, id: MessageId, err
         first_at: now,
         now,
     };
-    let size = message_size(item) + (item.annex.len() + cause.append(&mut stored)) as u64;
+    let size = message_size(item) + (item.attachment.len() + cause.append(&mut stored)) as u64;
     let size = u32::try_from(size).expect("a frame is smaller");
     MovedMessage { head: ItemHead { size, properties: properties(item, 0).of_dead_letter(), due: 0, dedup: None }, stored }
 }
@@ -415,7 +415,7 @@ fn batch_bytes(items: &[PublishItem]) -> usize {
         let headers: usize = item.headers.iter().map(|header| header.name.len() + header.value.len() + 16).sum();
         BATCH_ITEM_BYTES
             + item.payload.len()
-            + item.annex.len()
+            + item.attachment.len()
             + headers
             + item.ordering_key.len()
             + item.idempotency_key.len()
@@ -443,8 +443,8 @@ fn check_item(item: &PublishItem) -> Result<(), wire::Error> {
             return Err(ErrorCode::InvalidArgument.with(format!("{what} has {} bytes, at most {max} are allowed", text.len())));
         }
     }
-    if item.annex.len() > ANNEX_BYTES_MAX {
-        let text = format!("the annex has {} bytes, at most {ANNEX_BYTES_MAX} are allowed", item.annex.len());
+    if item.attachment.len() > ATTACHMENT_BYTES_MAX {
+        let text = format!("the attachment has {} bytes, at most {ATTACHMENT_BYTES_MAX} are allowed", item.attachment.len());
         return Err(ErrorCode::MessageTooLarge.with(text));
     }
     if let Some(number) = item.priority.filter(|number| Priority::new(*number).is_none()) {

@@ -12,7 +12,7 @@ pub(crate) struct FlowOptions {
     pub(crate) priority: Option<u8>,
     pub(crate) delay_key: Option<String>,
     /// Empty: none.
-    pub(crate) annex: Bytes,
+    pub(crate) attachment: Bytes,
 }
 
 impl FlowOptions {

@@ -169,11 +169,11 @@ impl PublishOptions {
         self
     }
 
-    /// Sets the [annex](crate::StoredMessage::annex) of a message that is copied. An older broker ignores it, so call
-    /// [`Client::check_may_publish_annexes`](crate::Client::check_may_publish_annexes) first.
+    /// Sets the [attachment](crate::StoredMessage::attachment) of a message that is copied. An older broker ignores it, so call
+    /// [`Client::check_may_publish_attachments`](crate::Client::check_may_publish_attachments) first.
     #[must_use]
-    pub fn annex(mut self, annex: Bytes) -> PublishOptions {
-        self.flow_mut().annex = annex;
+    pub fn attachment(mut self, attachment: Bytes) -> PublishOptions {
+        self.flow_mut().attachment = attachment;
         self
     }
 

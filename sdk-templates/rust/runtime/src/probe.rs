@@ -30,11 +30,11 @@ impl Client {
         unless(ErrorCode::Forbidden, self.command(Opcode::GroupPreview, &group_request(queue, "", None), Repeat::Safe).await)
     }
 
-    /// Checks that the broker takes messages with an [annex](crate::PublishOptions::annex) for a queue from this token.
+    /// Checks that the broker takes messages with an [attachment](crate::PublishOptions::attachment) for a queue from this token.
     ///
     /// # Errors
     /// `unsupported` before version 0.1.1, `forbidden` without the right `manage`; see [`Error`].
-    pub async fn check_may_publish_annexes(&self, queue: &str) -> Result<(), Error> {
+    pub async fn check_may_publish_attachments(&self, queue: &str) -> Result<(), Error> {
         let (needed, request) = (feature::Feature::V0_1_1.needed_for("the attributes of SQS"), group_request(queue, "", None));
         let reply = self.ask_needing(needed, Opcode::GroupPreview, &request, Repeat::Safe).await;
         match reply.and_then(|reply| reply.expect(Opcode::Done)) {

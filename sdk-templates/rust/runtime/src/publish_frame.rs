@@ -37,7 +37,7 @@ mod item {
     pub(super) const LANE: u32 = 9;
     pub(super) const PRIORITY: u32 = 10;
     pub(super) const DELAY_KEY: u32 = 11;
-    pub(super) const ANNEX: u32 = 12;
+    pub(super) const ATTACHMENT: u32 = 12;
 }
 
 /// One message on its way into a batch, measured.
@@ -99,7 +99,7 @@ impl<'m> Item<'m> {
                 bytes_len(item::LANE, text(&flow.lane))
                     + number(item::PRIORITY, flow.priority.map(u64::from))
                     + bytes_len(item::DELAY_KEY, text(&flow.delay_key))
-                    + bytes_len(item::ANNEX, &flow.annex)
+                    + bytes_len(item::ATTACHMENT, &flow.attachment)
             })
     }
 
@@ -135,7 +135,7 @@ impl<'m> Item<'m> {
                 encoding::uint32::encode(item::PRIORITY, &priority.into(), out);
             }
             encode_bytes(item::DELAY_KEY, text(&flow.delay_key), out);
-            encode_bytes(item::ANNEX, &flow.annex, out);
+            encode_bytes(item::ATTACHMENT, &flow.attachment, out);
         }
         debug_assert_eq!(out.len() - begin, self.encoded_len());
     }
@@ -278,7 +278,8 @@ mod tests {
                 id: id.map(MessageId),
             });
             if let Some((lane, priority, delay_key)) = flow {
-                *message.options.flow_mut() = FlowOptions { annex: lane.clone().unwrap_or_default().into(), lane, priority, delay_key };
+                *message.options.flow_mut() =
+                    FlowOptions { attachment: lane.clone().unwrap_or_default().into(), lane, priority, delay_key };
             }
             message
         })
@@ -298,7 +299,7 @@ mod tests {
             lane: options.get_lane().unwrap_or_default().to_owned(),
             priority: options.get_priority().map(u32::from),
             delay_key: options.get_delay_key().unwrap_or_default().to_owned(),
-            annex: options.flow().map(|flow| flow.annex.clone()).unwrap_or_default(),
+            attachment: options.flow().map(|flow| flow.attachment.clone()).unwrap_or_default(),
         }
     }
 

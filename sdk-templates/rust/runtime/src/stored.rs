@@ -25,7 +25,7 @@ pub struct StoredMessage {
     /// When it expires; none: never.
     pub expires_at: Option<SystemTime>,
     /// What the SQS port keeps beside the message, such as binary attributes. A broker before 0.1.1 gives none.
-    pub annex: Bytes,
+    pub attachment: Bytes,
 }
 
 /// A page of stored messages.
@@ -91,16 +91,16 @@ impl Client {
 
 /// Reads a `wire::StoredMessage` that is a part of `frame`.
 fn decode(frame: &Bytes, message: &[u8]) -> Result<StoredMessage, Error> {
-    let (mut arrival, mut due_at, mut expires_at, mut annex) = (Arrival::default(), None, None, Bytes::new());
+    let (mut arrival, mut due_at, mut expires_at, mut attachment) = (Arrival::default(), None, None, Bytes::new());
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
             (1, Value::Bytes(delivered)) => arrival = Arrival::decode(frame, delivered)?,
             (2, Value::Varint(ms)) => due_at = Some(from_epoch_millis(ms)),
             (3, Value::Varint(ms)) => expires_at = Some(from_epoch_millis(ms)),
-            (4, Value::Bytes(bytes)) => annex = frame.slice_ref(bytes),
+            (4, Value::Bytes(bytes)) => attachment = frame.slice_ref(bytes),
             _ => {}
         }
     }
-    Ok(StoredMessage { message: Peeked::new(arrival), due_at, expires_at, annex })
+    Ok(StoredMessage { message: Peeked::new(arrival), due_at, expires_at, attachment })
 }

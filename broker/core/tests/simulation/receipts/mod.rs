@@ -1,5 +1,5 @@
 //! Seeded simulation of what front ends use: pulls with receipts beside ordinary ones, runs of ordering keys, receipts of any age, named
-//! dead letter queues and annexes, with crashes, seeks, purges and operators. `QWERQ_SIM_SEED` runs one seed.
+//! dead letter queues and attachments, with crashes, seeks, purges and operators. `QWERQ_SIM_SEED` runs one seed.
 //!
 //! This file plays the shell. The rules are in `model.rs`.
 
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq_core::dispatch::{Bounds, GroupKey, Intervention, Receipt, Redeemed, Redemption, Standing, Subscribe};
 use qwerq_core::entry::{AttemptEnded, ItemHead, ItemWriter, MOVED_KIND, Origin, PUBLISH_KIND, Settle};
-use qwerq_core::stored::{self, field_varint, split_annex};
+use qwerq_core::stored::{self, field_varint, split_attachment};
 use qwerq_core::{
     Applied, Body, Dispatch, Entry, GroupId, LeaseId, Millis, Priority, Properties, Proposal, QueueId, QueueOptions, Seq, SessionId, State,
     SubscriptionKey,
@@ -45,8 +45,8 @@ struct World {
     happened: BTreeSet<String>,
 }
 
-/// The annex of the message that was published at this time. Some have none.
-fn annex_of(published_at: Millis) -> Vec<u8> {
+/// The attachment of the message that was published at this time. Some have none.
+fn attachment_of(published_at: Millis) -> Vec<u8> {
     published_at.to_be_bytes().repeat(usize::from(published_at.is_multiple_of(2)))
 }
 
@@ -101,7 +101,7 @@ impl World {
             let priority = if self.dice.one_in(8) { Priority::MAX } else { Priority::DEFAULT };
             let properties = Properties { key: self.dice.below(3), expires_at, lane: self.dice.below(6).saturating_sub(3), priority };
             writer.item(&mut payload, ItemHead { size: 10, properties, due: 0, dedup: None }, |out| {
-                stored::annex(out, &annex_of(self.now));
+                stored::attachment(out, &attachment_of(self.now));
                 field_varint(out, 7, self.now);
             });
         }
@@ -297,10 +297,10 @@ impl World {
         match (&entry.body, applied) {
             (Body::Publish(publish), Applied::Published { first, .. }) => {
                 for (seq, item) in (*first..).zip(&publish.items) {
-                    // The annex comes back as it was given, and the rest is the stored form that the message has without one.
+                    // The attachment comes back as it was given, and the rest is the stored form that the message has without one.
                     let mut plain = Vec::new();
                     field_varint(&mut plain, 7, entry.now);
-                    assert_eq!(split_annex(stored_form(&item.stored)), (&annex_of(entry.now)[..], &plain[..]));
+                    assert_eq!(split_attachment(stored_form(&item.stored)), (&attachment_of(entry.now)[..], &plain[..]));
                     self.stored.insert(seq, stored_form(&item.stored).to_vec());
                     messages.insert(seq, Message::new(item.properties));
                 }
@@ -311,7 +311,7 @@ impl World {
             }
             (Body::Moved(moved), Applied::Moved { origin: Origin::Failed { seqs, .. }, to, first, .. }) => {
                 assert!(messages.remove(&seqs[0]).is_some(), "a message becomes a dead letter once");
-                assert_eq!(stored_form(&moved.items[0].stored), self.stored[&seqs[0]], "a dead letter keeps its annex");
+                assert_eq!(stored_form(&moved.items[0].stored), self.stored[&seqs[0]], "a dead letter keeps its attachment");
                 let (target, name) = (self.state.queue(*to).expect("it has got the message"), self.model.dead_letter_queue());
                 assert_eq!((&*target.name, target.messages().get(*first).is_some()), (name, true));
                 self.note(name, true);

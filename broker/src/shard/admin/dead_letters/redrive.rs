@@ -11,7 +11,7 @@ use qwerq_contracts::Unknown;
 use qwerq_contracts::registry::Side;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
-use qwerq_core::stored::{self, Content, key_hash, split_annex};
+use qwerq_core::stored::{self, Content, key_hash, split_attachment};
 use qwerq_core::{Body, GroupId, MessageId, NewMessage, Properties, Queue, QueueId, Seq, Space};
 use qwerq_proto::error_kind::{ErrorKind, Tally};
 use qwerq_proto::wire;
@@ -272,7 +272,7 @@ impl Admin<'_> {
             }
             let admitted = match &redrive.payload {
                 Some(payload) => {
-                    // No version of the contract has accepted the new payload, and the annex may describe the old one.
+                    // No version of the contract has accepted the new payload, and the attachment may describe the old one.
                     (dead_letter.payload, dead_letter.schema_version) = (payload.clone(), 0);
                     // Rounded up, as for a publish.
                     self.admit_dead_letter(to, (&dead_letter, &[], None), properties, (anew, self.clock().wall() + 1))
@@ -314,7 +314,7 @@ impl Admin<'_> {
         Ok(outcome)
     }
 
-    /// Admits the stored message at a position to the queue `to`, with its payload and its annex. If `to` has no contract, the message
+    /// Admits the stored message at a position to the queue `to`, with its payload and its attachment. If `to` has no contract, the message
     /// keeps its version of that of the queue `contract`.
     pub(in crate::shard::admin) fn admit_unchanged(
         &mut self,
@@ -326,13 +326,15 @@ impl Admin<'_> {
         let damaged = || ErrorCode::InvalidArgument.with("the disk has damaged this message: redrive it with the payload that it had");
         let facts = self.state().queue(from).and_then(|queue| queue.messages().get(seq)).expect("the caller has just read it");
         let known = message.payload.len() + message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
-        let annex = match header(message, REASON) {
+        let attachment = match header(message, REASON) {
             Some(reason) if reason == Reason::Damaged.word() => None,
-            _ if facts.size as usize > known => self.read_message((from, Space::Live), seq, |stored| split_annex(stored).0.to_vec())?,
+            _ if facts.size as usize > known => {
+                self.read_message((from, Space::Live), seq, |stored| split_attachment(stored).0.to_vec())?
+            }
             _ => Some(Vec::new()),
         };
-        let Some(annex) = annex else { return Ok(Err(damaged())) };
-        let admitted = self.admit_dead_letter(to, (message, &annex, contract), facts.properties, (anew, message.published_at_ms + 1));
+        let Some(attachment) = attachment else { return Ok(Err(damaged())) };
+        let admitted = self.admit_dead_letter(to, (message, &attachment, contract), facts.properties, (anew, message.published_at_ms + 1));
         Ok(admitted.map_err(|error| match error.known_code() {
             Some(ErrorCode::SchemaViolation) if message.schema_version == 0 => {
                 let advice = "it was stored without a contract, so consume it and publish it again";
@@ -342,11 +344,11 @@ impl Admin<'_> {
         }))
     }
 
-    /// Admits a dead letter with its annex to the queue `to`. `now_ms` is the `now` of value rules.
+    /// Admits a dead letter with its attachment to the queue `to`. `now_ms` is the `now` of value rules.
     fn admit_dead_letter(
         &mut self,
         to: QueueId,
-        (dead_letter, annex, contract): (&wire::Delivered, &[u8], Option<&str>),
+        (dead_letter, attachment, contract): (&wire::Delivered, &[u8], Option<&str>),
         properties: Properties,
         (anew, now_ms): (bool, u64),
     ) -> Result<Admitted, wire::Error> {
@@ -366,7 +368,7 @@ impl Admin<'_> {
         let message = NewMessage { size: size as u64, lane: &lane, idempotency_key: "" };
         let id = <[u8; 16]>::try_from(dead_letter.id.as_ref()).map(MessageId).expect("a stored id has 16 bytes");
         let mut stored = Vec::with_capacity(dead_letter.payload.len() + 64);
-        stored::annex(&mut stored, annex);
+        stored::attachment(&mut stored, attachment);
         let properties = Properties { lane: key_hash(&lane), priority, expires_at: 0, ..properties };
         let contract = contract.filter(|_| schema_version == 0).map(|queue| (CONTRACT_QUEUE, queue));
         let content = Content {
@@ -389,7 +391,7 @@ impl Admin<'_> {
             let sent = Sent { queue: &self.state().queue(to).expect("just looked up").name, exists: true, sender };
             self.parts().metrics.note_broken_rules(sent, &[(&warning, &dead_letter.payload)]);
         }
-        let size = u32::try_from(size + annex.len() + contract.map_or(0, |(name, queue)| name.len() + queue.len()))
+        let size = u32::try_from(size + attachment.len() + contract.map_or(0, |(name, queue)| name.len() + queue.len()))
             .expect("a message fits a frame");
         Ok((only, MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }))
     }

@@ -99,7 +99,7 @@ impl Outgoing {
             id: MessageId::from_slice(&item.id),
         };
         let priority = item.priority.and_then(|priority| u8::try_from(priority).ok());
-        let flow = FlowOptions { lane: text(item.lane), priority, delay_key: text(item.delay_key), annex: item.annex };
+        let flow = FlowOptions { lane: text(item.lane), priority, delay_key: text(item.delay_key), attachment: item.attachment };
         if flow != FlowOptions::default() {
             *options.flow_mut() = flow;
         }
