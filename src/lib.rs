@@ -1,10 +1,8 @@
 //! QWER-Q, the one binary: the broker, and everything that an operator or a shell script does with one.
 //!
 //! - `commands/` has one file a command: `queue create` is `commands/queue/create.rs`, `publish` is `commands/publish.rs`.
-//! - `input/` is what users type and how it is parsed: flags that commands share, times, payloads, the options of a queue.
-//! - `output/` is what is printed: lines, tables, messages as JSON, progress.
-//! - `broker/` is how a command reaches a broker: connections, contracts, one GET over HTTP.
-//! - `failure.rs` is how a command ends: exit codes, and errors with their next step.
+//! - `common/` is the crate `qwerq-cli`, which has what the commands share: input, output, connections and failures.
+//! - `bench/` and `demo/` are the crates of those two commands.
 //!
 //! [`run`] parses, runs one command, and turns its end into an exit code. `main.rs` only calls it: a library is compiled beside the
 //! broker, a program after it.
@@ -12,15 +10,12 @@
 // `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-mod broker;
 mod commands;
-mod failure;
-mod input;
-mod output;
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches};
+use qwerq_cli::{broker, failure, input, output};
 
 use broker::suggestion;
 use commands::Arguments;

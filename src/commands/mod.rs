@@ -6,7 +6,6 @@
 mod apply;
 mod audit;
 mod backup;
-mod bench;
 mod call;
 mod cancel;
 mod cert;
@@ -15,7 +14,6 @@ mod compact;
 mod completions;
 mod consume;
 mod control;
-mod demo;
 mod dlq;
 mod doctor;
 mod explain;
@@ -67,8 +65,8 @@ pub(crate) enum Command {
     #[command(after_help = serve::EXAMPLES)]
     Serve(serve::ServeArgs),
     /// Run a broker with a small shop at work, to look around
-    #[command(after_help = demo::EXAMPLES)]
-    Demo(demo::DemoArgs),
+    #[command(after_help = qwerq_demo::EXAMPLES)]
+    Demo(qwerq_demo::DemoArgs),
     /// Make a broker match qwerq.toml: queues, options, contracts, groups and schedules
     #[command(after_help = apply::EXAMPLES)]
     Apply(apply::ApplyArgs),
@@ -133,8 +131,8 @@ pub(crate) enum Command {
     #[command(after_help = cert::EXAMPLES)]
     Cert(cert::CertArgs),
     /// Measure a broker, and compare it with the machine that it runs on
-    #[command(after_help = bench::EXAMPLES)]
-    Bench(bench::BenchArgs),
+    #[command(after_help = qwerq_bench::EXAMPLES)]
+    Bench(qwerq_bench::BenchArgs),
     /// Check whether a broker is ready
     #[command(after_help = health::EXAMPLES)]
     Health(health::HealthArgs),
@@ -163,7 +161,7 @@ impl Command {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self {
             Command::Serve(args) => serve::run(args),
-            Command::Demo(args) => demo::run(&args),
+            Command::Demo(args) => qwerq_demo::run(&args, serve::SERVER),
             Command::Apply(args) => apply::run(&args),
             Command::Export(args) => export::run(&args),
             Command::Queue(args) => queue::run(args),
@@ -185,7 +183,7 @@ impl Command {
             Command::Audit(args) => audit::run(args),
             Command::Gen(args) => r#gen::run(args),
             Command::Cert(args) => cert::run(args),
-            Command::Bench(args) => bench::run(args),
+            Command::Bench(args) => qwerq_bench::run(args, serve::SERVER),
             Command::Health(args) => health::run(args),
             Command::Backup(args) => backup::run(args),
             Command::Restore(args) => restore::run(args),

@@ -76,7 +76,7 @@ pub(crate) const AREAS: &[Area] = &[
         others: &[typescript::tests, go::tests, go::otel_tests, python_client::tests],
         ..NOTHING
     },
-    Area { name: "cli", ..NOTHING },
+    Area { name: "cli", crates: &["qwerq-bench", "qwerq-cli"], ..NOTHING },
     Area {
         name: "http",
         crates: &["qwerq-http", "qwerq-web"],

@@ -32,6 +32,7 @@ use crate::input::interruption::Interruption;
 use crate::input::setting::Setting;
 use crate::output::{self, log::Log};
 use proto_compiler::ProtoCompiler;
+use qwerq_cli::server::{Server, chain, ready_line};
 use settings::{BROKER_SETTINGS, DurabilityMode, Settings, queue_default_settings};
 use sources::Sources;
 
@@ -127,7 +128,7 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
 }
 
 /// The protocols that a broker serves besides the binary one.
-pub(crate) fn front_ends(config: &Config) -> Vec<FrontEnd> {
+fn front_ends(config: &Config) -> Vec<FrontEnd> {
     let http = qwerq_http::front_end(config.http_port, Arc::new(ProtoCompiler));
     std::iter::once(http).chain(config.sqs_port.map(qwerq_sqs::front_end)).collect()
 }
@@ -145,30 +146,6 @@ fn interruption() -> Interruption {
         (SignalKind::user_defined2(), || tracing::info!("SIGUSR2 has no effect")),
     ];
     Interruption::by(&ending, noted, None)
-}
-
-/// An error with all its causes as context.
-pub(crate) fn chain(error: &dyn std::error::Error) -> Failure {
-    let mut failure = Failure::failed(error.to_string());
-    let mut cause = error.source();
-    let mut said = error.to_string();
-    while let Some(error) = cause {
-        let text = error.to_string();
-        // Some errors end in their cause already.
-        if !said.contains(&text) {
-            failure = failure.context(&text);
-        }
-        said = text;
-        cause = error.source();
-    }
-    failure
-}
-
-/// The line that says where a broker listens.
-pub(crate) fn ready_line(addresses: &qwerq_broker::Addresses) -> String {
-    let cluster = addresses.cluster.map(|address| format!(", cluster {address}")).unwrap_or_default();
-    let front_ends: String = addresses.front_ends.iter().map(|(name, address)| format!(", {name} {address}")).collect();
-    format!("qwer-q {} is ready: broker {}{front_ends}{cluster}", env!("CARGO_PKG_VERSION"), addresses.broker)
 }
 
 fn announce(addresses: qwerq_broker::Addresses) {
@@ -193,9 +170,11 @@ fn give_back_memory() {
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 fn give_back_memory() {}
 
-/// The set-up of a broker that runs inside another command, from flags of `serve` without their dashes.
-pub(crate) fn config_of<const N: usize>(flags: [(&str, &str); N]) -> Result<Config, Failure> {
-    let flags = flags.into_iter().map(|(flag, value)| (flag.to_owned(), value.to_owned())).collect();
+/// The broker for commands that run one in their own process.
+pub(super) const SERVER: Server = Server { config: config_of, front_ends };
+
+fn config_of(flags: &[(&str, &str)]) -> Result<Config, Failure> {
+    let flags = flags.iter().map(|&(flag, value)| (flag.to_owned(), value.to_owned())).collect();
     config(Sources::new(flags, BTreeMap::new()).settings()?, Arc::default())
 }
 

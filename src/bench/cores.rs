@@ -1,0 +1,66 @@
+//! Which core a thread runs on, so that broker and bench do not share one.
+//!
+//! A thread's choice is inherited by the threads and processes that it starts afterwards.
+
+/// The cores that the broker and the bench have for themselves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cores {
+    /// One each.
+    Apart { broker: usize, bench: usize },
+    /// The process may use one core only, or the system does not say: nothing is pinned.
+    Shared,
+}
+
+impl Cores {
+    /// The last core that this process may use is the broker's, the first is the bench's: interrupts mostly go to the first.
+    pub(crate) fn available() -> Cores {
+        let allowed = allowed();
+        let mut cores = allowed.iter().copied();
+        match (cores.next(), cores.next_back()) {
+            (Some(bench), Some(broker)) => Cores::Apart { broker, bench },
+            _ => Cores::Shared,
+        }
+    }
+
+    /// Moves this thread to the broker's core while `work` runs (to start the broker, say), then to the bench's.
+    pub(crate) fn on_the_brokers<T>(self, work: impl FnOnce() -> T) -> T {
+        if let Cores::Apart { broker, .. } = self {
+            pin(broker);
+        }
+        let result = work();
+        self.take_the_benchs();
+        result
+    }
+
+    /// Moves this thread to the bench's core.
+    pub(crate) fn take_the_benchs(self) {
+        if let Cores::Apart { bench, .. } = self {
+            pin(bench);
+        }
+    }
+}
+
+/// The cores that this process may use.
+#[cfg(target_os = "linux")]
+fn allowed() -> Vec<usize> {
+    use rustix::thread::{CpuSet, sched_getaffinity};
+    sched_getaffinity(None).map_or_else(|_| Vec::new(), |allowed| (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).collect())
+}
+
+/// Other systems do not say: nothing is pinned there.
+#[cfg(not(target_os = "linux"))]
+fn allowed() -> Vec<usize> {
+    Vec::new()
+}
+
+/// A refusal leaves the thread where it is: the figures are noisier then, not wrong.
+#[cfg(target_os = "linux")]
+fn pin(core: usize) {
+    use rustix::thread::{CpuSet, sched_setaffinity};
+    let mut one = CpuSet::new();
+    one.set(core);
+    let _ = sched_setaffinity(None, &one);
+}
+
+#[cfg(not(target_os = "linux"))]
+fn pin(_: usize) {}

@@ -1,0 +1,168 @@
+//! What the machine itself can do, measured in the same run as the broker: appends with fdatasync, and a bare TCP ping-pong.
+//!
+//! The appends go over a file that was written before, as the journal's recycled segments were: extending a file costs the file
+//! system a second flush. Nothing here knows the broker.
+
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use tempfile::NamedTempFile;
+
+use crate::cores::Cores;
+use crate::latency::Latency;
+use crate::load::Pace;
+
+/// Messages in one append, as the report states them.
+pub(crate) const BATCHES: [usize; 4] = [1, 16, 256, 1_024];
+
+/// The name of the figures of [`Probe::appends_when_due`].
+pub(crate) const AT_RATE: &str = "machine.append_at_rate";
+
+/// Bytes of the recycled file.
+const FILE_BYTES: u64 = 64 << 20;
+
+/// Bytes of one append, when it is measured how much the disk takes.
+const LARGE_BYTES: usize = 4 << 20;
+
+/// One batch size's appends: each is one write and one fdatasync.
+pub(crate) struct Appends {
+    pub(crate) batch: usize,
+    pub(crate) per_second: f64,
+    /// Of one append with its fdatasync.
+    pub(crate) latency: Latency,
+}
+
+/// A recycled file to append to, removed with the value.
+pub(crate) struct Probe {
+    file: NamedTempFile,
+    offset: u64,
+    payload_bytes: usize,
+    /// How much longer each sync takes than it does here.
+    disk_delay: Duration,
+}
+
+impl Probe {
+    /// Makes the file in `directory`, which should be on the broker's disk.
+    pub(crate) fn new(directory: &Path, payload_bytes: usize, disk_delay: Duration) -> io::Result<Probe> {
+        let file = tempfile::Builder::new().prefix("qwerq-bench-probe-").tempfile_in(directory)?;
+        let block = vec![0x5a; 1 << 20];
+        for offset in (0..FILE_BYTES).step_by(block.len()) {
+            file.as_file().write_all_at(&block, offset)?;
+        }
+        file.as_file().sync_all()?;
+        Ok(Probe { file, offset: 0, payload_bytes, disk_delay })
+    }
+
+    /// Appends batches of that many messages for about `time`.
+    pub(crate) fn appends(&mut self, batch: usize, time: Duration) -> io::Result<Appends> {
+        let mut block = vec![0; batch * self.payload_bytes];
+        let mut latency = Latency::new();
+        let started = Instant::now();
+        let mut last = started;
+        let mut count = 0_u32;
+        while last - started < time {
+            // Not the same bytes twice, in case a disk looks.
+            block[0] = count.to_le_bytes()[0];
+            self.append(&block)?;
+            let now = Instant::now();
+            latency.record(now - last);
+            last = now;
+            count += 1;
+        }
+        let messages = f64::from(count) * batch as f64;
+        Ok(Appends { batch, per_second: messages / (last - started).as_secs_f64(), latency })
+    }
+
+    /// Appends messages when they are due, all that wait with one write and one sync. Gives the time from due to synced of each.
+    pub(crate) fn appends_when_due(&mut self, mut pace: Pace) -> io::Result<Latency> {
+        let max = (LARGE_BYTES / self.payload_bytes).max(1);
+        let (block, mut latency) = (vec![0x5a; max * self.payload_bytes], Latency::new());
+        while let count @ 1.. = pace.due_blocking(max as u64) {
+            self.append(&block[..usize::try_from(count).expect("at most `max`") * self.payload_bytes])?;
+            let synced = Instant::now();
+            (pace.sent - count..pace.sent).for_each(|n| latency.record(synced.saturating_duration_since(pace.due_at(n))));
+        }
+        Ok(latency)
+    }
+
+    /// Writes and syncs.
+    pub(crate) fn append(&mut self, block: &[u8]) -> io::Result<()> {
+        let length = u64::try_from(block.len()).expect("a block fits in memory");
+        if self.offset + length > FILE_BYTES {
+            self.offset = 0;
+        }
+        self.file.as_file().write_all_at(block, self.offset)?;
+        self.offset += length;
+        if !self.disk_delay.is_zero() {
+            std::thread::sleep(self.disk_delay);
+        }
+        self.file.as_file().sync_data()
+    }
+}
+
+/// Bytes a second that the disk takes in large appends, each with its sync.
+pub(crate) fn sequential_write(directory: &Path, disk_delay: Duration, time: Duration) -> io::Result<f64> {
+    let appends = Probe::new(directory, LARGE_BYTES, disk_delay)?.appends(1, time)?;
+    Ok(appends.per_second * LARGE_BYTES as f64)
+}
+
+/// Round trips of `payload_bytes` between the bench's core and the broker's, one at a time.
+pub(crate) fn ping_pong(cores: Cores, payload_bytes: usize, time: Duration) -> io::Result<Latency> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let address = listener.local_addr()?;
+    let echo = cores.on_the_brokers(|| {
+        std::thread::spawn(move || -> io::Result<()> {
+            let (mut stream, _) = listener.accept()?;
+            stream.set_nodelay(true)?;
+            let mut buffer = vec![0; payload_bytes];
+            while stream.read_exact(&mut buffer).is_ok() {
+                stream.write_all(&buffer)?;
+            }
+            Ok(())
+        })
+    });
+    let mut stream = TcpStream::connect(address)?;
+    stream.set_nodelay(true)?;
+    let mut buffer = vec![0; payload_bytes];
+    let mut latency = Latency::new();
+    let started = Instant::now();
+    let mut last = started;
+    while last - started < time {
+        stream.write_all(&buffer)?;
+        stream.read_exact(&mut buffer)?;
+        let now = Instant::now();
+        latency.record(now - last);
+        last = now;
+    }
+    drop(stream);
+    echo.join().map_err(|_| io::Error::other("the echo thread panicked"))??;
+    Ok(latency)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_probe_wraps_around_and_leaves_nothing_behind() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let mut probe = Probe::new(directory.path(), 256, Duration::ZERO).expect("a probe");
+        probe.offset = FILE_BYTES - 100;
+        probe.append(&[1; 256]).expect("an append");
+        assert_eq!(probe.offset, 256);
+        let appends = probe.appends(16, Duration::ZERO).expect("appends");
+        assert_eq!(appends.batch, 16);
+        drop(probe);
+        assert_eq!(std::fs::read_dir(directory.path()).expect("a directory").count(), 0);
+    }
+
+    #[test]
+    fn the_ping_pong_measures_something() {
+        let latency = ping_pong(Cores::Shared, 16, Duration::from_millis(5)).expect("a ping-pong");
+        assert!(latency.count() > 0);
+        assert!(latency.p50_us() > 0.0);
+    }
+}

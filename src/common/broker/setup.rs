@@ -1,0 +1,123 @@
+//! How the queues of a broker are set up: options, active contract, groups and schedules. `apply` compares this with qwerq.toml, and
+//! `export` writes it.
+//!
+//! It only reads, and knows no file.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+
+use futures_util::{StreamExt, stream};
+use qwerq::Client;
+use qwerq_core::options::Labels;
+use qwerq_proto::{ErrorCode, wire};
+
+use crate::failure::Failure;
+
+/// The group that keeps the messages of a queue while `apply` creates its first groups.
+pub const HOLDING_GROUP: &str = "qwer-q.apply";
+
+/// So many requests wait for their replies at once.
+const AT_ONCE: usize = 64;
+
+/// What the token may look at.
+#[derive(Debug, Default)]
+pub struct Found {
+    /// The wanted queues.
+    pub queues: BTreeMap<String, Setup>,
+    /// The names of the other queues.
+    pub others: Vec<String>,
+    /// How many schedules all queues have.
+    pub schedules: usize,
+    /// The options that a new queue gets. `None`: the broker is too old to give them, and to give labels.
+    pub defaults: Option<wire::QueueOptions>,
+}
+
+/// One queue.
+#[derive(Debug, Clone, Default)]
+pub struct Setup {
+    pub info: wire::QueueInfo,
+    /// The options in force. An option that an older broker lacks is absent.
+    pub options: wire::QueueOptions,
+    pub labels: Labels,
+    pub groups: BTreeMap<String, Group>,
+    pub schedules: BTreeMap<String, Schedule>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct Group {
+    /// Its own options.
+    pub options: wire::QueueOptions,
+    /// Empty: it has none.
+    pub filter: String,
+    /// It has a pause of its own.
+    pub is_paused: bool,
+}
+
+#[derive(Debug, Clone)]
+pub struct Schedule {
+    /// The request that would create it.
+    pub set: wire::ScheduleSet,
+    pub is_paused: bool,
+}
+
+/// Runs requests without waiting for each reply. The results are in the order of the requests.
+pub async fn pipelined<T>(requests: impl IntoIterator<Item = impl Future<Output = T>>) -> Vec<T> {
+    stream::iter(requests).buffered(AT_ONCE).collect().await
+}
+
+/// Reads the broker. `wants` chooses the queues by their names.
+pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found, Failure> {
+    let wire::QueueListResponse { queues, controls, labels, defaults, .. } = client.list_queues_with_setup().await?;
+    let (listed, others): (Vec<_>, Vec<_>) = qwerq_proto::controls::paired(queues, controls).partition(|(info, _)| wants(&info.name));
+    let mut queues: BTreeMap<_, _> = listed.into_iter().map(|(info, controls)| (info.name.clone(), setup(info, controls))).collect();
+    for wire::QueueLabels { queue, labels } in labels {
+        if let Some(queue) = queues.get_mut(&queue) {
+            queue.labels = labels.into_iter().map(|label| (label.name, label.value)).collect();
+        }
+    }
+    let schedules = match client.list_schedules(None).await {
+        Err(error) if error.code() == Some(ErrorCode::Unsupported) => Vec::new(),
+        listed => listed?,
+    };
+    let wanted = schedules.iter().filter(|schedule| queues.contains_key(&schedule.queue));
+    for info in pipelined(wanted.map(|schedule| client.schedule_info(&schedule.queue, &schedule.name))).await {
+        let info = match info {
+            // It was deleted meanwhile.
+            Err(error) if matches!(error.code(), Some(ErrorCode::ScheduleNotFound | ErrorCode::QueueNotFound)) => continue,
+            info => info?,
+        };
+        if let Some(queue) = queues.get_mut(&info.queue) {
+            queue.schedules.insert(info.name.clone(), schedule(info));
+        }
+    }
+    Ok(Found { queues, others: others.into_iter().map(|(info, _)| info.name).collect(), schedules: schedules.len(), defaults })
+}
+
+fn setup(info: wire::QueueInfo, controls: wire::Controls) -> Setup {
+    let mut groups: BTreeMap<_, _> = info.groups.iter().map(|group| (group.name.clone(), Group::default())).collect();
+    for own in controls.groups {
+        groups.insert(own.name, Group { options: own.options.unwrap_or_default(), filter: own.filter, is_paused: own.pause.is_some() });
+    }
+    Setup { options: info.options.clone().unwrap_or_default(), info, groups, ..Setup::default() }
+}
+
+fn schedule(info: wire::ScheduleInfo) -> Schedule {
+    let mut message = info.message.unwrap_or_default();
+    message.headers.sort_by(|a, b| a.name.cmp(&b.name));
+    let set = wire::ScheduleSet {
+        queue: info.queue,
+        name: info.name,
+        cron: Some(info.cron).filter(|cron| !cron.is_empty()),
+        every_ms: Some(info.every_ms).filter(|ms| *ms > 0),
+        tz: Some(info.tz),
+        missed: Some(info.missed),
+        payload: Some(message.payload),
+        headers: message.headers,
+        replaces_headers: true,
+        ordering_key: Some(message.ordering_key),
+        lane: Some(message.lane),
+        priority: Some(message.priority.unwrap_or(qwerq_proto::PRIORITY_DEFAULT.into())),
+        ttl_ms: message.ttl_ms,
+    };
+    Schedule { set, is_paused: info.paused }
+}

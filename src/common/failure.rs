@@ -1,0 +1,314 @@
+//! How a command ends: the exit codes, and errors printed as cause, context and next step.
+//!
+//! Commands return a [`Failure`]; only `main` prints one and turns it into an exit code. The cause, each context and the next step
+//! are one line each, whatever a client or a broker has put into them. Only [`Failure::excerpt`] takes several lines.
+
+use std::io;
+use std::process::ExitCode;
+
+use qwerq::Refusal;
+use qwerq_proto::printable;
+
+/// Where the pages of the error codes are, for whoever has the binary and not the sources.
+const PAGES: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/errors/");
+
+/// Why the process ends with something other than 0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Exit {
+    /// 0: the reader of our output has gone, which is its right (`qwer-q queue list | head -1`).
+    ClosedPipe,
+    /// 1: tried and failed, or refused.
+    Failed,
+    /// 2: the command line, a variable or the settings file is wrong.
+    Usage,
+    /// 3: no broker was reached.
+    Unreachable,
+    /// 4, of `gen verify`: the broker's contracts are not those of the lock, and compatible. Of `apply --dry-run`: something would change.
+    Differs,
+    /// 4, of `status --check`: there is trouble. The command has printed it.
+    Trouble,
+    /// 5, of `gen verify`: they break the code that was made from the lock.
+    Breaks,
+}
+
+/// An error as the user sees it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Failure {
+    exit: Exit,
+    cause: String,
+    context: Vec<String>,
+    next_step: Option<String>,
+    missing_queue: Option<String>,
+}
+
+impl Failure {
+    /// Exit code 1.
+    pub fn failed(cause: impl Into<String>) -> Failure {
+        Failure::new(Exit::Failed, cause)
+    }
+
+    /// Exit code 2.
+    pub fn usage(cause: impl Into<String>) -> Failure {
+        Failure::new(Exit::Usage, cause)
+    }
+
+    /// Exit code 3.
+    pub fn unreachable(cause: impl Into<String>) -> Failure {
+        Failure::new(Exit::Unreachable, cause)
+    }
+
+    /// Exit code 4.
+    pub fn differs(cause: impl Into<String>) -> Failure {
+        Failure::new(Exit::Differs, cause)
+    }
+
+    /// Exit code 4, without a message.
+    pub fn trouble() -> Failure {
+        Failure::new(Exit::Trouble, "there is trouble")
+    }
+
+    /// Exit code 5.
+    pub fn breaks(cause: impl Into<String>) -> Failure {
+        Failure::new(Exit::Breaks, cause)
+    }
+
+    fn new(exit: Exit, cause: impl Into<String>) -> Failure {
+        Failure { exit, cause: cause.into(), context: Vec::new(), next_step: None, missing_queue: None }
+    }
+
+    /// Writing to stdout failed; a closed pipe is not an error.
+    pub fn stdout(error: &io::Error) -> Failure {
+        match error.kind() {
+            io::ErrorKind::BrokenPipe => Failure::new(Exit::ClosedPipe, "the output was closed"),
+            _ => Failure::failed(format!("cannot write to stdout: {error}")),
+        }
+    }
+
+    /// The broker answered with ERROR. `queue` is what the request was about, for errors that do not say.
+    pub fn refused(refusal: &Refusal, queue: Option<&str>) -> Failure {
+        // Only this error has lines of the broker's own: it lists what breaks, indented by two blanks.
+        let is_list = refusal.known() == Some(qwerq_proto::ErrorCode::SchemaIncompatible);
+        let (cause, list) = refusal.message.split_once("\n  ").filter(|_| is_list).unwrap_or((&refusal.message, ""));
+        let mut failure = Failure::failed(format!("{}: {cause}", refusal.name)).excerpt(list.replace("\n  ", "\n"));
+        let place = place_in_expression(refusal);
+        failure.context.extend(place.iter().flatten().cloned());
+        for (name, value) in &refusal.details {
+            let said = place.is_some() || (name == "queue" && refusal.message.contains(value));
+            if !said {
+                failure = failure.context(format!("{name}: {value}"));
+            }
+        }
+        // A queue for calls is there once somebody serves it.
+        if let Some(qwerq_proto::ErrorCode::QueueNotFound | qwerq_proto::ErrorCode::NoResponders) = refusal.known() {
+            failure.missing_queue = refusal.detail("queue").or(queue).map(str::to_owned);
+        }
+        match next_step(refusal, queue) {
+            Some(step) => failure.next_step(step),
+            None => failure,
+        }
+    }
+
+    /// The queue that is not there, when that may be what is wrong.
+    pub fn missing_queue(&self) -> Option<&str> {
+        self.missing_queue.as_deref()
+    }
+
+    /// Adds a line that says what was being done, or with what.
+    pub fn context(mut self, line: impl Into<String>) -> Failure {
+        let line = line.into();
+        self.context.extend((!line.is_empty()).then(|| printable::line(&line).into_owned()));
+        self
+    }
+
+    /// Adds the lines of a text as context, such as what a compiler says, or a diff.
+    pub fn excerpt(mut self, text: impl AsRef<str>) -> Failure {
+        self.context.extend(printable::lines(text.as_ref()).lines().map(str::to_owned));
+        self
+    }
+
+    /// The same with exit code 1, for a command that answers only 0 or 1.
+    pub fn into_failed(self) -> Failure {
+        Failure { exit: Exit::Failed, ..self }
+    }
+
+    /// The same with exit code 2, for a command whose 1 says something else.
+    pub fn into_usage(self) -> Failure {
+        Failure { exit: Exit::Usage, ..self }
+    }
+
+    /// The same with other words in what was said.
+    pub fn reworded(self, word: impl Fn(&str) -> String) -> Failure {
+        let context = self.context.iter().map(|line| word(line)).collect();
+        Failure { cause: word(&self.cause), context, next_step: self.next_step.as_deref().map(&word), ..self }
+    }
+
+    /// Says what the user can do about it.
+    pub fn next_step(mut self, step: impl Into<String>) -> Failure {
+        self.next_step = Some(step.into());
+        self
+    }
+
+    /// The text that `main` prints: `error: cause`, then indented context, then the next step.
+    pub fn report(&self) -> String {
+        let mut text = format!("error: {}\n", printable::line(&self.cause));
+        for line in &self.context {
+            text.push_str(&format!("  {line}\n"));
+        }
+        if let Some(step) = &self.next_step {
+            text.push_str(&format!("  next: {}\n", printable::line(step)));
+        }
+        text
+    }
+
+    /// The same in one sentence, for whoever is not at a terminal.
+    pub fn sentence(&self) -> String {
+        let context = self.context.iter().map(|line| format!(": {line}"));
+        let next = self.next_step.iter().map(|step| format!("; {step}"));
+        std::iter::once(self.cause.clone()).chain(context).chain(next).collect()
+    }
+
+    /// The same for one of many: `error: line 7: cause`.
+    pub fn report_at(&self, place: &str) -> String {
+        let cause = format!("{place}: {}", self.cause);
+        Failure { cause, ..self.clone() }.report()
+    }
+
+    /// Whether there is anything to say.
+    pub fn is_silent(&self) -> bool {
+        matches!(self.exit, Exit::ClosedPipe | Exit::Trouble)
+    }
+
+    pub fn exit_code(&self) -> ExitCode {
+        ExitCode::from(match self.exit {
+            Exit::ClosedPipe => 0,
+            Exit::Failed => 1,
+            Exit::Usage => 2,
+            Exit::Unreachable => 3,
+            Exit::Differs | Exit::Trouble => 4,
+            Exit::Breaks => 5,
+        })
+    }
+}
+
+/// The line of an expression that the broker has refused, and a line with a caret under the place.
+fn place_in_expression(refusal: &Refusal) -> Option<[String; 2]> {
+    /// Characters that are shown before the place, and from it on.
+    const AROUND: usize = 60;
+    let index = |name| refusal.detail(name)?.parse::<usize>().ok()?.checked_sub(1);
+    let (line, column) = (refusal.detail("expression")?.split('\n').nth(index("line")?)?, index("column")?);
+    let skipped = column.saturating_sub(AROUND);
+    let part = |from, count| printable::line(&line.chars().skip(from).take(count).collect::<String>()).into_owned();
+    let before = format!("{}{}", if skipped > 0 { "..." } else { "" }, part(skipped, column - skipped));
+    let after = if line.chars().count() > column + AROUND { "..." } else { "" };
+    Some([format!("{before}{}{after}", part(column, AROUND)), format!("{}^", " ".repeat(before.chars().count()))])
+}
+
+/// What to do about a refusal, where the code leaves no doubt.
+fn next_step(refusal: &Refusal, queue: Option<&str>) -> Option<String> {
+    use qwerq_proto::ErrorCode as Code;
+    if refusal.message.contains("`qwer-q ") {
+        // The broker has said it.
+        return None;
+    }
+    let queue = refusal.detail("queue").or(queue).unwrap_or("QUEUE");
+    let step = match refusal.known()? {
+        Code::QueueNotFound if queue.ends_with(".dlq") => {
+            format!("`qwer-q dlq list -q {}` is empty until then", queue.trim_end_matches(".dlq"))
+        }
+        Code::QueueNotFound => {
+            format!("`qwer-q queue list` shows the queues; `qwer-q queue create {queue}` creates one")
+        }
+        Code::QueueExists => format!("`qwer-q queue info {queue}` shows the options in force; `qwer-q queue update` changes them"),
+        Code::GroupNotFound => format!("`qwer-q group list -q {queue}` shows the groups"),
+        Code::GroupExists => format!("`qwer-q group info GROUP -q {queue}` shows where it is; `qwer-q group seek` moves it"),
+        Code::GroupRequired => "choose a consumer group with --group".to_owned(),
+        Code::WrongMode => format!("`qwer-q queue info {queue}` shows the mode"),
+        Code::QueueFull if refusal.detail("lane").is_some() => {
+            format!(
+                "`qwer-q lane list {queue}` shows the largest lanes; `qwer-q queue update {queue} --lane-max-messages N` raises the limit"
+            )
+        }
+        Code::QueueFull => {
+            let limit = refusal.detail("limit").unwrap_or("max_messages").replace('_', "-");
+            format!("`qwer-q queue info {queue}` shows which group is behind; `qwer-q queue update {queue} --{limit} N` raises the limit")
+        }
+        Code::MessageTooLarge => {
+            format!("send a smaller message, or raise the limit with `qwer-q queue update {queue} --max-message-bytes SIZE`")
+        }
+        Code::DedupFull => {
+            format!("wait until older keys expire, or raise the limit with `qwer-q queue update {queue} --dedup-max-keys N`")
+        }
+        Code::StaleLease => "the message is delivered again; settle that delivery".to_owned(),
+        Code::Unauthorized => "set the token with --auth-token or QWERQ_AUTH_TOKEN".into(),
+        Code::Forbidden => "use another token, or ask an admin to create one with that right".into(),
+        Code::SchemaViolation => {
+            format!("correct the payload; `qwer-q schema get -q {queue}` shows the contract")
+        }
+        Code::InvalidExpression => format!("correct the expression; `qwer-q schema get -q {queue}` shows the fields"),
+        Code::ContractRequired | Code::SchemaNotFound => {
+            format!("`qwer-q schema register -q {queue} -p FILE -m TYPE` gives it a contract")
+        }
+        Code::TypeNotFound => "give the full name with its package, such as shop.v1.Order".into(),
+        Code::ReservedQueue => "publish to the queue itself; only the broker writes to .dlq".into(),
+        Code::Overloaded | Code::Draining | Code::NotLeader | Code::StorageFull => "try again later".to_owned(),
+        Code::Internal => "read the broker's log".to_owned(),
+        code => format!("see {PAGES}{}.md", code.name()),
+    };
+    Some(step)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use qwerq_proto::ErrorCode;
+
+    #[test]
+    fn a_refusal_reads_as_cause_context_and_next_step() {
+        let violation = ErrorCode::SchemaViolation
+            .with("orders: field `quantity` has wire type 2, not 0")
+            .detail("queue", "orders")
+            .detail("path", "lines[3].quantity")
+            .detail("offset", 17);
+        assert_eq!(
+            Failure::from(qwerq::Error::from(violation)).report(),
+            "error: schema-violation: orders: field `quantity` has wire type 2, not 0\n  \
+             offset: 17\n  path: lines[3].quantity\n  \
+             next: correct the payload; `qwer-q schema get -q orders` shows the contract\n"
+        );
+    }
+
+    #[test]
+    fn a_next_step_that_the_broker_names_is_not_repeated() {
+        let missing = ErrorCode::QueueNotFound.with("there is no queue `a`; see `qwer-q queue list`").detail("queue", "a");
+        let report = Failure::from(qwerq::Error::from(missing)).report();
+        assert_eq!(report, "error: queue-not-found: there is no queue `a`; see `qwer-q queue list`\n");
+    }
+
+    #[test]
+    fn only_the_list_of_what_breaks_has_lines_of_its_own() {
+        let text = "a:\n  b\n    c\u{7}";
+        let report = |code: ErrorCode| Failure::from(qwerq::Error::from(code.with(text).detail("path", "x\nnext: y"))).report();
+        let (list, other) = (report(ErrorCode::SchemaIncompatible), report(ErrorCode::InvalidArgument));
+        assert!(list.starts_with("error: schema-incompatible: a:\n  b\n    c\\u0007\n  path: x\\nnext: y\n"), "{list}");
+        assert!(other.starts_with("error: invalid-argument: a:\\n  b\\n    c\\u0007\n  path: x\\nnext: y\n"), "{other}");
+    }
+
+    #[test]
+    fn the_caret_stands_under_the_place_in_an_expression() {
+        let shown = |expression: &str, line: u32, column: usize| {
+            let error = ErrorCode::InvalidExpression.with("no").detail("expression", expression).detail("line", line);
+            Failure::from(qwerq::Error::from(error.detail("column", column))).context
+        };
+        assert_eq!(shown("a > 1 &&\n\t\"ä\" == b", 2, 9), ["\\t\"ä\" == b", "         ^"]);
+        assert_eq!(shown("a >", 1, 4), ["a >", "   ^"]);
+        let (long, sixty) = ("x".repeat(300), "x".repeat(60));
+        assert_eq!(shown(&long, 1, 101), [format!("...{sixty}{sixty}..."), format!("{}^", " ".repeat(63))]);
+    }
+
+    #[test]
+    fn a_closed_pipe_is_not_an_error() {
+        let gone = Failure::stdout(&io::Error::from(io::ErrorKind::BrokenPipe));
+        assert!(gone.is_silent());
+        assert!(!Failure::stdout(&io::Error::other("disk full")).is_silent());
+    }
+}

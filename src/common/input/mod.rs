@@ -1,0 +1,18 @@
+//! What users type and how it is parsed. A parser's error is a sentence for the user.
+//!
+//! Which command takes what is in `commands/`.
+
+pub mod confirmation;
+pub mod filter;
+pub mod interruption;
+pub mod json_texts;
+pub mod message_option;
+pub mod own_options;
+pub mod payload;
+pub mod queue_arg;
+pub mod queue_option;
+pub mod reading;
+pub mod setting;
+pub mod start_at;
+pub mod text;
+pub mod time;

@@ -1,0 +1,81 @@
+//! Payloads and headers as flags carry them: `--hex`, `--raw`, `--header`.
+//!
+//! JSON becomes a payload by the queue's contract, in `broker/contract.rs`.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use qwerq_proto::size;
+
+use super::text::MESSAGE_BYTES_MAX;
+use crate::failure::Failure;
+
+/// Bytes of a command line argument; a type of its own, because clap takes a Vec for a repeated argument.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Bytes(pub Vec<u8>);
+
+/// The bytes of the file that `--raw` names, as they are.
+pub fn read_raw(path: &Path) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    // One byte more than a message can have says that there are too many.
+    let limit = MESSAGE_BYTES_MAX as u64 + 1;
+    let read = File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
+    read.map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())))?;
+    if bytes.len() > MESSAGE_BYTES_MAX {
+        let most = size::format(MESSAGE_BYTES_MAX as u64);
+        return Err(Failure::failed(format!("{} has more than {most}, the most that a message can have", path.display())));
+    }
+    Ok(bytes)
+}
+
+/// A value parser for `--hex`.
+pub fn parse_hex(text: &str) -> Result<Bytes, String> {
+    let digits: Vec<u8> = text.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
+    if !digits.len().is_multiple_of(2) {
+        return Err("the number of digits is odd, and each byte has two".to_owned());
+    }
+    digits
+        .chunks(2)
+        .map(|pair| match (hex_digit(pair[0]), hex_digit(pair[1])) {
+            (Some(high), Some(low)) => Ok(high << 4 | low),
+            _ => Err(format!("'{}' is not a byte in hexadecimal", String::from_utf8_lossy(pair))),
+        })
+        .collect::<Result<_, _>>()
+        .map(Bytes)
+}
+
+fn hex_digit(byte: u8) -> Option<u8> {
+    char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok())
+}
+
+/// A value parser for `--header`.
+pub fn parse_header(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
+        _ => Err("write a header as NAME=VALUE".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hex_is_whole_bytes_and_may_be_empty() {
+        assert_eq!(parse_hex(""), Ok(Bytes(vec![])));
+        assert_eq!(parse_hex("0aFF"), Ok(Bytes(vec![0x0a, 0xff])));
+        assert_eq!(parse_hex("0a 03 6f"), Ok(Bytes(vec![0x0a, 0x03, 0x6f])));
+        for wrong in ["0", "0g", "0x0a", "ä"] {
+            assert!(parse_hex(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_header_is_split_at_its_first_equals_sign() {
+        assert_eq!(parse_header("a=b=c"), Ok(("a".into(), "b=c".into())));
+        assert_eq!(parse_header("a="), Ok(("a".into(), String::new())));
+        assert!(parse_header("a").is_err());
+        assert!(parse_header("=b").is_err());
+    }
+}

@@ -1,0 +1,226 @@
+//! The queue that a command is about, by its position or by `-q`: `consume orders` is `consume -q orders`. Commands that send one message take
+//! it behind the queue: `publish orders '{"id": "o-1"}'`.
+//!
+//! What stands beside `-q` could be a queue or a message, so it is refused. The commands of `group` keep a `-q` of their own, since their
+//! position is the group's.
+
+use std::fmt;
+use std::ops::Deref;
+
+use clap::builder::Resettable;
+use clap::error::ErrorKind;
+use clap::{Arg, ArgGroup, ArgMatches, Args, Command, FromArgMatches};
+
+use super::text;
+use crate::broker::valid_name;
+
+/// What the arguments are called within clap.
+mod id {
+    pub(super) const FLAG: &str = "queue";
+    pub(super) const POSITION: &str = "queue_by_position";
+    pub(super) const BODY: &str = "body_by_position";
+    /// Other arguments that bring a message.
+    pub(super) const SOURCES: &[&str] = &["body", "hex", "raw"];
+}
+
+/// A queue that must be named.
+#[derive(Debug, Clone)]
+pub struct QueueArg(String);
+
+/// A queue that may be named.
+#[derive(Debug, Clone)]
+pub struct OptionalQueueArg(pub Option<String>);
+
+/// A queue, and one message for it if it is not given in another way. It must be the first of a command's fields: others are taken out of the
+/// matches, and it looks at them.
+#[derive(Debug, Clone)]
+pub struct QueueAndBodyArgs {
+    pub queue: String,
+    body: Option<String>,
+}
+
+impl QueueAndBodyArgs {
+    /// The message, by its position or by `--body`.
+    pub fn body<'a>(&'a self, flag: &'a Option<String>) -> Option<&'a str> {
+        self.body.as_deref().or(flag.as_deref())
+    }
+}
+
+impl Deref for QueueArg {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for QueueArg {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+fn position(id: &'static str, name: &'static str, help: &'static str) -> Arg {
+    Arg::new(id).value_name(name).help(help).help_heading(Resettable::Reset)
+}
+
+/// Adds both ways to name the queue.
+fn add_queue(command: Command, is_required: bool) -> Command {
+    let flag = Arg::new(id::FLAG)
+        .short('q')
+        .long("queue")
+        .value_name("QUEUE")
+        .help("Name of the queue, as a flag")
+        .help_heading(Resettable::Reset);
+    let group = ArgGroup::new("queue_by_either").args([id::POSITION, id::FLAG]).multiple(true).required(is_required);
+    command.arg(position(id::POSITION, "QUEUE", "Name of the queue")).arg(flag).group(group)
+}
+
+/// The queue that was named. `how` says how to write what may have been meant, if it was named in both ways.
+fn queue(matches: &ArgMatches, how: impl Fn(&str, &str) -> String) -> Result<Option<String>, clap::Error> {
+    let named = |id| matches.get_one::<String>(id);
+    let queue = match (named(id::POSITION), named(id::FLAG)) {
+        (Some(word), Some(queue)) => return Err(error(ErrorKind::ArgumentConflict, how(word, queue))),
+        (word, queue) => word.or(queue),
+    };
+    let checked = queue.map(|queue| {
+        valid_name(queue).map_err(|why| error(ErrorKind::ValueValidation, format!("'{queue}' is not the name of a queue: {why}")))
+    });
+    checked.transpose()
+}
+
+fn error(kind: ErrorKind, message: String) -> clap::Error {
+    clap::Error::raw(kind, message)
+}
+
+fn one_queue(word: &str, queue: &str) -> String {
+    format!("there are two queues, '{word}' and `-q {queue}`; give only one")
+}
+
+/// What clap checks before; the error is for a command line that was made by hand.
+fn required(queue: Option<String>) -> Result<String, clap::Error> {
+    queue.ok_or_else(|| error(ErrorKind::MissingRequiredArgument, "the queue is missing".to_owned()))
+}
+
+/// The parts of `Args` that are the same for all.
+macro_rules! arguments {
+    ($type:ty, $add:expr) => {
+        impl Args for $type {
+            fn augment_args(command: Command) -> Command {
+                $add(command)
+            }
+
+            fn augment_args_for_update(command: Command) -> Command {
+                $add(command)
+            }
+        }
+    };
+}
+
+arguments!(QueueArg, |command| add_queue(command, true));
+arguments!(OptionalQueueArg, |command| add_queue(command, false));
+arguments!(QueueAndBodyArgs, |command| {
+    let body = position(id::BODY, "BODY", "One message, like --body").value_parser(text::argument);
+    add_queue(command, true).arg(body)
+});
+
+impl FromArgMatches for QueueArg {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<QueueArg, clap::Error> {
+        required(queue(matches, one_queue)?).map(QueueArg)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = QueueArg::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl FromArgMatches for OptionalQueueArg {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<OptionalQueueArg, clap::Error> {
+        queue(matches, one_queue).map(OptionalQueueArg)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = OptionalQueueArg::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl FromArgMatches for QueueAndBodyArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<QueueAndBodyArgs, clap::Error> {
+        let how = |word: &str, queue: &str| {
+            format!(
+                "it is not clear what '{word}' is beside -q {queue}; write `{queue} BODY` or `-q {queue} --body BODY` to send it, or give \
+                 only one queue"
+            )
+        };
+        let queue = required(queue(matches, how)?)?;
+        let body = matches.get_one::<String>(id::BODY).cloned();
+        // A command need not have all of them.
+        let source = id::SOURCES.iter().find(|id| matches.try_contains_id(id).unwrap_or(false));
+        match source {
+            Some(source) if body.is_some() => {
+                let message = format!("there are two messages, one after the queue and one in --{source}; give only one");
+                Err(error(ErrorKind::ArgumentConflict, message))
+            }
+            _ => Ok(QueueAndBodyArgs { queue, body }),
+        }
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = QueueAndBodyArgs::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Debug, Parser)]
+    struct Send {
+        #[command(flatten)]
+        target: QueueAndBodyArgs,
+        #[arg(long)]
+        body: Option<String>,
+    }
+
+    #[derive(Debug, Parser)]
+    struct Look {
+        #[command(flatten)]
+        queue: QueueArg,
+    }
+
+    #[test]
+    fn a_queue_is_named_by_its_position_or_by_a_flag() {
+        for line in [&["look", "orders"][..], &["look", "-q", "orders"], &["look", "--queue=orders"]] {
+            assert_eq!(&*Look::try_parse_from(line).expect("a queue is named").queue, "orders");
+        }
+        for (line, part) in [
+            (&["look"][..], "<QUEUE|--queue <QUEUE>>"),
+            (&["look", "jobs", "-q", "orders"], "there are two queues, 'jobs' and `-q orders`"),
+            (&["look", "../etc"], "'../etc' is not the name of a queue: a name is"),
+        ] {
+            let error = Look::try_parse_from(line).expect_err("no one queue").to_string();
+            assert!(error.contains(part), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_message_stands_behind_the_queue_or_in_a_flag() {
+        for line in [&["send", "orders", "{}"][..], &["send", "orders", "--body", "{}"], &["send", "-q", "orders", "--body", "\u{feff}{}"]]
+        {
+            let Send { target, body } = Send::try_parse_from(line).expect("both are given");
+            assert_eq!((&*target.queue, target.body(&body).map(|body| body.trim_start_matches('\u{feff}'))), ("orders", Some("{}")));
+        }
+        for (line, part) in [
+            (&["send", "-q", "orders", "{}"][..], "write `orders BODY` or `-q orders --body BODY`"),
+            (&["send", "orders", "{}", "--body", "{}"], "there are two messages, one after the queue and one in --body"),
+        ] {
+            let error = Send::try_parse_from(line).expect_err("it is not clear").to_string();
+            assert!(error.contains(part), "{error}");
+        }
+    }
+}

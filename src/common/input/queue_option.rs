@@ -1,0 +1,276 @@
+//! The options of a queue as flags: `queue create` takes them for that queue, `serve` for the queues that it will make.
+//!
+//! Which options there are, with their words in the help, is in the table of [`qwerq_proto::queue_option`].
+
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+use qwerq_proto::duration;
+use qwerq_proto::queue_option::{Field, QUEUE_OPTIONS, QueueOption, Value, ValueKind, given};
+use qwerq_proto::wire::QueueOptions;
+use qwerq_proto::{rate, size};
+
+use crate::input::setting::{Setting, count, one_of};
+
+/// The options that have a flag of their own.
+pub fn flags() -> impl Iterator<Item = &'static QueueOption> {
+    QUEUE_OPTIONS.iter().filter(|option| option.flag.is_some())
+}
+
+impl Setting for QueueOption {
+    type Target = QueueOptions;
+
+    fn flag(&self) -> &'static str {
+        self.flag.unwrap_or_default()
+    }
+
+    fn placeholder(&self) -> &'static str {
+        self.kind.placeholder()
+    }
+
+    fn default(&self) -> &'static str {
+        self.default
+    }
+
+    fn doc(&self) -> &'static str {
+        self.sentence
+    }
+
+    fn set(&self, options: &mut QueueOptions, text: &str) -> Result<(), String> {
+        if self.kind == ValueKind::Backoff {
+            return retry_backoff(options, text);
+        }
+        match self.field {
+            Field::Text(field) => *field(options) = Some(word(self.kind, text)?),
+            Field::U32(field) => *field(options) = Some(count(text)?),
+            Field::U64(field) => *field(options) = Some(number(self.kind, text)?),
+        }
+        Ok(())
+    }
+}
+
+fn word(kind: ValueKind, text: &str) -> Result<String, String> {
+    match kind {
+        ValueKind::Compatibility => compatibility(text),
+        ValueKind::Rate if text != "none" => rate::parse(text).map(|(count, span_ms)| rate::format(count, span_ms)),
+        ValueKind::QueueName => crate::broker::valid_name(text),
+        // Only the broker has the contract.
+        ValueKind::Rate | ValueKind::FieldPath => Ok(text.to_owned()),
+        _ => one_of(text, &kind.words().collect::<Vec<_>>()),
+    }
+}
+
+fn number(kind: ValueKind, text: &str) -> Result<u64, String> {
+    match kind {
+        // In the field 0 means none.
+        ValueKind::CountOrNone | ValueKind::DurationOrNone if text == "none" => Ok(0),
+        ValueKind::DurationAboveZero if duration::parse_ms(text)? == 0 => Err("it must be longer than 0".to_owned()),
+        ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone => duration::parse_ms(text),
+        ValueKind::Size => size::parse(text),
+        _ => count(text),
+    }
+}
+
+/// The flags of the table, as `queue create` takes them.
+#[derive(Debug, Clone, Default)]
+pub struct QueueOptionArgs(pub Box<QueueOptions>);
+
+impl Args for QueueOptionArgs {
+    fn augment_args(command: Command) -> Command {
+        command.args(flags().map(|option| option.argument(false)))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        QueueOptionArgs::augment_args(command)
+    }
+}
+
+impl FromArgMatches for QueueOptionArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<QueueOptionArgs, clap::Error> {
+        let mut args = QueueOptionArgs::default();
+        args.update_from_arg_matches(matches)?;
+        Ok(args)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        for option in flags() {
+            if let Some(text) = matches.get_one::<String>(option.flag()) {
+                option.set(&mut self.0, text).map_err(|why| clap::Error::raw(clap::error::ErrorKind::InvalidValue, why))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The flags of the table, as `queue update` takes them: what is left out stays.
+#[derive(Debug, Clone, Default)]
+pub struct QueueChangeArgs(pub QueueOptionArgs);
+
+impl Args for QueueChangeArgs {
+    fn augment_args(command: Command) -> Command {
+        command.args(flags().map(Setting::change))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        QueueChangeArgs::augment_args(command)
+    }
+}
+
+impl FromArgMatches for QueueChangeArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<QueueChangeArgs, clap::Error> {
+        QueueOptionArgs::from_arg_matches(matches).map(QueueChangeArgs)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.0.update_from_arg_matches(matches)
+    }
+}
+
+/// The options as `queue info` shows them: name and value, in the table's order; those that the broker did not state are left out.
+pub fn shown(options: &QueueOptions) -> Vec<(String, String)> {
+    let with_flag = given(options).into_iter().filter(|(option, _)| option.flag.is_some());
+    let written = |option: &QueueOption, first: &Value| match (option.kind, first) {
+        (ValueKind::Backoff, Value::Number(0)) => "none".to_owned(),
+        (ValueKind::Backoff, _) => {
+            let longest = options.retry_backoff_max_ms.map_or_else(|| first.clone(), Value::Number);
+            format!("{}..{}", option.kind.written(first), option.kind.written(&longest))
+        }
+        _ => option.kind.written(first),
+    };
+    with_flag.map(|(option, value)| (option.key(), written(option, &value))).collect()
+}
+
+/// The options for programs: names as on the wire, times in milliseconds, sizes in bytes; 0 is none.
+pub fn json(options: &QueueOptions) -> serde_json::Value {
+    let value = |value| match value {
+        Value::Text(word) => serde_json::Value::from(word),
+        Value::Number(number) => serde_json::Value::from(number),
+    };
+    given(options).into_iter().map(|(option, of)| (option.name, value(of))).collect()
+}
+
+fn retry_backoff(options: &mut QueueOptions, text: &str) -> Result<(), String> {
+    let (first, max) = match text.split_once("..") {
+        None if text == "none" => (0, None),
+        Some((first, max)) => (duration::parse_ms(first)?, Some(duration::parse_ms(max)?)),
+        None => (duration::parse_ms(text)?, None),
+    };
+    if max.is_some_and(|max| max < first) {
+        return Err(format!("'{text}': the longest wait is shorter than the first"));
+    }
+    options.retry_backoff_first_ms = Some(first);
+    // A first wait beyond the default longest one would otherwise never be kept.
+    options.retry_backoff_max_ms = max.or((first > 60_000).then_some(first));
+    Ok(())
+}
+
+/// The full form `LEVEL,DIRECTION,AGAINST` of what may be abbreviated.
+fn compatibility(text: &str) -> Result<String, String> {
+    let mut parts = text.split(',');
+    let level = one_of(parts.next().unwrap_or_default(), &["none", "wire", "wire-json", "source"])?;
+    let direction = one_of(parts.next().unwrap_or("full"), &["backward", "forward", "full"])?;
+    let against = one_of(parts.next().unwrap_or("last"), &["last", "all"])?;
+    match parts.next() {
+        None => Ok(format!("{level},{direction},{against}")),
+        Some(_) => Err(format!("'{text}' has more than three parts")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(flag: &str, text: &str) -> Result<QueueOptions, String> {
+        let option = flags().find(|option| option.flag() == flag).expect("a known flag");
+        let mut options = QueueOptions::default();
+        option.set(&mut options, text).map(|()| options)
+    }
+
+    #[test]
+    fn every_value_is_stored_and_shown_as_written() {
+        for (flag, text) in [
+            ("mode", "stream"),
+            ("schema-mode", "strict"),
+            ("on-invalid", "dlq"),
+            ("rules", "enforce"),
+            ("compatibility", "source,backward,all"),
+            ("visibility-timeout", "5m"),
+            ("max-deliveries", "7"),
+            ("on-failure", "retry-forever"),
+            ("retry-backoff", "500ms..2h"),
+            ("retry-backoff", "none"),
+            ("max-messages", "10000000"),
+            ("max-messages", "none"),
+            ("max-bytes", "64GiB"),
+            ("max-age", "7d"),
+            ("on-full", "drop-oldest"),
+            ("dedup-window", "0"),
+            ("dedup-max-keys", "1"),
+            ("message-ttl", "none"),
+            ("on-expiry", "dlq"),
+            ("delay", "10s"),
+            ("max-message-bytes", "64KiB"),
+            ("groups", "declared"),
+            ("group-expiry", "2h"),
+            ("max-unsettled", "1000"),
+            ("lane-by", "customer.id"),
+            ("lane-max-messages", "none"),
+            ("max-in-flight", "5"),
+            ("rate", "3/10s"),
+            ("lane-rate", "none"),
+        ] {
+            let options = set(flag, text).expect(flag);
+            assert_eq!(shown(&options), [(flag.replace('-', "_"), text.to_owned())]);
+        }
+    }
+
+    #[test]
+    fn abbreviations_are_completed() {
+        for (text, full) in [("wire", "wire,full,last"), ("source,forward", "source,forward,last"), ("none,full,all", "none,full,all")] {
+            assert_eq!(set("compatibility", text).expect(text).compatibility.as_deref(), Some(full));
+        }
+        let backoff = set("retry-backoff", "2s").expect("one wait");
+        assert_eq!((backoff.retry_backoff_first_ms, backoff.retry_backoff_max_ms), (Some(2000), None));
+        let long = set("retry-backoff", "5m").expect("a long wait");
+        assert_eq!(long.retry_backoff_max_ms, Some(300_000));
+    }
+
+    #[test]
+    fn wrong_values_are_refused() {
+        for (flag, text) in [
+            ("mode", "topic"),
+            ("compatibility", "wire,full,last,x"),
+            ("compatibility", "wire,,last"),
+            ("visibility-timeout", "0"),
+            ("max-deliveries", "0"),
+            ("max-deliveries", "4294967296"),
+            ("retry-backoff", "5m..1s"),
+            ("retry-backoff", "..1s"),
+            ("max-bytes", "1MB"),
+        ] {
+            assert!(set(flag, text).is_err(), "{flag} {text}");
+        }
+    }
+
+    #[test]
+    fn the_defaults_in_the_table_are_the_defaults_in_force() {
+        let in_force = qwerq_core::QueueOptions::default();
+        for option in flags().filter(|option| option.name != "schema_mode") {
+            // What a stream has instead stands behind a comma; the parts of a compatibility rule have none around them.
+            let default = option.default.split(", ").next().unwrap_or_default();
+            let given = set(option.flag(), default).expect(option.name);
+            let [(_, text)] = &shown(&given)[..] else { panic!("{} is not shown", option.name) };
+            assert_eq!(set(option.flag(), text).as_ref(), Ok(&given), "{} is shown as {text}", option.name);
+            assert_eq!(qwerq_broker::queue_options::merged(&in_force, &given, false).as_ref(), Ok(&in_force), "{}", option.name);
+        }
+    }
+
+    #[test]
+    fn every_word_of_the_table_is_one_that_the_broker_knows() {
+        for option in flags() {
+            for word in option.kind.words() {
+                let given = set(option.flag(), word).expect(word);
+                let merged = qwerq_broker::queue_options::merged(&qwerq_core::QueueOptions::default(), &given, false);
+                assert!(merged.is_ok(), "{} {word}", option.name);
+            }
+        }
+    }
+}

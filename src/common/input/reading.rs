@@ -1,0 +1,90 @@
+//! Lines of stdin, read ahead by a thread of its own. What is read and not yet published has a limit in lines and one in bytes.
+
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+use super::json_texts::{Form, JsonTexts};
+use super::text;
+
+/// Lines that are read ahead of the publisher.
+pub const LINES_AHEAD: usize = 1024;
+
+/// Bytes of lines that are read and not yet done with. One line may have as many.
+const BYTES_AHEAD: u32 = 64 << 20;
+
+/// A line that is not blank, or a JSON value that begins on it.
+pub struct Line {
+    /// Its number, from 1.
+    pub number: u64,
+    pub text: io::Result<String>,
+    pub room: Room,
+}
+
+/// The memory that a line takes. Dropped, it is there for other lines.
+pub struct Room {
+    _bytes: Option<OwnedSemaphorePermit>,
+}
+
+/// Reads until the input ends or nobody listens.
+pub fn lines(input: impl Read + Send + 'static, bytes_max: usize) -> mpsc::Receiver<Line> {
+    texts(input, Form::Lines, bytes_max)
+}
+
+/// The same for input of any form.
+pub fn texts(input: impl Read + Send + 'static, form: Form, bytes_max: usize) -> mpsc::Receiver<Line> {
+    lines_within(BYTES_AHEAD, input, form, bytes_max)
+}
+
+fn lines_within(bytes_ahead: u32, input: impl Read + Send + 'static, form: Form, bytes_max: usize) -> mpsc::Receiver<Line> {
+    let (sender, lines) = mpsc::channel(LINES_AHEAD);
+    let runtime = Handle::current();
+    std::thread::spawn(move || {
+        let room = Arc::new(Semaphore::new(bytes_ahead as usize));
+        for (number, text) in JsonTexts::new((1..).zip(text::Lines::new(input, bytes_max)), form, bytes_max) {
+            let is_broken = text.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::InvalidData);
+            let bytes = text.as_ref().map_or(0, String::len);
+            let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(bytes_ahead);
+            let room = Room { _bytes: runtime.block_on(Arc::clone(&room).acquire_many_owned(bytes)).ok() };
+            if sender.blocking_send(Line { number, text, room }).is_err() || is_broken {
+                return;
+            }
+        }
+    });
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn lines_are_numbered_and_blank_ones_skipped() {
+        let mut lines = lines(&b"one\r\n\n  \n\xff\nfive"[..], 100);
+        let mut seen = Vec::new();
+        while let Some(line) = lines.recv().await {
+            seen.push((line.number, line.text.ok()));
+        }
+        assert_eq!(seen, [(1, Some("one".into())), (4, None), (5, Some("five".into()))]);
+    }
+
+    #[tokio::test]
+    async fn no_more_is_read_than_there_is_room_for() {
+        let mut lines = lines_within(10, &b"12345\n12345\n1\n123456789012345\nlast"[..], Form::Lines, 100);
+        let first = lines.recv().await.expect("there is room");
+        let second = lines.recv().await.expect("there is room");
+        assert!(timeout(Duration::from_millis(100), lines.recv()).await.is_err(), "two lines take all of it");
+        drop(first);
+        assert_eq!(lines.recv().await.expect("there is room again").number, 3);
+        drop(second);
+        // A line that is longer than all the room has it for itself.
+        assert_eq!(lines.recv().await.expect("it is alone").number, 4);
+        assert_eq!(lines.recv().await.expect("the long one is gone").number, 5);
+    }
+}

@@ -1,0 +1,89 @@
+//! A setting, defined once: its flag, its variable, its key in the settings file, its parser and its words in the help.
+//!
+//! The settings of `serve` are in `commands/serve/settings.rs`, where their values come from in `commands/serve/sources.rs`. The options of
+//! a queue are settings, too: `input/queue_option.rs`.
+
+use clap::Arg;
+
+/// One setting of a `Target`.
+pub trait Setting: Sync + 'static {
+    /// What it is a setting of.
+    type Target: Default;
+
+    /// The flag without its dashes, in kebab case.
+    fn flag(&self) -> &'static str;
+
+    /// The flag's letter, if it has one.
+    fn short(&self) -> Option<char> {
+        None
+    }
+
+    /// What stands for the value in the help.
+    fn placeholder(&self) -> &'static str;
+
+    /// The value in force when nobody sets it, as the user would write it; empty: none.
+    fn default(&self) -> &'static str;
+
+    /// What it does, one or two sentences.
+    fn doc(&self) -> &'static str;
+
+    /// Parses the text and stores the value; the error is a sentence for the user.
+    fn set(&self, target: &mut Self::Target, text: &str) -> Result<(), String>;
+
+    /// `QWERQ_VISIBILITY_TIMEOUT`.
+    fn variable(&self) -> String {
+        format!("QWERQ_{}", self.flag().replace('-', "_").to_ascii_uppercase())
+    }
+
+    /// `visibility_timeout`.
+    fn key(&self) -> String {
+        self.flag().replace('-', "_")
+    }
+
+    /// The flag for clap, which refuses what the parser refuses. `with_variable` mentions the environment variable in the help.
+    fn argument(&'static self, with_variable: bool) -> Arg {
+        let mut help = self.doc().to_owned();
+        if !self.default().is_empty() {
+            help.push_str(&format!(" [default: {}]", self.default()));
+        }
+        if with_variable {
+            help.push_str(&format!(" [env: {}]", self.variable()));
+        }
+        argument(self, help)
+    }
+
+    /// The flag where leaving it out means that nothing changes.
+    fn change(&'static self) -> Arg {
+        argument(self, self.doc().to_owned())
+    }
+}
+
+fn argument<S: Setting + ?Sized>(setting: &'static S, help: String) -> Arg {
+    let check = move |text: &str| setting.set(&mut S::Target::default(), text).map(|()| text.to_owned());
+    let argument = Arg::new(setting.flag()).long(setting.flag()).value_name(setting.placeholder()).help(help).value_parser(check);
+    // The flag alone says yes.
+    let is_switch = setting.placeholder() == "true|false" && setting.default() == "false";
+    let argument = if is_switch { argument.num_args(0..=1).require_equals(true).default_missing_value("true") } else { argument };
+    match setting.short() {
+        Some(letter) => argument.short(letter),
+        None => argument,
+    }
+}
+
+/// A parser for one of a few words.
+pub fn one_of(text: &str, words: &[&str]) -> Result<String, String> {
+    if words.contains(&text) {
+        return Ok(text.to_owned());
+    }
+    Err(format!("'{text}' is not one of {}", words.join(", ")))
+}
+
+/// A parser for whole numbers from 1.
+pub fn count<N: TryFrom<u64>>(text: &str) -> Result<N, String> {
+    let wrong = || format!("'{text}' is not a whole number from 1, or it is too large");
+    let number: u64 = text.parse().map_err(|_| wrong())?;
+    if number == 0 {
+        return Err(wrong());
+    }
+    N::try_from(number).map_err(|_| wrong())
+}

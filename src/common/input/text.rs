@@ -1,0 +1,315 @@
+//! Text as users have it: files, standard input and arguments. Whatever a text was saved as, its reader gets UTF-8 without a byte order mark.
+//!
+//! Notepad and Excel write a mark in front, and Windows PowerShell writes UTF-16. Bytes that are no text do not come by here: `--raw`, `--hex`.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::path::Path;
+
+use qwerq_proto::{FRAME_OVERHEAD_BYTES, MAX_FRAME_BYTES, size};
+
+/// U+FEFF, which in front of a text only says how it is encoded.
+const MARK: char = '\u{feff}';
+
+/// The most bytes that a message can have.
+pub const MESSAGE_BYTES_MAX: usize = (MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as usize;
+
+/// The most bytes of JSON that are read for one message: names and numbers take more room in JSON than in protobuf.
+pub const JSON_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
+
+/// Bytes that are read at once.
+const CHUNK_BYTES: usize = 64 * 1024;
+
+/// A value parser for text on the command line, such as `--body "$(cat order.json)"`.
+pub fn argument(text: &str) -> Result<String, String> {
+    Ok(unmarked(text).to_owned())
+}
+
+/// A token as its file or variable has it: without a mark, and without the line ends around it.
+pub fn token(text: &str) -> &str {
+    unmarked(text).trim_matches(['\r', '\n'])
+}
+
+fn unmarked(text: &str) -> &str {
+    text.trim_start_matches(MARK)
+}
+
+/// The text of a file.
+pub fn file(path: &Path) -> io::Result<String> {
+    all(File::open(path)?, usize::MAX)
+}
+
+/// All of a text, if it has no more than `bytes_max` bytes.
+pub fn all(input: impl Read, bytes_max: usize) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX).saturating_add(1);
+    decoded(input)?.take(limit).read_to_end(&mut bytes)?;
+    if bytes.len() > bytes_max {
+        return Err(too_long(bytes_max));
+    }
+    utf8(bytes)
+}
+
+/// The lines of a text, without their ends. A line that cannot be read is an error, and the next one follows.
+pub struct Lines {
+    input: io::Result<Box<dyn BufRead>>,
+    bytes_max: usize,
+    /// The end was seen. A terminal would be asked again, and wait for another Ctrl-D.
+    is_over: bool,
+}
+
+impl Lines {
+    /// Of a line with more bytes than `bytes_max` nothing is kept.
+    pub fn new(input: impl Read + 'static, bytes_max: usize) -> Lines {
+        Lines { input: decoded(input), bytes_max, is_over: false }
+    }
+
+    /// The bytes of the next line; `None`: there is no more.
+    fn next_bytes(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let input = match &mut self.input {
+            Ok(input) => input,
+            Err(error) => return Err(io::Error::new(error.kind(), error.to_string())),
+        };
+        if self.is_over {
+            return Ok(None);
+        }
+        let (mut line, mut length) = (Vec::new(), 0);
+        loop {
+            let there = match input.fill_buf() {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                there => there?,
+            };
+            let end = there.iter().position(|byte| *byte == b'\n');
+            let part = &there[..end.unwrap_or(there.len())];
+            let (is_end, used) = (there.is_empty() || end.is_some(), end.map_or(there.len(), |end| end + 1));
+            self.is_over = there.is_empty();
+            let is_last = self.is_over && length == 0;
+            length += part.len();
+            if length <= self.bytes_max {
+                line.extend_from_slice(part);
+            } else {
+                line = Vec::new();
+            }
+            input.consume(used);
+            match is_end {
+                _ if is_last => return Ok(None),
+                true if length > self.bytes_max => return Err(too_long(self.bytes_max)),
+                true => return Ok(Some(line)),
+                false => {}
+            }
+        }
+    }
+}
+
+impl Iterator for Lines {
+    type Item = io::Result<String>;
+
+    fn next(&mut self) -> Option<io::Result<String>> {
+        let line = self.next_bytes().and_then(|line| line.map(utf8).transpose()).transpose()?;
+        // Of files that were joined each has its mark.
+        Some(line.map(|line| unmarked(line.strip_suffix('\r').unwrap_or(&line)).to_owned()))
+    }
+}
+
+fn too_long(bytes_max: usize) -> io::Error {
+    let most = size::format(u64::try_from(bytes_max).unwrap_or(u64::MAX));
+    io::Error::new(io::ErrorKind::InvalidData, format!("it is longer than {most}, the most that a message can have"))
+}
+
+fn utf8(bytes: Vec<u8>) -> io::Result<String> {
+    let text = String::from_utf8(bytes).map_err(|error| {
+        let (before, rest) = error.as_bytes().split_at(error.utf8_error().valid_up_to());
+        let at = before.iter().rev().take_while(|byte| **byte != b'\n').count() + 1;
+        let why = match rest {
+            [0xed, 0xa0..=0xbf, ..] => {
+                format!("a character is incomplete at position {at} of its line, where a program has cut the text; correct it there")
+            }
+            _ => format!("it is not UTF-8 (byte {:#04x} at position {at} of its line); save it as UTF-8", rest[0]),
+        };
+        io::Error::new(io::ErrorKind::InvalidData, why)
+    })?;
+    Ok(if text.starts_with(MARK) { unmarked(&text).to_owned() } else { text })
+}
+
+/// The text in UTF-8. Its first bytes say what it is in; only as many are waited for as the shortest line has.
+fn decoded<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
+    let mut start = Vec::new();
+    let mut is_over = input.by_ref().take(2).read_to_end(&mut start)? < 2;
+    if matches!(start[..], [0, 1..=255] | [1..=255, 0]) {
+        // Without a mark, text of Western letters shows by its zeros (RFC 4627, section 3).
+        is_over = input.by_ref().take(2).read_to_end(&mut start)? < 2;
+    }
+    let (order, mark) = match start[..] {
+        [0xff, 0xfe, ..] => (Some(Order::Little), 2),
+        [0xfe, 0xff, ..] => (Some(Order::Big), 2),
+        [1..=255, 0, 1..=255, 0] => (Some(Order::Little), 0),
+        [0, 1..=255, 0, 1..=255] => (Some(Order::Big), 0),
+        _ => (None, 0),
+    };
+    // A terminal that has said its end would be asked again.
+    let rest = input.take(if is_over { 0 } else { u64::MAX });
+    let rest = BufReader::with_capacity(CHUNK_BYTES, Cursor::new(start.split_off(mark)).chain(rest));
+    Ok(match order {
+        Some(order) => Box::new(BufReader::new(Utf16 { input: rest, order, next: None, ready: Vec::new() })),
+        None => Box::new(rest),
+    })
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Order {
+    Little,
+    Big,
+}
+
+/// Reads UTF-16 as UTF-8. What is no character becomes bytes that UTF-8 never has, so that only its line is refused.
+struct Utf16<R> {
+    input: BufReader<R>,
+    order: Order,
+    /// The unit behind half a character.
+    next: Option<u16>,
+    /// Bytes of a character that had no room.
+    ready: Vec<u8>,
+}
+
+impl<R: Read> Utf16<R> {
+    /// `None` at the end.
+    fn unit(&mut self) -> io::Result<Option<u16>> {
+        let mut bytes = Vec::with_capacity(2);
+        self.input.by_ref().take(2).read_to_end(&mut bytes)?;
+        match (bytes[..].try_into(), self.order) {
+            (Ok(bytes), Order::Little) => Ok(Some(u16::from_le_bytes(bytes))),
+            (Ok(bytes), Order::Big) => Ok(Some(u16::from_be_bytes(bytes))),
+            (Err(_), _) => {
+                // Half a unit at the end.
+                self.ready.extend(bytes.iter().map(|_| 0xff));
+                Ok(None)
+            }
+        }
+    }
+
+    /// Makes the next character ready; whether there was one.
+    fn character(&mut self) -> io::Result<bool> {
+        let Some(first) = self.next.take().map_or_else(|| self.unit(), |unit| Ok(Some(unit)))? else { return Ok(false) };
+        let second = if (0xd800..0xdc00).contains(&first) { self.unit()? } else { None };
+        match char::decode_utf16([Some(first), second].into_iter().flatten()).next() {
+            Some(Ok(character)) => self.ready.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes()),
+            _ => {
+                // As UTF-8 would write it, if it might.
+                let [high, low] = first.to_be_bytes();
+                self.ready.extend([0xed, 0x80 | (high & 0x0f) << 2 | low >> 6, 0x80 | low & 0x3f]);
+                self.next = second;
+            }
+        }
+        Ok(true)
+    }
+}
+
+impl<R: Read> Read for Utf16<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        // A whole line is handed on as soon as it is there: the next one may be typed later.
+        while self.ready.len() < out.len() && (self.ready.is_empty() || self.input.buffer().len() >= 4) {
+            if !self.character()? {
+                break;
+            }
+        }
+        let length = self.ready.len().min(out.len());
+        out[..length].copy_from_slice(&self.ready[..length]);
+        self.ready.drain(..length);
+        Ok(length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn utf16(text: &str, order: Order) -> Vec<u8> {
+        let bytes = |unit: u16| match order {
+            Order::Little => unit.to_le_bytes(),
+            Order::Big => unit.to_be_bytes(),
+        };
+        text.encode_utf16().flat_map(bytes).collect()
+    }
+
+    fn lines(bytes: Vec<u8>, bytes_max: usize) -> Vec<Option<String>> {
+        Lines::new(Cursor::new(bytes), bytes_max).map(Result::ok).collect()
+    }
+
+    #[test]
+    fn every_form_of_a_text_is_the_same_text() {
+        let text = "{\"id\": \"o-1\"}\r\nKäse 🧀\n";
+        for (what, bytes) in [
+            ("plain", text.as_bytes().to_vec()),
+            ("with a mark", format!("\u{feff}{text}").into_bytes()),
+            ("UTF-16 with a mark", utf16(&format!("\u{feff}{text}"), Order::Little)),
+            ("UTF-16, the other way round", utf16(&format!("\u{feff}{text}"), Order::Big)),
+            ("UTF-16 without a mark", utf16(text, Order::Little)),
+            ("the other way round without a mark", utf16(text, Order::Big)),
+        ] {
+            assert_eq!(all(Cursor::new(bytes.clone()), 100).ok().as_deref(), Some(text), "{what}");
+            assert_eq!(lines(bytes, 100), [Some("{\"id\": \"o-1\"}".to_owned()), Some("Käse 🧀".to_owned())], "{what}");
+        }
+    }
+
+    #[test]
+    fn marks_of_joined_files_go_and_what_looks_a_little_like_utf_16_stays() {
+        assert_eq!(lines("\u{feff}a\n\u{feff}b".into(), 100), [Some("a".to_owned()), Some("b".to_owned())]);
+        assert_eq!(lines(b"a\0b\n".to_vec(), 100), [Some("a\0b".to_owned())]);
+        assert_eq!((lines(vec![], 100), lines(b"a".to_vec(), 100)), (vec![], vec![Some("a".to_owned())]));
+        assert_eq!(lines(b"\n\nb\n".to_vec(), 100), [Some(String::new()), Some(String::new()), Some("b".to_owned())]);
+    }
+
+    #[test]
+    fn a_line_that_cannot_be_read_does_not_end_the_others() {
+        assert_eq!(
+            lines(b"one\n\xff\nthree\n12345678\nfive".to_vec(), 7),
+            [Some("one".to_owned()), None, Some("three".to_owned()), None, Some("five".to_owned())]
+        );
+        let error = all(Cursor::new(b"a\nb\xe4".to_vec()), 100).expect_err("Latin-1").to_string();
+        assert!(error.contains("0xe4 at position 2") && error.contains("save it as UTF-8"), "{error}");
+        assert!(all(Cursor::new(b"12345678".to_vec()), 7).is_err());
+    }
+
+    #[test]
+    fn half_a_character_costs_its_own_line_only() {
+        let units = |text: &str| text.encode_utf16().collect::<Vec<_>>();
+        for (half, behind) in [(0xd83d, "ef"), (0xdc00, "ef"), (0xd83d, ""), (0xd83d, "🧀")] {
+            let text = [units("\u{feff}a\nb\nc"), vec![half], units(behind), units("\ng\n")].concat();
+            let bytes: Vec<u8> = text.into_iter().flat_map(u16::to_le_bytes).collect();
+            let expected = [Some("a".to_owned()), Some("b".to_owned()), None, Some("g".to_owned())];
+            assert_eq!(lines(bytes.clone(), 100), expected, "{half:x} {behind}");
+            let error = all(Cursor::new(bytes), 100).expect_err("half a character").to_string();
+            assert!(error.contains("a character is incomplete at position 2"), "{error}");
+        }
+        let odd = [utf16("\u{feff}a\nb", Order::Big), vec![0]].concat();
+        assert_eq!(lines(odd, 100), [Some("a".to_owned()), None]);
+    }
+
+    /// Says its end once, as a terminal does after Ctrl-D.
+    struct Terminal(Vec<&'static [u8]>);
+
+    impl Read for Terminal {
+        fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+            assert!(!self.0.is_empty(), "it is asked again after its end");
+            let typed = self.0.remove(0);
+            out[..typed.len()].copy_from_slice(typed);
+            Ok(typed.len())
+        }
+    }
+
+    #[test]
+    fn one_end_of_a_terminal_is_enough() {
+        for typed in [vec![&b""[..]], vec![b"a", b""], vec![b"a\n", b""], vec![b"a\n", b"b", b""]] {
+            let expected: Vec<u8> = typed.concat();
+            let expected: Vec<String> = String::from_utf8(expected).expect("ASCII").lines().map(str::to_owned).collect();
+            assert_eq!(Lines::new(Terminal(typed), 100).map(|line| line.expect("text")).collect::<Vec<_>>(), expected);
+        }
+        assert_eq!(all(Terminal(vec![b""]), 100).ok().as_deref(), Some(""));
+    }
+
+    #[test]
+    fn a_token_has_neither_a_mark_nor_line_ends() {
+        assert_eq!(token("\u{feff}s3cret\r\n"), "s3cret");
+        assert_eq!(token(" s3cret "), " s3cret ");
+    }
+}

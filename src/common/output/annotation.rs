@@ -1,0 +1,71 @@
+//! Workflow commands of GitHub, which marks the lines of a pull request with them.
+//!
+//! https://docs.github.com/actions/reference/workflow-commands-for-github-actions
+
+use std::path::{Path, PathBuf};
+
+use clap::ValueEnum;
+
+/// Who shows annotations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Where {
+    Github,
+}
+
+/// A place in a file. Lines and columns count from 1.
+pub struct Spot {
+    pub file: PathBuf,
+    pub line: Option<usize>,
+    pub column: Option<usize>,
+}
+
+/// Writes annotations for the files of one repository.
+pub struct Annotator {
+    /// Paths in annotations are relative to it.
+    root: PathBuf,
+}
+
+impl Annotator {
+    /// `top` finds the top folder of the repository outside of a workflow.
+    pub fn new(top: impl FnOnce() -> Option<PathBuf>) -> Annotator {
+        let workspace = std::env::var_os("GITHUB_WORKSPACE").filter(|path| !path.is_empty()).map(PathBuf::from);
+        Annotator { root: workspace.and_then(|path| path.canonicalize().ok()).or_else(top).unwrap_or_default() }
+    }
+
+    /// One annotation. `kind` is `error`, `warning` or `notice`.
+    pub fn line(&self, kind: &str, spot: Option<Spot>, title: &str, text: &str) -> String {
+        let mut place = String::new();
+        if let Some(Spot { file, line, column }) = spot {
+            place = format!("file={},", property(&self.relative(&file)));
+            place.extend([("line", line), ("col", column)].into_iter().filter_map(|(name, value)| Some(format!("{name}={},", value?))));
+        }
+        format!("::{kind} {place}title={}::{}", property(title), data(text))
+    }
+
+    fn relative(&self, path: &Path) -> String {
+        let real = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        let inside = real.strip_prefix(&self.root).ok().filter(|inside| inside.is_relative());
+        let parts = inside.unwrap_or(&real).components();
+        parts.map(|part| part.as_os_str().to_string_lossy()).collect::<Vec<_>>().join("/")
+    }
+}
+
+impl Spot {
+    /// The place of a finding, which is `FILE:LINE:COLUMN` or `FILE`. `find` gives the file that imports call so.
+    pub fn of_finding(place: &str, find: impl FnOnce(&str) -> Option<PathBuf>) -> Option<Spot> {
+        let mut parts = place.rsplitn(3, ':');
+        let (column, line, file) = match (parts.next(), parts.next(), parts.next()) {
+            (Some(column), Some(line), Some(file)) => (column.parse().ok(), line.parse().ok(), file),
+            _ => (None, None, place),
+        };
+        Some(Spot { file: find(file)?, line, column })
+    }
+}
+
+fn data(text: &str) -> String {
+    text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A")
+}
+
+fn property(text: &str) -> String {
+    data(text).replace(':', "%3A").replace(',', "%2C")
+}

@@ -1,0 +1,134 @@
+//! Options and schedules as keys of qwerq.toml, for the plan of `apply` and the file of `export`. `commands/apply/wanted.rs` reads them.
+
+use std::fmt::Write;
+
+use qwerq_proto::queue_option::{Value as OptionValue, ValueKind, given};
+use qwerq_proto::{PRIORITY_DEFAULT, duration, wire};
+use qwerq_sqs::declared::Declared;
+use toml::Value;
+
+use crate::broker::contract::JsonContract;
+use crate::input::setting::Setting;
+
+/// Keys with their values.
+pub type Keys = Vec<(String, Value)>;
+
+/// The options that have a value. A backoff without its longest wait has `longest_wait_ms`.
+pub fn of_options(options: &wire::QueueOptions, longest_wait_ms: u64) -> Keys {
+    let with_flag = given(options).into_iter().filter(|(option, _)| option.flag.is_some());
+    let value = |kind: ValueKind, value: &OptionValue| match (kind, value) {
+        (ValueKind::Backoff, OptionValue::Number(first)) => match options.retry_backoff_max_ms.unwrap_or(longest_wait_ms) {
+            longest if *first == 0 && longest == longest_wait_ms => "none".into(),
+            longest if *first > longest && longest == longest_wait_ms && *first <= 60_000 => duration::format_ms(*first).into(),
+            // The longest wait caps the first one, and a range must not fall.
+            longest => format!("{}..{}", duration::format_ms(longest.min(*first)), duration::format_ms(longest)).into(),
+        },
+        (ValueKind::Count | ValueKind::CountOrNone, OptionValue::Number(count @ 1..)) => {
+            i64::try_from(*count).map_or_else(|_| count.to_string().into(), Value::from)
+        }
+        _ => kind.written(value).into(),
+    };
+    with_flag.map(|(option, of)| (option.key(), value(option.kind, &of))).collect()
+}
+
+/// The attributes and tags of SQS, each as a table if there are any.
+pub fn of_sqs(sqs: &Declared) -> Keys {
+    let tables = [("sqs_attributes", &sqs.attributes), ("sqs_tags", &sqs.tags)].into_iter().filter(|(_, table)| !table.is_empty());
+    tables.map(|(key, table)| (key.to_owned(), table.clone().into())).collect()
+}
+
+/// The same with a dotted key for each attribute and tag.
+pub fn of_each_in_sqs(sqs: &Declared) -> Keys {
+    let tables = [("sqs_attributes", &sqs.attributes), ("sqs_tags", &sqs.tags)].into_iter();
+    tables
+        .flat_map(|(key, table)| table.iter().map(move |(name, value)| (format!("{key}.{}", key_of(name)), value.as_str().into())))
+        .collect()
+}
+
+/// All of a schedule but its name. `set` has a value for each field.
+pub fn of_schedule(set: &wire::ScheduleSet, contract: Option<&JsonContract>) -> Keys {
+    let headers: toml::Table = set.headers.iter().map(|header| (header.name.clone(), header.value.as_str().into())).collect();
+    let (message_key, message) = message(set.payload(), contract);
+    let keys = [
+        ("cron", set.cron.as_deref().map(Value::from)),
+        ("every", set.every_ms.map(|ms| duration::format_ms(ms).into())),
+        ("tz", Some(set.tz().into())),
+        ("missed", Some(set.missed().into())),
+        (message_key, Some(message)),
+        ("headers", Some(headers.into())),
+        ("key", Some(set.ordering_key().into())),
+        ("lane", Some(set.lane().into())),
+        ("priority", Some(i64::from(set.priority()).into())),
+        ("ttl", set.ttl_ms.map(|ms| duration::format_ms(ms).into())),
+    ];
+    keys.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
+}
+
+/// The same without what a new schedule has anyway.
+pub fn of_new_schedule(set: &wire::ScheduleSet, contract: Option<&JsonContract>) -> Keys {
+    let is_default = |key: &str| match key {
+        "tz" => set.tz() == "UTC",
+        "missed" => set.missed() == "last",
+        "body" | "hex" => set.payload().is_empty(),
+        "headers" => set.headers.is_empty(),
+        "key" => set.ordering_key() == set.name,
+        "lane" => set.lane().is_empty(),
+        "priority" => set.priority() == u32::from(PRIORITY_DEFAULT),
+        _ => false,
+    };
+    of_schedule(set, contract).into_iter().filter(|(key, _)| !is_default(key)).collect()
+}
+
+/// The most readable form that gives exactly this payload again.
+fn message(payload: &[u8], contract: Option<&JsonContract>) -> (&'static str, Value) {
+    let body = match contract {
+        None => str::from_utf8(payload).ok().filter(|text| !text.contains('\0')).map(Value::from),
+        Some(contract) => contract.decode(payload).ok().and_then(|json| {
+            let gives_payload = |text: &String| contract.encode(text).is_ok_and(|again| again == payload);
+            // TOML has no null, and the keys of a table are sorted.
+            let table = serde_json::to_string(&json).ok().and_then(|text| serde_json::from_str::<toml::Table>(&text).ok());
+            let table = table.filter(|table| serde_json::to_string(table).is_ok_and(|text| gives_payload(&text)));
+            table.map(Value::from).or_else(|| serde_json::to_string(&json).ok().filter(gives_payload).map(Value::from))
+        }),
+    };
+    let hex = || {
+        payload.iter().fold(String::new(), |mut hex, byte| {
+            write!(hex, "{byte:02x}").expect("a string takes any text");
+            hex
+        })
+    };
+    body.map_or_else(|| ("hex", hex().into()), |body| ("body", body))
+}
+
+/// A value as one line of TOML. It has no character that acts on a terminal, and an editor that changes line ends does not change it.
+pub fn written(value: &Value) -> String {
+    let field = |(key, value): (&String, &Value)| format!("{} = {}", key_of(key), written(value));
+    match value {
+        Value::String(text) => quoted(text),
+        Value::Array(items) => format!("[{}]", items.iter().map(written).collect::<Vec<_>>().join(", ")),
+        Value::Table(table) if table.is_empty() => "{}".to_owned(),
+        Value::Table(table) => format!("{{ {} }}", table.iter().map(field).collect::<Vec<_>>().join(", ")),
+        other => other.to_string(),
+    }
+}
+
+fn key_of(name: &str) -> String {
+    let is_bare = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'));
+    if is_bare { name.to_owned() } else { quoted(name) }
+}
+
+fn quoted(text: &str) -> String {
+    let is_odd = |character: char| qwerq_proto::printable::is_control(character) || character.is_control() || character == '\u{feff}';
+    if text.contains(['"', '\\']) && !text.contains('\'') && !text.contains(is_odd) {
+        return format!("'{text}'");
+    }
+    let escaped = text.chars().map(|character| match character {
+        '"' | '\\' => format!("\\{character}"),
+        '\n' => "\\n".to_owned(),
+        '\t' => "\\t".to_owned(),
+        '\u{10000}'.. if is_odd(character) => format!("\\U{:08X}", u32::from(character)),
+        _ if is_odd(character) => format!("\\u{:04X}", u32::from(character)),
+        _ => character.to_string(),
+    });
+    format!("\"{}\"", escaped.collect::<String>())
+}

@@ -1,0 +1,248 @@
+//! The broker's log on stderr. It never holds the broker up: lines wait in a short queue for a thread that writes them, and while nobody reads
+//! them further lines are dropped. The log says how many once it goes on.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::io::{self, Write};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use qwerq_proto::printable;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
+
+use super::secrets;
+
+/// Bytes of lines that wait at most.
+const WAITING_BYTES_MAX: usize = 1 << 20;
+
+/// At the end: how long the reader may take for the next line.
+const LAST_LINES: Duration = Duration::from_millis(500);
+
+/// The log of this process, once it has one.
+static LOG: OnceLock<Log> = OnceLock::new();
+
+/// A log whose lines are written by a thread of its own.
+#[derive(Debug, Clone)]
+pub struct Log(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    lines: Mutex<Lines>,
+    /// A line came, or was written.
+    changed: Condvar,
+    dropped: Arc<AtomicU64>,
+}
+
+#[derive(Debug, Default)]
+struct Lines {
+    waiting: VecDeque<Vec<u8>>,
+    bytes: usize,
+    /// Lines that were lost behind those that wait.
+    missing: u64,
+    /// Lines that the system has refused since it last took one.
+    lost: u64,
+    /// The thread writes one.
+    writing: bool,
+    written: u64,
+}
+
+impl Lines {
+    /// A line that says how many are missing, if some are.
+    fn notice(&mut self) -> Option<Vec<u8>> {
+        let missing = std::mem::take(&mut self.missing);
+        (missing > 0).then(|| format!("{missing} lines of the log are missing here: they could not be written\n").into_bytes())
+    }
+
+    fn push(&mut self, line: Vec<u8>) {
+        self.bytes += line.len();
+        self.waiting.push_back(line);
+    }
+}
+
+impl Log {
+    /// Begins the log of this process.
+    ///
+    /// # Errors
+    /// The system refuses a thread.
+    pub fn begin() -> io::Result<Log> {
+        let log = Log::to(io::stderr())?;
+        Ok(LOG.get_or_init(|| log).clone())
+    }
+
+    fn to(out: impl Write + Send + 'static) -> io::Result<Log> {
+        let log = Log(Arc::default());
+        let shared = Arc::clone(&log.0);
+        std::thread::Builder::new().name("log".to_owned()).spawn(move || shared.write(out))?;
+        Ok(log)
+    }
+
+    /// Lines that nobody could read, counted on.
+    pub fn dropped(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.0.dropped)
+    }
+
+    fn line(&self, line: &[u8]) {
+        let mut lines = self.0.lock();
+        if lines.bytes + line.len() > WAITING_BYTES_MAX {
+            lines.missing += 1;
+            self.0.dropped.fetch_add(1, Ordering::Relaxed);
+            return;
+        }
+        if let Some(notice) = lines.notice() {
+            lines.push(notice);
+        }
+        lines.push(line.to_vec());
+        self.0.changed.notify_all();
+    }
+
+    /// Waits for the lines that are there to be written, for as long as somebody reads them.
+    fn flush(&self) {
+        let mut lines = self.0.lock();
+        while lines.writing || !lines.waiting.is_empty() || lines.missing > 0 {
+            let before = lines.written;
+            let waited = self.0.changed.wait_timeout_while(lines, LAST_LINES, |lines| lines.written == before);
+            let (now, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
+            if timeout.timed_out() {
+                return;
+            }
+            lines = now;
+        }
+    }
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, Lines> {
+        // Nothing in here can be half done.
+        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self, mut out: impl Write) {
+        loop {
+            let mut lines = self.lock();
+            let line = loop {
+                match lines.waiting.pop_front() {
+                    Some(line) => {
+                        lines.bytes -= line.len();
+                        break line;
+                    }
+                    None => match lines.notice() {
+                        Some(notice) => break notice,
+                        None => lines = self.changed.wait(lines).unwrap_or_else(PoisonError::into_inner),
+                    },
+                }
+            };
+            lines.writing = true;
+            drop(lines);
+            let written = out.write_all(&line);
+            let mut lines = self.lock();
+            // A disk that is full loses the line; so does a reader that is gone. It is said with the next one.
+            if written.is_err() {
+                self.dropped.fetch_add(1, Ordering::Relaxed);
+                lines.lost += 1;
+            } else {
+                lines.missing += std::mem::take(&mut lines.lost);
+            }
+            lines.writing = false;
+            lines.written += 1;
+            drop(lines);
+            self.changed.notify_all();
+        }
+    }
+}
+
+/// What is written at once is a line.
+impl Write for Log {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.line(secrets::hidden(&String::from_utf8_lossy(line)).as_bytes());
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Writes the message and the fields of an event as one line, whatever a client has put into them.
+pub struct OneLine;
+
+impl<'writer> FormatFields<'writer> for OneLine {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&printable::line(&text))
+    }
+}
+
+/// Writes a line of the process that is none of the log's, such as an error that ends it: through the log if there is one.
+pub(super) fn note(text: &str) {
+    let text = secrets::hidden(text);
+    match LOG.get() {
+        Some(log) => log.line(format!("{text}\n").as_bytes()),
+        // A stderr that is gone has no reader to tell.
+        None => drop(writeln!(io::stderr(), "{text}")),
+    }
+}
+
+/// Before the process ends: waits for the last lines, for as long as somebody reads them.
+pub fn flush() {
+    if let Some(log) = LOG.get() {
+        log.flush();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::{Receiver, Sender, channel};
+
+    use super::*;
+
+    /// A reader that takes a line when it is let.
+    struct Reader {
+        let_go: Receiver<()>,
+        read: Sender<String>,
+    }
+
+    impl Write for Reader {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            let _ = self.let_go.recv();
+            let _ = self.read.send(String::from_utf8_lossy(bytes).into_owned());
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn an_event_is_one_line_whatever_its_fields_hold() {
+        let (read, lines) = channel();
+        let log = Log::to(Reader { let_go: channel().1, read }).expect("a thread");
+        let subscriber = tracing_subscriber::fmt().fmt_fields(OneLine).with_ansi(false).with_writer(move || log.clone()).finish();
+        let name = "a\nWARN\u{202e}";
+        tracing::subscriber::with_default(subscriber, || tracing::warn!(client = %name, "refused {name}"));
+        let line = lines.recv().expect("a line");
+        assert!(line.ends_with("refused a\\nWARN\\u202e client=a\\nWARN\\u202e\n"), "{line:?}");
+    }
+
+    #[test]
+    fn a_log_that_nobody_reads_holds_nobody_up_and_says_what_is_missing() {
+        let (let_on, let_go) = channel();
+        let (read, lines) = channel();
+        let log = Log::to(Reader { let_go, read }).expect("a thread");
+        let long = vec![b'x'; WAITING_BYTES_MAX / 4];
+        for _ in 0..10 {
+            log.line(&long);
+        }
+        // Nobody reads: this returns all the same.
+        log.flush();
+        let dropped = log.dropped().load(Ordering::Relaxed);
+        assert!((5..=6).contains(&dropped), "{dropped}");
+        drop(let_on);
+        log.flush();
+        let read: Vec<String> = lines.try_iter().collect();
+        assert!(read.concat().contains(&format!("{dropped} lines of the log are missing here")), "{} lines", read.len());
+    }
+}

@@ -1,0 +1,69 @@
+//! What a command with `--where` says on stderr: on a terminal how far its search is, and at the end what it could not evaluate.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use indicatif::{HumanCount, ProgressBar};
+use qwerq::Searched;
+
+use super::{Output, note, progress};
+use crate::failure::Failure;
+
+/// Adds up the steps of a search. It gives its account when it is dropped, so also after an error.
+pub struct SearchReport {
+    bar: ProgressBar,
+    total: Mutex<Searched>,
+}
+
+impl SearchReport {
+    /// It shows nothing before the first step.
+    pub fn new() -> SearchReport {
+        SearchReport::on(progress::counter("{spinner} searching ({elapsed}){msg}", true))
+    }
+
+    /// Shows the progress as the `{msg}` of a bar that the command has anyway.
+    pub fn on(bar: ProgressBar) -> SearchReport {
+        SearchReport { bar, total: Mutex::default() }
+    }
+
+    pub fn step(&self, step: &Searched) {
+        let mut total = self.total();
+        if total.unevaluated == 0 {
+            total.reason.clone_from(&step.reason);
+        }
+        total.read += step.read;
+        total.unevaluated += step.unevaluated;
+        self.bar.set_message(format!(": {} read, at most {} left", HumanCount(total.read), HumanCount(step.left)));
+    }
+
+    /// Prints lines of JSON, and hides the progress meanwhile.
+    pub fn print(&self, output: &mut Output, lines: &[String]) -> Result<(), Failure> {
+        let mut print = || lines.iter().try_for_each(|line| output.bytes_line(line)).and_then(|()| output.flush());
+        // The bar is drawn again afterwards, so a command without a search must not touch it.
+        if lines.is_empty() || self.total().read == 0 { print() } else { self.bar.suspend(print) }
+    }
+
+    /// Gives the account now. Returns how many messages could not be evaluated.
+    pub fn end(self) -> u64 {
+        self.total().unevaluated
+    }
+
+    fn total(&self) -> MutexGuard<'_, Searched> {
+        self.total.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for SearchReport {
+    fn drop(&mut self) {
+        self.bar.finish_and_clear();
+        note_unevaluated(&self.total());
+    }
+}
+
+/// Says how many messages the broker could not evaluate, if there were any.
+pub fn note_unevaluated(Searched { unevaluated, reason, .. }: &Searched) {
+    match unevaluated {
+        0 => {}
+        1 => note(format!("1 message could not be evaluated and does not match: {reason}")),
+        _ => note(format!("{unevaluated} messages could not be evaluated and do not match; the first: {reason}")),
+    }
+}

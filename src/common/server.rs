@@ -1,0 +1,42 @@
+//! What `serve`, `demo` and `bench` need to run a broker in their own process.
+
+use qwerq_broker::front_end::FrontEnd;
+use qwerq_broker::{Addresses, Config};
+
+use crate::failure::Failure;
+
+/// A flag of `serve` without its dashes, and its value.
+pub type Flag<'a> = (&'a str, &'a str);
+
+/// Sets a broker up as `serve` does. `serve` owns the flags and the list of front ends, so it makes this value.
+#[derive(Debug, Clone, Copy)]
+pub struct Server {
+    /// The configuration that these flags give. Variables and the settings file do not count.
+    pub config: fn(&[Flag]) -> Result<Config, Failure>,
+    /// The front ends of a broker with this configuration.
+    pub front_ends: fn(&Config) -> Vec<FrontEnd>,
+}
+
+/// An error with all its causes as context.
+pub fn chain(error: &dyn std::error::Error) -> Failure {
+    let mut failure = Failure::failed(error.to_string());
+    let mut cause = error.source();
+    let mut said = error.to_string();
+    while let Some(error) = cause {
+        let text = error.to_string();
+        // Some errors end in their cause already.
+        if !said.contains(&text) {
+            failure = failure.context(&text);
+        }
+        said = text;
+        cause = error.source();
+    }
+    failure
+}
+
+/// The line that says where a broker listens.
+pub fn ready_line(addresses: &Addresses) -> String {
+    let cluster = addresses.cluster.map(|address| format!(", cluster {address}")).unwrap_or_default();
+    let front_ends: String = addresses.front_ends.iter().map(|(name, address)| format!(", {name} {address}")).collect();
+    format!("qwer-q {} is ready: broker {}{front_ends}{cluster}", env!("CARGO_PKG_VERSION"), addresses.broker)
+}

@@ -1,0 +1,204 @@
+//! The services of the demo's shop: they publish and consume what `story.rs` says, one step at a time. They read no clock.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use prost::encoding::{int64, string};
+use qwerq_codegen::compile::compile_texts;
+use qwerq_proto::{Opcode, wire};
+
+use crate::connection::Connection;
+use crate::story::{BLOCKED_KEY, Habit, NEW_CONTRACT_S, QUEUES, Queue, STEP_S, WORKERS, WRONG_SCHEMA_S, Worker, outage_error};
+
+const CONTRACTS: &str = include_str!("shop.proto");
+const CUSTOMERS: [&str; 7] = ["ada", "ben", "chen", "dara", "emil", "fatima", "gus"];
+const SKUS: [&str; 7] = ["sku-1001", "sku-2240", "sku-3377", "sku-4810", "sku-5566", "sku-7002", BLOCKED_KEY];
+
+pub(crate) struct Shop {
+    broker: SocketAddr,
+    now_s: u64,
+    /// How many messages it has made.
+    made: u64,
+    storefront: Option<Connection>,
+    old_till: Option<Connection>,
+    services: Vec<Service>,
+}
+
+/// A worker at work.
+struct Service {
+    worker: &'static Worker,
+    connection: Option<Connection>,
+    /// The message on which it hangs or fails.
+    troubled: Option<wire::Delivered>,
+}
+
+impl Shop {
+    /// Creates the queues with their contracts.
+    pub(crate) fn open(broker: SocketAddr) -> io::Result<Shop> {
+        let mut storefront = Connection::open(broker, "storefront")?;
+        let contract = contract(CONTRACTS);
+        for queue in &QUEUES {
+            let mut options = wire::QueueOptions::default();
+            (queue.options)(&mut options);
+            // The field of the lanes must be in a contract first.
+            let lanes = wire::QueueOptions { lane_by: options.lane_by.take(), ..wire::QueueOptions::default() };
+            storefront.ask(Opcode::QueueCreate, &wire::QueueCreate { name: queue.name.to_owned(), options: Some(options) })?;
+            storefront.ask(Opcode::SchemaRegister, &for_queue(&contract, queue))?;
+            if lanes.lane_by.is_some() {
+                storefront.ask(
+                    Opcode::QueueUpdate,
+                    &wire::QueueUpdate { name: queue.name.to_owned(), options: Some(lanes), ..wire::QueueUpdate::default() },
+                )?;
+            }
+        }
+        let (queue, name, cron) = ("reminders".to_owned(), "open-carts".to_owned(), Some("*/10 * * * *".to_owned()));
+        storefront.ask(Opcode::ScheduleCreate, &wire::ScheduleSet { queue, name, cron, ..wire::ScheduleSet::default() })?;
+        let services = WORKERS.iter().map(|worker| Service { worker, connection: None, troubled: None }).collect();
+        Ok(Shop { broker, now_s: 0, made: 0, storefront: Some(storefront), old_till: None, services })
+    }
+
+    /// Lets each service act once. A service that has lost its connection, as after a sleep of the machine, opens one in the next step.
+    pub(crate) fn step(&mut self) {
+        // Slow workers finish what they got a step ago. The others handle what is published now.
+        self.consume(true);
+        if self.publish().is_err() {
+            (self.storefront, self.old_till) = (None, None);
+        }
+        self.consume(false);
+        self.now_s += STEP_S;
+    }
+
+    fn consume(&mut self, slow: bool) {
+        for service in self.services.iter_mut().filter(|service| matches!(service.worker.habit, Habit::Slow) == slow) {
+            if self.now_s >= service.worker.until_s || service.work(self.broker, self.now_s).is_err() {
+                service.connection = None;
+            }
+        }
+    }
+
+    fn publish(&mut self) -> io::Result<()> {
+        let storefront = connected(&mut self.storefront, || Connection::open(self.broker, "storefront"))?;
+        if self.now_s == NEW_CONTRACT_S {
+            storefront.send(Opcode::SchemaRegister, &for_queue(&contract(&CONTRACTS.replace("// Version 2 adds: ", "")), &QUEUES[0]));
+        }
+        for (at, queue) in (0..).zip(&QUEUES) {
+            // On average this is the queue's rate.
+            let count = (queue.per_minute * STEP_S + scatter(self.now_s * 16 + at) % 60) / 60;
+            let items: Vec<_> = (self.made..self.made + count).map(|number| message(queue, number)).collect();
+            self.made += count;
+            if !items.is_empty() {
+                storefront.send(Opcode::Publish, &wire::Publish { queue: queue.name.to_owned(), items, ..wire::Publish::default() });
+            }
+        }
+        // A visitor may have deleted or limited a queue. The shop goes on with the others.
+        storefront.finish()?;
+        if self.now_s >= WRONG_SCHEMA_S && self.now_s.is_multiple_of(5 * STEP_S) {
+            let mut payload = Vec::new();
+            for (tag, text) in [(1, format!("p-{}", self.made)), (2, "ada".to_owned()), (3, "9.90".to_owned())] {
+                string::encode(tag, &text, &mut payload);
+            }
+            let items = vec![wire::PublishItem { payload: payload.into(), ..wire::PublishItem::default() }];
+            let old_till = connected(&mut self.old_till, || Connection::open(self.broker, "old-till"))?;
+            old_till.send(Opcode::Publish, &wire::Publish { queue: "payments".to_owned(), items, ..wire::Publish::default() });
+            old_till.finish()?;
+        }
+        Ok(())
+    }
+}
+
+impl Service {
+    fn work(&mut self, broker: SocketAddr, now_s: u64) -> io::Result<()> {
+        let worker = self.worker;
+        let connection = connected(&mut self.connection, || subscribe(broker, worker))?;
+        // A handler that hangs keeps its lease, as with every client library. The reply also comes after all that was delivered so far.
+        let hangs_on = Vec::from_iter(connection.hangs_on.clone());
+        connection.send(Opcode::ExtendVisibility, &settle(hangs_on, String::new()));
+        connection.finish()?;
+        while !connection.inbox.is_empty() {
+            let mut done = Vec::new();
+            for message in std::mem::take(&mut connection.inbox) {
+                let lease = vec![message.lease_id.clone()];
+                match &worker.habit {
+                    Habit::Hangs(from_s) if now_s >= *from_s && self.troubled.is_none() => {
+                        connection.hangs_on = Some(message.lease_id.clone());
+                        self.troubled = Some(message);
+                    }
+                    Habit::Blocks(from_s)
+                        if now_s >= *from_s
+                            && message.ordering_key == BLOCKED_KEY
+                            && self.troubled.get_or_insert_with(|| message.clone()).seq == message.seq =>
+                    {
+                        connection.send(Opcode::Nack, &settle(lease, format!("warehouse HAM has no bin for {BLOCKED_KEY}")));
+                    }
+                    Habit::Outage(time) if time.contains(&now_s) => {
+                        let (error, is_final) = outage_error(message.seq);
+                        connection.send(if is_final { Opcode::Reject } else { Opcode::Nack }, &settle(lease, error));
+                    }
+                    _ => done.extend(lease),
+                }
+            }
+            connection.send(Opcode::Ack, &settle(done, String::new()));
+            connection.finish()?;
+            if matches!(worker.habit, Habit::Slow) {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn connected(connection: &mut Option<Connection>, open: impl FnOnce() -> io::Result<Connection>) -> io::Result<&mut Connection> {
+    let open = connection.take().map_or_else(open, Ok)?;
+    Ok(connection.insert(open))
+}
+
+fn subscribe(broker: SocketAddr, worker: &Worker) -> io::Result<Connection> {
+    let mut connection = Connection::open(broker, worker.client)?;
+    let at_once = if matches!(worker.habit, Habit::Slow) { 1 } else { 8 };
+    let (queue, group) = (worker.queue.to_owned(), worker.group.to_owned());
+    let consume = wire::Consume {
+        subscription: 1,
+        queue,
+        group,
+        prefetch: at_once,
+        concurrency: at_once,
+        follows_controls: true,
+        ..wire::Consume::default()
+    };
+    connection.ask(Opcode::Consume, &consume)?;
+    Ok(connection)
+}
+
+fn settle(lease_ids: Vec<Bytes>, reason: String) -> wire::Settle {
+    wire::Settle { lease_ids, confirm: true, reason, ..wire::Settle::default() }
+}
+
+fn contract(text: &str) -> wire::SchemaRegister {
+    let files = BTreeMap::from([("shop.proto".to_owned(), text.to_owned())]);
+    let compiled = compile_texts("shop.proto", &files).expect("the shop's contracts compile");
+    let sources = compiled.sources.into_iter().map(|(path, text)| wire::SourceFile { path, text }).collect();
+    wire::SchemaRegister { descriptor_set: compiled.descriptor_set.into(), sources, ..wire::SchemaRegister::default() }
+}
+
+fn for_queue(contract: &wire::SchemaRegister, queue: &Queue) -> wire::SchemaRegister {
+    wire::SchemaRegister { queue: queue.name.to_owned(), message_type: format!("shop.v1.{}", queue.message_type), ..contract.clone() }
+}
+
+fn message(queue: &Queue, number: u64) -> wire::PublishItem {
+    let (is_stock, chance) = (queue.name == "stock", scatter(number));
+    let subject = if is_stock { SKUS } else { CUSTOMERS }[(chance % 7) as usize].to_owned();
+    let mut payload = Vec::new();
+    string::encode(1, &format!("{}-{number}", &queue.name[..1]), &mut payload);
+    string::encode(2, &subject, &mut payload);
+    int64::encode(3, &(490 + chance % 200 * 100).cast_signed(), &mut payload);
+    let ordering_key = if is_stock { subject } else { String::new() };
+    wire::PublishItem { payload: payload.into(), ordering_key, ..wire::PublishItem::default() }
+}
+
+/// A number that looks random, and is the same in every run.
+fn scatter(number: u64) -> u64 {
+    let mixed = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    (mixed ^ mixed >> 31).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32
+}

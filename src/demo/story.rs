@@ -1,0 +1,94 @@
+//! What happens in the demo's shop, and when. Times are seconds since the shop opened. It knows nothing of connections.
+
+use std::ops::Range;
+
+use qwerq_proto::wire::QueueOptions;
+
+/// The shop has opened so long before the demo starts.
+pub(crate) const PAST_S: u64 = 30 * MINUTE;
+
+/// The services act once in this time.
+pub(crate) const STEP_S: u64 = 2;
+
+/// From then on the client `old-till` sends `amount_cents` as text.
+pub(crate) const WRONG_SCHEMA_S: u64 = 18 * MINUTE;
+
+/// Then `orders` gets the second version of its contract.
+pub(crate) const NEW_CONTRACT_S: u64 = 22 * MINUTE;
+
+/// The ordering key that one message blocks.
+pub(crate) const BLOCKED_KEY: &str = "sku-9017";
+
+const MINUTE: u64 = 60;
+const ALWAYS: u64 = u64::MAX;
+
+/// A queue, and what the shop publishes to it.
+pub(crate) struct Queue {
+    pub(crate) name: &'static str,
+    pub(crate) message_type: &'static str,
+    pub(crate) per_minute: u64,
+    pub(crate) options: fn(&mut QueueOptions),
+}
+
+pub(crate) const QUEUES: [Queue; 9] = [
+    Queue { name: "orders", message_type: "Order", per_minute: 70, options: |options| options.lane_by = Some("customer".to_owned()) },
+    Queue { name: "payments", message_type: "Payment", per_minute: 40, options: |_| {} },
+    Queue { name: "stock", message_type: "Reservation", per_minute: 30, options: |options| options.max_deliveries = Some(1_000) },
+    Queue { name: "invoices", message_type: "Invoice", per_minute: 12, options: |_| {} },
+    Queue { name: "mails", message_type: "Mail", per_minute: 54, options: |_| {} },
+    Queue { name: "newsletter", message_type: "Mail", per_minute: 20, options: |_| {} },
+    Queue { name: "refunds", message_type: "Refund", per_minute: 14, options: |options| options.max_deliveries = Some(2) },
+    Queue { name: "reminders", message_type: "Mail", per_minute: 3, options: |options| options.delay_ms = Some(600_000) },
+    Queue {
+        name: "visits",
+        message_type: "Visit",
+        per_minute: 90,
+        options: |options| (options.mode, options.max_messages) = (Some("stream".to_owned()), Some(10_000)),
+    },
+];
+
+/// A service that consumes.
+pub(crate) struct Worker {
+    pub(crate) client: &'static str,
+    pub(crate) queue: &'static str,
+    pub(crate) group: &'static str,
+    /// Then it goes away.
+    pub(crate) until_s: u64,
+    pub(crate) habit: Habit,
+}
+
+/// How a worker handles its messages. Each failure is over once an operator has dealt with its messages.
+pub(crate) enum Habit {
+    /// It acknowledges each message at once.
+    Healthy,
+    /// It takes a whole step for each message, one at a time.
+    Slow,
+    /// It never finishes the first message that it gets from this time on.
+    Hangs(u64),
+    /// It fails again and again on the first message of [`BLOCKED_KEY`] from this time on.
+    Blocks(u64),
+    /// Its partner is down in this time.
+    Outage(Range<u64>),
+}
+
+pub(crate) static WORKERS: [Worker; 10] = [
+    Worker { client: "mailer-0", queue: "mails", group: "mailer", until_s: ALWAYS, habit: Habit::Slow },
+    Worker { client: "mailer-1", queue: "mails", group: "mailer", until_s: 4 * MINUTE, habit: Habit::Slow },
+    Worker { client: "billing-0", queue: "orders", group: "billing", until_s: ALWAYS, habit: Habit::Healthy },
+    Worker { client: "ledger-0", queue: "payments", group: "ledger", until_s: ALWAYS, habit: Habit::Healthy },
+    Worker { client: "warehouse-0", queue: "stock", group: "warehouse", until_s: ALWAYS, habit: Habit::Blocks(9 * MINUTE) },
+    Worker { client: "pdf-0", queue: "invoices", group: "pdf", until_s: ALWAYS, habit: Habit::Hangs(20 * MINUTE + 30) },
+    Worker { client: "campaigns-0", queue: "newsletter", group: "campaigns", until_s: 13 * MINUTE, habit: Habit::Healthy },
+    Worker { client: "payouts-0", queue: "refunds", group: "payouts", until_s: ALWAYS, habit: Habit::Outage(19 * MINUTE..29 * MINUTE) },
+    Worker { client: "crm-0", queue: "reminders", group: "crm", until_s: ALWAYS, habit: Habit::Healthy },
+    Worker { client: "analytics-0", queue: "visits", group: "analytics", until_s: ALWAYS, habit: Habit::Healthy },
+];
+
+/// What goes wrong with the message at `seq` during the outage. `true`: another attempt cannot help.
+pub(crate) fn outage_error(seq: u64) -> (String, bool) {
+    match seq % 12 {
+        0 => (format!("no such payment p-{}", 40_000 + seq * 7), true),
+        1..=3 => (format!("timeout after {} ms: POST /v1/refunds", 3_000 + seq % 40), false),
+        _ => ("partner answered 502 Bad Gateway".to_owned(), false),
+    }
+}
