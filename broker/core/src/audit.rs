@@ -4,7 +4,7 @@
 //! Refusals have a list of their own, so that nobody can push changes out by asking for what is refused. All records are numbered in the order
 //! in which they came. If a list is full, whoever has the most records loses the oldest ones (docs/adr/0038).
 //!
-//! Commit a5a4c78 takes an entry and a row of this for a descriptor file that no contract refers to, as it does with `sightings.rs`.
+//! Commit a5a4c78 takes an entry and a row of this for a descriptor file that no contract refers to, as it does with `seen_clients.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ const FREED_PART: usize = 32;
 const MARK: [u8; 11] = [0; 11];
 
 /// Where a descriptor file has its hash.
-type Place = [u8; 32];
+type PseudoHash = [u8; 32];
 
 /// All records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub(crate) struct Audit {
     /// The number of the next record.
     next: u64,
     /// Places of rows that are to be written or removed.
-    dirty: Vec<Place>,
+    dirty: Vec<PseudoHash>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -65,26 +65,26 @@ struct List {
 }
 
 /// The place of a record.
-pub(crate) fn place(list: Audited, at: Millis, number: u64) -> Place {
-    let mut place = [0; 32];
-    place[11] = match list {
+pub(crate) fn pseudo_hash(list: Audited, at: Millis, number: u64) -> PseudoHash {
+    let mut pseudo_hash = [0; 32];
+    pseudo_hash[11] = match list {
         Audited::Change => 2,
         Audited::Refusal => 3,
     };
-    place[12..20].copy_from_slice(&at.to_be_bytes());
-    place[20..28].copy_from_slice(&number.to_be_bytes());
-    place
+    pseudo_hash[12..20].copy_from_slice(&at.to_be_bytes());
+    pseudo_hash[20..28].copy_from_slice(&number.to_be_bytes());
+    pseudo_hash
 }
 
 /// What is at a place: the list, the time and the number of a record; `None`: something else.
-pub(crate) fn at_place(place: &Place) -> Option<(Audited, Millis, u64)> {
-    let list = match place.strip_prefix(&MARK)?.first()? {
+pub(crate) fn parse_pseudo_hash(pseudo_hash: &PseudoHash) -> Option<(Audited, Millis, u64)> {
+    let list = match pseudo_hash.strip_prefix(&MARK)?.first()? {
         2 => Audited::Change,
         3 => Audited::Refusal,
         _ => return None,
     };
-    let number = |at: usize| u64::from_be_bytes(place[at..at + 8].try_into().expect("8 bytes"));
-    (place[28..] == [0; 4]).then(|| (list, number(12), number(20)))
+    let number = |at: usize| u64::from_be_bytes(pseudo_hash[at..at + 8].try_into().expect("8 bytes"));
+    (pseudo_hash[28..] == [0; 4]).then(|| (list, number(12), number(20)))
 }
 
 impl Audit {
@@ -109,7 +109,7 @@ impl Audit {
     pub(crate) fn add(&mut self, now: Millis, what: Audited, number: u64, record: Vec<u8>) {
         let number = number.max(self.next);
         self.next = number + 1;
-        self.dirty.push(place(what, now, number));
+        self.dirty.push(pseudo_hash(what, now, number));
         let list = self.list(what);
         list.insert(number, now, record.into());
         let (bytes_max, age_max) = bounds(what);
@@ -130,7 +130,7 @@ impl Audit {
             let list = self.list(what);
             let (at, record) = list.records.remove(&number).expect("the caller has found it in the list");
             list.bytes -= record.len() + RECORD_BYTES;
-            self.dirty.push(place(what, at, number));
+            self.dirty.push(pseudo_hash(what, at, number));
         }
     }
 
@@ -142,14 +142,14 @@ impl Audit {
     }
 
     /// The rows that have changed since the last call; `None`: it is gone.
-    pub(crate) fn take_rows(&mut self) -> BTreeMap<Place, Option<Vec<u8>>> {
+    pub(crate) fn take_rows(&mut self) -> BTreeMap<PseudoHash, Option<Vec<u8>>> {
         let dirty = std::mem::take(&mut self.dirty);
-        let row = |place: &Place| {
-            let (what, _, number) = at_place(place).expect("only such places are noted");
+        let row = |pseudo_hash: &PseudoHash| {
+            let (what, _, number) = parse_pseudo_hash(pseudo_hash).expect("only such places are noted");
             let list = if what == Audited::Change { &self.changes } else { &self.refusals };
             list.records.get(&number).map(|(_, record)| record.to_vec())
         };
-        dirty.into_iter().map(|place| (place, row(&place))).collect()
+        dirty.into_iter().map(|pseudo_hash| (pseudo_hash, row(&pseudo_hash))).collect()
     }
 
     /// Takes in a row, at start.
@@ -235,8 +235,8 @@ mod tests {
         }
         assert_eq!(told(&audit), [(2, &b"c"[..]), (1, b"b"), (0, b"a")]);
         let mut loaded = Audit::default();
-        for (place, row) in audit.take_rows() {
-            loaded.load(at_place(&place).expect("its own place"), &row.expect("it is new"));
+        for (pseudo_hash, row) in audit.take_rows() {
+            loaded.load(parse_pseudo_hash(&pseudo_hash).expect("its own place"), &row.expect("it is new"));
         }
         assert_eq!(loaded, audit);
     }

@@ -100,6 +100,44 @@ impl Default for Format {
     }
 }
 
+/// Declares an enum of stored kinds from a table. Each line has a kind, its byte, and the format that introduced it.
+macro_rules! stored_kinds {
+    ($(#[$doc:meta])* $vis:vis enum $name:ident { $($kind:ident = $byte:literal, since $format:ident;)+ }) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[repr(u8)]
+        $vis enum $name {
+            $(#[doc = concat!("Stored as `", stringify!($byte), "`.")] $kind = $byte,)+
+        }
+
+        impl $name {
+            /// The stored byte.
+            #[must_use]
+            $vis const fn byte(self) -> u8 {
+                self as u8
+            }
+
+            /// The kind with this byte, if this version knows it.
+            #[must_use]
+            $vis fn from_byte(byte: u8) -> Option<$name> {
+                match byte {
+                    $($byte => Some($name::$kind),)+
+                    _ => None,
+                }
+            }
+
+            /// The oldest format that has this kind.
+            #[must_use]
+            $vis fn format(self) -> $crate::Format {
+                match self {
+                    $($name::$kind => $crate::Format::$format,)+
+                }
+            }
+        }
+    };
+}
+pub(crate) use stored_kinds;
+
 /// A number among others that are stored one after the other.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Field {
@@ -142,7 +180,7 @@ pub(crate) fn format(from: &mut Decoder<'_>, what: &'static str) -> Result<Forma
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Applied, Body, Entry, QueueId, QueueOptions, State, row};
+    use crate::{Applied, Body, Entry, QueueOptions, State};
 
     /// A state with the queue 0, and no changes to write.
     fn with_a_queue() -> State {
@@ -167,7 +205,7 @@ mod tests {
 
     #[test]
     fn a_row_of_an_optional_kind_is_skipped_and_no_checkpoint_changes_it() {
-        for key in [b"a".to_vec(), b"z and more".to_vec(), row::keyed(QueueId(0), 128, b""), row::keyed(QueueId(0), 255, b"more")] {
+        for key in [b"a".to_vec(), b"z and more".to_vec(), b"Q\0\0\0\0\x80".to_vec(), b"Q\0\0\0\0\xffmore".to_vec()] {
             let mut state = with_a_queue();
             assert_eq!(state.load(&key, b"content of a later format"), Ok(()), "{key:?}");
             assert_eq!(state.take_changes().rows, with_a_queue().take_changes().rows, "{key:?}");
@@ -183,7 +221,7 @@ mod tests {
         for kind in [b'Z', b'a' - 1, b'z' + 1] {
             assert_eq!(with_a_queue().load(&[kind], b""), Err(newer("row type", kind)));
         }
-        assert_eq!(with_a_queue().load(&row::keyed(QueueId(0), 127, b""), b""), Err(newer("queue row", 127)));
+        assert_eq!(with_a_queue().load(b"Q\0\0\0\0\x7f", b""), Err(newer("queue row", 127)));
     }
 
     #[test]

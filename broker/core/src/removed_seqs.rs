@@ -1,4 +1,4 @@
-//! [`Gone`]: the sequences whose messages were removed since the last checkpoint.
+//! [`RemovedSeqs`]: the sequences whose messages were removed since the last checkpoint.
 //!
 //! It has a bit for each sequence, so a removal costs the same in whatever order messages leave. It does not know why they left.
 
@@ -12,9 +12,9 @@ use crate::presence::Presence;
 
 /// Removed sequences by queue and chunk.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Gone(FxHashMap<(QueueId, u64), Presence>);
+pub(crate) struct RemovedSeqs(FxHashMap<(QueueId, u64), Presence>);
 
-impl Gone {
+impl RemovedSeqs {
     pub(crate) fn insert(&mut self, queue: QueueId, mut seqs: Range<Seq>) {
         while !seqs.is_empty() {
             let (chunk, first) = split(seqs.start);
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn sequences_that_leave_in_any_order_come_as_runs() {
-        let (one, other, mut gone) = (QueueId(1), QueueId(2), Gone::default());
+        let (one, other, mut gone) = (QueueId(1), QueueId(2), RemovedSeqs::default());
         for (queue, seqs) in [(other, 3_073..3_074), (one, 1_000..3_072), (one, 5..6), (one, 3_072..3_073), (one, 4..5), (one, 9..9)] {
             gone.insert(queue, seqs);
         }

@@ -31,7 +31,7 @@ use crate::audit;
 use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::controls::Controls;
 use crate::delayed::DelayedKey;
-use crate::format::{self, Format, OPTIONAL_QUEUE_ROWS, OPTIONAL_ROWS};
+use crate::format::{self, Format, OPTIONAL_QUEUE_ROWS, OPTIONAL_ROWS, stored_kinds};
 use crate::group::Group;
 use crate::ids::{GroupId, MessageId, QueueId};
 use crate::messages::Messages;
@@ -39,15 +39,39 @@ use crate::queue::{Queue, Remembered};
 use crate::retries::ClientId;
 use crate::schedule;
 use crate::schema::{SchemaFile, SchemaRecord};
-use crate::sightings;
+use crate::seen_clients;
 use crate::state::State;
 use crate::wall_clock::WallClock;
 
 const VERSION: u8 = 1;
 
-/// The parts of a queue that are a schedule, and its progress.
-pub(crate) const SCHEDULE: u8 = 10;
-pub(crate) const SCHEDULE_PROGRESS: u8 = 11;
+stored_kinds! {
+    /// The kind of a row: the first byte of its key.
+    pub(crate) enum RowKind {
+        Format = b'A', since FIRST;
+        File = b'F', since FIRST;
+        Queue = b'Q', since FIRST;
+        Shard = b'S', since FIRST;
+        Token = b'T', since TOKENS;
+    }
+}
+
+stored_kinds! {
+    /// The kind of a queue's row: the byte after the queue's id. The content of a row may need a later format than its kind.
+    pub(crate) enum QueueRow {
+        Queue = 0, since FIRST;
+        SchemaVersion = 1, since FIRST;
+        Group = 2, since FIRST;
+        Chunk = 3, since FIRST;
+        IdempotencyKey = 4, since FIRST;
+        Delayed = 5, since FIRST;
+        Retries = 6, since FIRST;
+        Controls = 7, since FLOW_CONTROL;
+        Schedule = 10, since FLOW_CONTROL;
+        ScheduleProgress = 11, since FLOW_CONTROL;
+        SchemaMarks = 30, since FIRST;
+    }
+}
 
 /// In place of a file's hash.
 const WALL_CLOCK: [u8; 32] = [0; 32];
@@ -79,15 +103,15 @@ pub enum RowChange {
     },
 }
 
-fn queue_key(id: QueueId, part: u8) -> Vec<u8> {
+fn queue_key(id: QueueId, part: QueueRow) -> Vec<u8> {
     let mut key = Vec::with_capacity(16);
-    key.push(b'Q');
+    key.push(RowKind::Queue.byte());
     key.extend_from_slice(&id.0.to_be_bytes());
-    key.push(part);
+    key.push(part.byte());
     key
 }
 
-pub(crate) fn keyed(id: QueueId, part: u8, rest: &[u8]) -> Vec<u8> {
+fn keyed(id: QueueId, part: QueueRow, rest: &[u8]) -> Vec<u8> {
     let mut key = queue_key(id, part);
     key.extend_from_slice(rest);
     key
@@ -100,7 +124,7 @@ fn put(key: Vec<u8>, encode: impl FnOnce(&mut Vec<u8>)) -> RowChange {
 }
 
 pub(crate) fn shard(state: &State) -> RowChange {
-    put(vec![b'S'], |out| {
+    put(vec![RowKind::Shard.byte()], |out| {
         out.push(VERSION);
         for value in [state.clock, state.epoch, u64::from(state.next_queue), u64::from(state.next_group), 0] {
             put_varint(out, value);
@@ -113,17 +137,17 @@ pub(crate) fn format(format: Format) -> RowChange {
 }
 
 pub(crate) fn dropped(id: QueueId) -> RowChange {
-    let mut prefix = queue_key(id, 0);
+    let mut prefix = queue_key(id, QueueRow::Queue);
     prefix.pop();
     RowChange::DeletePrefix { prefix }
 }
 
 pub(crate) fn queue(queue: &Queue) -> RowChange {
-    put(queue_key(queue.id, 0), |out| queue.encode(out))
+    put(queue_key(queue.id, QueueRow::Queue), |out| queue.encode(out))
 }
 
 pub(crate) fn schema(queue: &Queue, version: u32) -> RowChange {
-    let key = keyed(queue.id, 1, &version.to_be_bytes());
+    let key = keyed(queue.id, QueueRow::SchemaVersion, &version.to_be_bytes());
     match queue.schemas.version(version) {
         Some(record) => put(key, |out| record.encode(out)),
         None => RowChange::Delete { key },
@@ -131,11 +155,11 @@ pub(crate) fn schema(queue: &Queue, version: u32) -> RowChange {
 }
 
 pub(crate) fn schema_marks(queue: &Queue) -> RowChange {
-    put(queue_key(queue.id, 30), |out| queue.schemas.encode_marks(out))
+    put(queue_key(queue.id, QueueRow::SchemaMarks), |out| queue.schemas.encode_marks(out))
 }
 
 pub(crate) fn group(queue: &Queue, group: GroupId) -> RowChange {
-    let key = keyed(queue.id, 2, &group.0.to_be_bytes());
+    let key = keyed(queue.id, QueueRow::Group, &group.0.to_be_bytes());
     match queue.groups.get(&group) {
         Some(group) => put(key, |out| group.encode(out)),
         None => RowChange::Delete { key },
@@ -143,7 +167,7 @@ pub(crate) fn group(queue: &Queue, group: GroupId) -> RowChange {
 }
 
 pub(crate) fn controls(queue: &Queue, group: Option<GroupId>) -> RowChange {
-    let mut key = queue_key(queue.id, 7);
+    let mut key = queue_key(queue.id, QueueRow::Controls);
     key.extend(group.iter().flat_map(|group| group.0.to_be_bytes()));
     match queue.controls(group).filter(|controls| **controls != Controls::default()) {
         Some(controls) => put(key, |out| controls.encode(out)),
@@ -152,7 +176,7 @@ pub(crate) fn controls(queue: &Queue, group: Option<GroupId>) -> RowChange {
 }
 
 pub(crate) fn chunk(queue: &Queue, number: u64) -> RowChange {
-    let key = keyed(queue.id, 3, &number.to_be_bytes());
+    let key = keyed(queue.id, QueueRow::Chunk, &number.to_be_bytes());
     if queue.messages.chunk_is_live(number) { put(key, |out| queue.messages.encode_chunk(number, out)) } else { RowChange::Delete { key } }
 }
 
@@ -160,9 +184,9 @@ pub(crate) fn chunk(queue: &Queue, number: u64) -> RowChange {
 fn dedup_key(id: QueueId, text: &str) -> Vec<u8> {
     const PLAIN_BYTES_MAX: usize = 400;
     if text.len() <= PLAIN_BYTES_MAX {
-        return keyed(id, 4, text.as_bytes());
+        return keyed(id, QueueRow::IdempotencyKey, text.as_bytes());
     }
-    let mut key = keyed(id, 4, &text.as_bytes()[..PLAIN_BYTES_MAX]);
+    let mut key = keyed(id, QueueRow::IdempotencyKey, &text.as_bytes()[..PLAIN_BYTES_MAX]);
     key.extend_from_slice(&crate::stored::key_hash(text).to_be_bytes());
     key.extend_from_slice(&(text.len() as u64).to_be_bytes());
     key
@@ -184,13 +208,13 @@ pub(crate) fn dedup(queue: &Queue, text: &Arc<str>) -> RowChange {
 }
 
 pub(crate) fn retries(queue: &Queue, client: ClientId) -> RowChange {
-    let key = keyed(queue.id, 6, &client);
+    let key = keyed(queue.id, QueueRow::Retries, &client);
     let mut value = Vec::new();
     if queue.retries.encode(&client, &mut value) { RowChange::Put { key, value } } else { RowChange::Delete { key } }
 }
 
 fn delayed_key(id: QueueId, at: DelayedKey) -> Vec<u8> {
-    [&queue_key(id, 5)[..], &at.due.to_be_bytes(), &at.number.to_be_bytes()].concat()
+    [&queue_key(id, QueueRow::Delayed)[..], &at.due.to_be_bytes(), &at.number.to_be_bytes()].concat()
 }
 
 pub(crate) fn delayed(queue: &Queue, at: DelayedKey) -> RowChange {
@@ -204,7 +228,7 @@ pub(crate) fn delayed_through(queue: &Queue, last: DelayedKey) -> RowChange {
 }
 
 pub(crate) fn schedule(state: &State, of: &schedule::Key) -> RowChange {
-    let key = keyed(of.0, SCHEDULE, of.1.as_bytes());
+    let key = keyed(of.0, QueueRow::Schedule, of.1.as_bytes());
     match state.schedules.get(of) {
         Some(schedule) => put(key, |out| schedule.encode(out)),
         None => RowChange::Delete { key },
@@ -212,7 +236,7 @@ pub(crate) fn schedule(state: &State, of: &schedule::Key) -> RowChange {
 }
 
 pub(crate) fn schedule_progress(state: &State, of: &schedule::Key) -> RowChange {
-    let key = keyed(of.0, SCHEDULE_PROGRESS, of.1.as_bytes());
+    let key = keyed(of.0, QueueRow::ScheduleProgress, of.1.as_bytes());
     match state.schedules.get(of) {
         Some(schedule) => put(key, |out| schedule.progress.encode(out)),
         None => RowChange::Delete { key },
@@ -220,12 +244,12 @@ pub(crate) fn schedule_progress(state: &State, of: &schedule::Key) -> RowChange 
 }
 
 pub(crate) fn wall_clock(clock: &WallClock) -> RowChange {
-    put([&b"F"[..], &WALL_CLOCK].concat(), |out| clock.encode(out))
+    put([&[RowKind::File.byte()][..], &WALL_CLOCK].concat(), |out| clock.encode(out))
 }
 
 /// What stands in place of a descriptor file.
-pub(crate) fn noted(place: &[u8; 32], value: Option<Vec<u8>>) -> RowChange {
-    let key = [&b"F"[..], place].concat();
+pub(crate) fn noted(pseudo_hash: &[u8; 32], value: Option<Vec<u8>>) -> RowChange {
+    let key = [&[RowKind::File.byte()][..], pseudo_hash].concat();
     match value {
         Some(value) => RowChange::Put { key, value },
         None => RowChange::Delete { key },
@@ -233,7 +257,7 @@ pub(crate) fn noted(place: &[u8; 32], value: Option<Vec<u8>>) -> RowChange {
 }
 
 pub(crate) fn token(name: &str, facts: Option<&Arc<[u8]>>) -> RowChange {
-    let key = [&b"T"[..], name.as_bytes()].concat();
+    let key = [&[RowKind::Token.byte()][..], name.as_bytes()].concat();
     match facts {
         Some(facts) => put(key, |out| out.extend_from_slice(facts)),
         None => RowChange::Delete { key },
@@ -241,7 +265,7 @@ pub(crate) fn token(name: &str, facts: Option<&Arc<[u8]>>) -> RowChange {
 }
 
 pub(crate) fn file(hash: [u8; 32], file: Option<&SchemaFile>) -> RowChange {
-    let mut key = vec![b'F'];
+    let mut key = vec![RowKind::File.byte()];
     key.extend_from_slice(&hash);
     match file {
         Some(file) => put(key, |out| out.extend_from_slice(&file.bytes)),
@@ -251,39 +275,37 @@ pub(crate) fn file(hash: [u8; 32], file: Option<&SchemaFile>) -> RowChange {
 
 impl Format {
     /// The key of the row that notes the first use of a format from [`Format::FLOW_CONTROL`] on. Its value is the format's number.
-    pub const ROW: &'static [u8] = b"A";
+    pub const ROW: &'static [u8] = &[RowKind::Format.byte()];
 
-    /// The oldest format that holds a row of the state. A kind of row that has no line here counts as one of the newest format.
+    /// The oldest format that holds a row of the state. An unknown kind of row counts as one of the newest format.
     /// [`Format::ROW`] itself needs none.
     #[must_use]
     pub fn of_row(key: &[u8], value: &[u8]) -> Format {
-        match key {
-            [b'A' | b'S' | b'F', ..] => Format::FIRST,
-            [b'T', ..] => Format::of_token(value).0,
-            [b'Q', _, _, _, _, part, ..] => format_of_part(*part, &mut Decoder::new(value)).unwrap_or(Format::NEWEST),
-            _ => Format::NEWEST,
+        match (key.first().copied().and_then(RowKind::from_byte), key.get(5).copied().and_then(QueueRow::from_byte)) {
+            (Some(RowKind::Token), _) => Format::of_token(value).0,
+            (Some(RowKind::Queue), Some(part)) => format_of_part(part, &mut Decoder::new(value)).unwrap_or(Format::NEWEST),
+            (Some(RowKind::Queue) | None, _) => Format::NEWEST,
+            (Some(kind), _) => kind.format(),
         }
     }
 }
 
 /// The oldest format that holds a row of a queue.
-fn format_of_part(part: u8, from: &mut Decoder<'_>) -> Result<Format, DecodeError> {
+fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, DecodeError> {
     let first_if = |is_plain| if is_plain { Format::FIRST } else { Format::FLOW_CONTROL };
     Ok(match part {
-        0 => Queue::decode(QueueId(0), from)?.options.format(),
-        3 => {
+        QueueRow::Queue => Queue::decode(QueueId(0), from)?.options.format(),
+        QueueRow::Chunk => {
             let mut messages = Messages::default();
             messages.decode_chunk(0, from)?;
             first_if(messages.plain_from() == 0)
         }
-        5 => {
+        QueueRow::Delayed => {
             let (version, _size, _key, _expiry) = (from.byte()?, from.varint()?, from.array::<8>()?, from.varint()?);
             first_if(version == VERSION && from.is_empty())
         }
-        2 => format::format(from, "group version")?,
-        1 | 4 | 6 | 30 => Format::FIRST,
-        7 | SCHEDULE | SCHEDULE_PROGRESS => Format::FLOW_CONTROL,
-        _ => Format::NEWEST,
+        QueueRow::Group => format::format(from, "group version")?,
+        _ => part.format(),
     })
 }
 
@@ -295,9 +317,10 @@ impl State {
     pub fn load(&mut self, key: &[u8], value: &[u8]) -> Result<(), DecodeError> {
         let mut at = Decoder::new(key);
         let mut from = Decoder::new(value);
-        match at.byte()? {
-            b'A' => self.format = format::format(&mut from, "format")?,
-            b'S' => {
+        let byte = at.byte()?;
+        match RowKind::from_byte(byte) {
+            Some(RowKind::Format) => self.format = format::format(&mut from, "format")?,
+            Some(RowKind::Shard) => {
                 from.version("shard row version", VERSION)?;
                 self.clock = from.varint()?;
                 self.epoch = from.varint()?;
@@ -305,39 +328,40 @@ impl State {
                 self.next_group = from.u32("next group")?;
                 from.varint()?;
             }
-            b'F' => {
+            Some(RowKind::File) => {
                 let hash = at.array()?;
-                match (sightings::at_place(&hash), audit::at_place(&hash)) {
-                    (Some(seen), _) => self.sightings.load(seen, &mut from)?,
+                match (seen_clients::parse_pseudo_hash(&hash), audit::parse_pseudo_hash(&hash)) {
+                    (Some(seen), _) => self.seen_clients.load(seen, &mut from)?,
                     (_, Some(at)) => self.audit.load(at, from.rest()),
                     _ if hash == WALL_CLOCK => self.wall = WallClock::decode(&mut from)?,
                     _ => drop(self.files.insert(hash, SchemaFile { bytes: from.rest().into() })),
                 }
             }
-            b'Q' => {
+            Some(RowKind::Queue) => {
                 let id = QueueId(u32::from_be_bytes(at.array()?));
                 let part = at.byte()?;
                 if OPTIONAL_QUEUE_ROWS.contains(&part) {
                     return Ok(());
                 }
-                if part == 0 {
+                let part = QueueRow::from_byte(part).ok_or(DecodeError::Newer { what: "queue row", number: u64::from(part) })?;
+                if part == QueueRow::Queue {
                     let queue = Queue::decode(id, &mut from)?;
                     self.names.insert(Arc::clone(&queue.name), id);
                     self.queues.insert(id, queue);
                 } else {
                     let queue = self.queues.get_mut(&id).ok_or(DecodeError::Invalid { field: "queue of a row", value: u64::from(id.0) })?;
                     match part {
-                        SCHEDULE | SCHEDULE_PROGRESS => self.load_schedule(id, part, at.rest(), &mut from)?,
+                        QueueRow::Schedule | QueueRow::ScheduleProgress => self.load_schedule(id, part, at.rest(), &mut from)?,
                         _ => load_part(queue, part, &mut at, &mut from)?,
                     }
                 }
             }
-            b'T' => {
+            Some(RowKind::Token) => {
                 let name = std::str::from_utf8(at.rest()).map_err(|_| DecodeError::Utf8)?;
                 self.tokens.insert(name.into(), from.rest().into());
             }
-            other if OPTIONAL_ROWS.contains(&other) => return Ok(()),
-            other => return Err(DecodeError::Newer { what: "row type", number: u64::from(other) }),
+            None if OPTIONAL_ROWS.contains(&byte) => return Ok(()),
+            None => return Err(DecodeError::Newer { what: "row type", number: u64::from(byte) }),
         }
         from.finish()
     }
@@ -356,34 +380,34 @@ impl State {
     }
 }
 
-fn load_part(queue: &mut Queue, part: u8, at: &mut Decoder<'_>, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+fn load_part(queue: &mut Queue, part: QueueRow, at: &mut Decoder<'_>, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
     match part {
-        1 => queue.schemas.versions.push(Arc::new(SchemaRecord::decode(from)?)),
-        2 => {
+        QueueRow::SchemaVersion => queue.schemas.versions.push(Arc::new(SchemaRecord::decode(from)?)),
+        QueueRow::Group => {
             let group = Group::decode(GroupId(u32::from_be_bytes(at.array()?)), from)?;
             queue.group_names.insert(group.name.clone(), group.id);
             queue.groups.insert(group.id, group);
         }
-        3 => queue.messages.decode_chunk(u64::from_be_bytes(at.array()?), from)?,
-        4 => {
+        QueueRow::Chunk => queue.messages.decode_chunk(u64::from_be_bytes(at.array()?), from)?,
+        QueueRow::IdempotencyKey => {
             from.version("idempotency row version", VERSION)?;
             let remembered = Remembered { id: MessageId(from.array()?), seq: from.varint()?.checked_sub(1), until: from.varint()? };
             let rest = from.rest();
             queue.dedup.record(std::str::from_utf8(rest).map_err(|_| DecodeError::Utf8)?, remembered);
         }
-        30 => queue.schemas.decode_marks(from)?,
-        5 => {
+        QueueRow::SchemaMarks => queue.schemas.decode_marks(from)?,
+        QueueRow::Delayed => {
             from.version("delayed message version", VERSION)?;
             let key = DelayedKey { due: u64::from_be_bytes(at.array()?), number: u64::from_be_bytes(at.array()?) };
             queue.delayed.decode(key, from)?;
         }
-        6 => queue.retries.decode(at.array()?, from)?,
-        7 => {
+        QueueRow::Retries => queue.retries.decode(at.array()?, from)?,
+        QueueRow::Controls => {
             let group = if at.is_empty() { None } else { Some(GroupId(u32::from_be_bytes(at.array()?))) };
             let lost = DecodeError::Invalid { field: "group of controls", value: group.map_or(0, |group| u64::from(group.0)) };
             *queue.controls_mut(group).ok_or(lost)? = Controls::decode(from)?;
         }
-        other => return Err(DecodeError::Newer { what: "queue row", number: u64::from(other) }),
+        QueueRow::Queue | QueueRow::Schedule | QueueRow::ScheduleProgress => unreachable!("`State::load` reads these rows itself"),
     }
     Ok(())
 }

@@ -30,11 +30,11 @@ const WATCH: ClientKey = [0; 16];
 const VERSION: u8 = 1;
 
 /// Where a descriptor file has its hash.
-pub(crate) type Place = [u8; 32];
+pub(crate) type PseudoHash = [u8; 32];
 
 /// All that is known.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Sightings {
+pub(crate) struct SeenClients {
     /// By client the last day and what was noted then.
     seen: BTreeMap<ClientKey, (u32, Arc<[u8]>)>,
     /// The epoch in which somebody notes clients, and since when that was so without a gap.
@@ -42,7 +42,7 @@ pub(crate) struct Sightings {
     /// The last day of any client.
     newest: u32,
     /// Places of rows that are to be written or removed.
-    dirty: Vec<Place>,
+    dirty: Vec<PseudoHash>,
 }
 
 /// The day of a time.
@@ -51,26 +51,26 @@ fn day(at: Millis) -> u32 {
 }
 
 /// The place of a client's entry at that time.
-pub(crate) fn place(client: &ClientKey, at: Millis) -> Place {
-    place_of(client, day(at))
+pub(crate) fn pseudo_hash(client: &ClientKey, at: Millis) -> PseudoHash {
+    pseudo_hash_of(client, day(at))
 }
 
 /// The place of the entry that says that clients are noted from now on.
-pub(crate) fn watch_place() -> Place {
-    place_of(&WATCH, 0)
+pub(crate) fn watch_pseudo_hash() -> PseudoHash {
+    pseudo_hash_of(&WATCH, 0)
 }
 
-fn place_of(client: &ClientKey, day: u32) -> Place {
-    let mut place = [0; 32];
-    place[..12].copy_from_slice(&MARK);
-    place[12..28].copy_from_slice(client);
-    place[28..].copy_from_slice(&day.to_be_bytes());
-    place
+fn pseudo_hash_of(client: &ClientKey, day: u32) -> PseudoHash {
+    let mut pseudo_hash = [0; 32];
+    pseudo_hash[..12].copy_from_slice(&MARK);
+    pseudo_hash[12..28].copy_from_slice(client);
+    pseudo_hash[28..].copy_from_slice(&day.to_be_bytes());
+    pseudo_hash
 }
 
 /// The client and the day of a place; `None`: a descriptor file is there.
-pub(crate) fn at_place(place: &Place) -> Option<(ClientKey, u32)> {
-    let (mark, rest) = place.split_at(12);
+pub(crate) fn parse_pseudo_hash(pseudo_hash: &PseudoHash) -> Option<(ClientKey, u32)> {
+    let (mark, rest) = pseudo_hash.split_at(12);
     let (client, day) = rest.split_at(16);
     (mark == MARK).then(|| (client.try_into().expect("16 bytes"), u32::from_be_bytes(day.try_into().expect("4 bytes"))))
 }
@@ -80,7 +80,7 @@ pub(crate) fn is_watch(client: &ClientKey) -> bool {
     *client == WATCH
 }
 
-impl Sightings {
+impl SeenClients {
     /// What was noted of each client last.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&ClientKey, &[u8])> {
         self.seen.iter().map(|(client, (_, facts))| (client, &**facts))
@@ -98,13 +98,13 @@ impl Sightings {
             old.iter().for_each(|client| self.forget(client));
         }
         self.forget(&client);
-        self.dirty.push(place_of(&client, today));
+        self.dirty.push(pseudo_hash_of(&client, today));
         self.seen.insert(client, (today, facts.into()));
     }
 
     fn forget(&mut self, client: &ClientKey) {
         if let Some((day, _)) = self.seen.remove(client) {
-            self.dirty.push(place_of(client, day));
+            self.dirty.push(pseudo_hash_of(client, day));
         }
     }
 
@@ -114,17 +114,17 @@ impl Sightings {
         let goes_on = |last: u64| last == epoch || last + 1 == epoch && is_recent;
         let since = self.watch.filter(|(last, _)| goes_on(*last)).map_or(now, |(_, since)| since);
         self.watch = Some((epoch, since));
-        self.dirty.push(watch_place());
+        self.dirty.push(watch_pseudo_hash());
     }
 
     /// The rows that have changed since the last call; `None`: it is gone.
-    pub(crate) fn take_rows(&mut self) -> BTreeMap<Place, Option<Vec<u8>>> {
+    pub(crate) fn take_rows(&mut self) -> BTreeMap<PseudoHash, Option<Vec<u8>>> {
         let dirty = std::mem::take(&mut self.dirty);
-        dirty.into_iter().map(|place| (place, self.row(&place))).collect()
+        dirty.into_iter().map(|pseudo_hash| (pseudo_hash, self.row(&pseudo_hash))).collect()
     }
 
-    fn row(&self, place: &Place) -> Option<Vec<u8>> {
-        let (client, day) = at_place(place).expect("only such places are noted");
+    fn row(&self, pseudo_hash: &PseudoHash) -> Option<Vec<u8>> {
+        let (client, day) = parse_pseudo_hash(pseudo_hash).expect("only such places are noted");
         if is_watch(&client) {
             let (epoch, since) = self.watch?;
             let mut row = vec![VERSION];
@@ -149,7 +149,7 @@ impl Sightings {
         let facts = from.rest().into();
         self.newest = self.newest.max(day);
         match self.seen.get(&client) {
-            Some((last, _)) if *last > day => self.dirty.push(place_of(&client, day)),
+            Some((last, _)) if *last > day => self.dirty.push(pseudo_hash_of(&client, day)),
             _ => {
                 self.forget(&client);
                 self.seen.insert(client, (day, facts));
@@ -163,43 +163,43 @@ impl Sightings {
 mod tests {
     use super::*;
 
-    fn noted(sightings: &Sightings) -> Vec<(u8, &[u8])> {
-        sightings.iter().map(|(client, facts)| (client[0], facts)).collect()
+    fn noted(seen_clients: &SeenClients) -> Vec<(u8, &[u8])> {
+        seen_clients.iter().map(|(client, facts)| (client[0], facts)).collect()
     }
 
     #[test]
     fn a_client_has_one_row_which_goes_when_it_is_not_seen_for_a_month() {
-        let mut sightings = Sightings::default();
-        sightings.saw(5 * DAY_MS, [1; 16], b"a".to_vec());
-        sightings.saw(5 * DAY_MS, [2; 16], b"b".to_vec());
-        sightings.saw(6 * DAY_MS, [1; 16], b"c".to_vec());
-        assert_eq!(noted(&sightings), [(1, &b"c"[..]), (2, b"b")]);
-        let rows = sightings.take_rows();
-        let mut loaded = Sightings::default();
-        let kept = rows.iter().filter_map(|(place, row)| Some((at_place(place)?, row.as_ref()?)));
+        let mut seen_clients = SeenClients::default();
+        seen_clients.saw(5 * DAY_MS, [1; 16], b"a".to_vec());
+        seen_clients.saw(5 * DAY_MS, [2; 16], b"b".to_vec());
+        seen_clients.saw(6 * DAY_MS, [1; 16], b"c".to_vec());
+        assert_eq!(noted(&seen_clients), [(1, &b"c"[..]), (2, b"b")]);
+        let rows = seen_clients.take_rows();
+        let mut loaded = SeenClients::default();
+        let kept = rows.iter().filter_map(|(pseudo_hash, row)| Some((parse_pseudo_hash(pseudo_hash)?, row.as_ref()?)));
         kept.for_each(|(at, row)| loaded.load(at, &mut Decoder::new(row)).expect("it was just written"));
-        assert_eq!((loaded, rows.len()), (sightings.clone(), 3));
-        sightings.saw((5 + 32) * DAY_MS, [3; 16], b"d".to_vec());
-        assert_eq!(noted(&sightings), [(1, &b"c"[..]), (3, b"d")]);
+        assert_eq!((loaded, rows.len()), (seen_clients.clone(), 3));
+        seen_clients.saw((5 + 32) * DAY_MS, [3; 16], b"d".to_vec());
+        assert_eq!(noted(&seen_clients), [(1, &b"c"[..]), (3, b"d")]);
     }
 
     #[test]
     fn an_epoch_in_which_nobody_noted_clients_begins_anew() {
-        let mut sightings = Sightings::default();
+        let mut seen_clients = SeenClients::default();
         for (now, epoch, since) in [(10, 3, 10), (20, 4, 10), (25, 4, 10), (30, 6, 30), (40, 7, 30)] {
-            sightings.watched(now, epoch);
-            assert_eq!(sightings.since(), Some(since), "epoch {epoch}");
+            seen_clients.watched(now, epoch);
+            assert_eq!(seen_clients.since(), Some(since), "epoch {epoch}");
         }
     }
 
     #[test]
     fn an_epoch_after_a_week_without_clients_begins_anew() {
-        let mut sightings = Sightings::default();
-        sightings.watched(DAY_MS, 1);
-        sightings.saw(40 * DAY_MS, [1; 16], b"a".to_vec());
+        let mut seen_clients = SeenClients::default();
+        seen_clients.watched(DAY_MS, 1);
+        seen_clients.saw(40 * DAY_MS, [1; 16], b"a".to_vec());
         for (day, epoch, since) in [(47, 2, 1), (60, 2, 1), (60, 3, 60)] {
-            sightings.watched(day * DAY_MS, epoch);
-            assert_eq!(sightings.since(), Some(since * DAY_MS), "day {day}, epoch {epoch}");
+            seen_clients.watched(day * DAY_MS, epoch);
+            assert_eq!(seen_clients.since(), Some(since * DAY_MS), "day {day}, epoch {epoch}");
         }
     }
 }

@@ -7,8 +7,8 @@ mod controls;
 mod dead_letter_queues;
 mod delays;
 mod filters;
-mod mend;
 mod moves;
+mod repair;
 mod schedules;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,18 +22,18 @@ use crate::controls::Controls;
 use crate::delayed::DelayedKey;
 use crate::entry::{Applied, AttemptEnded, Body, Cause, Entry, Item, ItemKey, Publish, Settle};
 use crate::format::Format;
-use crate::gone::Gone;
 use crate::group::{Attempt, Group};
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::interval::IntervalSet;
 use crate::messages::{CHUNK, Facts};
 use crate::options::{Mode, QueueOptions};
 use crate::queue::{Queue, Remembered};
+use crate::removed_seqs::RemovedSeqs;
 use crate::retries::ClientId;
 use crate::row::{self, RowChange};
 use crate::schedule::{self, Schedules};
 use crate::schema::{SchemaFile, SchemaRecord};
-use crate::sightings::{ClientKey, Sightings};
+use crate::seen_clients::{ClientKey, SeenClients};
 use crate::wall_clock::WallClock;
 
 /// Everything durable of one shard.
@@ -49,7 +49,7 @@ pub struct State {
     pub(crate) queues: FxHashMap<QueueId, Queue>,
     pub(crate) names: BTreeMap<Arc<str>, QueueId>,
     pub(crate) files: BTreeMap<[u8; 32], SchemaFile>,
-    pub(crate) sightings: Sightings,
+    pub(crate) seen_clients: SeenClients,
     /// What is kept of each token, by its name. What it means is the shell's.
     pub(crate) tokens: BTreeMap<Arc<str>, Arc<[u8]>>,
     pub(crate) audit: Audit,
@@ -82,7 +82,7 @@ struct Dirty {
     delayed_through: BTreeMap<QueueId, DelayedKey>,
     removed: BTreeMap<(QueueId, Space), IntervalSet>,
     /// Removed messages that had a sequence. Their chunks have changed, too.
-    gone: Gone,
+    gone: RemovedSeqs,
     dropped: Vec<QueueId>,
     tokens: BTreeSet<Arc<str>>,
     wall: bool,
@@ -152,13 +152,13 @@ impl State {
 
     /// What was noted last of each client that was seen in the last month.
     pub fn clients_seen(&self) -> impl Iterator<Item = (&ClientKey, &[u8])> {
-        self.sightings.iter()
+        self.seen_clients.iter()
     }
 
     /// Since when clients are noted without a gap; `None`: they are not.
     #[must_use]
     pub fn clients_watched_since(&self) -> Option<Millis> {
-        self.sightings.since()
+        self.seen_clients.since()
     }
 
     /// What is kept of each token, by name.
@@ -290,11 +290,11 @@ impl State {
                 Applied::Nothing
             }
             Body::ClientSeen { client, facts } => {
-                self.sightings.saw(now, client, facts);
+                self.seen_clients.saw(now, client, facts);
                 Applied::Nothing
             }
             Body::ClientsWatched => {
-                self.sightings.watched(now, self.epoch);
+                self.seen_clients.watched(now, self.epoch);
                 Applied::Nothing
             }
             Body::Token { name, facts } => {
@@ -604,7 +604,9 @@ impl State {
         let mut rows = vec![row::shard(self)];
         rows.extend(dirty.format.then(|| row::format(self.format)));
         rows.extend(dirty.wall.then(|| row::wall_clock(&self.wall)));
-        rows.extend(self.sightings.take_rows().into_iter().chain(self.audit.take_rows()).map(|(place, row)| row::noted(&place, row)));
+        rows.extend(
+            self.seen_clients.take_rows().into_iter().chain(self.audit.take_rows()).map(|(pseudo_hash, row)| row::noted(&pseudo_hash, row)),
+        );
         rows.extend(dirty.dropped.iter().map(|id| row::dropped(*id)));
         rows.extend(dirty.tokens.iter().map(|name| row::token(name, self.tokens.get(name))));
         let queue = |id| self.queues.get(&id);

@@ -9,7 +9,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use prost::Message;
 use qwerq_core::SessionId;
-use qwerq_core::dispatch::{RUN_MAX, Redeemed};
+use qwerq_core::dispatch::{KEY_BATCH_MAX, Redeemed};
 use qwerq_core::entry::MESSAGES_PER_ENTRY_MAX;
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
@@ -133,7 +133,7 @@ impl LocalSession {
     pub async fn receive(&mut self, receive: Receive) -> Result<Vec<Received>, wire::Error> {
         let requester = self.permit(Opcode::Fetch, local::consuming(&receive.queue, &receive.group))?;
         let Receive { queue, group, max, wait_ms, visibility_timeout_ms, runs } = receive;
-        check_count("messages", max as usize, RUN_MAX)?;
+        check_count("messages", max as usize, KEY_BATCH_MAX)?;
         let with = WithReceipts { runs, hides_nothing: visibility_timeout_ms == Some(0) };
         let visibility_timeout_ms = visibility_timeout_ms.unwrap_or(0);
         let fetch = wire::Fetch { queue, group, max, wait_ms, visibility_timeout_ms, detached: true, ..wire::Fetch::default() };

@@ -1,6 +1,6 @@
 //! [`Packed`]: a sorted map from [`DelayedKey`] to a few bytes, which takes little more memory than those bytes.
 //!
-//! Neighbours share one buffer, a run. A record in it has its key as two differences from the run's base, and then its value. This module
+//! Neighbours share one buffer, a block. A record in it has its key as two differences from the block's base, and then its value. This module
 //! does not know what a value means. Read on in `delayed.rs`.
 
 use std::collections::BTreeMap;
@@ -9,20 +9,20 @@ use std::ops::Range;
 use super::DelayedKey;
 use crate::codec::{Decoder, put_bytes, put_varint};
 
-/// A longer run is split. A search reads half a run, and each run costs about 140 bytes besides its records.
-const RUN_BYTES: usize = 512;
+/// A longer block is split. A search reads half a block, and each block costs about 140 bytes besides its records.
+const BLOCK_BYTES: usize = 512;
 
 /// The map.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Packed {
-    /// No run is empty. Each one stands under a key that is at most its first, and above all keys of the run before it.
-    runs: BTreeMap<DelayedKey, Run>,
+    /// No block is empty. Each one stands under a key that is at most its first, and above all keys of the block before it.
+    blocks: BTreeMap<DelayedKey, Block>,
 }
 
 #[derive(Debug, Clone)]
-struct Run {
+struct Block {
     base: DelayedKey,
-    /// No key of the run is higher.
+    /// No key of the block is higher.
     last: DelayedKey,
     bytes: Vec<u8>,
 }
@@ -30,59 +30,59 @@ struct Run {
 struct Record<'a> {
     key: DelayedKey,
     value: &'a [u8],
-    /// Where it is in its run.
+    /// Where it is in its block.
     place: Range<usize>,
 }
 
 impl Packed {
     /// The entries from `from` on, in order.
     pub(super) fn since(&self, from: DelayedKey) -> impl Iterator<Item = (DelayedKey, &[u8])> {
-        let start = self.runs.range(..=from).next_back().map_or(from, |(start, _)| *start);
-        let records = self.runs.range(start..).flat_map(|(_, run)| run.records());
+        let start = self.blocks.range(..=from).next_back().map_or(from, |(start, _)| *start);
+        let records = self.blocks.range(start..).flat_map(|(_, block)| block.records());
         records.skip_while(move |record| record.key < from).map(|record| (record.key, record.value))
     }
 
     pub(super) fn first(&self) -> Option<DelayedKey> {
-        Some(self.runs.first_key_value()?.1.records().next()?.key)
+        Some(self.blocks.first_key_value()?.1.records().next()?.key)
     }
 
     pub(super) fn get(&self, key: DelayedKey) -> Option<&[u8]> {
-        Some(self.runs.range(..=key).next_back()?.1.find(key)?.value)
+        Some(self.blocks.range(..=key).next_back()?.1.find(key)?.value)
     }
 
     /// Adds an entry with a new key.
     pub(super) fn insert(&mut self, key: DelayedKey, value: &[u8]) {
-        if self.runs.first_key_value().is_none_or(|(start, _)| key < *start) {
-            let first = self.runs.pop_first().map_or_else(|| Run::new(key), |(_, run)| run);
-            self.runs.insert(key, first);
+        if self.blocks.first_key_value().is_none_or(|(start, _)| key < *start) {
+            let first = self.blocks.pop_first().map_or_else(|| Block::new(key), |(_, block)| block);
+            self.blocks.insert(key, first);
         }
-        let (_, run) = self.runs.range_mut(..=key).next_back().expect("the first run begins at the key or before it");
-        run.insert(key, value);
-        if run.bytes.len() > RUN_BYTES
-            && let Some(half) = run.split()
+        let (_, block) = self.blocks.range_mut(..=key).next_back().expect("the first block begins at the key or before it");
+        block.insert(key, value);
+        if block.bytes.len() > BLOCK_BYTES
+            && let Some(half) = block.split()
         {
-            self.runs.insert(half.base, half);
+            self.blocks.insert(half.base, half);
         }
     }
 
     /// Removes an entry, and gives what `read` makes of its value.
     pub(super) fn remove<T>(&mut self, key: DelayedKey, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
-        let (&start, run) = self.runs.range_mut(..=key).next_back()?;
-        let Record { value, place, .. } = run.find(key)?;
+        let (&start, block) = self.blocks.range_mut(..=key).next_back()?;
+        let Record { value, place, .. } = block.find(key)?;
         let removed = read(value);
-        run.bytes.drain(place);
-        if run.bytes.is_empty() {
-            self.runs.remove(&start);
-        } else if run.bytes.len() < run.bytes.capacity() / 4 {
-            run.bytes.shrink_to_fit();
+        block.bytes.drain(place);
+        if block.bytes.is_empty() {
+            self.blocks.remove(&start);
+        } else if block.bytes.len() < block.bytes.capacity() / 4 {
+            block.bytes.shrink_to_fit();
         }
         Some(removed)
     }
 }
 
-impl Run {
-    fn new(base: DelayedKey) -> Run {
-        Run { base, last: base, bytes: Vec::new() }
+impl Block {
+    fn new(base: DelayedKey) -> Block {
+        Block { base, last: base, bytes: Vec::new() }
     }
 
     fn records(&self) -> impl Iterator<Item = Record<'_>> {
@@ -105,7 +105,7 @@ impl Run {
         let end = self.bytes.len();
         // A buffer that doubles would be half empty.
         if self.bytes.capacity() - end < value.len() + 16 {
-            self.bytes.reserve_exact(value.len() + RUN_BYTES / 4);
+            self.bytes.reserve_exact(value.len() + BLOCK_BYTES / 4);
         }
         put_varint(&mut self.bytes, difference(key.due, self.base.due));
         put_varint(&mut self.bytes, difference(key.number, self.base.number));
@@ -116,9 +116,9 @@ impl Run {
     }
 
     /// Takes off the records of the second half, unless one record reaches from the first half to the end.
-    fn split(&mut self) -> Option<Run> {
+    fn split(&mut self) -> Option<Block> {
         let mut moving = self.records().skip_while(|record| record.place.start < self.bytes.len() / 2).peekable();
-        let (mut half, at) = moving.peek().map(|first| (Run::new(first.key), first.place.start))?;
+        let (mut half, at) = moving.peek().map(|first| (Block::new(first.key), first.place.start))?;
         moving.for_each(|record| half.insert(record.key, record.value));
         self.bytes.truncate(at);
         self.bytes.shrink_to_fit();
@@ -175,7 +175,7 @@ mod tests {
         for due in orders {
             let mut packed = Packed::default();
             (0..COUNT).for_each(|number| packed.insert(DelayedKey { due: 1_800_000_000_000 + due(number), number }, &[1]));
-            let bytes: usize = packed.runs.values().map(|run| run.bytes.capacity() + 2 * size_of::<(DelayedKey, Run)>()).sum();
+            let bytes: usize = packed.blocks.values().map(|block| block.bytes.capacity() + 2 * size_of::<(DelayedKey, Block)>()).sum();
             assert!(bytes as u64 <= 16 * COUNT, "{bytes} bytes");
         }
     }

@@ -1,9 +1,11 @@
 //! What a durable change means for leases, retries, key locks and whoever waits.
 
-use super::group_run::Context;
-use super::isolation::Isolation;
-use super::limits::Start;
-use super::{Dispatch, GroupKey, NoticeKind, adaptive};
+use crate::dispatch::consumers::adaptive::is_controlled;
+use crate::dispatch::consumers::notices::NoticeKind;
+use crate::dispatch::context::Context;
+use crate::dispatch::select::limits::InitialRates;
+use crate::dispatch::select::suspects::Isolation;
+use crate::dispatch::{Dispatch, GroupKey};
 use crate::entry::{Applied, AttemptEnded, Origin, Rerouted};
 use crate::group::Group;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
@@ -63,7 +65,7 @@ impl Dispatch {
                 match Context::of(state, key, now) {
                     None => self.drop_group(key),
                     Some(context) if !self.groups.contains_key(&key) => {
-                        self.add_group(context, Start::default());
+                        self.add_group(context, InitialRates::default());
                         self.groups.get_mut(&key).expect("just added").is_new = true;
                     }
                     Some(_) => {}
@@ -101,10 +103,10 @@ impl Dispatch {
 
     /// New options or controls may change limits and pauses, and decide otherwise about suspects.
     fn rules_changed(&mut self, state: &State, key: GroupKey) {
-        let (Some(queue), Some(run)) = (state.queue(key.queue), self.groups.get_mut(&key)) else { return };
-        run.review();
-        let was_controlled = std::mem::replace(&mut run.is_controlled, adaptive::is_controlled(queue, &queue.groups()[&key.group]));
-        if was_controlled && !run.is_controlled {
+        let (Some(queue), Some(live)) = (state.queue(key.queue), self.groups.get_mut(&key)) else { return };
+        live.review();
+        let was_controlled = std::mem::replace(&mut live.is_controlled, is_controlled(queue, &queue.groups()[&key.group]));
+        if was_controlled && !live.is_controlled {
             self.open_windows(key);
         }
         self.recall_for_rules(state, key);
@@ -134,16 +136,16 @@ impl Dispatch {
 
     fn settled(&mut self, state: &State, key: GroupKey, seqs: impl Iterator<Item = Seq>) {
         let Some(group) = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group)) else { return };
-        let Some(run) = self.groups.get_mut(&key) else { return };
+        let Some(live) = self.groups.get_mut(&key) else { return };
         for seq in seqs {
-            if let Some(counter) = run.leased.remove(&seq) {
-                let lease = self.leases.end(run, &mut self.subscriptions, &mut self.closed, counter);
+            if let Some(counter) = live.leased.remove(&seq) {
+                let lease = self.leases.end(live, &mut self.subscriptions, &mut self.closed, counter);
                 self.leases.notify(counter, &lease, NoticeKind::Removed);
-                self.retention.lease_ended(key, run);
+                self.retention.lease_ended(key, live);
             } else {
-                run.lanes.may_hold_settled = true;
+                live.lanes.may_hold_settled = true;
             }
-            if let Some(at) = run.forget(seq, group) {
+            if let Some(at) = live.forget(seq, group) {
                 self.retries.remove(&(at, key, seq));
             }
         }
@@ -165,26 +167,26 @@ impl Dispatch {
         let key = GroupKey { queue: attempt.queue, group: attempt.group };
         let Some(group) = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group)) else { return };
         for ended in &attempt.ended {
-            let Some(run) = self.groups.get(&key) else { return };
-            if let Some(&counter) = run.leased.get(&ended.seq) {
+            let Some(live) = self.groups.get(&key) else { return };
+            if let Some(&counter) = live.leased.get(&ended.seq) {
                 self.free(counter);
             }
             // A purge of the same batch may have taken the message.
             if group.is_settled(ended.seq) {
                 continue;
             }
-            let run = self.groups.get_mut(&key).expect("looked up above");
+            let live = self.groups.get_mut(&key).expect("looked up above");
             // An operator's retry meets a message that waits for its time, or to be delivered alone.
-            if let Some(at) = run.backing_off.remove(&ended.seq) {
+            if let Some(at) = live.backing_off.remove(&ended.seq) {
                 self.retries.remove(&(at, key, ended.seq));
             }
-            if run.suspects.contains_key(&ended.seq) {
+            if live.suspects.contains_key(&ended.seq) {
                 continue;
             }
             if ended.not_before <= now {
-                run.bring_back(ended.seq);
+                live.bring_back(ended.seq);
             } else {
-                run.backing_off.insert(ended.seq, ended.not_before);
+                live.backing_off.insert(ended.seq, ended.not_before);
                 self.retries.insert((ended.not_before, key, ended.seq));
             }
             self.sweeps.returned(key, ended.seq);
@@ -205,15 +207,15 @@ impl Dispatch {
 
     fn floor_group(&mut self, state: &State, key: GroupKey, to: Seq) {
         let Some(group) = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group)) else { return };
-        let Some(run) = self.groups.get(&key) else { return };
-        let mut gone: Vec<_> = run.leased.iter().filter(|(seq, _)| **seq < to).map(|(_, counter)| *counter).collect();
+        let Some(live) = self.groups.get(&key) else { return };
+        let mut gone: Vec<_> = live.leased.iter().filter(|(seq, _)| **seq < to).map(|(_, counter)| *counter).collect();
         gone.sort_unstable();
         for counter in gone {
             let lease = self.free(counter);
             self.leases.notify(counter, &lease, NoticeKind::Removed);
         }
-        let run = self.groups.get_mut(&key).expect("looked up above");
-        for (seq, at) in run.forget_below(to, group) {
+        let live = self.groups.get_mut(&key).expect("looked up above");
+        for (seq, at) in live.forget_below(to, group) {
             self.retries.remove(&(at, key, seq));
         }
         self.make_runnable(key);
@@ -221,11 +223,11 @@ impl Dispatch {
 
     /// A group begins anew: its leases, retries and key locks are void, its consumers stay.
     fn sought(&mut self, state: &State, key: GroupKey) {
-        let Some(run) = self.groups.get(&key) else { return };
-        run.backing_off.iter().for_each(|(seq, at)| {
+        let Some(live) = self.groups.get(&key) else { return };
+        live.backing_off.iter().for_each(|(seq, at)| {
             self.retries.remove(&(*at, key, *seq));
         });
-        let mut gone: Vec<_> = run.leased.values().copied().collect();
+        let mut gone: Vec<_> = live.leased.values().copied().collect();
         gone.sort_unstable();
         for counter in gone {
             let lease = self.free(counter);
@@ -233,35 +235,35 @@ impl Dispatch {
         }
         self.unreserve(key);
         let floor = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group)).map_or(0, Group::ack_floor);
-        let run = self.groups.get_mut(&key).expect("looked up above");
-        run.restart(floor);
-        run.sought_after = (self.leases.ids.epoch, self.leases.newest());
+        let live = self.groups.get_mut(&key).expect("looked up above");
+        live.restart(floor);
+        live.sought_after = (self.leases.ids.epoch, self.leases.newest());
         self.sweeps.again(key.queue);
         self.make_runnable(key);
     }
 
     fn note_skipped(&mut self, queue: QueueId, skipped: &[(GroupId, u64)]) {
         for (group, count) in skipped {
-            if let Some(run) = self.groups.get_mut(&GroupKey { queue, group: *group }) {
-                run.skipped += count;
+            if let Some(live) = self.groups.get_mut(&GroupKey { queue, group: *group }) {
+                live.skipped += count;
             }
         }
     }
 
     fn drop_group(&mut self, key: GroupKey) {
-        let Some(run) = self.groups.remove(&key) else { return };
+        let Some(live) = self.groups.remove(&key) else { return };
         self.listed.remove(&key);
         self.followers.remove(&key);
-        self.steps.forget(key, &run);
-        run.backing_off.iter().for_each(|(seq, at)| {
+        self.steps.forget(key, &live);
+        live.backing_off.iter().for_each(|(seq, at)| {
             self.retries.remove(&(*at, key, *seq));
         });
-        if let Some(Isolation::Reserved { until, .. }) = run.isolation {
+        if let Some(Isolation::Reserved { until, .. }) = live.isolation {
             self.isolations.remove(&(until, key));
         }
         self.retention.forget_group(key);
         self.retention.leases_gone(key.queue);
-        if run.consumers > 0 {
+        if live.consumers > 0 {
             let of_group = self.subscriptions.iter().filter(|(_, subscription)| subscription.group == key);
             for subscription in of_group.map(|(key, _)| *key).collect::<Vec<_>>() {
                 self.forget_skip(subscription);
@@ -270,10 +272,10 @@ impl Dispatch {
                 self.ended.push(subscription);
             }
         }
-        if !run.leased.is_empty() {
+        if !live.leased.is_empty() {
             self.closed.retain(|_, subscription| subscription.group != key);
         }
-        run.leased.values().for_each(|counter| {
+        live.leased.values().for_each(|counter| {
             self.leases.remove(*counter);
         });
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::failure::{DeadLetter, Reason};
-use super::{Dispatch, Ending, GroupKey, Proposal};
+use crate::dispatch::lease::failure::{DeadLetter, Reason};
+use crate::dispatch::{Dispatch, Ending, GroupKey, Proposal};
 use crate::ids::{Millis, QueueId, Seq};
 use crate::options::OnExpiry;
 use crate::queue::Queue;
@@ -16,7 +16,7 @@ const PER_SWEEP_MAX: usize = 1_000;
 
 /// When which queue is swept.
 #[derive(Debug, Default)]
-pub(super) struct Sweeps {
+pub(crate) struct Sweeps {
     /// What has expired up to then was looked at, in the queues that hold something that expires.
     swept: FxHashMap<QueueId, Millis>,
     /// Sweeps that have proposed as much as one look may: where they go on, and up to which expiry they look.
@@ -33,7 +33,7 @@ pub(super) struct Sweeps {
 
 impl Sweeps {
     /// Something in a queue expires at `at`, or has: a delayed message may come after its own end.
-    pub(super) fn schedule(&mut self, queue: QueueId, at: Millis) {
+    pub(crate) fn schedule(&mut self, queue: QueueId, at: Millis) {
         let swept = self.swept.entry(queue).or_insert(0);
         *swept = (*swept).min(at.saturating_sub(1));
         let next = self.next.entry(queue).or_insert(Millis::MAX);
@@ -45,17 +45,17 @@ impl Sweeps {
     }
 
     /// Lets the sweeps wait that make dead letters.
-    pub(super) fn hold(&mut self) {
+    pub(crate) fn hold(&mut self) {
         self.held.get_or_insert_default();
     }
 
     /// Goes on with the sweeps that have waited.
-    pub(super) fn resume(&mut self, now: Millis) {
+    pub(crate) fn resume(&mut self, now: Millis) {
         self.held.take().into_iter().flatten().for_each(|queue| self.schedule(queue, now));
     }
 
     /// A queue's groups changed: what has expired may be somebody's again, or nobody's.
-    pub(super) fn again(&mut self, queue: QueueId) {
+    pub(crate) fn again(&mut self, queue: QueueId) {
         if self.swept.contains_key(&queue) {
             self.parts.remove(&queue);
             self.schedule(queue, 0);
@@ -63,7 +63,7 @@ impl Sweeps {
     }
 
     /// Messages are not there any more.
-    pub(super) fn gone(&mut self, queue: QueueId, seqs: &[Seq]) {
+    pub(crate) fn gone(&mut self, queue: QueueId, seqs: &[Seq]) {
         if !self.leaving.is_empty() {
             for seq in seqs {
                 self.leaving.remove(&(queue, *seq));
@@ -72,11 +72,11 @@ impl Sweeps {
     }
 
     /// What lies below `to` is not there any more.
-    pub(super) fn gone_below(&mut self, queue: QueueId, to: Seq) {
+    pub(crate) fn gone_below(&mut self, queue: QueueId, to: Seq) {
         self.leaving.retain(|(of, seq)| *of != queue || *seq >= to);
     }
 
-    pub(super) fn forget(&mut self, queue: QueueId) {
+    pub(crate) fn forget(&mut self, queue: QueueId) {
         self.leaving.retain(|(of, _)| *of != queue);
         self.swept.remove(&queue);
         self.parts.remove(&queue);
@@ -87,13 +87,13 @@ impl Sweeps {
     }
 
     /// A message is nobody's any more, and may have expired while it was somebody's.
-    pub(super) fn returned(&mut self, key: GroupKey, seq: Seq) {
+    pub(crate) fn returned(&mut self, key: GroupKey, seq: Seq) {
         if self.swept.contains_key(&key.queue) {
             self.returned.push((key, seq));
         }
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         if self.returned.is_empty() { self.by_time.first().map(|(at, _)| *at) } else { Some(0) }
     }
 
@@ -111,7 +111,7 @@ impl Sweeps {
 
 impl Dispatch {
     /// Proposes the end of what has expired and is not leased.
-    pub(super) fn expire(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
+    pub(crate) fn expire(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
         for (key, seq) in std::mem::take(&mut self.sweeps.returned) {
             let Some(queue) = state.queue(key.queue) else { continue };
             if queue.messages().get(seq).is_some_and(|facts| facts.is_expired(now)) {
@@ -153,14 +153,14 @@ impl Dispatch {
 
     fn expire_in_group(&mut self, queue: &Queue, key: GroupKey, seq: Seq, now: Millis, proposals: &mut Vec<Proposal>) {
         // What does not match the group's filter must not become its dead letter. The filter reports a match that has expired.
-        if self.groups.get(&key).and_then(|run| run.filter.as_ref()).is_some_and(|filter| !filter.has_passed(seq)) {
+        if self.groups.get(&key).and_then(|live| live.filter.as_ref()).is_some_and(|filter| !filter.has_passed(seq)) {
             return;
         }
         let Some(group) = queue.groups().get(&key.group).filter(|group| !group.is_settled(seq)) else { return };
-        let Some(run) = self.groups.get_mut(&key) else { return };
-        if !run.leased.contains_key(&seq) && run.leaving.insert(seq) {
+        let Some(live) = self.groups.get_mut(&key) else { return };
+        if !live.leased.contains_key(&seq) && live.leaving.insert(seq) {
             proposals.push(expiry_of(queue, Some((key, group.attempts().get(&seq).copied())), seq, now));
-            if run.suspects.contains_key(&seq) {
+            if live.suspects.contains_key(&seq) {
                 // Nobody needs to be kept for it any more.
                 self.make_runnable(key);
             }

@@ -1,80 +1,54 @@
 //! What one group is about to deliver: where each of its messages is, and who has credit.
 //!
 //! A message that is not settled is in one place: beyond the cursor, behind its ordering key, in its lane, leased, backing off, or among
-//! the suspects. `eligibility.rs` and `choice.rs` move it towards a consumer. Here it comes back, or ends.
+//! the suspects. `select/eligibility.rs` and `select/choice.rs` move it towards a consumer. Here it comes back, or ends.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::controls::Rules;
-use crate::dispatch::GroupKey;
-use crate::dispatch::filtering::Filtering;
-use crate::dispatch::isolation::{Isolation, Suspect};
-use crate::dispatch::keys::Keys;
-use crate::dispatch::lanes::{Lanes, Slot};
-use crate::dispatch::limits::Meter;
-use crate::dispatch::line::Place;
-use crate::dispatch::offers::Offers;
-use crate::dispatch::pace::GroupPace;
-use crate::dispatch::runs::Runs;
-use crate::dispatch::seq_map::SeqMap;
-use crate::dispatch::steps::Step;
-use crate::dispatch::subscription::Subscription;
+use crate::dispatch::consumers::offers::Offers;
+use crate::dispatch::consumers::subscription::Subscription;
+use crate::dispatch::consumers::throughput::GroupThroughput;
+use crate::dispatch::lease::seq_map::SeqMap;
+use crate::dispatch::select::budget::StepBudget;
+use crate::dispatch::select::filtering::Filtering;
+use crate::dispatch::select::keys::{KeyBatches, Keys};
+use crate::dispatch::select::lanes::{Lanes, Slot};
+use crate::dispatch::select::limits::Meter;
+use crate::dispatch::select::line::PlaceInLine;
+use crate::dispatch::select::suspects::{Isolation, Suspect};
 use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
 use crate::properties::Priority;
-use crate::queue::Queue;
-use crate::state::State;
-
-/// What is durable of a group, and the time.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Context<'a> {
-    pub(super) queue: &'a Queue,
-    pub(super) group: &'a Group,
-    pub(super) now: Millis,
-}
-
-impl<'a> Context<'a> {
-    #[inline]
-    pub(super) fn of(state: &'a State, key: GroupKey, now: Millis) -> Option<Context<'a>> {
-        let queue = state.queue(key.queue)?;
-        Some(Context { queue, group: queue.groups().get(&key.group)?, now })
-    }
-
-    #[inline]
-    pub(super) fn rules(self) -> Rules<'a> {
-        self.queue.rules(self.group)
-    }
-}
 
 #[derive(Debug, Default)]
-pub(crate) struct GroupRun {
+pub(crate) struct GroupDispatch {
     /// No message from here on was looked at.
-    pub(super) cursor: Seq,
-    pub(super) keys: Keys,
-    pub(super) runs: Runs,
+    pub(crate) cursor: Seq,
+    pub(crate) keys: Keys,
+    pub(crate) batches: KeyBatches,
     /// For each lane: the retry that a pull with receipts got last, and the last one of that round.
-    pub(super) rounds: FxHashMap<Slot, (Place, Place)>,
-    pub(super) lanes: Lanes,
+    pub(crate) rounds: FxHashMap<Slot, (PlaceInLine, PlaceInLine)>,
+    pub(crate) lanes: Lanes,
     /// The epoch and the number of the last lease before its last seek. Receipts up to that one are void.
-    pub(super) sought_after: (u64, u64),
+    pub(crate) sought_after: (u64, u64),
     /// How far its filter is, if it has one.
-    pub(super) filter: Option<Box<Filtering>>,
+    pub(crate) filter: Option<Box<Filtering>>,
     /// It has skipped the messages below: it began behind them.
-    pub(super) skipped_below: Seq,
+    pub(crate) skipped_below: Seq,
     /// Its former filters have judged only messages below.
-    pub(super) formerly_judged_below: Seq,
+    pub(crate) formerly_judged_below: Seq,
     /// Messages behind the cursor that are no longer settled, until they are sorted.
-    pub(super) reopened: BTreeSet<Seq>,
+    pub(crate) reopened: BTreeSet<Seq>,
     /// Messages that were delivered before, and wait for a consumer again.
-    pub(super) ready: BTreeSet<Seq>,
+    pub(crate) ready: BTreeSet<Seq>,
     /// Those of them that are not sorted yet.
-    pub(super) returned: Vec<Seq>,
+    pub(crate) returned: Vec<Seq>,
     /// Messages that wait to be delivered alone.
-    pub(super) suspects: BTreeMap<Seq, Suspect>,
-    pub(super) isolation: Option<Isolation>,
+    pub(crate) suspects: BTreeMap<Seq, Suspect>,
+    pub(crate) isolation: Option<Isolation>,
     /// Leased messages and their lease's counter.
     pub(crate) leased: SeqMap<u64>,
     /// Messages that wait for their retry, and until when.
@@ -86,37 +60,37 @@ pub(crate) struct GroupRun {
     /// Messages that retention took since the last delivery.
     pub(crate) skipped: u64,
     /// Each message below is settled or was delivered.
-    pub(super) delivered_below: Cell<Seq>,
-    /// When it began to fall behind, while it is late. `symptoms.rs` keeps it.
-    pub(super) behind_since: Cell<Option<Millis>>,
+    pub(crate) delivered_below: Cell<Seq>,
+    /// When it began to fall behind, while it is late. `inspect/symptoms.rs` keeps it.
+    pub(crate) behind_since: Cell<Option<Millis>>,
     /// The deliveries of all lanes.
-    pub(super) meter: Meter,
-    /// See [`is_controlled`](super::adaptive::is_controlled).
-    pub(super) is_controlled: bool,
+    pub(crate) meter: Meter,
+    /// See [`is_controlled`](crate::dispatch::consumers::adaptive::is_controlled).
+    pub(crate) is_controlled: bool,
     /// No lease that a notice could ask for has a lower priority. `None`: it has had no such lease.
-    pub(super) lowest_leased: Option<Priority>,
+    pub(crate) lowest_leased: Option<Priority>,
     /// The last urgent message that has found no consumer with room, and since when.
-    pub(super) urgent: Option<(Seq, Millis)>,
-    pub(super) step: Step,
+    pub(crate) urgent: Option<(Seq, Millis)>,
+    pub(crate) step: StepBudget,
     /// When it is run again for its limits.
-    pub(super) wakes_at: Option<Millis>,
+    pub(crate) wakes_at: Option<Millis>,
     pub(crate) consumers: u32,
     /// Since when there is none.
     pub(crate) idle_since: Option<Millis>,
     /// It was created in this run, and has had no consumer.
-    pub(super) is_new: bool,
+    pub(crate) is_new: bool,
     /// The connection of the consumer that left last.
-    pub(super) last_consumer: Option<SessionId>,
-    pub(super) settled: GroupPace,
+    pub(crate) last_consumer: Option<SessionId>,
+    pub(crate) settled: GroupThroughput,
     /// Whether the group is in the list of runnable ones.
     pub(crate) queued: bool,
     /// Consumers with credit.
     offers: Offers,
 }
 
-impl GroupRun {
-    pub(crate) fn new(floor: Seq) -> GroupRun {
-        GroupRun { cursor: floor, skipped_below: floor, ..GroupRun::default() }
+impl GroupDispatch {
+    pub(crate) fn new(floor: Seq) -> GroupDispatch {
+        GroupDispatch { cursor: floor, skipped_below: floor, ..GroupDispatch::default() }
     }
 
     pub(crate) fn offer(&mut self, key: SubscriptionKey, subscription: &Subscription) {
@@ -166,21 +140,21 @@ impl GroupRun {
     }
 
     /// New options may give lanes other limits, and decide otherwise about who is a suspect.
-    pub(super) fn review(&mut self) {
+    pub(crate) fn review(&mut self) {
         self.ready.extend(std::mem::take(&mut self.suspects).into_keys());
         self.returned = self.ready.iter().copied().collect();
         self.lanes.review_all();
     }
 
     /// A message stays in its lane's count although its delivery ends.
-    pub(super) fn keep_lane(&mut self, seq: Seq, lane: Slot) {
+    pub(crate) fn pin_lane(&mut self, seq: Seq, lane: Slot) {
         if lane != Slot::UNNAMED && self.tried.insert(seq, lane).is_none() {
-            self.lanes.keep(lane);
+            self.lanes.pin(lane);
         }
     }
 
     /// A message that was delivered before waits for a consumer again.
-    pub(super) fn bring_back(&mut self, seq: Seq) {
+    pub(crate) fn bring_back(&mut self, seq: Seq) {
         if self.ready.insert(seq) {
             self.returned.push(seq);
         }
@@ -203,10 +177,10 @@ impl GroupRun {
         if !self.tried.is_empty()
             && let Some(lane) = self.tried.remove(&seq)
         {
-            self.lanes.let_go(lane);
+            self.lanes.unpin(lane);
         }
-        if !self.runs.is_empty() {
-            self.leave_run(seq);
+        if !self.batches.is_empty() {
+            self.leave_batch(seq);
         }
         if !self.keys.is_empty() {
             self.unlock_key_of(seq, group);
@@ -219,14 +193,14 @@ impl GroupRun {
         while let Some((next, lane)) = self.keys.pass_on(seq) {
             seq = next.seq();
             if !group.is_settled(seq) {
-                if self.runs.has(seq) {
+                if self.batches.has(seq) {
                     self.resume(seq);
                 } else {
                     self.lanes.add_new(lane, next);
                 }
-                return self.lanes.let_go(lane);
+                return self.lanes.unpin(lane);
             }
-            self.lanes.let_go(lane);
+            self.lanes.unpin(lane);
         }
     }
 
@@ -238,13 +212,13 @@ impl GroupRun {
         self.reopened = self.reopened.split_off(&to);
         self.suspects = self.suspects.split_off(&to);
         self.leaving.retain(|seq| *seq >= to);
-        self.runs.forget_below(to);
+        self.batches.forget_below(to);
         self.filter.iter_mut().for_each(|filter| filter.forget_below(to));
         let mut void: Vec<_> = self.backing_off.extract_if(|seq, _| *seq < to).collect();
         void.sort_unstable();
         let mut tried: Vec<_> = self.tried.extract_if(|seq, _| *seq < to).collect();
         tried.sort_unstable();
-        tried.into_iter().for_each(|(_, lane)| self.lanes.let_go(lane));
+        tried.into_iter().for_each(|(_, lane)| self.lanes.unpin(lane));
         for seq in self.keys.holders_below(to) {
             self.unlock_key_of(seq, group);
         }
@@ -254,15 +228,15 @@ impl GroupRun {
     /// Begins anew at `floor`; whoever consumes goes on, and so do the rates.
     pub(crate) fn restart(&mut self, floor: Seq) {
         self.lanes.restart();
-        let GroupRun { is_new, last_consumer, settled, .. } = *self;
-        let GroupRun { lanes, meter, is_controlled, wakes_at, consumers, idle_since, queued, offers, .. } = std::mem::take(self);
-        *self = GroupRun { lanes, meter, is_controlled, wakes_at, consumers, idle_since, queued, offers, ..GroupRun::new(floor) };
+        let GroupDispatch { is_new, last_consumer, settled, .. } = *self;
+        let GroupDispatch { lanes, meter, is_controlled, wakes_at, consumers, idle_since, queued, offers, .. } = std::mem::take(self);
+        *self = GroupDispatch { lanes, meter, is_controlled, wakes_at, consumers, idle_since, queued, offers, ..GroupDispatch::new(floor) };
         (self.is_new, self.last_consumer, self.settled) = (is_new, last_consumer, settled);
     }
 
     /// `leases` has the lane of each of its leases.
-    pub(super) fn check_invariants(&self, leases: impl Iterator<Item = Slot>) {
+    pub(crate) fn check_invariants(&self, leases: impl Iterator<Item = Slot>) {
         self.lanes.check_invariants(leases, self.keys.waiting() + self.tried.len() as u64);
-        self.check_runs();
+        self.check_batches();
     }
 }

@@ -2,50 +2,20 @@
 //!
 //! It checks a lease, then proposes lease-free changes ([`Proposal`]); the lease is held as *settling* until [`Dispatch::applied`] says
 //! that the change is durable. A restart or failover ends all leases without counting an attempt. It never sees a socket: a delivery
-//! names a subscription, and the shell knows whose it is. `eligibility.rs` says which messages can go, `limits.rs` when, and
-//! `choice.rs` which one goes first. Read on there, and in `lease.rs`, `applied.rs` and `isolation.rs`; `pull.rs` and `reader.rs` are the
+//! names a subscription, and the shell knows whose it is. `select/eligibility.rs` says which messages can go, `select/limits.rs` when, and
+//! `select/choice.rs` which one goes first. Read on there, and in `lease/lifecycle.rs`, `applied.rs` and `lease/isolation.rs`; `consumers/pull.rs` and `consumers/reader.rs` are the
 //! two other ways to get messages.
 
-mod adaptive;
 mod applied;
-mod attention;
-mod begun;
-mod choice;
-mod consumer;
-mod eligibility;
+mod consumers;
+mod context;
 mod expiry;
-mod explain;
-mod explain_flow;
-mod failure;
-mod figures;
-mod filtering;
-mod group_run;
-mod intervention;
-mod isolation;
-mod keys;
-mod lanes;
+mod group_dispatch;
+mod inspect;
 mod lease;
-mod leases;
-mod limits;
-mod line;
-mod notices;
-mod observed;
-mod offers;
-mod pace;
-mod postponed;
-mod pull;
-mod reader;
-mod recall;
-mod receipts;
-mod reopening;
 mod retention;
-mod runs;
-mod seq_map;
+mod select;
 mod steps;
-mod subscription;
-mod symptoms;
-mod turns;
-mod unmatched;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -57,34 +27,37 @@ use crate::ids::{GroupId, Millis, QueueId, Seq, SessionId, SubscriptionKey};
 use crate::queue::Queue;
 use crate::state::State;
 
-pub use consumer::Consumer;
+use consumers::adaptive::is_controlled;
+pub use consumers::notices::{Notice, NoticeKind};
+use consumers::reader::Readers;
+pub use consumers::reader::Reading;
+use consumers::subscription::Subscription;
+pub use consumers::subscription::{Bounds, DELIVERY_OVERHEAD_BYTES, Subscribe};
+pub use consumers::throughput::Settlements;
+use context::Context;
 use expiry::Sweeps;
-pub use explain::{Consumers, Head, Obstacle};
-pub use explain_flow::{AHEAD_COUNTED_MAX, Scope};
-use failure::Failure;
-pub use failure::{DeadLetter, Reason};
-use filtering::Filters;
-pub use filtering::Verdict;
-use group_run::{Context, GroupRun};
-pub use intervention::{Inapplicable, Intervention};
-pub use lease::LeaseId;
-use lease::{Lease, LeaseIds};
-use leases::Leases;
-use limits::Start;
-pub use notices::{Notice, NoticeKind};
-pub use observed::Holding;
-pub use pace::Settlements;
-use reader::Readers;
-pub use reader::Reading;
-pub use receipts::{Receipt, Redeemed, Redemption, Standing};
+use group_dispatch::GroupDispatch;
+pub use inspect::consumers::Consumer;
+pub use inspect::explain::Head;
+pub use inspect::explain_flow::AHEAD_COUNTED_MAX;
+pub use inspect::leases::Holding;
+pub use inspect::obstacle::{Consumers, Obstacle, Scope};
+pub use inspect::symptoms::{GRACE_MS, LATE_MS, Symptom, SymptomKind};
+use lease::failure::Failure;
+pub use lease::failure::{DeadLetter, Reason};
+pub use lease::intervention::{Inapplicable, Intervention};
+pub use lease::receipts::{Receipt, Redeemed, Redemption, Standing};
+pub use lease::record::LeaseId;
+use lease::record::{Lease, LeaseIds};
+use lease::table::Leases;
 pub use retention::Held;
 use retention::Retention;
-pub use runs::RUN_MAX;
-use steps::Steps;
-use subscription::Subscription;
-pub use subscription::{Bounds, DELIVERY_OVERHEAD_BYTES, Subscribe};
-pub use symptoms::{GRACE_MS, LATE_MS, Symptom, SymptomKind};
-use unmatched::Routing;
+use select::filtering::Filters;
+pub use select::filtering::Verdict;
+pub use select::key_batches::KEY_BATCH_MAX;
+use select::limits::InitialRates;
+use select::unmatched::Routing;
+use steps::StepScheduler;
 
 /// Says whether the payload of a message can be read at once. If not, the message gets no lease yet, and its lane or reader waits for
 /// [`Dispatch::payloads_ready`]. Others go on meanwhile, also the lanes of the same priority, so one pass may ask for many messages.
@@ -209,7 +182,7 @@ pub struct GroupStats {
 #[derive(Debug)]
 pub struct Dispatch {
     began_at: Millis,
-    groups: FxHashMap<GroupKey, GroupRun>,
+    groups: FxHashMap<GroupKey, GroupDispatch>,
     /// The same groups, in order.
     listed: BTreeSet<GroupKey>,
     subscriptions: BTreeMap<SubscriptionKey, Subscription>,
@@ -233,7 +206,7 @@ pub struct Dispatch {
     /// Connections that the broker does not read from.
     unheard: BTreeSet<SessionId>,
     ended: Vec<SubscriptionKey>,
-    steps: Steps,
+    steps: StepScheduler,
     filters: Filters,
     routing: Routing,
     sweeps: Sweeps,
@@ -267,7 +240,7 @@ impl Dispatch {
             silent: BTreeSet::new(),
             unheard: BTreeSet::new(),
             ended: Vec::new(),
-            steps: Steps::default(),
+            steps: StepScheduler::default(),
             filters: Filters::default(),
             routing: Routing::beginning_with(state),
             sweeps: Sweeps::default(),
@@ -280,32 +253,32 @@ impl Dispatch {
                 dispatch.sweeps.schedule(queue.id, next);
             }
             for group in queue.groups().values() {
-                dispatch.add_group(Context { queue, group, now }, Start::new(queue, group, now));
+                dispatch.add_group(Context { queue, group, now }, InitialRates::new(queue, group, now));
             }
         }
         dispatch
     }
 
-    fn add_group(&mut self, context: Context<'_>, start: Start) {
+    fn add_group(&mut self, context: Context<'_>, start: InitialRates) {
         let Context { queue, group, .. } = context;
         let key = GroupKey { queue: queue.id, group: group.id };
-        let mut run = GroupRun::new(group.ack_floor());
-        (run.skipped, run.lanes.start, run.is_controlled) = (group.skipped(), start, adaptive::is_controlled(queue, group));
+        let mut live = GroupDispatch::new(group.ack_floor());
+        (live.skipped, live.lanes.start, live.is_controlled) = (group.skipped(), start, is_controlled(queue, group));
         for (seq, attempt) in group.attempts() {
             if let Some(facts) = queue.messages().get(*seq) {
-                let lane = run.lanes.find_or_add(facts.properties.lane, context);
-                run.keep_lane(*seq, lane);
+                let lane = live.lanes.find_or_add(facts.properties.lane, context);
+                live.pin_lane(*seq, lane);
                 if queue.options.receipt_key.is_none() {
-                    run.keys.lock(facts.properties.key, *seq);
+                    live.keys.lock(facts.properties.key, *seq);
                 }
             }
-            run.backing_off.insert(*seq, attempt.not_before);
+            live.backing_off.insert(*seq, attempt.not_before);
             self.retries.insert((attempt.not_before, key, *seq));
         }
         if queue.options.receipt_key.is_some() {
-            run.restore_keys(context);
+            live.restore_keys(context);
         }
-        self.groups.insert(key, run);
+        self.groups.insert(key, live);
         self.listed.insert(key);
         self.retention.use_changed(key);
         self.restart_filter(context);
@@ -320,8 +293,8 @@ impl Dispatch {
             }
             self.recall_for_urgent(state, now, key);
             self.runnable.pop_front();
-            if let Some(run) = self.groups.get_mut(&key) {
-                run.queued = false;
+            if let Some(live) = self.groups.get_mut(&key) {
+                live.queued = false;
             }
         }
         None
@@ -338,28 +311,28 @@ impl Dispatch {
 
     fn deliver_from(&mut self, state: &State, now: Millis, key: GroupKey, is_ready: IsReady<'_>) -> Option<Delivery> {
         let context = Context::of(state, key, now)?;
-        let mut run = self.prepare(key, context)?;
+        let mut live = self.prepare(key, context)?;
         loop {
-            if run.may_isolate() {
+            if live.may_isolate() {
                 if let Some(delivery) = self.deliver_isolated(context, key) {
                     return Some(delivery);
                 }
-                run = self.groups.get(&key)?;
+                live = self.groups.get(&key)?;
             }
-            let to = run.least_loaded()?;
+            let to = live.least_loaded()?;
             if let Some(delivery) = self.deliver_to(context, key, to, is_ready) {
                 return Some(delivery);
             }
             // What did not fit a pull or a window, whose consumer has left the offers then, goes to somebody else.
-            run = self.groups.get(&key).filter(|run| run.least_loaded() != Some(to))?;
+            live = self.groups.get(&key).filter(|live| live.least_loaded() != Some(to))?;
         }
     }
 
     /// A group, if it has a consumer, is sorted, and no limit or pause of the whole group stops it.
     #[inline]
-    fn prepare(&mut self, key: GroupKey, context: Context<'_>) -> Option<&GroupRun> {
-        let run = self.groups.get_mut(&key).filter(|run| run.consumers > 0)?;
-        if !self.steps.prepare(key, run, context).ok()? {
+    fn prepare(&mut self, key: GroupKey, context: Context<'_>) -> Option<&GroupDispatch> {
+        let live = self.groups.get_mut(&key).filter(|live| live.consumers > 0)?;
+        if !self.steps.prepare(key, live, context).ok()? {
             self.unreserve(key);
             return None;
         }
@@ -367,26 +340,26 @@ impl Dispatch {
     }
 
     fn deliver_to(&mut self, context: Context<'_>, key: GroupKey, to: SubscriptionKey, is_ready: IsReady<'_>) -> Option<Delivery> {
-        let run = self.groups.get_mut(&key)?;
+        let live = self.groups.get_mut(&key)?;
         let subscription = self.subscriptions.get_mut(&to).expect("offered subscriptions are open");
-        if run.narrow(context, to, subscription) {
+        if live.narrow(context, to, subscription) {
             return None;
         }
         let picked = match subscription.has_receipts() {
-            false => run.pick(context, is_ready),
-            true => run.pick_for_receipt(context, subscription, &self.leases, is_ready),
+            false => live.pick(context, is_ready),
+            true => live.pick_for_receipt(context, subscription, &self.leases, is_ready),
         };
-        let Some(picked) = picked.inspect_err(|_| self.steps.interrupt(key, run, context)).ok()? else {
-            let at = run.lanes.next_timer();
-            self.steps.wake(key, run, at);
+        let Some(picked) = picked.inspect_err(|_| self.steps.interrupt(key, live, context)).ok()? else {
+            let at = live.lanes.next_timer();
+            self.steps.wake(key, live, at);
             return None;
         };
         if !subscription.has_room(picked.bytes) {
-            run.withdraw(to, subscription);
+            live.withdraw(to, subscription);
             subscription.pull.as_mut().expect("only a pull has no room").full = true;
             return None;
         }
-        Some(self.leases.grant(context, run, to, subscription, &picked))
+        Some(self.leases.grant(context, live, to, subscription, &picked))
     }
 
     /// What the passing of time leads to: leases expire, retries fall due, messages and groups outlive their time. It also begins
@@ -394,9 +367,9 @@ impl Dispatch {
     pub fn tick(&mut self, state: &State, now: Millis) -> Vec<Proposal> {
         while let Some(&(at, key, seq)) = self.retries.first().filter(|(at, ..)| *at <= now) {
             self.retries.remove(&(at, key, seq));
-            if let Some(run) = self.groups.get_mut(&key) {
-                run.backing_off.remove(&seq);
-                run.bring_back(seq);
+            if let Some(live) = self.groups.get_mut(&key) {
+                live.backing_off.remove(&seq);
+                live.bring_back(seq);
                 self.make_runnable(key);
             }
         }
@@ -405,12 +378,12 @@ impl Dispatch {
         self.end_waits_for_idle(now);
         self.end_skips(now);
         let mut proposals = Vec::new();
-        while let Some(counter) = self.leases.run_out(now) {
+        while let Some(counter) = self.leases.next_expired(now) {
             if self.is_unheard(counter) {
                 self.renew(now, counter);
                 continue;
             }
-            if self.keeps_order_of_run(state, now, counter) {
+            if self.keeps_batch_order(state, now, counter) {
                 continue;
             }
             let Lease { subscription: key, serial, visibility_timeout_ms, .. } = *self.leases.get(counter).expect("it has just run out");
@@ -420,8 +393,8 @@ impl Dispatch {
             proposals.push(self.end_attempt(state, counter, &failure));
             let subscription = self.subscriptions.get_mut(&key);
             if let Some(subscription) = subscription.filter(|subscription| subscription.serial == serial) {
-                let run = self.groups.get_mut(&subscription.group).expect("a subscription's group exists");
-                run.withdraw(key, subscription);
+                let live = self.groups.get_mut(&subscription.group).expect("a subscription's group exists");
+                live.withdraw(key, subscription);
                 subscription.silent = true;
                 self.silent.insert(key);
                 self.unreserve_consumer(key);
@@ -429,14 +402,14 @@ impl Dispatch {
         }
         self.propose_filtered(state, now, &mut proposals);
         self.expire(state, now, &mut proposals);
-        self.let_go(state, now, &mut proposals);
+        self.apply_retention(state, now, &mut proposals);
         proposals
     }
 
     /// When [`Dispatch::tick`] has something to do next.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Millis> {
-        let lease = self.leases.next_look();
+        let lease = self.leases.next_deadline();
         let retry = self.retries.first().map(|(at, ..)| *at);
         let isolation = self.isolations.first().map(|(until, _)| *until);
         let skip = self.skips.first().map(|(until, _)| *until);
@@ -456,12 +429,12 @@ impl Dispatch {
     }
 
     fn make_runnable(&mut self, key: GroupKey) {
-        let Some(run) = self.groups.get_mut(&key) else { return };
-        if !run.queued {
-            run.queued = true;
+        let Some(live) = self.groups.get_mut(&key) else { return };
+        if !live.queued {
+            live.queued = true;
             self.runnable.push_back(key);
         }
-        if let Some(filter) = &run.filter {
+        if let Some(filter) = &live.filter {
             self.filters.wake(key, filter);
         }
     }
@@ -488,20 +461,20 @@ impl Dispatch {
     /// What a group is doing.
     #[must_use]
     pub fn group_stats(&self, key: GroupKey) -> GroupStats {
-        self.groups.get(&key).map_or_else(GroupStats::default, |run| GroupStats {
-            in_flight: run.leased.len() as u64,
-            backing_off: run.backing_off.len() as u64,
-            consumers: run.consumers,
-            blocked_keys: run.blocked_keys(),
-            settlements: run.settled.count,
-            settlement_ms: run.settled.held_ms,
+        self.groups.get(&key).map_or_else(GroupStats::default, |live| GroupStats {
+            in_flight: live.leased.len() as u64,
+            backing_off: live.backing_off.len() as u64,
+            consumers: live.consumers,
+            blocked_keys: live.blocked_keys(),
+            settlements: live.settled.count,
+            settlement_ms: live.settled.held_ms,
         })
     }
 
     /// Messages of a group that no consumer could have now, since they wait for another one of their ordering key.
     #[must_use]
     pub fn waiting_for_keys(&self, queue: &Queue, group: &Group) -> u64 {
-        self.groups.get(&GroupKey { queue: queue.id, group: group.id }).map_or(0, |run| run.waiting_for_keys(queue, group))
+        self.groups.get(&GroupKey { queue: queue.id, group: group.id }).map_or(0, |live| live.waiting_for_keys(queue, group))
     }
 
     /// Since when the oldest message of a group waits for a consumer; `None`: nothing waits.
@@ -512,9 +485,9 @@ impl Dispatch {
 
     /// The messages that a group is likely to deliver next: the first of each lane that can go, then those that it has not looked at.
     pub fn upcoming<'a>(&'a self, queue: &'a Queue, group: &'a Group) -> impl Iterator<Item = Seq> + 'a {
-        self.groups.get(&GroupKey { queue: queue.id, group: group.id }).into_iter().flat_map(|run| {
-            let heads = run.lanes.turns.slots().iter().filter_map(|slot| Some(run.lanes.next_of(*slot)?.place.seq()));
-            let unseen = std::iter::successors(Some(group.next_unsettled(run.cursor)), |seq| Some(group.next_unsettled(seq + 1)));
+        self.groups.get(&GroupKey { queue: queue.id, group: group.id }).into_iter().flat_map(|live| {
+            let heads = live.lanes.turns.slots().iter().filter_map(|slot| Some(live.lanes.next_of(*slot)?.place.seq()));
+            let unseen = std::iter::successors(Some(group.next_unsettled(live.cursor)), |seq| Some(group.next_unsettled(seq + 1)));
             heads.chain(unseen.take_while(|seq| *seq < queue.next_seq()))
         })
     }
@@ -531,16 +504,16 @@ impl Dispatch {
     /// When one does not hold.
     pub fn check_invariants(&self, state: &State) {
         for (counter, lease) in self.leases.iter() {
-            let run = &self.groups[&lease.group];
-            assert_eq!(run.leased.get(&lease.seq), Some(&counter), "a lease and its group agree on {}", lease.seq);
-            assert!(!run.ready.contains(&lease.seq), "{} is leased and ready at once", lease.seq);
+            let live = &self.groups[&lease.group];
+            assert_eq!(live.leased.get(&lease.seq), Some(&counter), "a lease and its group agree on {}", lease.seq);
+            assert!(!live.ready.contains(&lease.seq), "{} is leased and ready at once", lease.seq);
             let group = &state.queue(lease.group.queue).expect("a leased message's queue exists").groups()[&lease.group.group];
             assert!(!group.is_settled(lease.seq), "{} is leased and settled", lease.seq);
         }
         self.leases.check_invariants();
         for key in &self.listed {
-            let run = &self.groups[key];
-            run.check_invariants(run.leased.values().filter_map(|counter| self.leases.get(*counter)).map(|lease| lease.lane));
+            let live = &self.groups[key];
+            live.check_invariants(live.leased.values().filter_map(|counter| self.leases.get(*counter)).map(|lease| lease.lane));
         }
         for (key, subscription) in &self.subscriptions {
             assert_eq!(

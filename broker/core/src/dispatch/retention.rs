@@ -7,9 +7,10 @@ use std::collections::{BTreeSet, VecDeque};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::group_run::{Context, GroupRun};
-use super::limits::NEVER;
-use super::{Dispatch, Ending, GroupKey, Proposal};
+use crate::dispatch::context::Context;
+use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::select::limits::NEVER;
+use crate::dispatch::{Dispatch, Ending, GroupKey, Proposal};
 use crate::entry::MESSAGES_PER_ENTRY_MAX;
 use crate::ids::{Millis, QueueId, Seq};
 use crate::messages::Facts;
@@ -22,7 +23,7 @@ const PER_LOOK_MAX: usize = 10_000;
 
 /// What is to be let go, and when.
 #[derive(Debug, Default)]
-pub(super) struct Retention {
+pub(crate) struct Retention {
     /// Queues to look at: something came or went, or other options did.
     due: BTreeSet<QueueId>,
     /// When a message reaches an age that matters.
@@ -39,7 +40,7 @@ pub(super) struct Retention {
 
 impl Retention {
     /// A queue got messages.
-    pub(super) fn grew(&mut self, queue: &Queue) {
+    pub(crate) fn grew(&mut self, queue: &Queue) {
         // Where leased messages are kept, their age may be all that is watched.
         let is_watched = self.age_of.contains_key(&queue.id) && !self.holding.contains(&queue.id);
         if is_crowded(queue) || (max_age(&queue.options).is_some() && !is_watched) {
@@ -48,21 +49,21 @@ impl Retention {
     }
 
     /// A queue lost messages, or has other options.
-    pub(super) fn queue_changed(&mut self, queue: &Queue) {
+    pub(crate) fn queue_changed(&mut self, queue: &Queue) {
         self.forget_age(queue.id);
         self.grew(queue);
     }
 
     /// A lease of a group has ended. `run` no longer has it.
-    pub(super) fn lease_ended(&mut self, key: GroupKey, run: &GroupRun) {
+    pub(crate) fn lease_ended(&mut self, key: GroupKey, live: &GroupDispatch) {
         self.leases_gone(key.queue);
-        if !is_used(run) {
+        if !is_used(live) {
             self.use_changed(key);
         }
     }
 
     /// Messages of a queue are no longer leased.
-    pub(super) fn leases_gone(&mut self, queue: QueueId) {
+    pub(crate) fn leases_gone(&mut self, queue: QueueId) {
         if !self.holding.is_empty() && self.holding.contains(&queue) {
             self.due.insert(queue);
         }
@@ -80,24 +81,24 @@ impl Retention {
         }
     }
 
-    pub(super) fn forget(&mut self, queue: QueueId) {
+    pub(crate) fn forget(&mut self, queue: QueueId) {
         self.due.remove(&queue);
         self.holding.remove(&queue);
         self.forget_age(queue);
     }
 
     /// Somebody came to a group, or left it, or its options or its pause changed.
-    pub(super) fn use_changed(&mut self, key: GroupKey) {
+    pub(crate) fn use_changed(&mut self, key: GroupKey) {
         self.changed.push(key);
     }
 
-    pub(super) fn forget_group(&mut self, key: GroupKey) {
+    pub(crate) fn forget_group(&mut self, key: GroupKey) {
         if let Some(at) = self.idle_of.remove(&key) {
             self.idle.remove(&(at, key));
         }
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         if !self.due.is_empty() || !self.changed.is_empty() {
             return Some(0);
         }
@@ -108,8 +109,8 @@ impl Retention {
 }
 
 /// A worker that has fetched messages is no consumer while it handles them, so leases count too.
-fn is_used(run: &GroupRun) -> bool {
-    run.consumers > 0 || !run.leased.is_empty()
+fn is_used(live: &GroupDispatch) -> bool {
+    live.consumers > 0 || !live.leased.is_empty()
 }
 
 fn makes_room(options: &QueueOptions) -> bool {
@@ -172,7 +173,7 @@ struct Surplus {
 
 impl Dispatch {
     /// Proposes the end of what a queue does not keep.
-    pub(super) fn let_go(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
+    pub(crate) fn apply_retention(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
         while let Some((_, id)) = self.retention.ages.first().copied().filter(|(at, _)| *at <= now) {
             self.retention.forget_age(id);
             self.retention.due.insert(id);
@@ -250,19 +251,19 @@ impl Dispatch {
 
     fn is_leased(&self, queue: &Queue, seq: Seq) -> bool {
         let keys = queue.groups().keys().map(|group| GroupKey { queue: queue.id, group: *group });
-        keys.filter_map(|key| self.groups.get(&key)).any(|run| run.leased.contains_key(&seq))
+        keys.filter_map(|key| self.groups.get(&key)).any(|live| live.leased.contains_key(&seq))
     }
 
     fn end_idle_groups(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
         for key in std::mem::take(&mut self.retention.changed) {
             self.retention.forget_group(key);
-            let Some(run) = self.groups.get_mut(&key) else { continue };
-            run.idle_since = (run.consumers == 0).then(|| run.idle_since.unwrap_or(now));
+            let Some(live) = self.groups.get_mut(&key) else { continue };
+            live.idle_since = (live.consumers == 0).then(|| live.idle_since.unwrap_or(now));
             let Some(context) = Context::of(state, key, now) else { continue };
             let expiry = context.queue.options.group_expiry_ms;
             // A paused group does not expire, and its workers get the whole time to come back.
             let at = now.max(context.rules().pause().0).saturating_add(expiry);
-            if !is_used(run) && expiry != 0 && at != NEVER {
+            if !is_used(live) && expiry != 0 && at != NEVER {
                 self.retention.idle.insert((at, key));
                 self.retention.idle_of.insert(key, at);
             }

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
+use super::encoding::put_head;
 use super::moved::Origin;
-use super::put_head;
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::ids::{MessageId, Millis, QueueId};
 use crate::properties::{Priority, Properties};

@@ -1,7 +1,7 @@
 //! Messages that change their place: where they come from, and with that where they go.
 
+use super::encoding::{put_seqs, queue, seqs};
 use super::item::{Item, items};
-use super::{put_seqs, queue, seqs};
 use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::delayed::DelayedKey;
 use crate::ids::{GroupId, QueueId, Seq};

@@ -1,6 +1,7 @@
 //! Messages that go from the group whose filter no longer matches them to groups whose filters may. It needs format 9.
 
-use super::{Settle, group, queue, seqs};
+use super::Settle;
+use super::encoding::{group, queue, seqs};
 use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::GroupId;
 

@@ -35,14 +35,14 @@ pub struct Agenda {
 
 #[derive(Debug, Clone, Default)]
 struct Slot {
-    place: Place,
+    set: WaitSet,
     /// Why the schedule has last waited, since its last run.
-    waiting: Option<Waiting>,
+    waiting: Option<Blocker>,
 }
 
 /// Which set has a schedule.
 #[derive(Debug, Clone, Copy, Default)]
-enum Place {
+enum WaitSet {
     /// None: it is paused, or has no times.
     #[default]
     Nowhere,
@@ -53,20 +53,20 @@ enum Place {
 
 /// Why a time that is due is not published.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Waiting {
+pub enum Blocker {
     /// No group has settled the previous message, which has this position.
     Unsettled(Seq),
     /// The queue has refused the message with these words.
     Refused(Box<str>),
 }
 
-impl Waiting {
+impl Blocker {
     /// Why times are missed meanwhile.
     #[must_use]
     pub fn reason(&self) -> Reason {
         match self {
-            Waiting::Unsettled(_) => Reason::Unsettled,
-            Waiting::Refused(_) => Reason::Refused,
+            Blocker::Unsettled(_) => Reason::Unsettled,
+            Blocker::Refused(_) => Reason::Refused,
         }
     }
 }
@@ -101,7 +101,7 @@ impl Agenda {
 
     /// Why a schedule waits although it is due.
     #[must_use]
-    pub fn waiting(&self, key: &Key) -> Option<&Waiting> {
+    pub fn waiting(&self, key: &Key) -> Option<&Blocker> {
         self.slots.get(key)?.waiting.as_ref()
     }
 
@@ -124,7 +124,7 @@ impl Agenda {
     /// Takes a schedule that is due when the wall clock shows `wall`. It rests until it is [planned](Agenda::plan).
     pub fn take_due(&mut self, wall: Millis) -> Option<Key> {
         let key = self.times.first().filter(|(time, _)| *time <= wall)?.1.clone();
-        self.put(&key, Place::Nowhere);
+        self.put(&key, WaitSet::Nowhere);
         Some(key)
     }
 
@@ -146,7 +146,7 @@ impl Agenda {
         let due = times.count(after, wall);
         let previous = schedule.progress.last_run.map(|run| run.seq).filter(|_| due > 0 && missed == Missed::Last);
         if let Some(seq) = previous.filter(|seq| is_unsettled(state, key.0, *seq, takes)) {
-            self.put(key, Place::Unsettled(seq)).waiting = Some(Waiting::Unsettled(seq));
+            self.put(key, WaitSet::Unsettled(seq)).waiting = Some(Blocker::Unsettled(seq));
             return runs;
         }
         if due == 0
@@ -154,11 +154,11 @@ impl Agenda {
         {
             slot.waiting = None;
         }
-        let reason = self.waiting(key).map_or(Reason::Down, Waiting::reason);
+        let reason = self.waiting(key).map_or(Reason::Down, Blocker::reason);
         let mut skip = due.saturating_sub(if missed == Missed::Last { 1 } else { CATCH_UP_MAX });
         while let Some(time) = times.next(after, skip) {
             if time > wall || runs.len() == max {
-                self.put(key, Place::Time(time));
+                self.put(key, WaitSet::Time(time));
                 break;
             }
             runs.push(Run { key: key.clone(), after: Some(after), time, at: wall, missed: skip, reason });
@@ -170,12 +170,12 @@ impl Agenda {
     /// The queue has refused a schedule's message with the words `why`. The schedule tries again later.
     pub fn refuse(&mut self, key: &Key, why: &str) {
         let turn = self.refused.last_key_value().map_or(0, |(last, _)| last + 1);
-        self.put(key, Place::Refused(turn)).waiting = Some(Waiting::Refused(why.into()));
+        self.put(key, WaitSet::Refused(turn)).waiting = Some(Blocker::Refused(why.into()));
     }
 
     /// Makes a schedule due, so that it is planned again.
     pub fn look_at(&mut self, key: &Key) {
-        self.put(key, Place::Time(0));
+        self.put(key, WaitSet::Time(0));
     }
 
     /// Takes note of a durable change.
@@ -190,7 +190,7 @@ impl Agenda {
         // No `_` arm: a new change must say whether it can end a message.
         match applied {
             Applied::Schedule(key) => match state.schedules().get(key) {
-                Some(schedule) if schedule.is_paused => self.put(key, Place::Nowhere).waiting = None,
+                Some(schedule) if schedule.is_paused => self.put(key, WaitSet::Nowhere).waiting = None,
                 Some(_) => self.look_at(key),
                 None => self.forget(key),
             },
@@ -225,8 +225,8 @@ impl Agenda {
 
     /// A schedule has published a time.
     fn ran(&mut self, key: &Key) {
-        let Some(slot) = self.slots.get_mut(key).filter(|slot| !matches!(slot.place, Place::Refused(_))) else { return };
-        if let Some(Waiting::Refused(_)) = slot.waiting.take() {
+        let Some(slot) = self.slots.get_mut(key).filter(|slot| !matches!(slot.set, WaitSet::Refused(_))) else { return };
+        if let Some(Blocker::Refused(_)) = slot.waiting.take() {
             // A queue has room again, so the others need not wait for their turns.
             self.first_refused(2).iter().for_each(|key| self.look_at(key));
         }
@@ -251,24 +251,24 @@ impl Agenda {
     }
 
     fn forget(&mut self, key: &Key) {
-        self.put(key, Place::Nowhere);
+        self.put(key, WaitSet::Nowhere);
         self.slots.remove(key);
     }
 
     /// Moves a schedule from its set into another one.
-    fn put(&mut self, key: &Key, place: Place) -> &mut Slot {
+    fn put(&mut self, key: &Key, set: WaitSet) -> &mut Slot {
         let slot = self.slots.entry(key.clone()).or_default();
-        match std::mem::replace(&mut slot.place, place) {
-            Place::Nowhere => {}
-            Place::Time(time) => drop(self.times.remove(&(time, key.clone()))),
-            Place::Unsettled(seq) => drop(self.unsettled.remove(&(key.0, seq))),
-            Place::Refused(turn) => drop(self.refused.remove(&turn)),
+        match std::mem::replace(&mut slot.set, set) {
+            WaitSet::Nowhere => {}
+            WaitSet::Time(time) => drop(self.times.remove(&(time, key.clone()))),
+            WaitSet::Unsettled(seq) => drop(self.unsettled.remove(&(key.0, seq))),
+            WaitSet::Refused(turn) => drop(self.refused.remove(&turn)),
         }
-        match place {
-            Place::Nowhere => {}
-            Place::Time(time) => drop(self.times.insert((time, key.clone()))),
-            Place::Unsettled(seq) => drop(self.unsettled.insert((key.0, seq), key.clone())),
-            Place::Refused(turn) => drop(self.refused.insert(turn, key.clone())),
+        match set {
+            WaitSet::Nowhere => {}
+            WaitSet::Time(time) => drop(self.times.insert((time, key.clone()))),
+            WaitSet::Unsettled(seq) => drop(self.unsettled.insert((key.0, seq), key.clone())),
+            WaitSet::Refused(turn) => drop(self.refused.insert(turn, key.clone())),
         }
         slot
     }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use crate::ids::{Millis, QueueId, Seq};
 use crate::properties::Priority;
 
-pub use agenda::{Agenda, Waiting};
+pub use agenda::{Agenda, Blocker};
 
 /// With [`Missed::All`], the most times that are published late.
 pub const CATCH_UP_MAX: u64 = 1_000;

@@ -1,6 +1,6 @@
 //! The filters of groups: how one is set, and how it settles messages.
 //!
-//! The state keeps the text of a filter and never reads it. The leader judges the messages (`dispatch/filtering.rs`) and writes the result
+//! The state keeps the text of a filter and never reads it. The leader judges the messages (`dispatch/select/filtering.rs`) and writes the result
 //! into an entry, so all nodes agree whatever their version makes of the text.
 
 use std::ops::Bound;

@@ -5,7 +5,7 @@ use crate::codec::{DecodeError, Decoder};
 use crate::entry::Applied;
 use crate::format::Format;
 use crate::ids::QueueId;
-use crate::row::{SCHEDULE, SCHEDULE_PROGRESS};
+use crate::row::QueueRow;
 use crate::schedule::{Change, Key, LastRun, Progress, Run, Schedule, Schedules, Skip};
 
 impl Progress {
@@ -70,10 +70,10 @@ impl State {
     }
 
     /// Takes in one of a schedule's two rows. Progress means nothing if the schedule's own row is lost.
-    pub(crate) fn load_schedule(&mut self, queue: QueueId, part: u8, name: &[u8], from: &mut Decoder<'_>) -> Result<(), DecodeError> {
-        debug_assert!(part == SCHEDULE || part == SCHEDULE_PROGRESS);
+    pub(crate) fn load_schedule(&mut self, queue: QueueId, part: QueueRow, name: &[u8], from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+        debug_assert!(part == QueueRow::Schedule || part == QueueRow::ScheduleProgress);
         let key = (queue, std::str::from_utf8(name).map_err(|_| DecodeError::Utf8)?.into());
-        if part == SCHEDULE {
+        if part == QueueRow::Schedule {
             self.schedules.insert(key, Schedule::decode(from)?);
         } else if let (progress, Some(schedule)) = (Progress::decode(from)?, self.schedules.get_mut(&key)) {
             schedule.progress = progress;

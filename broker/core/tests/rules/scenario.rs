@@ -201,7 +201,7 @@ impl Scenario {
             }
             ["symptoms"] => self.seen.push(self.symptoms()),
             ["heard"] => self.dispatch.heard(SessionId(self.sessions)),
-            ["pause"] => self.dispatch.pause(SessionId(self.sessions)),
+            ["pause"] => self.dispatch.throttle(SessionId(self.sessions)),
             ["unheard"] => self.dispatch.stop_listening(SessionId(self.sessions)),
             ["listen"] => self.dispatch.listen(self.now, SessionId(self.sessions)),
             ["close"] => self.disconnect(true),

@@ -127,13 +127,13 @@ impl Shard {
     /// Pauses deliveries to a connection that has much left to read, until it catches up.
     pub(super) fn hold_back(&mut self, session: SessionId) {
         if self.sessions.get(session).is_some_and(|session| session.outbox.falls_behind()) {
-            self.dispatch.pause(session);
+            self.dispatch.throttle(session);
         }
     }
 
     /// Notes a sign of life. It does not count while the client has unread frames, because the client would only get more of them.
     pub(super) fn heard(&mut self, session: SessionId) {
-        if self.dispatch.awaits(session) && self.sessions.get(session).is_none_or(|session| session.outbox.has_read()) {
+        if self.dispatch.is_throttled(session) && self.sessions.get(session).is_none_or(|session| session.outbox.has_read()) {
             self.dispatch.heard(session);
         }
     }

@@ -222,7 +222,7 @@ impl Shard {
         let now = self.clock.now();
         if is_behind {
             // It gets something when its client has caught up.
-            self.dispatch.pause(requester.session);
+            self.dispatch.throttle(requester.session);
             self.fetches.wait(key, &fetch, until.unwrap_or(now + BEHIND_WAIT_MS));
             return Ok(());
         }

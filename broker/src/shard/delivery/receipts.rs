@@ -1,7 +1,7 @@
 //! Receipts for front ends: the shard signs one for each delivery, and checks it when it comes back.
 //!
 //! The key is an option of the queue, so it survives a restart, all nodes have it, and a later queue of that name has another one. The
-//! core decides what a receipt can still do (`dispatch/receipts.rs`).
+//! core decides what a receipt can still do (`dispatch/lease/receipts.rs`).
 
 use prost::Message;
 use qwerq_core::dispatch::{GroupKey, Receipt, Redeemed, Redemption, Standing};

@@ -1,6 +1,6 @@
 //! Runs the filters of groups: reads the messages that dispatch asks about, and gives it a verdict for each.
 //!
-//! It settles nothing. The core's `dispatch/filtering.rs` decides which message is next and what follows from a verdict, and
+//! It settles nothing. The core's `dispatch/select/filtering.rs` decides which message is next and what follows from a verdict, and
 //! `admin/groups/filter.rs` decides which filters a group may have.
 
 use qwerq_contracts::Fingerprint;

@@ -2,7 +2,7 @@
 //! does not read from a connection, its leases do not run out, since it cannot extend them.
 
 use crate::dispatch::Dispatch;
-use crate::dispatch::lease::Lease;
+use crate::dispatch::lease::record::Lease;
 use crate::ids::{Millis, SessionId, SubscriptionKey};
 
 /// Every subscription of a connection.
@@ -12,23 +12,23 @@ fn all_of(session: SessionId) -> std::ops::RangeInclusive<SubscriptionKey> {
 
 impl Dispatch {
     /// Gives a connection nothing more until [`Dispatch::heard`]: it does not read what it got.
-    pub fn pause(&mut self, session: SessionId) {
+    pub fn throttle(&mut self, session: SessionId) {
         let keys: Vec<_> = self.subscriptions.range(all_of(session)).map(|(key, _)| *key).collect();
         for key in keys {
             let subscription = self.subscriptions.get_mut(&key).expect("just listed");
-            let run = self.groups.get_mut(&subscription.group).expect("a subscription's group exists");
-            run.withdraw(key, subscription);
+            let live = self.groups.get_mut(&subscription.group).expect("a subscription's group exists");
+            live.withdraw(key, subscription);
             subscription.silent = true;
             self.silent.insert(key);
             self.unreserve_consumer(key);
         }
-        self.readers.pause(session);
+        self.readers.throttle(session);
     }
 
     /// Whether a connection has subscriptions that get nothing until it is heard.
     #[must_use]
-    pub fn awaits(&self, session: SessionId) -> bool {
-        (!self.silent.is_empty() && self.silent.range(all_of(session)).next().is_some()) || self.readers.has_paused(session)
+    pub fn is_throttled(&self, session: SessionId) -> bool {
+        (!self.silent.is_empty() && self.silent.range(all_of(session)).next().is_some()) || self.readers.has_throttled(session)
     }
 
     /// The broker does not read from a connection for now. Its leases begin anew when they would expire, until [`Dispatch::listen`].
@@ -51,11 +51,11 @@ impl Dispatch {
     }
 
     /// Whether a lease is one of a connection that the broker does not read from.
-    pub(super) fn is_unheard(&self, counter: u64) -> bool {
+    pub(crate) fn is_unheard(&self, counter: u64) -> bool {
         !self.unheard.is_empty() && self.leases.get(counter).and_then(Lease::owner).is_some_and(|owner| self.unheard.contains(&owner))
     }
 
-    /// Whether the lease with this [counter](super::LeaseId::counter) is in force and not being settled.
+    /// Whether the lease with this [counter](crate::dispatch::LeaseId::counter) is in force and not being settled.
     #[must_use]
     pub fn is_running(&self, counter: u64) -> bool {
         self.leases.get(counter).is_some_and(|lease| !lease.settling)

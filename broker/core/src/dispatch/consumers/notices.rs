@@ -6,11 +6,11 @@
 
 use std::hash::{DefaultHasher, Hasher};
 
-use super::group_run::Context;
-use super::lease::{Lease, LeaseId};
-use super::leases::Leases;
-use super::limits::all_limits;
-use super::{Dispatch, GroupKey};
+use crate::dispatch::context::Context;
+use crate::dispatch::lease::record::{Lease, LeaseId};
+use crate::dispatch::lease::table::Leases;
+use crate::dispatch::select::limits::all_limits;
+use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, SessionId, SubscriptionKey};
 use crate::state::State;
 
@@ -48,7 +48,7 @@ pub struct Notice {
 impl Leases {
     /// Tells the client of a lease, if it follows controls. Nothing is news once the lease is settling.
     #[inline]
-    pub(super) fn notify(&mut self, counter: u64, lease: &Lease, kind: NoticeKind) {
+    pub(crate) fn notify(&mut self, counter: u64, lease: &Lease, kind: NoticeKind) {
         if lease.follows_controls && !lease.settling {
             let lease_id = LeaseId { epoch: self.ids.epoch, counter, secret: lease.secret };
             self.notices.push(Notice { session: lease.subscription.session, kind, lease_id });
@@ -73,7 +73,7 @@ impl Dispatch {
     pub fn follow_controls(&mut self, state: &State, now: Millis, key: SubscriptionKey) {
         let Some(subscription) = self.subscriptions.get_mut(&key) else { return };
         let rates = Context::of(state, subscription.group, now).and_then(rates_of);
-        (subscription.follows_controls, subscription.beginnings.are_reported) = (true, rates.is_some());
+        (subscription.follows_controls, subscription.starts.are_reported) = (true, rates.is_some());
         self.followers.entry(subscription.group).or_default().insert(key, rates);
     }
 
@@ -83,7 +83,7 @@ impl Dispatch {
     }
 
     /// A subscription that followed controls has closed.
-    pub(super) fn forget_follower(&mut self, group: GroupKey, key: SubscriptionKey) {
+    pub(crate) fn forget_follower(&mut self, group: GroupKey, key: SubscriptionKey) {
         let Some(followers) = self.followers.get_mut(&group) else { return };
         followers.remove(&key);
         if followers.is_empty() {
@@ -107,7 +107,7 @@ impl Dispatch {
     }
 
     /// The rules of a group may have changed. Recalls what a pause or a limit would not let go now.
-    pub(super) fn recall_for_rules(&mut self, state: &State, group: GroupKey) {
+    pub(crate) fn recall_for_rules(&mut self, state: &State, group: GroupKey) {
         let Some(context) = Context::of(state, group, self.leases.applied_at).filter(|_| self.followers.contains_key(&group)) else {
             return;
         };
@@ -116,15 +116,15 @@ impl Dispatch {
         for key in self.followers_of(group) {
             let has_other_rates = self.followers.entry(group).or_default().insert(key, rates) != Some(rates);
             let subscription = self.subscriptions.get_mut(&key).expect("followers are open");
-            subscription.beginnings.are_reported = rates.is_some();
-            subscription.beginnings.window.open(None);
+            subscription.starts.are_reported = rates.is_some();
+            subscription.starts.window.open(None);
             self.groups.get_mut(&group).expect("a subscription's group exists").offer(key, subscription);
             for (counter, lease) in self.recallable(key) {
                 let lane = context.queue.messages().get(lease.seq).map_or(0, |facts| facts.properties.lane);
-                let (run, of_group, of_lane) = (&self.groups[&group], rules.limits(), rules.lane_limits(lane));
+                let (live, of_group, of_lane) = (&self.groups[&group], rules.limits(), rules.lane_limits(lane));
                 if rules.pause().max(rules.lane_pause(lane)).holds(context.now)
-                    || is_over(of_group.max_in_flight, run.leased.len() as u64)
-                    || is_over(of_lane.max_in_flight, run.lanes.get(lease.lane).in_flight.into())
+                    || is_over(of_group.max_in_flight, live.leased.len() as u64)
+                    || is_over(of_lane.max_in_flight, live.lanes.get(lease.lane).in_flight.into())
                     || (has_other_rates && of_group.rate.or(of_lane.rate).is_some())
                 {
                     self.want(counter, &lease);
@@ -134,28 +134,28 @@ impl Dispatch {
     }
 
     /// Recalls all that waits in the consumers of a group, so that its new filter judges it.
-    pub(super) fn recall_for_filter(&mut self, group: GroupKey) {
+    pub(crate) fn recall_for_filter(&mut self, group: GroupKey) {
         for key in self.followers_of(group) {
             self.recallable(key).iter().for_each(|(counter, lease)| self.want(*counter, lease));
         }
     }
 
     /// A group can deliver nothing more. If its next message lacks only a consumer with room, recalls those of a lower priority.
-    pub(super) fn recall_for_urgent(&mut self, state: &State, now: Millis, group: GroupKey) -> Option<()> {
-        let lowest = self.groups.get(&group).filter(|run| run.least_loaded().is_none())?.lowest_leased?;
+    pub(crate) fn recall_for_urgent(&mut self, state: &State, now: Millis, group: GroupKey) -> Option<()> {
+        let lowest = self.groups.get(&group).filter(|live| live.least_loaded().is_none())?.lowest_leased?;
         let context = Context::of(state, group, now).filter(|context| context.queue.messages().plain_from() > 0)?;
         self.prepare(group, context)?;
-        let run = self.groups.get_mut(&group)?;
-        let next = run.pick(context, &mut |_, _| true).inspect_err(|_| self.steps.interrupt(group, run, context)).ok()?;
+        let live = self.groups.get_mut(&group)?;
+        let next = live.pick(context, &mut |_, _| true).inspect_err(|_| self.steps.interrupt(group, live, context)).ok()?;
         let urgent = next.filter(|next| next.priority > lowest)?;
-        let since = run.urgent.filter(|(seq, _)| *seq == urgent.seq).map_or(now, |(_, since)| since);
-        run.urgent = Some((urgent.seq, since));
+        let since = live.urgent.filter(|(seq, _)| *seq == urgent.seq).map_or(now, |(_, since)| since);
+        live.urgent = Some((urgent.seq, since));
         if now < since + URGENT_WAIT_MS {
-            self.steps.wake(group, run, since + URGENT_WAIT_MS);
+            self.steps.wake(group, live, since + URGENT_WAIT_MS);
             return None;
         }
         // All that stays recallable has at least this priority.
-        run.lowest_leased = Some(urgent.priority);
+        live.lowest_leased = Some(urgent.priority);
         for key in self.followers_of(group) {
             // Nothing waits in a consumer that has a handler for each of its messages.
             if self.subscriptions[&key].unacked() > self.subscriptions[&key].concurrency {

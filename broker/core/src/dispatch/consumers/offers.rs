@@ -9,25 +9,25 @@ type Offer = (u32, SubscriptionKey);
 
 /// The first is kept beside the others: a group with a single consumer, whose load changes with every message, sorts nothing.
 #[derive(Debug, Default)]
-pub(super) struct Offers {
+pub(crate) struct Offers {
     first: Option<Offer>,
     others: BTreeSet<Offer>,
 }
 
 impl Offers {
-    pub(super) fn first(&self) -> Option<Offer> {
+    pub(crate) fn first(&self) -> Option<Offer> {
         self.first
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = Offer> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Offer> {
         self.first.into_iter().chain(self.others.iter().copied())
     }
 
-    pub(super) fn contains(&self, offer: Offer) -> bool {
+    pub(crate) fn contains(&self, offer: Offer) -> bool {
         self.first == Some(offer) || self.others.contains(&offer)
     }
 
-    pub(super) fn insert(&mut self, offer: Offer) {
+    pub(crate) fn insert(&mut self, offer: Offer) {
         match self.first {
             Some(first) if first <= offer => {
                 if first < offer {
@@ -38,7 +38,7 @@ impl Offers {
         }
     }
 
-    pub(super) fn remove(&mut self, offer: Offer) {
+    pub(crate) fn remove(&mut self, offer: Offer) {
         if self.first == Some(offer) {
             self.first = self.others.pop_first();
         } else if !self.others.is_empty() {

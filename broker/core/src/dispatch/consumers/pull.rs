@@ -3,10 +3,10 @@
 //! A pull that has to wait stands among its group's consumers until something comes. How long it waits, and what the answer looks like,
 //! is the shell's.
 
-use crate::dispatch::group_run::Context;
-use crate::dispatch::lease::Holder;
-use crate::dispatch::subscription::Subscription;
-use crate::dispatch::{Delivery, Dispatch, Subscribe};
+use crate::dispatch::consumers::subscription::{Subscribe, Subscription};
+use crate::dispatch::context::Context;
+use crate::dispatch::lease::record::Holder;
+use crate::dispatch::{Delivery, Dispatch};
 use crate::ids::{Millis, SubscriptionKey};
 use crate::state::State;
 
@@ -19,11 +19,11 @@ impl Dispatch {
         self.open(key, Subscription::pull(subscribe, if detached { Holder::Anybody } else { Holder::Connection }, false));
     }
 
-    /// Opens a pull whose detached leases have [receipts](super::Receipt). It takes suspects as it takes other messages. With `takes_runs`
+    /// Opens a pull whose detached leases have [receipts](crate::dispatch::Receipt). It takes suspects as it takes other messages. With `takes_batches`
     /// it also takes messages that wait for an ordering key behind one that it has got. The queue must have a receipt key.
-    pub fn open_pull_with_receipts(&mut self, key: SubscriptionKey, subscribe: &Subscribe, takes_runs: bool) {
+    pub fn open_pull_with_receipts(&mut self, key: SubscriptionKey, subscribe: &Subscribe, takes_batches: bool) {
         debug_assert!(key.is_pull() && !self.subscriptions.contains_key(&key), "the shell counts pulls");
-        self.open(key, Subscription::pull(subscribe, Holder::Receipt, takes_runs));
+        self.open(key, Subscription::pull(subscribe, Holder::Receipt, takes_batches));
     }
 
     /// The next message that a pull can have now, whoever else is waiting. A suspect it gets alone. `None` says that there is

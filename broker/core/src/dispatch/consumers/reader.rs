@@ -7,14 +7,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rustc_hash::FxHashMap;
 
-use crate::dispatch::{Bounds, Consumer, Dispatch, IsReady};
+use crate::dispatch::consumers::subscription::Bounds;
+use crate::dispatch::inspect::consumers::Consumer;
+use crate::dispatch::{Dispatch, IsReady};
 use crate::ids::{QueueId, Seq, SessionId, SubscriptionKey};
 use crate::options::Mode;
 use crate::rejection::Rejection;
 use crate::state::State;
 
 /// Messages that one reader gets in a row while others wait: in a row they are cheap to read.
-const RUN: u32 = 256;
+const BURST: u32 = 256;
 
 /// A message that goes to a reader now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +41,7 @@ struct Reader {
     /// Whether it is in the list of runnable ones.
     queued: bool,
     /// Its connection does not read what it got.
-    paused: bool,
+    throttled: bool,
     /// The payload of its next message was not ready.
     awaits_payload: bool,
     /// The credit that it had before its last message.
@@ -59,7 +61,7 @@ pub(crate) struct Readers {
     in_a_row: u32,
     ended: Vec<SubscriptionKey>,
     /// Those that get nothing until their connection is heard.
-    paused: BTreeSet<SubscriptionKey>,
+    throttled: BTreeSet<SubscriptionKey>,
 }
 
 impl Reader {
@@ -83,7 +85,7 @@ impl Reader {
     }
 
     fn has_credit(&self) -> bool {
-        !self.paused && self.credit.messages > 0 && self.credit.bytes > 0
+        !self.throttled && self.credit.messages > 0 && self.credit.bytes > 0
     }
 }
 
@@ -101,13 +103,13 @@ impl Readers {
             concurrency: 0,
             in_flight: 0,
             silent: false,
-            settled: super::Settlements::default(),
+            settled: crate::dispatch::Settlements::default(),
         })
     }
 
     fn add(&mut self, key: SubscriptionKey, queue: QueueId, next: Seq, credit: Bounds) {
         let reader =
-            Reader { queue, next, credit, queued: false, paused: false, awaits_payload: false, credit_before: credit, unreported: 0 };
+            Reader { queue, next, credit, queued: false, throttled: false, awaits_payload: false, credit_before: credit, unreported: 0 };
         self.open.insert(key, reader);
         self.of_queue.entry(queue).or_default().insert(key);
         self.make_runnable(key);
@@ -123,7 +125,7 @@ impl Readers {
 
     pub(crate) fn close(&mut self, key: SubscriptionKey) -> bool {
         let Some(reader) = self.open.remove(&key) else { return false };
-        self.paused.remove(&key);
+        self.throttled.remove(&key);
         if reader.queued {
             self.runnable.retain(|other| *other != key);
             self.in_a_row = 0;
@@ -146,30 +148,30 @@ impl Readers {
         }
     }
 
-    pub(crate) fn pause(&mut self, session: SessionId) {
+    pub(crate) fn throttle(&mut self, session: SessionId) {
         let first = SubscriptionKey { session, number: 0 };
         let last = SubscriptionKey { session, number: u64::MAX };
         for (key, reader) in self.open.range_mut(first..=last) {
-            reader.paused = true;
-            self.paused.insert(*key);
+            reader.throttled = true;
+            self.throttled.insert(*key);
         }
     }
 
-    pub(crate) fn has_paused(&self, session: SessionId) -> bool {
+    pub(crate) fn has_throttled(&self, session: SessionId) -> bool {
         let first = SubscriptionKey { session, number: 0 };
-        !self.paused.is_empty() && self.paused.range(first..).next().is_some_and(|key| key.session == session)
+        !self.throttled.is_empty() && self.throttled.range(first..).next().is_some_and(|key| key.session == session)
     }
 
-    pub(crate) fn resume(&mut self, session: SessionId) {
-        if self.paused.is_empty() {
+    pub(crate) fn unthrottle(&mut self, session: SessionId) {
+        if self.throttled.is_empty() {
             return;
         }
         let first = SubscriptionKey { session, number: 0 };
         let last = SubscriptionKey { session, number: u64::MAX };
-        let keys: Vec<_> = self.paused.range(first..=last).copied().collect();
+        let keys: Vec<_> = self.throttled.range(first..=last).copied().collect();
         for key in keys {
-            self.paused.remove(&key);
-            self.open.get_mut(&key).expect("paused readers are open").paused = false;
+            self.throttled.remove(&key);
+            self.open.get_mut(&key).expect("throttled readers are open").throttled = false;
             self.make_runnable(key);
         }
     }
@@ -198,7 +200,7 @@ impl Readers {
             let reader = self.open.get_mut(&key).expect("runnable readers are open");
             if let Some(reading) = reader.read(key, state, is_ready) {
                 self.in_a_row += 1;
-                if self.in_a_row == RUN {
+                if self.in_a_row == BURST {
                     self.in_a_row = 0;
                     self.runnable.rotate_left(1);
                 }

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use super::subscription::Subscription;
-use super::{Dispatch, LeaseId};
+use crate::dispatch::Dispatch;
+use crate::dispatch::consumers::subscription::Subscription;
+use crate::dispatch::lease::record::LeaseId;
 use crate::ids::{Millis, SessionId, SubscriptionKey};
 
 /// How many of the least loaded consumers are searched for an idle one.
@@ -18,7 +19,7 @@ const EMPTY_SKIP_MS: u64 = 1_000;
 
 impl Subscription {
     /// Whether it gets no messages because of a recall.
-    pub(super) fn is_skipped(&self) -> bool {
+    pub(crate) fn is_skipped(&self) -> bool {
         self.is_stalled && self.skipped_until.is_some()
     }
 }
@@ -64,14 +65,14 @@ impl Dispatch {
     }
 
     /// Removes the timer of a subscription that gets a new one, or ends.
-    pub(super) fn forget_skip(&mut self, key: SubscriptionKey) {
+    pub(crate) fn forget_skip(&mut self, key: SubscriptionKey) {
         if let Some(until) = self.subscriptions.get(&key).and_then(|subscription| subscription.skipped_until) {
             self.skips.remove(&(until, key));
         }
     }
 
     /// Lets stalled consumers get messages again when their time is up. One may need more messages before it settles any.
-    pub(super) fn end_skips(&mut self, now: Millis) {
+    pub(crate) fn end_skips(&mut self, now: Millis) {
         while let Some(&(until, key)) = self.skips.first().filter(|(until, _)| *until <= now) {
             self.skips.remove(&(until, key));
             let subscription = self.subscriptions.get_mut(&key).expect("a timer ends with its subscription");
@@ -83,7 +84,7 @@ impl Dispatch {
     }
 
     /// No consumer is skipped for ever.
-    pub(super) fn check_skips(&self) {
+    pub(crate) fn check_skips(&self) {
         let timers = self.subscriptions.iter().filter_map(|(key, subscription)| Some((subscription.skipped_until?, *key)));
         assert_eq!(self.skips, timers.collect(), "each skipped subscription has one timer");
     }

@@ -1,12 +1,12 @@
 //! A subscription: one consumer's bounds and what it holds. How it is opened and closed, and what the end of a connection means.
 
-use super::adaptive::Window;
-use super::begun::Beginnings;
-use super::failure::Failure;
-use super::lease::{Holder, Lease};
-use super::leases::List;
-use super::pace::Pace;
-use super::{Dispatch, GroupKey, Proposal};
+use crate::dispatch::consumers::throughput::Throughput;
+use crate::dispatch::consumers::window::Window;
+use crate::dispatch::lease::failure::Failure;
+use crate::dispatch::lease::progress::Starts;
+use crate::dispatch::lease::record::{Holder, Lease};
+use crate::dispatch::lease::table::List;
+use crate::dispatch::{Dispatch, GroupKey, Proposal};
 use crate::entry::Cause;
 use crate::ids::{Millis, SessionId, SubscriptionKey};
 use crate::rejection::Rejection;
@@ -44,7 +44,7 @@ pub(crate) struct Pull {
     /// Whose its leases are.
     pub(crate) holder: Holder,
     /// It takes several messages of an ordering key.
-    pub(crate) takes_runs: bool,
+    pub(crate) takes_batches: bool,
     /// A message did not fit any more.
     pub(crate) full: bool,
 }
@@ -74,11 +74,11 @@ pub(crate) struct Subscription {
     /// Until then it gets no messages while it is stalled.
     pub(crate) skipped_until: Option<Millis>,
     /// `None`: its prefetch is not adaptive.
-    pub(super) window: Option<Window>,
-    pub(super) pace: Pace,
+    pub(crate) window: Option<Window>,
+    pub(crate) throughput: Throughput,
     /// It gets notices.
-    pub(super) follows_controls: bool,
-    pub(super) beginnings: Beginnings,
+    pub(crate) follows_controls: bool,
+    pub(crate) starts: Starts,
 }
 
 impl Subscription {
@@ -100,18 +100,18 @@ impl Subscription {
             is_stalled: false,
             skipped_until: None,
             window: None,
-            pace: Pace::default(),
+            throughput: Throughput::default(),
             follows_controls: false,
-            beginnings: Beginnings::default(),
+            starts: Starts::default(),
         }
     }
 
-    pub(crate) fn pull(subscribe: &Subscribe, holder: Holder, takes_runs: bool) -> Subscription {
-        Subscription { pull: Some(Pull { holder, takes_runs, full: false }), ..Subscription::new(subscribe) }
+    pub(crate) fn pull(subscribe: &Subscribe, holder: Holder, takes_batches: bool) -> Subscription {
+        Subscription { pull: Some(Pull { holder, takes_batches, full: false }), ..Subscription::new(subscribe) }
     }
 
     pub(crate) fn has_credit(&self) -> bool {
-        let is_full = self.beginnings.window.is_full || self.window.as_ref().is_some_and(|window| window.is_full);
+        let is_full = self.starts.window.is_full || self.window.as_ref().is_some_and(|window| window.is_full);
         !self.reserved && !self.is_skipped() && self.is_able() && !is_full
     }
 
@@ -179,16 +179,16 @@ impl Dispatch {
         Ok(())
     }
 
-    pub(super) fn open(&mut self, key: SubscriptionKey, mut subscription: Subscription) {
+    pub(crate) fn open(&mut self, key: SubscriptionKey, mut subscription: Subscription) {
         let group = subscription.group;
         self.opened += 1;
         subscription.serial = self.opened;
-        let run = self.groups.get_mut(&group).expect("the shell created the group");
-        run.consumers += 1;
-        (run.idle_since, run.is_new) = (None, false);
+        let live = self.groups.get_mut(&group).expect("the shell created the group");
+        live.consumers += 1;
+        (live.idle_since, live.is_new) = (None, false);
         // The shell does not let a new consumer or a pull wait for the disk.
-        run.lanes.end_waits_for_disk();
-        run.offer(key, &subscription);
+        live.lanes.end_waits_for_disk();
+        live.offer(key, &subscription);
         self.subscriptions.insert(key, subscription);
         self.retention.use_changed(group);
         self.make_runnable(group);
@@ -200,10 +200,10 @@ impl Dispatch {
             return self.readers.grant(key, bounds);
         };
         let group = subscription.group;
-        let run = self.groups.get_mut(&group).expect("a subscription's group exists");
-        run.withdraw(key, subscription);
+        let live = self.groups.get_mut(&group).expect("a subscription's group exists");
+        live.withdraw(key, subscription);
         subscription.bounds = bounds;
-        run.offer(key, subscription);
+        live.offer(key, subscription);
         if !subscription.is_able_when_idle() {
             self.unreserve_consumer(key);
         }
@@ -226,16 +226,16 @@ impl Dispatch {
         true
     }
 
-    pub(super) fn close(&mut self, key: SubscriptionKey) -> Option<Subscription> {
+    pub(crate) fn close(&mut self, key: SubscriptionKey) -> Option<Subscription> {
         self.unreserve_consumer(key);
         self.forget_skip(key);
         let subscription = self.subscriptions.remove(&key)?;
         self.forget_follower(subscription.group, key);
         self.silent.remove(&key);
-        if let Some(run) = self.groups.get_mut(&subscription.group) {
-            run.withdraw(key, &subscription);
-            run.consumers -= 1;
-            run.last_consumer = Some(key.session);
+        if let Some(live) = self.groups.get_mut(&subscription.group) {
+            live.withdraw(key, &subscription);
+            live.consumers -= 1;
+            live.last_consumer = Some(key.session);
             self.retention.use_changed(subscription.group);
         }
         Some(subscription)
@@ -273,7 +273,7 @@ impl Dispatch {
 
     /// A frame arrived from the connection: its silent subscriptions get messages again.
     pub fn heard(&mut self, session: SessionId) {
-        self.readers.resume(session);
+        self.readers.unthrottle(session);
         if self.silent.is_empty() {
             return;
         }

@@ -1,6 +1,6 @@
 //! How fast a consumer or a group settles its messages. A settlement costs a few additions.
 //!
-//! It decides nothing. `symptoms.rs` and the broker's lists read it.
+//! It decides nothing. `inspect/symptoms.rs` and the broker's lists read it.
 
 use crate::ids::Millis;
 
@@ -39,17 +39,17 @@ impl Settlements {
 
 /// The recent settlements of a consumer.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Pace {
+pub(crate) struct Throughput {
     current: Settlements,
     previous: Settlements,
     /// When the last one was. 0: there was none.
-    pub(super) last_at: Millis,
+    pub(crate) last_at: Millis,
 }
 
-impl Pace {
+impl Throughput {
     /// Counts a settlement of a consumer that worked on `at_once` messages.
     #[inline]
-    pub(super) fn note(&mut self, granted_at: Millis, now: Millis, at_once: u32) {
+    pub(crate) fn note(&mut self, granted_at: Millis, now: Millis, at_once: u32) {
         // The broker does not see when a handler begins. The time since the last settlement went into all messages in progress.
         let began = granted_at.max(self.last_at);
         if self.current.count == 0 || now >= self.current.since + PERIOD_MS {
@@ -61,7 +61,7 @@ impl Pace {
         self.last_at = now;
     }
 
-    pub(super) fn recent(&self) -> Settlements {
+    pub(crate) fn recent(&self) -> Settlements {
         let (current, previous) = (self.current, self.previous);
         Settlements {
             since: if previous.count == 0 { current.since } else { previous.since },
@@ -74,20 +74,20 @@ impl Pace {
 
 /// The settlements of a group in this run of the broker.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct GroupPace {
-    pub(super) pace: Pace,
-    pub(super) count: u64,
-    pub(super) held_ms: u64,
+pub(crate) struct GroupThroughput {
+    pub(crate) throughput: Throughput,
+    pub(crate) count: u64,
+    pub(crate) held_ms: u64,
     /// The longest time until an ack since `longest_since`, and in the time before.
     longest_ms: [u64; 2],
     longest_since: Millis,
 }
 
-impl GroupPace {
+impl GroupThroughput {
     #[inline]
-    pub(super) fn note(&mut self, granted_at: Millis, now: Millis, is_acked: bool) {
+    pub(crate) fn note(&mut self, granted_at: Millis, now: Millis, is_acked: bool) {
         let held_ms = now.saturating_sub(granted_at);
-        self.pace.note(granted_at, now, 1);
+        self.throughput.note(granted_at, now, 1);
         self.count += 1;
         self.held_ms += held_ms;
         if is_acked {
@@ -99,7 +99,7 @@ impl GroupPace {
     }
 
     /// The longest time after which a message was still acknowledged lately.
-    pub(super) fn longest_ms(&self) -> u64 {
+    pub(crate) fn longest_ms(&self) -> u64 {
         self.longest_ms[0].max(self.longest_ms[1])
     }
 }
@@ -110,17 +110,17 @@ mod tests {
 
     #[test]
     fn the_wait_in_a_prefetch_is_not_the_time_of_the_handler() {
-        let mut pace = Pace::default();
-        (1..=10).for_each(|n| pace.note(1_000, 1_000 + n * 350, 1));
-        assert_eq!((pace.recent().mean_worked_ms(), pace.recent().mean_held_ms()), (Some(350), Some(1_925)));
+        let mut throughput = Throughput::default();
+        (1..=10).for_each(|n| throughput.note(1_000, 1_000 + n * 350, 1));
+        assert_eq!((throughput.recent().mean_worked_ms(), throughput.recent().mean_held_ms()), (Some(350), Some(1_925)));
     }
 
     #[test]
     fn the_figures_follow_a_consumer_that_becomes_slow() {
-        let mut pace = Pace::default();
-        (1..=100_000).for_each(|now| pace.note(now - 1, now, 4));
-        assert_eq!(pace.recent().mean_worked_ms(), Some(4));
-        (1..=61).map(|n| 100_000 + n * 1_000).for_each(|now| pace.note(now - 4_000, now, 4));
-        assert_eq!(pace.recent().mean_worked_ms(), Some(4_000));
+        let mut throughput = Throughput::default();
+        (1..=100_000).for_each(|now| throughput.note(now - 1, now, 4));
+        assert_eq!(throughput.recent().mean_worked_ms(), Some(4));
+        (1..=61).map(|n| 100_000 + n * 1_000).for_each(|now| throughput.note(now - 4_000, now, 4));
+        assert_eq!(throughput.recent().mean_worked_ms(), Some(4_000));
     }
 }

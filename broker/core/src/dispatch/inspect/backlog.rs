@@ -2,7 +2,7 @@
 //!
 //! It moves no message, so its figures must hold whether or not the group is sorted.
 
-use super::group_run::GroupRun;
+use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::group::Group;
 use crate::ids::Seq;
 use crate::messages::Facts;
@@ -14,14 +14,14 @@ fn unsettled<'a>(queue: &Queue, group: &'a Group, from: Seq) -> impl Iterator<It
     std::iter::successors(Some(group.next_unsettled(from)), |seq| Some(group.next_unsettled(seq + 1))).take_while(move |seq| *seq < end)
 }
 
-impl GroupRun {
+impl GroupDispatch {
     /// The messages that the cursor has not passed, in order.
-    pub(super) fn fresh<'a>(&self, queue: &Queue, group: &'a Group) -> impl Iterator<Item = Seq> + use<'a> {
+    pub(crate) fn fresh<'a>(&self, queue: &Queue, group: &'a Group) -> impl Iterator<Item = Seq> + use<'a> {
         unsettled(queue, group, self.cursor)
     }
 
     /// Whether a message that is not settled was delivered.
-    pub(super) fn was_delivered(&self, seq: Seq) -> bool {
+    pub(crate) fn was_delivered(&self, seq: Seq) -> bool {
         self.leased.contains_key(&seq)
             || self.backing_off.contains_key(&seq)
             || self.ready.contains(&seq)
@@ -29,16 +29,16 @@ impl GroupRun {
     }
 
     /// Whether a message waits for another one of its ordering key.
-    pub(super) fn waits_for_key(&self, queue: &Queue, seq: Seq) -> bool {
+    pub(crate) fn waits_for_key(&self, queue: &Queue, seq: Seq) -> bool {
         let key = queue.messages().get(seq).map_or(0, |facts| facts.properties.key);
         self.keys.holder(key).is_some_and(|holder| holder != seq)
     }
 
     /// Messages that wait for another one of their ordering key. Of the fresh ones only the next are looked at, the others are taken to be like
     /// them, and only while a message waits for its retry: else a consumer comes by soon, and puts them aside.
-    pub(super) fn waiting_for_keys(&self, queue: &Queue, group: &Group) -> u64 {
+    pub(crate) fn waiting_for_keys(&self, queue: &Queue, group: &Group) -> u64 {
         const LOOKED_AT_MAX: usize = 1_000;
-        let aside = self.keys.waiting() - self.out_in_runs();
+        let aside = self.keys.waiting() - self.out_in_batches();
         if self.keys.is_empty() || self.backing_off.is_empty() {
             return aside;
         }
@@ -53,7 +53,7 @@ impl GroupRun {
     }
 
     /// Ordering keys whose next message waits for one that was delivered. A key that only waits for its turn is not blocked.
-    pub(super) fn blocked_keys(&self) -> u64 {
+    pub(crate) fn blocked_keys(&self) -> u64 {
         if self.keys.waiting() == 0 {
             return 0;
         }
@@ -62,7 +62,7 @@ impl GroupRun {
     }
 
     /// The oldest message that no consumer has and that waits for no retry.
-    pub(super) fn oldest_waiting(&self, queue: &Queue, group: &Group) -> Option<Facts> {
+    pub(crate) fn oldest_waiting(&self, queue: &Queue, group: &Group) -> Option<Facts> {
         let is_any_aside = self.lanes.waiting() > 0 || self.keys.waiting() > 0 || !self.reopened.is_empty();
         let from = self.delivered_below.get().max(if is_any_aside { 0 } else { self.cursor });
         let new = unsettled(queue, group, from).find(|seq| !self.was_delivered(*seq));

@@ -1,6 +1,8 @@
 //! Who consumes, for operators: every open subscription, waiting pull and reader, with what it holds.
 
-use crate::dispatch::{Bounds, Dispatch, GroupKey, Settlements};
+use crate::dispatch::consumers::subscription::Bounds;
+use crate::dispatch::consumers::throughput::Settlements;
+use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{GroupId, QueueId, SessionId, SubscriptionKey};
 
 /// A consumer of a queue.
@@ -53,7 +55,7 @@ impl Dispatch {
             concurrency: subscription.concurrency,
             in_flight: subscription.unacked(),
             silent: subscription.silent,
-            settled: subscription.pace.recent(),
+            settled: subscription.throughput.recent(),
         });
         subscriptions.chain(self.readers.all())
     }

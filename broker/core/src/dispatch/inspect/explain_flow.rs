@@ -1,34 +1,22 @@
 //! What pauses, limits, priorities and other lanes put in the way of a message. `explain.rs` asks, and has the other causes.
 
-use super::eligibility::is_spent;
-use super::explain::Obstacle;
-use super::group_run::{Context, GroupRun};
-use super::lanes::Slot;
-use super::limits::{Meter, has_room};
-use super::line::Place;
 use crate::controls::{Limits, Pause};
+use crate::dispatch::context::Context;
+use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::inspect::obstacle::{Obstacle, Scope};
+use crate::dispatch::select::eligibility::is_spent;
+use crate::dispatch::select::lanes::Slot;
+use crate::dispatch::select::limits::{Meter, has_room};
+use crate::dispatch::select::line::PlaceInLine;
 use crate::ids::Seq;
 use crate::properties::{Priority, Properties};
 
 /// [`Obstacle::LowerPriority`] counts no further.
 pub const AHEAD_COUNTED_MAX: usize = 100_000;
 
-/// Whose pause or limit it is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Scope {
-    /// The pause of the queue.
-    Queue,
-    /// The pause or a limit of the group.
-    Group,
-    /// The pause of the message's lane in all groups.
-    LaneOfQueue,
-    /// The pause or a limit of the message's lane in the group.
-    Lane,
-}
-
-impl GroupRun {
+impl GroupDispatch {
     /// The pause or limit that stops the messages of a lane. Of several pauses it is the longest.
-    pub(super) fn explain_limits(&self, context: Context<'_>, name: u64) -> Option<Obstacle> {
+    pub(crate) fn explain_limits(&self, context: Context<'_>, name: u64) -> Option<Obstacle> {
         let (Context { queue, group, now }, rules) = (context, context.rules());
         let [of_queue, of_group] = [&queue.controls, &group.controls].map(|controls| controls.lanes.get(&name).map(|lane| lane.pause));
         let pauses = [
@@ -54,7 +42,7 @@ impl GroupRun {
     }
 
     /// What goes before a message that can go, besides the older ones of its lane.
-    pub(super) fn explain_turn(&self, context: Context<'_>, Properties { lane, priority, .. }: Properties) -> Option<Obstacle> {
+    pub(crate) fn explain_turn(&self, context: Context<'_>, Properties { lane, priority, .. }: Properties) -> Option<Obstacle> {
         let ahead = self.more_urgent(context, priority).take(AHEAD_COUNTED_MAX).count() as u64;
         if ahead > 0 {
             return Some(Obstacle::LowerPriority { priority, ahead });
@@ -69,9 +57,9 @@ impl GroupRun {
 
     /// The messages with a higher priority in the lanes that are open.
     fn more_urgent<'a>(&'a self, context: Context<'a>, priority: Priority) -> impl Iterator<Item = Seq> + 'a {
-        let end = Place::new(priority, 0);
+        let end = PlaceInLine::new(priority, 0);
         let lanes = self.lanes.turns.slots().iter().map(|slot| self.lanes.get(*slot));
-        let sorted = lanes.flat_map(move |lane| lane.new.before(end).chain(lane.again.range(..end).copied())).map(Place::seq);
+        let sorted = lanes.flat_map(move |lane| lane.new.before(end).chain(lane.again.range(..end).copied())).map(PlaceInLine::seq);
         let is_sorted = self.cursor >= context.queue.messages().plain_from();
         let is_plain_ahead = priority < Priority::DEFAULT && is_sorted && self.lanes.get(Slot::UNNAMED).is_open();
         let plain = self.fresh(context.queue, context.group).take(if is_plain_ahead { AHEAD_COUNTED_MAX } else { 0 });
@@ -80,10 +68,10 @@ impl GroupRun {
     }
 
     /// The message in a lane that goes next, or else the oldest one that a lane holds back.
-    pub(super) fn next_in_lanes(&self, context: Context<'_>) -> Option<Seq> {
+    pub(crate) fn next_in_lanes(&self, context: Context<'_>) -> Option<Seq> {
         let is_alive = |seq: &Seq| !is_spent(context, *seq);
         let first = self.lanes.first(self.lanes.share(context)).and_then(|(slot, _)| self.lanes.next_of(slot)).map(|next| next.place.seq());
         let heads = self.lanes.iter().flat_map(|lane| lane.new.first_below(Seq::MAX).into_iter().chain(lane.again.first().copied()));
-        first.filter(is_alive).or_else(|| heads.map(Place::seq).filter(is_alive).min())
+        first.filter(is_alive).or_else(|| heads.map(PlaceInLine::seq).filter(is_alive).min())
     }
 }

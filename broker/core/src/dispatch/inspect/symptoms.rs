@@ -6,9 +6,10 @@
 
 use rustc_hash::FxHashMap;
 
-use super::group_run::{Context, GroupRun};
-use super::pace::Settlements;
-use super::{Dispatch, GroupKey};
+use crate::dispatch::consumers::throughput::Settlements;
+use crate::dispatch::context::Context;
+use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::{Dispatch, GroupKey};
 use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId};
 use crate::queue::Queue;
@@ -73,28 +74,28 @@ impl Dispatch {
     /// What is wrong with a group at `now`.
     #[must_use]
     pub fn symptoms(&self, queue: &Queue, group: &Group, now: Millis) -> Vec<Symptom> {
-        let Some(run) = self.groups.get(&GroupKey { queue: queue.id, group: group.id }) else { return Vec::new() };
-        let behind_since = run.behind_since.take();
+        let Some(live) = self.groups.get(&GroupKey { queue: queue.id, group: group.id }) else { return Vec::new() };
+        let behind_since = live.behind_since.take();
         if queue.lag(group) == 0 {
             return Vec::new();
         }
         let context = Context { queue, group, now };
-        let hanging = self.hanging(run, now);
+        let hanging = self.hanging(live, now);
         let mut found = Vec::from_iter(hanging);
         if !context.rules().pause().holds(now) {
-            let (unattended, blocked) = (run.unattended(context), run.blocked(context));
+            let (unattended, blocked) = (live.unattended(context), live.blocked(context));
             found.extend(unattended.into_iter().chain(blocked.or_else(|| failing(context))));
             // Messages that are late only because of another symptom are no symptom of their own.
-            let stands_still = hanging.is_some() && run.settled.pace.last_at + LATE_MS <= now;
+            let stands_still = hanging.is_some() && live.settled.throughput.last_at + LATE_MS <= now;
             if unattended.is_none() && !stands_still {
-                let since = run.late_since(context, !found.is_empty());
+                let since = live.late_since(context, !found.is_empty());
                 let kind = || if self.is_at_limit(queue, group, now) { SymptomKind::AtLimit } else { SymptomKind::Late };
-                run.behind_since.set(since.map(|since| behind_since.map_or(since, |first| first.min(since))));
+                live.behind_since.set(since.map(|since| behind_since.map_or(since, |first| first.min(since))));
                 found.extend(since.map(|since| (kind(), since)));
             }
         }
         let symptom = |(kind, since): (SymptomKind, Millis)| {
-            let began = run.behind_since.get().filter(|_| matches!(kind, SymptomKind::Late | SymptomKind::AtLimit));
+            let began = live.behind_since.get().filter(|_| matches!(kind, SymptomKind::Late | SymptomKind::AtLimit));
             Symptom { kind, since: began.unwrap_or(since), age_ms: now.saturating_sub(since) }
         };
         found.into_iter().map(symptom).collect()
@@ -103,7 +104,7 @@ impl Dispatch {
     /// The recent settlements of a group.
     #[must_use]
     pub fn recent_settlements(&self, key: GroupKey) -> Settlements {
-        self.groups.get(&key).map(|run| run.settled.pace.recent()).unwrap_or_default()
+        self.groups.get(&key).map(|live| live.settled.throughput.recent()).unwrap_or_default()
     }
 
     /// The connection whose subscription or pull of a group has closed last.
@@ -115,7 +116,7 @@ impl Dispatch {
     /// Whether the consumers of a group have room, while its messages wait for their ordering keys.
     #[must_use]
     pub fn is_held_up_by_keys(&self, key: GroupKey) -> bool {
-        self.groups.get(&key).is_some_and(|run| run.keys.waiting() > 0 && run.idle().is_some())
+        self.groups.get(&key).is_some_and(|live| live.keys.waiting() > 0 && live.idle().is_some())
     }
 
     /// When this run of the broker, or this leadership, began.
@@ -124,20 +125,20 @@ impl Dispatch {
         self.began_at
     }
 
-    fn hanging(&self, run: &GroupRun, now: Millis) -> Option<(SymptomKind, Millis)> {
-        let running = run.leased.values().filter_map(|counter| self.leases.get(*counter)).filter(|lease| !lease.settling);
+    fn hanging(&self, live: &GroupDispatch, now: Millis) -> Option<(SymptomKind, Millis)> {
+        let running = live.leased.values().filter_map(|counter| self.leases.get(*counter)).filter(|lease| !lease.settling);
         let (since, lease) =
             running.filter_map(|lease| Some((lease.progress.since()?, lease))).min_by_key(|(since, lease)| (*since, lease.seq))?;
         // A consumer whose attempts fail slowly still settles messages.
-        let pace = &run.settled.pace;
-        let usual_ms = pace.recent().mean_held_ms().filter(|_| now < pace.last_at + LATE_MS).unwrap_or(0);
-        let allowed_ms = LATE_MS.max(lease.visibility_timeout_ms).max(3 * run.settled.longest_ms().max(usual_ms));
+        let throughput = &live.settled.throughput;
+        let usual_ms = throughput.recent().mean_held_ms().filter(|_| now < throughput.last_at + LATE_MS).unwrap_or(0);
+        let allowed_ms = LATE_MS.max(lease.visibility_timeout_ms).max(3 * live.settled.longest_ms().max(usual_ms));
         let kind = SymptomKind::Hanging { seq: lease.seq };
         (now.saturating_sub(since) > allowed_ms).then_some((kind, since))
     }
 }
 
-impl GroupRun {
+impl GroupDispatch {
     fn unattended(&self, Context { queue, group, now }: Context<'_>) -> Option<(SymptomKind, Millis)> {
         // A client that fetches is no consumer between two fetches. Its leases and settlements show that it is there.
         if self.consumers > 0 || !self.leased.is_empty() {
@@ -148,7 +149,7 @@ impl GroupRun {
         if self.is_new {
             return Some((kind, oldest));
         }
-        let since = self.idle_since?.max(self.settled.pace.last_at);
+        let since = self.idle_since?.max(self.settled.throughput.last_at);
         (since.max(oldest) + GRACE_MS <= now).then_some((kind, since))
     }
 

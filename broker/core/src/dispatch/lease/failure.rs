@@ -1,13 +1,12 @@
 //! What becomes of a message whose delivery failed: another try, the dead letters, or nothing more.
 
-use super::{Dispatch, Ending, GroupKey, Proposal};
+use crate::dispatch::lease::record::{Holder, Lease, LeaseId};
+use crate::dispatch::{Dispatch, Ending, GroupKey, Proposal};
 use crate::entry::{Cause, Ended};
 use crate::ids::{GroupId, Millis, QueueId, Seq, SessionId};
 use crate::options::OnFailure;
 use crate::rejection::Rejection;
 use crate::state::State;
-
-use super::lease::{Holder, Lease, LeaseId};
 
 /// Why a message became a dead letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,13 +62,13 @@ pub struct DeadLetter {
 }
 
 /// How a delivery ended that was not acknowledged.
-pub(super) struct Failure<'a> {
-    pub(super) cause: Cause,
-    pub(super) now: Millis,
+pub(crate) struct Failure<'a> {
+    pub(crate) cause: Cause,
+    pub(crate) now: Millis,
     /// Earliest next delivery, if there is one.
-    pub(super) not_before: Millis,
+    pub(crate) not_before: Millis,
     /// The consumer's words; may be empty.
-    pub(super) error: &'a str,
+    pub(crate) error: &'a str,
 }
 
 impl Failure<'_> {
@@ -139,7 +138,7 @@ impl Dispatch {
     }
 
     /// Holds a lease whose delivery failed and counts, and says what becomes of its message.
-    pub(super) fn end_attempt(&mut self, state: &State, counter: u64, failure: &Failure<'_>) -> Proposal {
+    pub(crate) fn end_attempt(&mut self, state: &State, counter: u64, failure: &Failure<'_>) -> Proposal {
         let lease = self.hold(counter);
         let queue = state.queue(lease.group.queue).expect("a leased message's queue exists");
         let max_deliveries = queue.rules(&queue.groups()[&lease.group.group]).max_deliveries();

@@ -3,10 +3,11 @@
 //! Each intervention is one of the proposals that consumers cause too, so no entry knows of operators. The queue's `on_failure` and
 //! `max_deliveries` do not apply: the operator has chosen. `applied.rs` ends the lease and passes the ordering key on.
 
-use super::failure::{DeadLetter, Reason};
-use super::group_run::Context;
-use super::lease::Lease;
-use super::{Dispatch, Ending, GroupKey, NoticeKind, Proposal};
+use crate::dispatch::consumers::notices::NoticeKind;
+use crate::dispatch::context::Context;
+use crate::dispatch::lease::failure::{DeadLetter, Reason};
+use crate::dispatch::lease::record::Lease;
+use crate::dispatch::{Dispatch, Ending, GroupKey, Proposal};
 use crate::entry::{Cause, Ended};
 use crate::ids::{Millis, Seq};
 use crate::state::State;
@@ -53,11 +54,11 @@ impl Dispatch {
         intervention: Intervention<'_>,
     ) -> Result<Proposal, Inapplicable> {
         let found = Context::of(state, key, now).filter(|context| seq < context.queue.next_seq());
-        let (Context { queue, group, .. }, run) = found.zip(self.groups.get(&key)).ok_or(Inapplicable::NotFound)?;
+        let (Context { queue, group, .. }, live) = found.zip(self.groups.get(&key)).ok_or(Inapplicable::NotFound)?;
         if group.is_settled(seq) {
             return Err(Inapplicable::Settled);
         }
-        let counter = run.leased.get(&seq).copied();
+        let counter = live.leased.get(&seq).copied();
         let lease = counter.and_then(|counter| self.leases.get(counter));
         if lease.is_some_and(|lease| lease.settling) {
             return Err(Inapplicable::Settling);
@@ -100,10 +101,10 @@ impl Dispatch {
     /// consumer has credit, this one gets nothing until it is heard: the message, or the next one of its key, goes to the other.
     fn take_away(&mut self, counter: u64) {
         let Lease { group, subscription: key, serial, .. } = *self.hold(counter);
-        let run = self.groups.get_mut(&group).expect("the leases of a group end with it");
-        let has_peer = run.offered().any(|peer| peer != key);
+        let live = self.groups.get_mut(&group).expect("the leases of a group end with it");
+        let has_peer = live.offered().any(|peer| peer != key);
         if let Some(subscription) = self.subscriptions.get_mut(&key).filter(|open| has_peer && open.serial == serial) {
-            run.withdraw(key, subscription);
+            live.withdraw(key, subscription);
             subscription.silent = true;
             self.silent.insert(key);
             self.unreserve_consumer(key);

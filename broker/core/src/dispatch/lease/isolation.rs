@@ -8,53 +8,16 @@
 //! A suspect skips the turns of lanes and priorities, but obeys limits and pauses. Nobody is reserved for one that cannot go. A pull
 //! with receipts takes suspects first, but not alone (`receipts.rs`).
 
-use crate::dispatch::choice::Picked;
-use crate::dispatch::group_run::Context;
-use crate::dispatch::lanes::Slot;
+use crate::dispatch::context::Context;
+use crate::dispatch::select::choice::Picked;
+use crate::dispatch::select::suspects::Isolation;
 use crate::dispatch::{Delivery, Dispatch, GroupKey};
-use crate::group::Group;
 use crate::ids::{Millis, Seq, SubscriptionKey};
-use crate::options::OnFailure;
-use crate::queue::Queue;
 use crate::state::State;
-
-/// A message that waits to be delivered alone.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Suspect {
-    pub(super) lane: Slot,
-    /// When a consumer was first reserved for it. A limit may end each reservation at once, so its wait counts from then.
-    pub(super) reserved_since: Option<Millis>,
-}
-
-/// How far a group is with the suspect whose turn it is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Isolation {
-    /// A consumer gets nothing new until it is idle, or until the time is up.
-    Reserved {
-        /// Which.
-        consumer: SubscriptionKey,
-        /// For which suspect.
-        suspect: Seq,
-        /// When the suspect goes out anyway.
-        until: Millis,
-    },
-    /// The suspect is leased.
-    Running {
-        /// The lease's counter.
-        counter: u64,
-    },
-}
-
-/// Whether the next delivery must be alone: it is the last one before failure handling, and one before it took its consumer along.
-pub(crate) fn is_suspect(queue: &Queue, group: &Group, seq: Seq) -> bool {
-    !group.attempts().is_empty()
-        && queue.on_failure() != OnFailure::RetryForever
-        && group.attempts().get(&seq).is_some_and(|attempt| attempt.suspect && attempt.ended + 1 >= queue.rules(group).max_deliveries())
-}
 
 impl Dispatch {
     /// Delivers a suspect, if one waits and a consumer is free for it.
-    pub(super) fn deliver_isolated(&mut self, context: Context<'_>, key: GroupKey) -> Option<Delivery> {
+    pub(crate) fn deliver_isolated(&mut self, context: Context<'_>, key: GroupKey) -> Option<Delivery> {
         let suspect = self.next_suspect(context, key)?;
         if self.groups[&key].least_loaded().is_some_and(|next| self.subscriptions[&next].has_receipts()) {
             return None;
@@ -64,15 +27,15 @@ impl Dispatch {
     }
 
     /// Delivers a suspect to a consumer without leases, whether or not another one is reserved.
-    pub(super) fn isolate_to(&mut self, context: Context<'_>, key: GroupKey, to: SubscriptionKey) -> Option<Delivery> {
+    pub(crate) fn isolate_to(&mut self, context: Context<'_>, key: GroupKey, to: SubscriptionKey) -> Option<Delivery> {
         self.next_suspect(context, key).map(|suspect| self.isolate(context, key, to, &suspect))
     }
 
     /// The suspect that can go. Nobody stays reserved for another one.
     fn next_suspect(&mut self, context: Context<'_>, key: GroupKey) -> Option<Picked> {
-        let run = self.groups.get(&key).filter(|run| run.may_isolate())?;
-        let next = run.pick_suspect(context);
-        if matches!(run.isolation, Some(Isolation::Reserved { suspect, .. }) if next.is_none_or(|next| next.seq != suspect)) {
+        let live = self.groups.get(&key).filter(|live| live.may_isolate())?;
+        let next = live.pick_suspect(context);
+        if matches!(live.isolation, Some(Isolation::Reserved { suspect, .. }) if next.is_none_or(|next| next.seq != suspect)) {
             self.unreserve(key);
         }
         next
@@ -80,21 +43,21 @@ impl Dispatch {
 
     /// Who gets the suspect now; if nobody can yet, somebody is reserved, as far as there is anybody.
     fn consumer_for_suspect(&mut self, now: Millis, key: GroupKey, suspect: Seq) -> Option<SubscriptionKey> {
-        let run = &self.groups[&key];
-        if let Some(idle) = run.idle() {
+        let live = &self.groups[&key];
+        if let Some(idle) = live.idle() {
             return Some(idle);
         }
-        match run.isolation {
+        match live.isolation {
             Some(Isolation::Running { .. }) => None,
             Some(Isolation::Reserved { consumer, until, .. }) => {
                 let reserved = &self.subscriptions[&consumer];
                 if reserved.in_flight == 0 || (until <= now && reserved.is_able()) {
                     return Some(consumer);
                 }
-                run.least_loaded().filter(|_| until <= now)
+                live.least_loaded().filter(|_| until <= now)
             }
             None => {
-                let consumer = run.least_loaded()?;
+                let consumer = live.least_loaded()?;
                 (self.reserve(now, key, consumer, suspect) <= now).then_some(consumer)
             }
         }
@@ -102,35 +65,35 @@ impl Dispatch {
 
     /// Says until when.
     fn reserve(&mut self, now: Millis, key: GroupKey, consumer: SubscriptionKey, suspect: Seq) -> Millis {
-        let run = self.groups.get_mut(&key).expect("the group has a suspect");
+        let live = self.groups.get_mut(&key).expect("the group has a suspect");
         let subscription = self.subscriptions.get_mut(&consumer).expect("offered subscriptions are open");
-        run.withdraw(consumer, subscription);
+        live.withdraw(consumer, subscription);
         subscription.reserved = true;
-        let since = run.suspects.get_mut(&suspect).expect("the caller has picked it").reserved_since.get_or_insert(now);
+        let since = live.suspects.get_mut(&suspect).expect("the caller has picked it").reserved_since.get_or_insert(now);
         let until = since.saturating_add(subscription.visibility_timeout_ms);
-        run.isolation = Some(Isolation::Reserved { consumer, suspect, until });
+        live.isolation = Some(Isolation::Reserved { consumer, suspect, until });
         self.isolations.insert((until, key));
         until
     }
 
     /// Offers a reserved consumer again.
-    pub(super) fn unreserve(&mut self, key: GroupKey) {
-        let Some(run) = self.groups.get_mut(&key) else { return };
-        let Some(Isolation::Reserved { consumer, until, .. }) = run.isolation else { return };
-        run.isolation = None;
+    pub(crate) fn unreserve(&mut self, key: GroupKey) {
+        let Some(live) = self.groups.get_mut(&key) else { return };
+        let Some(Isolation::Reserved { consumer, until, .. }) = live.isolation else { return };
+        live.isolation = None;
         self.isolations.remove(&(until, key));
         let subscription = self.subscriptions.get_mut(&consumer).expect("a reserved subscription is open");
         subscription.reserved = false;
-        run.offer(consumer, subscription);
+        live.offer(consumer, subscription);
     }
 
     /// The consumer takes nothing any more, or is about to close: the suspect needs another one.
-    pub(super) fn unreserve_consumer(&mut self, consumer: SubscriptionKey) {
+    pub(crate) fn unreserve_consumer(&mut self, consumer: SubscriptionKey) {
         let Some(key) = self.subscriptions.get(&consumer).filter(|subscription| subscription.reserved).map(|reserved| reserved.group)
         else {
             return;
         };
-        let isolation = self.groups.get(&key).and_then(|run| run.isolation);
+        let isolation = self.groups.get(&key).and_then(|live| live.isolation);
         if matches!(isolation, Some(Isolation::Reserved { .. })) {
             self.unreserve(key);
             self.make_runnable(key);
@@ -139,35 +102,35 @@ impl Dispatch {
 
     fn isolate(&mut self, context: Context<'_>, key: GroupKey, to: SubscriptionKey, suspect: &Picked) -> Delivery {
         self.unreserve(key);
-        let run = self.groups.get_mut(&key).expect("the group has a suspect");
+        let live = self.groups.get_mut(&key).expect("the group has a suspect");
         let subscription = self.subscriptions.get_mut(&to).expect("offered subscriptions are open");
-        let delivery = self.leases.grant(context, run, to, subscription, suspect);
-        run.withdraw(to, subscription);
+        let delivery = self.leases.grant(context, live, to, subscription, suspect);
+        live.withdraw(to, subscription);
         subscription.reserved = true;
-        run.isolation = Some(Isolation::Running { counter: delivery.lease_id.counter });
+        live.isolation = Some(Isolation::Running { counter: delivery.lease_id.counter });
         delivery
     }
 
     /// Lets groups deliver their suspect whose consumer took too long to become idle.
-    pub(super) fn end_waits_for_idle(&mut self, now: Millis) {
+    pub(crate) fn end_waits_for_idle(&mut self, now: Millis) {
         while let Some(&(until, key)) = self.isolations.first().filter(|(until, _)| *until <= now) {
             self.isolations.remove(&(until, key));
             self.make_runnable(key);
         }
     }
 
-    pub(super) fn check_isolations(&self, state: &State) {
+    pub(crate) fn check_isolations(&self, state: &State) {
         let mut keys: Vec<_> = self.groups.keys().copied().collect();
         keys.sort_unstable();
         for key in keys {
-            let run = &self.groups[&key];
+            let live = &self.groups[&key];
             let group = &state.queue(key.queue).expect("a group's queue exists").groups()[&key.group];
-            for seq in run.suspects.keys() {
-                let is_elsewhere = run.ready.contains(seq) || run.leased.contains_key(seq);
+            for seq in live.suspects.keys() {
+                let is_elsewhere = live.ready.contains(seq) || live.leased.contains_key(seq);
                 assert!(!is_elsewhere, "{seq} waits to be isolated and is leased or ready at once");
                 assert!(group.is_settled(*seq) || group.attempts().contains_key(seq), "the suspect {seq} has attempts");
             }
-            match run.isolation {
+            match live.isolation {
                 Some(Isolation::Reserved { consumer, .. }) => {
                     let reserved = self.subscriptions.get(&consumer).is_some_and(|subscription| subscription.is_able_when_idle());
                     assert!(reserved, "{consumer:?} of {key:?} is reserved, open and not paused");
@@ -187,7 +150,7 @@ impl Dispatch {
             assert!(is_isolated, "{key:?} is kept for a suspect");
         }
         for (until, key) in &self.isolations {
-            let isolation = self.groups.get(key).and_then(|run| run.isolation);
+            let isolation = self.groups.get(key).and_then(|live| live.isolation);
             let waits = matches!(isolation, Some(Isolation::Reserved { until: of, .. }) if of == *until);
             assert!(waits, "{key:?} waits until {until} for a consumer to become idle");
         }

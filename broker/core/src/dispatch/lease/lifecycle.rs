@@ -1,141 +1,29 @@
-//! A lease: the temporary hold of one consumer on one message. How it is granted, settled and ended.
+//! How a lease is granted, acknowledged, extended and ended.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hasher};
 
-use super::begun::Progress;
-use super::choice::Picked;
-use super::group_run::{Context, GroupRun};
-use super::lanes::Slot;
-use super::leases::Leases;
-use super::subscription::Subscription;
-use super::{Delivery, Dispatch, Ending, GroupKey, Proposal};
-use crate::ids::{Millis, QueueId, Seq, SessionId, SubscriptionKey};
-use crate::properties::Priority;
+use crate::dispatch::consumers::subscription::Subscription;
+use crate::dispatch::context::Context;
+use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::lease::record::{Holder, Lease, LeaseId};
+use crate::dispatch::lease::table::Leases;
+use crate::dispatch::select::choice::Picked;
+use crate::dispatch::{Delivery, Dispatch, Ending, GroupKey, Proposal};
+use crate::ids::{Millis, QueueId, SessionId, SubscriptionKey};
 use crate::rejection::Rejection;
-
-/// What an ack presents. Unguessable, and void once the epoch has changed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct LeaseId {
-    /// The epoch that granted it.
-    pub epoch: u64,
-    /// Its number within the epoch.
-    pub counter: u64,
-    /// Proof that the broker granted it.
-    pub secret: u64,
-}
-
-/// Makes the ids of an epoch.
-#[derive(Debug)]
-pub(super) struct LeaseIds {
-    pub(super) epoch: u64,
-    /// Has read the broker's secret and the epoch.
-    hasher: DefaultHasher,
-}
-
-impl LeaseIds {
-    pub(super) fn new(epoch: u64, secret: u64) -> LeaseIds {
-        let mut hasher = DefaultHasher::new();
-        hasher.write_u64(secret);
-        hasher.write_u64(epoch);
-        LeaseIds { epoch, hasher }
-    }
-
-    fn id(&self, counter: u64) -> LeaseId {
-        let mut hasher = self.hasher.clone();
-        hasher.write_u64(counter);
-        LeaseId { epoch: self.epoch, counter, secret: hasher.finish() }
-    }
-}
-
-impl LeaseId {
-    /// The 24 bytes on the wire: each part big-endian.
-    #[must_use]
-    pub fn to_bytes(self) -> [u8; 24] {
-        let mut bytes = [0; 24];
-        bytes[..8].copy_from_slice(&self.epoch.to_be_bytes());
-        bytes[8..16].copy_from_slice(&self.counter.to_be_bytes());
-        bytes[16..].copy_from_slice(&self.secret.to_be_bytes());
-        bytes
-    }
-
-    /// Reads what [`LeaseId::to_bytes`] wrote; `None` when the length is wrong.
-    #[must_use]
-    pub fn from_bytes(bytes: &[u8]) -> Option<LeaseId> {
-        let bytes: &[u8; 24] = bytes.try_into().ok()?;
-        let part = |at: usize| u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
-        Some(LeaseId { epoch: part(0), counter: part(8), secret: part(16) })
-    }
-}
-
-/// Who may settle a lease.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Holder {
-    /// The connection that got it.
-    Connection,
-    /// Whoever is authorised and has its id.
-    Anybody,
-    /// Whoever is authorised and has its [receipt](super::Receipt).
-    Receipt,
-}
-
-/// A granted lease.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Lease {
-    /// The proof in its id.
-    pub(crate) secret: u64,
-    pub(crate) group: GroupKey,
-    pub(crate) seq: Seq,
-    pub(crate) lane: Slot,
-    /// Who got it.
-    pub(crate) subscription: SubscriptionKey,
-    /// Which of those that had this key one after the other.
-    pub(crate) serial: u64,
-    pub(crate) holder: Holder,
-    /// Its length when it was granted.
-    pub(crate) visibility_timeout_ms: u64,
-    pub(crate) granted_at: Millis,
-    pub(crate) deadline: Millis,
-    pub(crate) attempt: u32,
-    pub(crate) bytes: u32,
-    /// Its end is proposed and not durable yet.
-    pub(crate) settling: bool,
-    /// That end is an ack.
-    pub(crate) is_acked: bool,
-    /// Its subscription got the credit back with the ack.
-    pub(crate) has_returned_credit: bool,
-    pub(super) priority: Priority,
-    pub(super) progress: Progress,
-    /// Its client gets notices.
-    pub(super) follows_controls: bool,
-    /// A notice has asked for it.
-    pub(super) is_wanted: bool,
-}
-
-impl Lease {
-    /// The connection that may settle it; `None`: any.
-    pub(crate) fn owner(&self) -> Option<SessionId> {
-        (!self.is_detached()).then_some(self.subscription.session)
-    }
-
-    /// Whether it belongs to no connection.
-    pub(crate) fn is_detached(&self) -> bool {
-        self.holder != Holder::Connection
-    }
-}
 
 impl Leases {
     /// Leases a message that its group has picked.
-    pub(super) fn grant(
+    pub(crate) fn grant(
         &mut self,
         context: Context<'_>,
-        run: &mut GroupRun,
+        live: &mut GroupDispatch,
         to: SubscriptionKey,
         subscription: &mut Subscription,
         picked: &Picked,
     ) -> Delivery {
         let (Picked { seq, bytes, attempt, at, lane, .. }, now) = (*picked, context.now);
-        run.take(context, picked);
+        live.take(context, picked);
         let counter = self.next_number();
         let lease_id = self.ids.id(counter);
         let lease = Lease {
@@ -160,58 +48,58 @@ impl Leases {
             is_wanted: false,
         };
         if subscription.follows_controls {
-            run.lowest_leased = Some(run.lowest_leased.map_or(picked.priority, |lowest| lowest.min(picked.priority)));
+            live.lowest_leased = Some(live.lowest_leased.map_or(picked.priority, |lowest| lowest.min(picked.priority)));
         }
-        run.withdraw(to, subscription);
+        live.withdraw(to, subscription);
         subscription.lease(bytes);
         self.insert(counter, lease, &mut subscription.leases);
-        run.offer(to, subscription);
-        run.leased.insert(seq, counter);
+        live.offer(to, subscription);
+        live.leased.insert(seq, counter);
         Delivery {
             subscription: to,
             lease_id,
             queue: subscription.group.queue,
             seq,
             attempt,
-            skipped: std::mem::take(&mut run.skipped),
+            skipped: std::mem::take(&mut live.skipped),
             lease_ms: subscription.visibility_timeout_ms,
             at,
         }
     }
 
     /// Ends a lease and gives its credit back. The caller makes its group runnable: something may have waited for that.
-    pub(super) fn end(
+    pub(crate) fn end(
         &mut self,
-        run: &mut GroupRun,
+        live: &mut GroupDispatch,
         open: &mut BTreeMap<SubscriptionKey, Subscription>,
         closed: &mut BTreeMap<(SubscriptionKey, u64), Subscription>,
         counter: u64,
     ) -> Lease {
         let (lease, link) = self.remove(counter).expect("a group names leases in force");
-        run.lanes.lease_ended(lease.lane);
+        live.lanes.lease_ended(lease.lane);
         if lease.settling {
-            run.settled.note(lease.granted_at, self.applied_at, lease.is_acked);
+            live.settled.note(lease.granted_at, self.applied_at, lease.is_acked);
         }
-        let was_alone = run.end_isolation(counter);
+        let was_alone = live.end_isolation(counter);
         let (key, serial) = (lease.subscription, lease.serial);
         if let Some(subscription) = open.get_mut(&key).filter(|open| open.serial == serial) {
-            run.withdraw(key, subscription);
+            live.withdraw(key, subscription);
             subscription.reserved &= !was_alone;
             subscription.is_stalled &= !lease.settling;
             if lease.settling {
-                subscription.pace.note(lease.granted_at, self.applied_at, subscription.in_flight.min(subscription.concurrency));
+                subscription.throughput.note(lease.granted_at, self.applied_at, subscription.in_flight.min(subscription.concurrency));
             }
             if let Some(window) = &mut subscription.window {
                 window.open(lease.settling.then_some(self.applied_at));
             }
             subscription.free(&lease);
             self.leave(&mut subscription.leases, link);
-            self.move_up(&mut subscription.beginnings, counter, &lease, link);
-            run.offer(key, subscription);
+            self.move_up(&mut subscription.starts, counter, &lease, link);
+            live.offer(key, subscription);
         } else if let Some(subscription) = closed.get_mut(&(key, serial)) {
             subscription.free(&lease);
             self.leave(&mut subscription.leases, link);
-            self.move_up(&mut subscription.beginnings, counter, &lease, link);
+            self.move_up(&mut subscription.starts, counter, &lease, link);
             if subscription.leases.is_empty() {
                 closed.remove(&(key, serial));
             }
@@ -280,7 +168,7 @@ impl Dispatch {
         Ok(())
     }
 
-    pub(super) fn check(&self, session: SessionId, id: LeaseId) -> Result<u64, Rejection> {
+    pub(crate) fn check(&self, session: SessionId, id: LeaseId) -> Result<u64, Rejection> {
         let stale = |why| Err(Rejection::StaleLease { why });
         if id.epoch != self.leases.ids.epoch {
             return stale("belongs to an earlier run of the broker; the message is delivered again");
@@ -298,49 +186,34 @@ impl Dispatch {
     }
 
     /// Holds a lease until its proposal is durable.
-    pub(super) fn hold(&mut self, counter: u64) -> &Lease {
+    pub(crate) fn hold(&mut self, counter: u64) -> &Lease {
         self.leases.hold(counter).expect("only known leases are held")
     }
 
     /// Ends a lease at once and makes its message ready.
-    pub(super) fn give_back(&mut self, counter: u64) {
+    pub(crate) fn give_back(&mut self, counter: u64) {
         if self.leases.get(counter).is_none_or(|lease| lease.settling) {
             return;
         }
         let lease = self.free(counter);
-        if let Some(run) = self.groups.get_mut(&lease.group) {
-            run.bring_back(lease.seq);
+        if let Some(live) = self.groups.get_mut(&lease.group) {
+            live.bring_back(lease.seq);
             self.sweeps.returned(lease.group, lease.seq);
             self.make_runnable(lease.group);
         }
     }
 
     /// Ends a lease that is in force.
-    pub(super) fn free(&mut self, counter: u64) -> Lease {
+    pub(crate) fn free(&mut self, counter: u64) -> Lease {
         let Lease { group, seq, lane, .. } = *self.leases.get(counter).expect("the caller has found it");
-        let run = self.groups.get_mut(&group).expect("the leases of a group end with it");
-        run.keep_lane(seq, lane);
-        let lease = self.leases.end(run, &mut self.subscriptions, &mut self.closed, counter);
-        run.leased.remove(&lease.seq);
-        if let Some(filter) = &mut run.filter {
+        let live = self.groups.get_mut(&group).expect("the leases of a group end with it");
+        live.pin_lane(seq, lane);
+        let lease = self.leases.end(live, &mut self.subscriptions, &mut self.closed, counter);
+        live.leased.remove(&lease.seq);
+        if let Some(filter) = &mut live.filter {
             filter.lease_ended(seq);
         }
-        self.retention.lease_ended(group, run);
+        self.retention.lease_ended(group, live);
         lease
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ids_round_trip_and_depend_on_every_part() {
-        let id = LeaseIds::new(3, 77).id(9);
-        assert_eq!(LeaseId::from_bytes(&id.to_bytes()), Some(id));
-        assert_eq!(LeaseId::from_bytes(&id.to_bytes()[1..]), None);
-        for other in [LeaseIds::new(4, 77).id(9), LeaseIds::new(3, 77).id(8), LeaseIds::new(3, 78).id(9)] {
-            assert_ne!(id.secret, other.secret);
-        }
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! The shell keeps the dead letters. After a restart it has none, and their messages are delivered or expire again.
 
-use super::failure::DeadLetter;
-use super::{Dispatch, GroupKey};
+use crate::dispatch::lease::failure::DeadLetter;
+use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::Millis;
 
 impl Dispatch {
@@ -11,9 +11,9 @@ impl Dispatch {
     pub fn postpone(&mut self, dead_letter: &DeadLetter, ends_lease: bool) {
         self.sweeps.hold();
         let Some(key) = dead_letter.group.map(|group| GroupKey { queue: dead_letter.queue, group }) else { return };
-        let Some(run) = self.groups.get_mut(&key) else { return };
-        run.leaving.insert(dead_letter.seq);
-        if let Some(counter) = run.leased.get(&dead_letter.seq).copied().filter(|_| ends_lease) {
+        let Some(live) = self.groups.get_mut(&key) else { return };
+        live.leaving.insert(dead_letter.seq);
+        if let Some(counter) = live.leased.get(&dead_letter.seq).copied().filter(|_| ends_lease) {
             self.free(counter);
             self.make_runnable(key);
         }
@@ -22,8 +22,8 @@ impl Dispatch {
     /// Whether a postponed dead letter is still to be written. A purge, a seek or an operator may have come first.
     #[must_use]
     pub fn is_postponed(&self, dead_letter: &DeadLetter) -> bool {
-        let run = |group| self.groups.get(&GroupKey { queue: dead_letter.queue, group });
-        dead_letter.group.is_none_or(|group| run(group).is_some_and(|run| run.leaving.contains(&dead_letter.seq)))
+        let live = |group| self.groups.get(&GroupKey { queue: dead_letter.queue, group });
+        dead_letter.group.is_none_or(|group| live(group).is_some_and(|live| live.leaving.contains(&dead_letter.seq)))
     }
 
     /// No dead letter is postponed any more, so expired messages may become dead letters again.

@@ -4,17 +4,17 @@
 //! that follows controls reports each beginning, and may hold only few messages that it has not reported. Otherwise they would pile up
 //! behind a slow one, and then begin faster than the rate allows.
 
-use super::adaptive::Window;
-use super::lease::{Lease, LeaseId};
-use super::leases::{Leases, Link};
-use super::limits::NEVER;
-use super::subscription::Subscription;
-use super::{Dispatch, GroupKey};
+use crate::dispatch::consumers::subscription::Subscription;
+use crate::dispatch::consumers::window::Window;
+use crate::dispatch::lease::record::{Lease, LeaseId};
+use crate::dispatch::lease::table::{Leases, Link};
+use crate::dispatch::select::limits::NEVER;
+use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
 
 /// What a client has said of a leased message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Told {
+enum Report {
     Nothing,
     Waits,
     Begun,
@@ -22,10 +22,10 @@ enum Told {
 
 /// How far a leased message is in its client.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// Since when it counts as begun. [`NEVER`]: it waits.
     since: Millis,
-    told: Told,
+    report: Report,
     /// It is among the oldest `concurrency` leases of its subscription.
     is_in_front: bool,
     /// Its client must report its beginning, and has not.
@@ -33,79 +33,79 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) const WAITING: Progress = Progress { since: NEVER, told: Told::Nothing, is_in_front: false, is_unreported: false };
+    pub(crate) const WAITING: Progress = Progress { since: NEVER, report: Report::Nothing, is_in_front: false, is_unreported: false };
 
     /// Since when it counts as begun.
-    pub(super) fn since(self) -> Option<Millis> {
+    pub(crate) fn since(self) -> Option<Millis> {
         (self.since != NEVER).then_some(self.since)
     }
 
     /// Whether the client has said that it has begun.
-    pub(super) fn is_certain(self) -> bool {
-        self.told == Told::Begun
+    pub(crate) fn is_certain(self) -> bool {
+        self.report == Report::Begun
     }
 }
 
 /// What a subscription has begun.
 #[derive(Debug, Default)]
-pub(super) struct Beginnings {
+pub(crate) struct Starts {
     /// How many of its leases are in front.
     in_front: u32,
     /// The oldest lease behind those. 0: there is none.
     next: u64,
     /// Its messages go out with the request to report their beginning.
-    pub(super) are_reported: bool,
+    pub(crate) are_reported: bool,
     unreported: u32,
     /// The reports of the last moments.
-    pub(super) window: Window,
+    pub(crate) window: Window,
 }
 
 impl Subscription {
     /// The progress of the lease that it gets next.
     #[inline]
-    pub(super) fn begin(&mut self, counter: u64, now: Millis) -> Progress {
-        let beginnings = &mut self.beginnings;
+    pub(crate) fn begin(&mut self, counter: u64, now: Millis) -> Progress {
+        let starts = &mut self.starts;
         // A program has all that it has fetched.
-        let is_in_front = beginnings.in_front < self.concurrency || self.pull.is_some();
+        let is_in_front = starts.in_front < self.concurrency || self.pull.is_some();
         if is_in_front {
-            beginnings.in_front += 1;
-        } else if beginnings.next == 0 {
-            beginnings.next = counter;
+            starts.in_front += 1;
+        } else if starts.next == 0 {
+            starts.next = counter;
         }
-        beginnings.unreported += u32::from(beginnings.are_reported);
-        Progress { since: if is_in_front { now } else { NEVER }, is_in_front, is_unreported: beginnings.are_reported, ..Progress::WAITING }
+        starts.unreported += u32::from(starts.are_reported);
+        Progress { since: if is_in_front { now } else { NEVER }, is_in_front, is_unreported: starts.are_reported, ..Progress::WAITING }
     }
 
     /// Whether it holds as many unreported messages as it may. An idle handler always gets one.
     #[inline]
-    pub(super) fn awaits_reports(&mut self, now: Millis) -> bool {
-        let beginnings = &mut self.beginnings;
-        if !beginnings.are_reported {
+    pub(crate) fn awaits_reports(&mut self, now: Millis) -> bool {
+        let starts = &mut self.starts;
+        if !starts.are_reported {
             return false;
         }
-        let allowed = beginnings.window.recent(now).max(1);
-        beginnings.window.is_full = beginnings.unreported >= allowed && self.in_flight >= self.concurrency;
-        beginnings.window.is_full
+        let allowed = starts.window.recent(now).max(1);
+        starts.window.is_full = starts.unreported >= allowed && self.in_flight >= self.concurrency;
+        starts.window.is_full
     }
 }
 
 impl Leases {
     /// A lease has left its subscription, so the next one may move to the front. A settlement also reports a beginning.
     #[inline]
-    pub(super) fn move_up(&mut self, beginnings: &mut Beginnings, counter: u64, ended: &Lease, link: Link) {
+    pub(crate) fn move_up(&mut self, starts: &mut Starts, counter: u64, ended: &Lease, link: Link) {
         let now = self.applied_at;
-        beginnings.unreported -= u32::from(ended.progress.is_unreported);
-        beginnings.window.open((ended.progress.is_unreported && ended.settling).then_some(now));
+        starts.unreported -= u32::from(ended.progress.is_unreported);
+        starts.window.open((ended.progress.is_unreported && ended.settling).then_some(now));
         if !ended.progress.is_in_front {
-            if beginnings.next == counter {
-                beginnings.next = link.after;
+            if starts.next == counter {
+                starts.next = link.after;
             }
-        } else if let Some((next, after)) = self.get_mut_and_next(beginnings.next) {
+        } else if let Some((next, after)) = self.get_mut_and_next(starts.next) {
             next.progress.since = next.progress.since.min(now.max(next.granted_at));
             next.progress.is_in_front = true;
-            beginnings.next = after;
+            starts.next = after;
         } else {
-            beginnings.in_front -= 1;
+            starts.in_front -= 1;
         }
     }
 }
@@ -116,21 +116,21 @@ impl Dispatch {
         let Ok(counter) = self.check(session, id) else { return };
         let (lease, _) = self.leases.get_mut_and_next(counter).expect("just checked");
         let progress = &mut lease.progress;
-        match (progress.told, waits) {
-            (Told::Begun, _) => return,
+        match (progress.report, waits) {
+            (Report::Begun, _) => return,
             // An older client renews all its leases alike.
-            (Told::Nothing, false) if !lease.follows_controls => return,
+            (Report::Nothing, false) if !lease.follows_controls => return,
             (_, true) => {
-                (progress.told, progress.since) = (Told::Waits, NEVER);
+                (progress.report, progress.since) = (Report::Waits, NEVER);
                 return;
             }
-            (_, false) => (progress.told, progress.since) = (Told::Begun, progress.since.min(now)),
+            (_, false) => (progress.report, progress.since) = (Report::Begun, progress.since.min(now)),
         }
         let Lease { group, subscription: key, serial, .. } = *lease;
         let Some(subscription) = self.subscriptions.get_mut(&key).filter(|open| open.serial == serial) else { return };
         if std::mem::take(&mut lease.progress.is_unreported) {
-            subscription.beginnings.unreported -= 1;
-            subscription.beginnings.window.open(Some(now));
+            subscription.starts.unreported -= 1;
+            subscription.starts.window.open(Some(now));
             self.groups.get_mut(&group).expect("a subscription's group exists").offer(key, subscription);
             self.make_runnable(group);
         }
@@ -139,15 +139,15 @@ impl Dispatch {
     /// Whether the messages of a subscription go out with the request to report their beginning.
     #[must_use]
     pub fn wants_reports(&self, key: SubscriptionKey) -> bool {
-        self.subscriptions.get(&key).is_some_and(|subscription| subscription.beginnings.are_reported)
+        self.subscriptions.get(&key).is_some_and(|subscription| subscription.starts.are_reported)
     }
 
     /// How many messages wait in the subscription that holds this one.
     #[must_use]
     pub fn waiting_behind(&self, key: GroupKey, seq: Seq) -> u64 {
-        let Some(run) = self.groups.get(&key) else { return 0 };
-        let serial = run.leased.get(&seq).and_then(|counter| self.leases.get(*counter)).map(|lease| lease.serial);
-        let leases = run.leased.values().filter_map(|counter| self.leases.get(*counter));
+        let Some(live) = self.groups.get(&key) else { return 0 };
+        let serial = live.leased.get(&seq).and_then(|counter| self.leases.get(*counter)).map(|lease| lease.serial);
+        let leases = live.leased.values().filter_map(|counter| self.leases.get(*counter));
         leases.filter(|lease| Some(lease.serial) == serial && !lease.settling && lease.progress.since().is_none()).count() as u64
     }
 }

@@ -1,19 +1,20 @@
 //! Receipts: a message is settled or hidden by its position and attempt, without its lease id. That also works after the lease has
 //! ended, and after a restart, unless a later delivery exists.
 //!
-//! A receipt is no proof: the shell signs it. `pull.rs` opens the pulls that have receipts, and `runs.rs` has their runs.
+//! A receipt is no proof: the shell signs it. `consumers/pull.rs` opens the pulls that have receipts, and `select/key_batches.rs` has their runs.
 
 use std::ops::Bound;
 
-use super::choice::Picked;
-use super::eligibility::is_spent;
-use super::failure::Failure;
-use super::group_run::{Context, GroupRun};
-use super::leases::Leases;
-use super::line::Place;
-use super::steps::Interrupted;
-use super::subscription::Subscription;
-use super::{Delivery, Dispatch, Ending, GroupKey, IsReady, Proposal};
+use crate::dispatch::consumers::subscription::Subscription;
+use crate::dispatch::context::Context;
+use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::lease::failure::Failure;
+use crate::dispatch::lease::table::Leases;
+use crate::dispatch::select::budget::Interrupted;
+use crate::dispatch::select::choice::Picked;
+use crate::dispatch::select::eligibility::is_spent;
+use crate::dispatch::select::line::PlaceInLine;
+use crate::dispatch::{Delivery, Dispatch, Ending, GroupKey, IsReady, Proposal};
 use crate::entry::{Cause, Ended};
 use crate::ids::{Millis, Seq};
 use crate::state::State;
@@ -91,19 +92,19 @@ impl Dispatch {
     /// What has become of the delivery of a receipt.
     #[must_use]
     pub fn standing(&self, state: &State, receipt: &Receipt) -> Standing {
-        let (Some(Context { queue, group, .. }), Some(run)) = (Context::of(state, receipt.group, 0), self.groups.get(&receipt.group))
+        let (Some(Context { queue, group, .. }), Some(live)) = (Context::of(state, receipt.group, 0), self.groups.get(&receipt.group))
         else {
             return Standing::Gone;
         };
         let is_stored = queue.messages().get(receipt.seq).is_some_and(|facts| facts.at == receipt.arrived_at);
-        if !is_stored || group.is_settled(receipt.seq) || run.leaving.contains(&receipt.seq) {
+        if !is_stored || group.is_settled(receipt.seq) || live.leaving.contains(&receipt.seq) {
             return Standing::Gone;
         }
         let epoch = self.leases.ids.epoch;
-        if receipt.lease <= run.sought_after {
+        if receipt.lease <= live.sought_after {
             return Standing::Superseded;
         }
-        if let Some(&counter) = run.leased.get(&receipt.seq) {
+        if let Some(&counter) = live.leased.get(&receipt.seq) {
             return match self.leases.get(counter).filter(|_| (epoch, counter) == receipt.lease) {
                 None => Standing::Superseded,
                 Some(lease) if lease.is_acked => Standing::Gone,
@@ -140,7 +141,7 @@ impl Dispatch {
                 self.leases.hold(counter).expect("it runs").is_acked = true;
                 Some(settle)
             }
-            (Standing::Leased, Redemption::Hide { for_ms: 0 }) if self.keeps_order_of_run(state, now, counter) => None,
+            (Standing::Leased, Redemption::Hide { for_ms: 0 }) if self.keeps_batch_order(state, now, counter) => None,
             (Standing::Leased, Redemption::Hide { for_ms: 0 }) => {
                 Some(self.end_attempt(state, counter, &Failure { cause: Cause::Nack, now, not_before: now, error: "" }))
             }
@@ -166,17 +167,17 @@ impl Dispatch {
 
     /// Proposes another time for the retry of a message, and takes it from where it waits for a consumer.
     fn hide_again(&mut self, context: Context<'_>, key: GroupKey, seq: Seq, attempts: u32, for_ms: u64) -> Proposal {
-        let run = self.groups.get_mut(&key).expect("the caller has found it");
-        run.runs.unpark(seq);
-        if run.ready.remove(&seq) {
-            run.returned.retain(|returned| *returned != seq);
+        let live = self.groups.get_mut(&key).expect("the caller has found it");
+        live.batches.unpark(seq);
+        if live.ready.remove(&seq) {
+            live.returned.retain(|returned| *returned != seq);
             let properties = context.queue.messages().get(seq).expect("what a group has not settled is stored").properties;
-            if let Some(lane) = run.lanes.find(properties.lane) {
-                run.lanes.take(lane, Place::new(properties.priority, seq), true);
-                run.lanes.arrange(lane);
+            if let Some(lane) = live.lanes.find(properties.lane) {
+                live.lanes.take(lane, PlaceInLine::new(properties.priority, seq), true);
+                live.lanes.arrange(lane);
             }
         }
-        if run.suspects.remove(&seq).is_some() {
+        if live.suspects.remove(&seq).is_some() {
             self.unreserve(key);
         }
         let ended = Ended { seq, attempts, cause: Cause::Nack, not_before: context.now.saturating_add(for_ms), began_at: 0 };
@@ -184,19 +185,19 @@ impl Dispatch {
     }
 }
 
-impl GroupRun {
+impl GroupDispatch {
     /// What a pull with receipts gets next: the next message of its run, a suspect, or else the message whose turn it is.
     #[inline(never)]
-    pub(super) fn pick_for_receipt(
+    pub(crate) fn pick_for_receipt(
         &mut self,
         context: Context<'_>,
         pull: &Subscription,
         leases: &Leases,
         is_ready: IsReady<'_>,
     ) -> Result<Option<Picked>, Interrupted> {
-        let takes_runs = pull.pull.is_some_and(|pull| pull.takes_runs);
-        let last = takes_runs.then(|| leases.get(leases.of(pull.leases).last()?)).flatten();
-        if let Some(first) = last.and_then(|last| self.pick_for_run(context, last.seq)).or_else(|| self.pick_suspect(context)) {
+        let takes_batches = pull.pull.is_some_and(|pull| pull.takes_batches);
+        let last = takes_batches.then(|| leases.get(leases.of(pull.leases).last()?)).flatten();
+        if let Some(first) = last.and_then(|last| self.pick_for_batch(context, last.seq)).or_else(|| self.pick_suspect(context)) {
             return Ok(Some(first));
         }
         Ok(self.pick(context, is_ready)?.map(|picked| self.next_in_round(context, picked)))

@@ -10,7 +10,7 @@ use crate::ids::Seq;
 /// So many low bits of a position stay as they are.
 const NEIGHBOUR_BITS: u32 = 3;
 
-pub(super) type SeqMap<T> = HashMap<Seq, T, BuildHasherDefault<SeqHasher>>;
+pub(crate) type SeqMap<T> = HashMap<Seq, T, BuildHasherDefault<SeqHasher>>;
 
 #[derive(Debug, Default)]
 pub(crate) struct SeqHasher(u64);

@@ -2,14 +2,14 @@
 //!
 //! One list is of what a subscription holds, in the order in which it was granted. The other is of leases that were begun with the same length:
 //! the clock never goes back, so they run out in the order in which they were begun, and nothing is sorted. What a lease means for its group
-//! and its consumer is in `lease.rs`.
+//! and its consumer is in `lifecycle.rs`.
 
 use std::collections::BTreeSet;
 
 use rustc_hash::FxHashMap;
 
-use super::lease::{Lease, LeaseIds};
-use super::notices::Notice;
+use crate::dispatch::consumers::notices::Notice;
+use crate::dispatch::lease::record::{Lease, LeaseIds};
 use crate::ids::Millis;
 
 /// Lists of leases of one length that are kept when they are empty: the next lease is mostly as long as the last one.
@@ -17,33 +17,33 @@ const EMPTY_LISTS_MAX: usize = 64;
 
 /// The first and the last lease of a list; 0: there is none.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct List {
+pub(crate) struct List {
     first: u64,
     last: u64,
 }
 
 impl List {
-    pub(super) fn is_empty(self) -> bool {
+    pub(crate) fn is_empty(self) -> bool {
         self.first == 0
     }
 }
 
 /// The neighbours of a lease in a list; 0: there is none.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Link {
+pub(crate) struct Link {
     before: u64,
-    pub(super) after: u64,
+    pub(crate) after: u64,
 }
 
 /// In which list a link is.
 #[derive(Debug, Clone, Copy)]
-enum Of {
+enum ListKind {
     Subscription,
     Length,
 }
 
 #[derive(Debug)]
-struct Place {
+struct LeaseSlot {
     number: u64,
     lease: Lease,
     /// With which length it was begun last.
@@ -53,39 +53,39 @@ struct Place {
 
 /// Where leases are: number n at n modulo the length, which is a power of two. So a number tells the place, and is never given again.
 #[derive(Debug, Default)]
-struct Places(Vec<Option<Place>>);
+struct LeaseSlots(Vec<Option<LeaseSlot>>);
 
-impl Places {
+impl LeaseSlots {
     fn index(&self, number: u64) -> usize {
         let last = self.0.len().saturating_sub(1) as u64;
         usize::try_from(number & last).expect("it is below the length")
     }
 
-    fn get(&self, number: u64) -> Option<&Place> {
-        self.0.get(self.index(number))?.as_ref().filter(|place| place.number == number)
+    fn get(&self, number: u64) -> Option<&LeaseSlot> {
+        self.0.get(self.index(number))?.as_ref().filter(|slot| slot.number == number)
     }
 
-    fn get_mut(&mut self, number: u64) -> Option<&mut Place> {
+    fn get_mut(&mut self, number: u64) -> Option<&mut LeaseSlot> {
         let index = self.index(number);
-        self.0.get_mut(index)?.as_mut().filter(|place| place.number == number)
+        self.0.get_mut(index)?.as_mut().filter(|slot| slot.number == number)
     }
 
-    fn link(&mut self, of: Of, list: &mut List, number: u64) {
+    fn link(&mut self, of: ListKind, list: &mut List, number: u64) {
         let before = std::mem::replace(&mut list.last, number);
         match self.get_mut(before) {
-            Some(place) => place.links[of as usize].after = number,
+            Some(slot) => slot.links[of as usize].after = number,
             None => list.first = number,
         }
         self.get_mut(number).expect("the caller has just found it").links[of as usize] = Link { before, after: 0 };
     }
 
     /// Takes a lease out of a list, whose ends only change when it is at one of them.
-    fn unlink(&mut self, of: Of, list: Option<&mut List>, Link { before, after }: Link) {
-        if let Some(place) = self.get_mut(before) {
-            place.links[of as usize].after = after;
+    fn unlink(&mut self, of: ListKind, list: Option<&mut List>, Link { before, after }: Link) {
+        if let Some(slot) = self.get_mut(before) {
+            slot.links[of as usize].after = after;
         }
-        if let Some(place) = self.get_mut(after) {
-            place.links[of as usize].before = before;
+        if let Some(slot) = self.get_mut(after) {
+            slot.links[of as usize].before = before;
         }
         if let Some(list) = list {
             if before == 0 {
@@ -97,175 +97,175 @@ impl Places {
         }
     }
 
-    fn of(&self, of: Of, list: List) -> impl Iterator<Item = &Place> {
-        std::iter::successors(self.get(list.first), move |place| self.get(place.links[of as usize].after))
+    fn of(&self, of: ListKind, list: List) -> impl Iterator<Item = &LeaseSlot> {
+        std::iter::successors(self.get(list.first), move |slot| self.get(slot.links[of as usize].after))
     }
 }
 
 /// Leases of one length that can run out.
 #[derive(Debug, Default)]
-struct Running {
+struct TimerList {
     leases: List,
     /// When to look at them: at the latest when the first runs out.
-    look_at: Millis,
+    check_at: Millis,
 }
 
 /// The leases in force.
 #[derive(Debug)]
-pub(super) struct Leases {
-    pub(super) ids: LeaseIds,
+pub(crate) struct Leases {
+    pub(crate) ids: LeaseIds,
     /// When the last durable change was applied. A lease that is settling ends by such a change.
-    pub(super) applied_at: Millis,
+    pub(crate) applied_at: Millis,
     /// What clients must hear about their leases.
-    pub(super) notices: Vec<Notice>,
-    places: Places,
+    pub(crate) notices: Vec<Notice>,
+    slots: LeaseSlots,
     count: usize,
     /// The number that was given last. They begin at 1.
     newest: u64,
     /// By their length.
-    running: FxHashMap<u64, Running>,
+    timers: FxHashMap<u64, TimerList>,
     /// When to look at which of them.
-    looks: BTreeSet<(Millis, u64)>,
+    deadlines: BTreeSet<(Millis, u64)>,
 }
 
 impl Leases {
-    pub(super) fn new(ids: LeaseIds) -> Leases {
+    pub(crate) fn new(ids: LeaseIds) -> Leases {
         Leases {
             ids,
             applied_at: 0,
             notices: Vec::new(),
-            places: Places::default(),
+            slots: LeaseSlots::default(),
             count: 0,
             newest: 0,
-            running: FxHashMap::default(),
-            looks: BTreeSet::new(),
+            timers: FxHashMap::default(),
+            deadlines: BTreeSet::new(),
         }
     }
 
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.count
     }
 
-    pub(super) fn get(&self, number: u64) -> Option<&Lease> {
-        self.places.get(number).map(|place| &place.lease)
+    pub(crate) fn get(&self, number: u64) -> Option<&Lease> {
+        self.slots.get(number).map(|slot| &slot.lease)
     }
 
     /// A lease, and the number of the next one of its subscription; 0: there is none. Only [`Leases::restart`] may change its deadline.
-    pub(super) fn get_mut_and_next(&mut self, number: u64) -> Option<(&mut Lease, u64)> {
-        self.places.get_mut(number).map(|place| (&mut place.lease, place.links[Of::Subscription as usize].after))
+    pub(crate) fn get_mut_and_next(&mut self, number: u64) -> Option<(&mut Lease, u64)> {
+        self.slots.get_mut(number).map(|slot| (&mut slot.lease, slot.links[ListKind::Subscription as usize].after))
     }
 
     /// The number that was given last.
-    pub(super) fn newest(&self) -> u64 {
+    pub(crate) fn newest(&self) -> u64 {
         self.newest
     }
 
     /// A number for the next lease: higher than all before it, and with a free place.
-    pub(super) fn next_number(&mut self) -> u64 {
-        if self.count * 4 >= self.places.0.len() * 3 {
+    pub(crate) fn next_number(&mut self) -> u64 {
+        if self.count * 4 >= self.slots.0.len() * 3 {
             self.grow();
         }
         loop {
             self.newest += 1;
-            if self.places.0[self.places.index(self.newest)].is_none() {
+            if self.slots.0[self.slots.index(self.newest)].is_none() {
                 return self.newest;
             }
         }
     }
 
     fn grow(&mut self) {
-        let length = (self.places.0.len() * 2).max(16);
-        let mut places = Places((0..length).map(|_| None).collect());
-        for place in std::mem::take(&mut self.places.0).into_iter().flatten() {
+        let length = (self.slots.0.len() * 2).max(16);
+        let mut slots = LeaseSlots((0..length).map(|_| None).collect());
+        for slot in std::mem::take(&mut self.slots.0).into_iter().flatten() {
             // Numbers that differ modulo the old length differ modulo the new one.
-            let index = places.index(place.number);
-            places.0[index] = Some(place);
+            let index = slots.index(slot.number);
+            slots.0[index] = Some(slot);
         }
-        self.places = places;
+        self.slots = slots;
     }
 
     /// Puts a lease under the number that was just given, and at the end of what its subscription holds.
-    pub(super) fn insert(&mut self, number: u64, lease: Lease, held: &mut List) {
-        let (index, length_ms) = (self.places.index(number), lease.visibility_timeout_ms);
-        self.places.0[index] = Some(Place { number, lease, length_ms, links: [Link::default(); 2] });
+    pub(crate) fn insert(&mut self, number: u64, lease: Lease, held: &mut List) {
+        let (index, length_ms) = (self.slots.index(number), lease.visibility_timeout_ms);
+        self.slots.0[index] = Some(LeaseSlot { number, lease, length_ms, links: [Link::default(); 2] });
         self.count += 1;
-        self.places.link(Of::Subscription, held, number);
-        self.run(number);
+        self.slots.link(ListKind::Subscription, held, number);
+        self.start_timer(number);
     }
 
     /// Takes out a lease. If its subscription still is somewhere, [`Leases::leave`] follows.
-    pub(super) fn remove(&mut self, number: u64) -> Option<(Lease, Link)> {
-        self.stop(number);
-        let index = self.places.index(number);
-        let place = self.places.0.get_mut(index)?.take_if(|place| place.number == number)?;
+    pub(crate) fn remove(&mut self, number: u64) -> Option<(Lease, Link)> {
+        self.stop_timer(number);
+        let index = self.slots.index(number);
+        let slot = self.slots.0.get_mut(index)?.take_if(|slot| slot.number == number)?;
         self.count -= 1;
-        Some((place.lease, place.links[Of::Subscription as usize]))
+        Some((slot.lease, slot.links[ListKind::Subscription as usize]))
     }
 
     /// A lease that was taken out is not among what its subscription holds any more.
-    pub(super) fn leave(&mut self, held: &mut List, link: Link) {
-        self.places.unlink(Of::Subscription, Some(held), link);
+    pub(crate) fn leave(&mut self, held: &mut List, link: Link) {
+        self.slots.unlink(ListKind::Subscription, Some(held), link);
     }
 
     /// A lease does not run out any more: its end is on its way.
-    pub(super) fn hold(&mut self, number: u64) -> Option<&mut Lease> {
-        self.stop(number);
-        let lease = &mut self.places.get_mut(number)?.lease;
+    pub(crate) fn hold(&mut self, number: u64) -> Option<&mut Lease> {
+        self.stop_timer(number);
+        let lease = &mut self.slots.get_mut(number)?.lease;
         lease.settling = true;
         Some(lease)
     }
 
     /// Lets a lease run for so long from now on.
-    pub(super) fn restart(&mut self, now: Millis, number: u64, length_ms: u64) {
-        self.stop(number);
-        if let Some(place) = self.places.get_mut(number) {
-            place.lease.deadline = now.saturating_add(length_ms);
-            place.length_ms = length_ms;
-            self.run(number);
+    pub(crate) fn restart(&mut self, now: Millis, number: u64, length_ms: u64) {
+        self.stop_timer(number);
+        if let Some(slot) = self.slots.get_mut(number) {
+            slot.lease.deadline = now.saturating_add(length_ms);
+            slot.length_ms = length_ms;
+            self.start_timer(number);
         }
     }
 
     /// Adds a lease to those that can run out.
-    fn run(&mut self, number: u64) {
-        let place = self.places.get(number).expect("the caller has just found it");
-        let (deadline, length_ms) = (place.lease.deadline, place.length_ms);
-        let running = self.running.entry(length_ms).or_insert_with(|| {
-            self.looks.insert((deadline, length_ms));
-            Running { leases: List::default(), look_at: deadline }
+    fn start_timer(&mut self, number: u64) {
+        let slot = self.slots.get(number).expect("the caller has just found it");
+        let (deadline, length_ms) = (slot.lease.deadline, slot.length_ms);
+        let timers = self.timers.entry(length_ms).or_insert_with(|| {
+            self.deadlines.insert((deadline, length_ms));
+            TimerList { leases: List::default(), check_at: deadline }
         });
-        self.places.link(Of::Length, &mut running.leases, number);
+        self.slots.link(ListKind::Length, &mut timers.leases, number);
     }
 
-    fn stop(&mut self, number: u64) {
-        let Some(place) = self.places.get(number).filter(|place| !place.lease.settling) else { return };
-        let (link, length_ms) = (place.links[Of::Length as usize], place.length_ms);
+    fn stop_timer(&mut self, number: u64) {
+        let Some(slot) = self.slots.get(number).filter(|slot| !slot.lease.settling) else { return };
+        let (link, length_ms) = (slot.links[ListKind::Length as usize], slot.length_ms);
         // Only who is at an end changes the list's ends.
-        let running = if link.before == 0 || link.after == 0 { self.running.get_mut(&length_ms) } else { None };
-        self.places.unlink(Of::Length, running.map(|running| &mut running.leases), link);
-        if self.running.len() > EMPTY_LISTS_MAX
-            && let Some(running) = self.running.get(&length_ms).filter(|running| running.leases.is_empty())
+        let timers = if link.before == 0 || link.after == 0 { self.timers.get_mut(&length_ms) } else { None };
+        self.slots.unlink(ListKind::Length, timers.map(|timers| &mut timers.leases), link);
+        if self.timers.len() > EMPTY_LISTS_MAX
+            && let Some(timers) = self.timers.get(&length_ms).filter(|timers| timers.leases.is_empty())
         {
-            self.looks.remove(&(running.look_at, length_ms));
-            self.running.remove(&length_ms);
+            self.deadlines.remove(&(timers.check_at, length_ms));
+            self.timers.remove(&length_ms);
         }
     }
 
     /// The next lease that has run out. It is given again until it is held, removed or begins anew.
-    pub(super) fn run_out(&mut self, now: Millis) -> Option<u64> {
-        while let Some(&(at, length_ms)) = self.looks.first().filter(|(at, _)| *at <= now) {
-            let running = self.running.get_mut(&length_ms).expect("only lists that exist are looked at");
-            let first = self.places.get(running.leases.first);
-            if let Some(place) = first.filter(|place| place.lease.deadline == at) {
-                return Some(place.number);
+    pub(crate) fn next_expired(&mut self, now: Millis) -> Option<u64> {
+        while let Some(&(at, length_ms)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
+            let timers = self.timers.get_mut(&length_ms).expect("only lists that exist are looked at");
+            let first = self.slots.get(timers.leases.first);
+            if let Some(slot) = first.filter(|slot| slot.lease.deadline == at) {
+                return Some(slot.number);
             }
-            self.looks.pop_first();
+            self.deadlines.pop_first();
             match first {
-                Some(place) => {
-                    running.look_at = place.lease.deadline;
-                    self.looks.insert((running.look_at, length_ms));
+                Some(slot) => {
+                    timers.check_at = slot.lease.deadline;
+                    self.deadlines.insert((timers.check_at, length_ms));
                 }
                 None => {
-                    self.running.remove(&length_ms);
+                    self.timers.remove(&length_ms);
                 }
             }
         }
@@ -273,34 +273,34 @@ impl Leases {
     }
 
     /// No lease runs out before then.
-    pub(super) fn next_look(&self) -> Option<Millis> {
-        self.looks.first().map(|(at, _)| *at)
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
+        self.deadlines.first().map(|(at, _)| *at)
     }
 
     /// What a subscription holds, the oldest first.
-    pub(super) fn of(&self, held: List) -> impl Iterator<Item = u64> {
-        self.places.of(Of::Subscription, held).map(|place| place.number)
+    pub(crate) fn of(&self, held: List) -> impl Iterator<Item = u64> {
+        self.slots.of(ListKind::Subscription, held).map(|slot| slot.number)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, &Lease)> {
-        self.places.0.iter().flatten().map(|place| (place.number, &place.lease))
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &Lease)> {
+        self.slots.0.iter().flatten().map(|slot| (slot.number, &slot.lease))
     }
 
     /// A lease can run out unless it is settling.
-    pub(super) fn check_invariants(&self) {
-        let mut running = 0;
-        for (look_at, length_ms) in &self.looks {
-            let mut last = *look_at;
-            for place in self.places.of(Of::Length, self.running[length_ms].leases) {
-                assert!(!place.lease.settling, "lease {} runs out while it is settling", place.number);
-                assert!(last <= place.lease.deadline, "lease {} is behind one that runs out later", place.number);
-                last = place.lease.deadline;
-                running += 1;
+    pub(crate) fn check_invariants(&self) {
+        let mut timers = 0;
+        for (check_at, length_ms) in &self.deadlines {
+            let mut last = *check_at;
+            for slot in self.slots.of(ListKind::Length, self.timers[length_ms].leases) {
+                assert!(!slot.lease.settling, "lease {} runs out while it is settling", slot.number);
+                assert!(last <= slot.lease.deadline, "lease {} is behind one that runs out later", slot.number);
+                last = slot.lease.deadline;
+                timers += 1;
             }
         }
-        assert_eq!(self.looks.len(), self.running.len(), "every list is looked at once");
+        assert_eq!(self.deadlines.len(), self.timers.len(), "every list is looked at once");
         assert_eq!(self.iter().count(), self.count, "leases are counted");
-        assert_eq!(self.iter().filter(|(_, lease)| !lease.settling).count(), running, "a lease runs out unless it is settling");
+        assert_eq!(self.iter().filter(|(_, lease)| !lease.settling).count(), timers, "a lease runs out unless it is settling");
     }
 }
 
@@ -317,10 +317,10 @@ mod tests {
             secret: 0,
             group: GroupKey { queue: QueueId(0), group: GroupId(0) },
             seq: 0,
-            lane: crate::dispatch::lanes::Slot::UNNAMED,
+            lane: crate::dispatch::select::lanes::Slot::UNNAMED,
             subscription: SubscriptionKey { session: SessionId(0), number: 0 },
             serial: 0,
-            holder: crate::dispatch::lease::Holder::Connection,
+            holder: crate::dispatch::lease::record::Holder::Connection,
             visibility_timeout_ms: length_ms,
             granted_at: now,
             deadline: now + length_ms,
@@ -330,7 +330,7 @@ mod tests {
             is_acked: false,
             has_returned_credit: false,
             priority: crate::properties::Priority::DEFAULT,
-            progress: crate::dispatch::begun::Progress::WAITING,
+            progress: crate::dispatch::lease::progress::Progress::WAITING,
             follows_controls: false,
             is_wanted: false,
         }
@@ -361,7 +361,7 @@ mod tests {
                     }
                     (5, _) => {
                         now += length_ms / 4;
-                        while let Some(number) = leases.run_out(now) {
+                        while let Some(number) = leases.next_expired(now) {
                             let first = plain.values().flatten().min().copied();
                             assert_eq!((plain[&number], first.is_some_and(|first| first <= now)), (first, true));
                             leases.hold(number);
@@ -381,7 +381,7 @@ mod tests {
                 assert!(plain.keys().all(|number| leases.get(*number).is_some()));
                 assert_eq!(leases.of(held).collect::<Vec<_>>(), plain.keys().copied().collect::<Vec<_>>());
                 let first = plain.values().flatten().min();
-                assert!(first.is_none_or(|first| leases.next_look().is_some_and(|look| look <= *first)));
+                assert!(first.is_none_or(|first| leases.next_deadline().is_some_and(|look| look <= *first)));
             }
         }
     }

@@ -1,100 +1,33 @@
 //! Which of the messages that can go goes next: the highest priority; then the lane with the fewest messages in flight; then the lane that
 //! has waited longest; then the oldest message, where retries and new messages alternate. While the group's rate is the
-//! [bottleneck](super::limits::Bottleneck), messages in flight do not count, so lanes take turns by deliveries.
+//! [bottleneck](crate::dispatch::select::limits::Bottleneck), messages in flight do not count, so lanes take turns by deliveries.
 //!
-//! `eligibility.rs` has put those messages into their lanes. A suspect skips these turns (`isolation.rs`).
+//! `eligibility.rs` has put those messages into their lanes. A suspect skips these turns (`lease/isolation.rs`).
 
-use super::IsReady;
-use super::eligibility::is_spent;
-use super::group_run::{Context, GroupRun};
-use super::lanes::{Lane, Slot};
-use super::line::Place;
-use super::steps::Interrupted;
+use crate::dispatch::IsReady;
+use crate::dispatch::context::Context;
+use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::select::budget::Interrupted;
+use crate::dispatch::select::eligibility::is_spent;
+use crate::dispatch::select::lanes::Slot;
+use crate::dispatch::select::line::PlaceInLine;
+use crate::dispatch::select::rank::{Next, Rank, Share};
 use crate::ids::{Millis, Seq};
 use crate::messages::Facts;
 use crate::properties::Priority;
 
-/// The turn of a lane. The lowest goes first.
-pub(super) type Rank = u128;
-
-/// What lanes share.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Share {
-    /// The time of the consumers.
-    Consumers,
-    /// The deliveries that the group's rate allows.
-    Deliveries,
-}
-
-/// A moment in the order of a queue's arrivals and a group's deliveries. A clock is too coarse: a millisecond has hundreds of them.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Moment {
-    arrived: Seq,
-    /// Deliveries since the last arrival.
-    delivered: u32,
-}
-
-impl Moment {
-    fn arrival(seq: Seq) -> Moment {
-        Moment { arrived: seq + 1, delivered: 0 }
-    }
-
-    /// The moment of the delivery after this one.
-    #[inline]
-    pub(super) fn next(self, next_seq: Seq) -> Moment {
-        Moment { arrived: next_seq, delivered: if next_seq == self.arrived { self.delivered.saturating_add(1) } else { 1 } }
-    }
-}
-
-/// What a lane delivers next.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Next {
-    pub(super) place: Place,
-    is_again: bool,
-    /// The oldest message of that priority. The lane has had work since it came.
-    oldest: Place,
-    rank: Rank,
-}
-
-impl Next {
-    #[inline]
-    pub(super) fn rank(&self, share: Share) -> Rank {
-        const IN_FLIGHT: Rank = ((1 << 28) - 1) << 96;
-        match share {
-            Share::Consumers => self.rank,
-            Share::Deliveries => self.rank & !IN_FLIGHT,
-        }
-    }
-}
-
-/// The next message of a lane, of whose new messages only those below `horizon` can go.
-#[inline]
-pub(super) fn next_of(lane: &Lane, horizon: Seq) -> Option<Next> {
-    let (new, again) = (lane.new.first_below(horizon), lane.again.first().copied());
-    let (place, oldest) = match (new, again) {
-        (Some(new), Some(again)) if new.level() == again.level() => (if lane.redelivered_last { new } else { again }, new.min(again)),
-        (Some(new), Some(again)) => (new.min(again), new.min(again)),
-        _ => new.or(again).map(|only| (only, only))?,
-    };
-    let since = lane.last_delivery.max(Moment::arrival(oldest.seq()));
-    let in_flight = lane.in_flight.min((1 << 28) - 1);
-    let rank =
-        Rank::from(place.level()) << 124 | Rank::from(in_flight) << 96 | Rank::from(since.arrived) << 32 | Rank::from(since.delivered);
-    Some(Next { place, is_again: again == Some(place), oldest, rank })
-}
-
 /// A message that is to be leased, and what its lease needs to know.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Picked {
-    pub(super) seq: Seq,
+pub(crate) struct Picked {
+    pub(crate) seq: Seq,
     /// Payload and headers.
-    pub(super) bytes: u32,
+    pub(crate) bytes: u32,
     /// 1 for the first delivery.
-    pub(super) attempt: u32,
+    pub(crate) attempt: u32,
     /// When it was published, or fell due.
-    pub(super) at: Millis,
-    pub(super) lane: Slot,
-    pub(super) priority: Priority,
+    pub(crate) at: Millis,
+    pub(crate) lane: Slot,
+    pub(crate) priority: Priority,
     from: Source,
 }
 
@@ -103,11 +36,11 @@ pub(super) struct Picked {
 enum Source {
     /// At the cursor, with this ordering key.
     Cursor(u64),
-    New(Place),
-    Again(Place),
+    New(PlaceInLine),
+    Again(PlaceInLine),
     Suspects,
     /// It waits for this ordering key.
-    Run(u64),
+    Batch(u64),
 }
 
 impl Picked {
@@ -115,32 +48,32 @@ impl Picked {
     fn new(context: Context<'_>, seq: Seq, facts: Facts, lane: Slot, from: Source) -> Picked {
         let ended = match from {
             Source::Cursor(_) | Source::New(_) => 0,
-            Source::Again(_) | Source::Suspects | Source::Run(_) => context.group.attempts().get(&seq).map_or(0, |attempt| attempt.ended),
+            Source::Again(_) | Source::Suspects | Source::Batch(_) => context.group.attempts().get(&seq).map_or(0, |attempt| attempt.ended),
         };
         Picked { seq, bytes: facts.size, attempt: ended + 1, at: facts.at, lane, priority: facts.properties.priority, from }
     }
 
     /// A message that waits for its retry in this lane, and is not spent.
-    pub(super) fn for_retry(context: Context<'_>, place: Place, lane: Slot) -> Picked {
+    pub(crate) fn for_retry(context: Context<'_>, place: PlaceInLine, lane: Slot) -> Picked {
         let facts = context.queue.messages().get(place.seq()).expect("what a group has not settled is stored");
         Picked::new(context, place.seq(), facts, lane, Source::Again(place))
     }
 
     /// Its place among the retries of its lane, if it is one.
-    pub(super) fn retry(&self) -> Option<Place> {
+    pub(crate) fn retry(&self) -> Option<PlaceInLine> {
         if let Source::Again(place) = self.from { Some(place) } else { None }
     }
 
     /// A message that joins the run of its ordering key.
-    pub(super) fn for_run(context: Context<'_>, seq: Seq, facts: Facts, lane: Slot) -> Picked {
-        Picked::new(context, seq, facts, lane, Source::Run(facts.properties.key))
+    pub(crate) fn for_batch(context: Context<'_>, seq: Seq, facts: Facts, lane: Slot) -> Picked {
+        Picked::new(context, seq, facts, lane, Source::Batch(facts.properties.key))
     }
 }
 
-impl GroupRun {
-    /// The next message to deliver, once the group is [sorted](GroupRun::sort). It stays the next one until it is [taken](GroupRun::take).
+impl GroupDispatch {
+    /// The next message to deliver, once the group is [sorted](GroupDispatch::sort). It stays the next one until it is [taken](GroupDispatch::take).
     #[inline]
-    pub(super) fn pick(&mut self, context: Context<'_>, is_ready: IsReady<'_>) -> Result<Option<Picked>, Interrupted> {
+    pub(crate) fn pick(&mut self, context: Context<'_>, is_ready: IsReady<'_>) -> Result<Option<Picked>, Interrupted> {
         while !self.lanes.are_idle() {
             self.sort_next_plain(context)?;
             let share = self.lanes.share(context);
@@ -170,7 +103,7 @@ impl GroupRun {
     fn confirm(&mut self, context: Context<'_>, slot: Slot, rank: Rank, share: Share) -> Option<(Next, Facts)> {
         if let Some(next) = self.lanes.next_of(slot).filter(|next| next.rank(share) == rank) {
             let may_be_settled = self.lanes.may_hold_settled;
-            let alive = |place: Place| {
+            let alive = |place: PlaceInLine| {
                 let facts = context.queue.messages().get(place.seq()).filter(|facts| !facts.is_expired(context.now));
                 facts.filter(|_| !may_be_settled || !context.group.is_settled(place.seq()))
             };
@@ -186,7 +119,7 @@ impl GroupRun {
     }
 
     /// The oldest suspect that can go.
-    pub(super) fn pick_suspect(&self, context: Context<'_>) -> Option<Picked> {
+    pub(crate) fn pick_suspect(&self, context: Context<'_>) -> Option<Picked> {
         let (seq, suspect) =
             self.suspects.iter().find(|(seq, suspect)| self.lanes.get(suspect.lane).is_open() && !is_spent(context, **seq))?;
         Some(Picked::new(context, *seq, context.queue.messages().get(*seq)?, suspect.lane, Source::Suspects))
@@ -194,7 +127,7 @@ impl GroupRun {
 
     /// The picked message goes out, and counts against the limits.
     #[inline]
-    pub(super) fn take(&mut self, context: Context<'_>, picked: &Picked) {
+    pub(crate) fn take(&mut self, context: Context<'_>, picked: &Picked) {
         let is_again = match picked.from {
             Source::Cursor(key) => {
                 self.cursor = picked.seq + 1;
@@ -214,8 +147,8 @@ impl GroupRun {
                 self.suspects.remove(&picked.seq);
                 None
             }
-            Source::Run(key) => {
-                self.runs.join(key, picked.seq);
+            Source::Batch(key) => {
+                self.batches.join(key, picked.seq);
                 None
             }
         };

@@ -3,20 +3,21 @@
 //! The cursor passes each message once. It runs to the last message with a lane or a priority, and beyond it only as far as the next
 //! delivery needs. So a plain queue sorts nothing. `choice.rs` chooses among what is found here, and `steps.rs` bounds the work.
 
-use super::group_run::{Context, GroupRun};
-use super::isolation::{Suspect, is_suspect};
-use super::lanes::Slot;
-use super::limits::{self, NEVER};
-use super::line::Place;
-use super::steps::Interrupted;
+use crate::dispatch::context::Context;
+use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::select::budget::Interrupted;
+use crate::dispatch::select::lanes::Slot;
+use crate::dispatch::select::limits::{self, NEVER};
+use crate::dispatch::select::line::PlaceInLine;
+use crate::dispatch::select::suspects::{Suspect, is_suspect};
 use crate::ids::{Millis, Seq};
 use crate::messages::Facts;
 use crate::properties::Priority;
 
-impl GroupRun {
+impl GroupDispatch {
     /// From when on the limits and the pause of the whole group let a message go, unless a lease ends before.
     #[inline]
-    pub(super) fn opens_at(&self, context: Context<'_>) -> Millis {
+    pub(crate) fn opens_at(&self, context: Context<'_>) -> Millis {
         let (rules, in_flight) = (context.rules(), self.leased.len() as u64);
         let limits = rules.limits();
         if limits::has_room(limits.max_in_flight, in_flight) {
@@ -28,7 +29,7 @@ impl GroupRun {
 
     /// Brings the lanes up to date.
     #[inline]
-    pub(super) fn sort(&mut self, context: Context<'_>) -> Result<(), Interrupted> {
+    pub(crate) fn sort(&mut self, context: Context<'_>) -> Result<(), Interrupted> {
         let messages = context.queue.messages();
         self.lanes.follow(horizon(context), messages.count());
         while self.lanes.need_review(context.now) {
@@ -57,14 +58,14 @@ impl GroupRun {
     /// Puts a message that was delivered before into its lane, or among the suspects.
     fn sort_returned(&mut self, context: Context<'_>, seq: Seq) {
         let Some(facts) = context.queue.messages().get(seq).filter(|_| !is_spent(context, seq)) else { return };
-        let (slot, place) = (self.lanes.find_or_add(facts.properties.lane, context), Place::new(facts.properties.priority, seq));
-        if !self.runs.is_empty() && self.park(facts.properties.key, seq) {
-            self.keep_lane(seq, slot);
+        let (slot, place) = (self.lanes.find_or_add(facts.properties.lane, context), PlaceInLine::new(facts.properties.priority, seq));
+        if !self.batches.is_empty() && self.park(facts.properties.key, seq) {
+            self.pin_lane(seq, slot);
             self.lanes.take(slot, place, true);
             self.lanes.arrange(slot);
         } else if is_suspect(context.queue, context.group, seq) {
             self.ready.remove(&seq);
-            self.keep_lane(seq, slot);
+            self.pin_lane(seq, slot);
             self.suspects.insert(seq, Suspect { lane: slot, reserved_since: None });
             self.lanes.take(slot, place, true);
             self.lanes.arrange(slot);
@@ -78,11 +79,11 @@ impl GroupRun {
         self.cursor = seq + 1;
         self.keys.lock(facts.properties.key, seq);
         let slot = self.lanes.find_or_add(facts.properties.lane, context);
-        self.lanes.add_new(slot, Place::new(facts.properties.priority, seq));
+        self.lanes.add_new(slot, PlaceInLine::new(facts.properties.priority, seq));
     }
 
     /// Sorts so many messages from the cursor on, as far as the step allows.
-    pub(super) fn sort_ahead(&mut self, context: Context<'_>, count: u64) {
+    pub(crate) fn sort_ahead(&mut self, context: Context<'_>, count: u64) {
         let end = context.queue.next_seq().min(context.group.next_unsettled(self.cursor) + count);
         while let Ok(Some((seq, facts))) = self.next_free(context, end) {
             self.sort_new(context, seq, facts);
@@ -91,10 +92,10 @@ impl GroupRun {
 
     /// Lets the next message beyond the cursor compete, unless its lane has one that goes before it.
     #[inline]
-    pub(super) fn sort_next_plain(&mut self, context: Context<'_>) -> Result<(), Interrupted> {
+    pub(crate) fn sort_next_plain(&mut self, context: Context<'_>) -> Result<(), Interrupted> {
         let first = self.lanes.get(Slot::UNNAMED).new.first_below(self.lanes.horizon());
         if self.cursor < context.queue.next_seq()
-            && first.is_none_or(|first| first > Place::new(Priority::DEFAULT, self.cursor))
+            && first.is_none_or(|first| first > PlaceInLine::new(Priority::DEFAULT, self.cursor))
             && let Some((seq, facts)) = self.next_plain(context)?
         {
             self.sort_new(context, seq, facts);
@@ -104,7 +105,7 @@ impl GroupRun {
 
     /// Moves the cursor of a sorted group to the next message that can go. It is of the unnamed lane, and has the default priority.
     #[inline]
-    pub(super) fn next_plain(&mut self, context: Context<'_>) -> Result<Option<(Seq, Facts)>, Interrupted> {
+    pub(crate) fn next_plain(&mut self, context: Context<'_>) -> Result<Option<(Seq, Facts)>, Interrupted> {
         if !self.lanes.get(Slot::UNNAMED).is_open() {
             return Ok(None);
         }
@@ -130,7 +131,7 @@ impl GroupRun {
             }
             let facts = queue.messages().get(seq).expect("what a group has not settled is stored");
             // After a rebuild the cursor passes messages that wait for their retry; they come by themselves.
-            let is_new = (group.attempts().is_empty() || !group.attempts().contains_key(&seq)) && !self.runs.has(seq);
+            let is_new = (group.attempts().is_empty() || !group.attempts().contains_key(&seq)) && !self.batches.has(seq);
             let is_wanted = is_new && !facts.is_expired(now);
             if is_wanted && self.keys.holder(facts.properties.key).is_none() {
                 return Ok(Some((seq, facts)));
@@ -139,8 +140,8 @@ impl GroupRun {
             self.cursor = seq + 1;
             if is_wanted {
                 let slot = self.lanes.find_or_add(facts.properties.lane, context);
-                self.lanes.keep(slot);
-                self.keys.wait(facts.properties.key, Place::new(facts.properties.priority, seq), slot);
+                self.lanes.pin(slot);
+                self.keys.wait(facts.properties.key, PlaceInLine::new(facts.properties.priority, seq), slot);
             }
         }
     }
@@ -150,12 +151,12 @@ impl GroupRun {
 /// that was rebuilt or created over many gaps would never close them. A filter makes gaps that no consumer has caused, so
 /// `filtering.rs` bounds those of its group.
 #[inline]
-pub(super) fn horizon(Context { queue, group, .. }: Context<'_>) -> Seq {
+pub(crate) fn horizon(Context { queue, group, .. }: Context<'_>) -> Seq {
     let is_paused = group.settled_intervals() as u64 >= queue.options.max_unsettled && group.filter().is_none();
     if is_paused { group.settled_end() } else { Seq::MAX }
 }
 
 /// Settled, or expired: what has expired is taken away by a sweep, which knows of it.
-pub(super) fn is_spent(Context { queue, group, now }: Context<'_>, seq: Seq) -> bool {
+pub(crate) fn is_spent(Context { queue, group, now }: Context<'_>, seq: Seq) -> bool {
     group.is_settled(seq) || queue.messages().get(seq).is_some_and(|facts| facts.is_expired(now))
 }

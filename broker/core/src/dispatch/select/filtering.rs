@@ -9,9 +9,9 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use super::explain::Obstacle;
-use super::group_run::Context;
-use super::{Dispatch, GroupKey, Proposal};
+use crate::dispatch::context::Context;
+use crate::dispatch::inspect::obstacle::Obstacle;
+use crate::dispatch::{Dispatch, GroupKey, Proposal};
 use crate::entry::MESSAGES_PER_ENTRY_MAX;
 use crate::ids::{Millis, Seq, SubscriptionKey};
 use crate::state::State;
@@ -38,9 +38,9 @@ pub enum Verdict {
 
 /// How far the filter of one group is.
 #[derive(Debug, Default)]
-pub(super) struct Filtering {
+pub(crate) struct Filtering {
     /// The first message that it has not judged. `Seq::MAX`: the filter was removed, and only its last settlements are under way.
-    pub(super) next: Seq,
+    pub(crate) next: Seq,
     /// Messages below were in lanes, leased, tried or leaving before this filter began.
     begun_below: Seq,
     /// Messages below had a lane or a priority when this filter began. The group must know them all to choose the first.
@@ -52,33 +52,33 @@ pub(super) struct Filtering {
     /// Messages that do not match, but were leased before. Their consumers may finish them.
     leased: BTreeSet<Seq>,
     /// Another group may hand it older messages. It waits for them, so that ordering keys keep their order.
-    pub(super) awaits_handover: bool,
+    pub(crate) awaits_handover: bool,
 }
 
 impl Filtering {
     /// That of a group without a filter.
-    pub(super) fn removed() -> Filtering {
+    pub(crate) fn removed() -> Filtering {
         Filtering { next: Seq::MAX, ..Filtering::default() }
     }
 
     /// Whether the group may get a message that is not settled.
     #[inline]
-    pub(super) fn has_passed(&self, seq: Seq) -> bool {
+    pub(crate) fn has_passed(&self, seq: Seq) -> bool {
         seq < self.next && !self.leaving.contains_key(&seq)
     }
 
     /// Whether the settlement of a message is proposed, and not durable yet.
-    pub(super) fn has_proposed(&self, seq: Seq) -> bool {
+    pub(crate) fn has_proposed(&self, seq: Seq) -> bool {
         self.leaving.get(&seq) == Some(&true)
     }
 
     /// Whether it has judged the messages below `end` as far as it can, and has proposed their settlements.
-    pub(super) fn is_through(&self, context: Context<'_>, end: Seq) -> bool {
+    pub(crate) fn is_through(&self, context: Context<'_>, end: Seq) -> bool {
         self.unproposed.is_empty() && (context.group.next_unsettled(self.next) >= end || self.limit_reached(context).is_some())
     }
 
     /// Whether the group must deliver nothing for now.
-    pub(super) fn holds_group(&self, context: Context<'_>) -> bool {
+    pub(crate) fn holds_group(&self, context: Context<'_>) -> bool {
         self.awaits_handover
             || self.next < self.begun_below
             || self.leaving.first_key_value().is_some_and(|(first, _)| *first < self.begun_below)
@@ -92,7 +92,7 @@ impl Filtering {
     }
 
     /// What the filter puts in the way of a message that is neither settled nor leased.
-    pub(super) fn explain(&self, context: Context<'_>, seq: Seq) -> Option<Obstacle> {
+    pub(crate) fn explain(&self, context: Context<'_>, seq: Seq) -> Option<Obstacle> {
         match self.limit_reached(context) {
             Some(limit) if seq >= self.next => Some(Obstacle::Paused { intervals: context.group.settled_intervals() as u64, limit }),
             _ => (!self.has_passed(seq) || self.holds_group(context)).then_some(Obstacle::Filtering),
@@ -107,20 +107,20 @@ impl Filtering {
     }
 
     /// A lease has ended, and its message is not settled. The caller makes the group runnable.
-    pub(super) fn lease_ended(&mut self, seq: Seq) {
+    pub(crate) fn lease_ended(&mut self, seq: Seq) {
         if self.leased.remove(&seq) {
             self.settle(seq);
         }
     }
 
     /// A message is settled.
-    pub(super) fn forget(&mut self, seq: Seq) {
+    pub(crate) fn forget(&mut self, seq: Seq) {
         self.leaving.remove(&seq);
         self.leased.remove(&seq);
     }
 
     /// Everything below `to` is settled.
-    pub(super) fn forget_below(&mut self, to: Seq) {
+    pub(crate) fn forget_below(&mut self, to: Seq) {
         self.leaving = self.leaving.split_off(&to);
         self.leased = self.leased.split_off(&to);
     }
@@ -128,7 +128,7 @@ impl Filtering {
 
 /// The groups whose filters have work.
 #[derive(Debug, Default)]
-pub(super) struct Filters {
+pub(crate) struct Filters {
     /// They may have messages to judge.
     waiting: BTreeSet<GroupKey>,
     /// The last one that had its turn.
@@ -138,14 +138,14 @@ pub(super) struct Filters {
 }
 
 impl Filters {
-    pub(super) fn wake(&mut self, key: GroupKey, filter: &Filtering) {
+    pub(crate) fn wake(&mut self, key: GroupKey, filter: &Filtering) {
         self.waiting.insert(key);
         if !filter.unproposed.is_empty() {
             self.proposing.insert(key);
         }
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         (!self.proposing.is_empty()).then_some(0)
     }
 
@@ -170,8 +170,8 @@ impl Dispatch {
                 return Some(key);
             }
             self.filters.waiting.remove(&key);
-            if let Some(run) = self.groups.get_mut(&key) {
-                run.filter.take_if(|removed| removed.leaving.is_empty() && !removed.awaits_handover);
+            if let Some(live) = self.groups.get_mut(&key) {
+                live.filter.take_if(|removed| removed.leaving.is_empty() && !removed.awaits_handover);
             }
         }
         None
@@ -179,8 +179,8 @@ impl Dispatch {
 
     /// Asks `judge` about the next messages of a group, in order. The next [tick](Dispatch::tick) proposes the settlements.
     pub fn filter(&mut self, state: &State, now: Millis, key: GroupKey, judge: &mut dyn FnMut(Seq) -> Verdict) {
-        let (Some(context), Some(run)) = (Context::of(state, key, now), self.groups.get_mut(&key)) else { return };
-        let (Context { queue, group, .. }, Some(filter)) = (context, &mut run.filter) else { return };
+        let (Some(context), Some(live)) = (Context::of(state, key, now), self.groups.get_mut(&key)) else { return };
+        let (Context { queue, group, .. }, Some(filter)) = (context, &mut live.filter) else { return };
         let (before, mut left) = (filter.next, (ROUND / queue.groups().len()).clamp(1, MESSAGES_PER_ENTRY_MAX));
         let goes_on = loop {
             let seq = group.next_unsettled(filter.next);
@@ -191,7 +191,7 @@ impl Dispatch {
             match if left == 0 { Verdict::Later } else { judge(seq) } {
                 Verdict::Deliver if queue.messages().get(seq).is_some_and(|facts| facts.is_expired(now)) => self.sweeps.returned(key, seq),
                 Verdict::Deliver => {}
-                Verdict::Settle if run.leased.contains_key(&seq) => drop(filter.leased.insert(seq)),
+                Verdict::Settle if live.leased.contains_key(&seq) => drop(filter.leased.insert(seq)),
                 Verdict::Settle => filter.settle(seq),
                 Verdict::NotReady => break false,
                 Verdict::Later => break true,
@@ -213,27 +213,27 @@ impl Dispatch {
     #[must_use]
     pub fn is_filtering(&self, state: &State, now: Millis, key: SubscriptionKey, end: Seq) -> bool {
         let Some(key) = self.subscriptions.get(&key).filter(|open| open.has_credit()).map(|open| open.group) else { return false };
-        let (Some(context), Some(run)) = (Context::of(state, key, now), self.groups.get(&key)) else { return false };
-        let Some(filter) = run.filter.as_ref().filter(|_| run.opens_at(context) <= now) else { return false };
+        let (Some(context), Some(live)) = (Context::of(state, key, now), self.groups.get(&key)) else { return false };
+        let Some(filter) = live.filter.as_ref().filter(|_| live.opens_at(context) <= now) else { return false };
         filter.holds_group(context) || (context.group.next_unsettled(filter.next) < end && filter.limit_reached(context).is_none())
     }
 
     /// A group has another filter or none, or its filter must judge all messages again.
-    pub(super) fn filter_changed(&mut self, state: &State, now: Millis, key: GroupKey) {
+    pub(crate) fn filter_changed(&mut self, state: &State, now: Millis, key: GroupKey) {
         if let Some(context) = Context::of(state, key, now) {
             self.restart_filter(context);
         }
     }
 
     /// Lets a group's filter begin at the floor. The cursor may have passed what the former filter is settling, so that is still settled.
-    pub(super) fn restart_filter(&mut self, Context { queue, group, .. }: Context<'_>) {
+    pub(crate) fn restart_filter(&mut self, Context { queue, group, .. }: Context<'_>) {
         let key = GroupKey { queue: queue.id, group: group.id };
-        let Some(run) = self.groups.get_mut(&key).filter(|run| run.filter.is_some() || group.filter().is_some()) else { return };
-        let filter = run.filter.get_or_insert_default();
+        let Some(live) = self.groups.get_mut(&key).filter(|live| live.filter.is_some() || group.filter().is_some()) else { return };
+        let filter = live.filter.get_or_insert_default();
         filter.leased.clear();
         // If a crash undid one of those settlements, the new filter might let that message come after a later one of its key.
         let last_begun = group.attempts().keys().next_back().max(filter.leaving.keys().next_back());
-        filter.begun_below = last_begun.map_or(0, |seq| seq + 1).max(run.cursor);
+        filter.begun_below = last_begun.map_or(0, |seq| seq + 1).max(live.cursor);
         filter.unsorted_below = queue.messages().plain_from().min(queue.next_seq());
         filter.next = if group.filter().is_some() { group.ack_floor() } else { Seq::MAX };
         if group.filter().is_none() {
@@ -244,19 +244,19 @@ impl Dispatch {
     }
 
     /// Lets a group's filter go back to a message that is no longer settled.
-    pub(super) fn rewind_filter(&mut self, Context { queue, group, .. }: Context<'_>, to: Seq) {
+    pub(crate) fn rewind_filter(&mut self, Context { queue, group, .. }: Context<'_>, to: Seq) {
         let key = GroupKey { queue: queue.id, group: group.id };
-        let Some(run) = self.groups.get_mut(&key) else { return };
-        match run.filter.as_mut().filter(|_| group.filter().is_some()) {
-            Some(filter) => (filter.next, filter.begun_below) = (filter.next.min(to), filter.begun_below.max(run.cursor)),
+        let Some(live) = self.groups.get_mut(&key) else { return };
+        match live.filter.as_mut().filter(|_| group.filter().is_some()) {
+            Some(filter) => (filter.next, filter.begun_below) = (filter.next.min(to), filter.begun_below.max(live.cursor)),
             None => self.sweeps.again(queue.id),
         }
         self.make_runnable(key);
     }
 
-    pub(super) fn propose_filtered(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
+    pub(crate) fn propose_filtered(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
         while let Some(key) = self.filters.proposing.pop_first() {
-            let Some(filter) = self.groups.get_mut(&key).and_then(|run| run.filter.as_mut()) else { continue };
+            let Some(filter) = self.groups.get_mut(&key).and_then(|live| live.filter.as_mut()) else { continue };
             let mut seqs = std::mem::take(&mut filter.unproposed);
             seqs.retain(|seq| filter.leaving.get_mut(seq).is_some_and(|is_proposed| !std::mem::replace(is_proposed, true)));
             seqs.sort_unstable();
@@ -267,15 +267,18 @@ impl Dispatch {
         }
     }
 
-    pub(super) fn check_filters(&self, state: &State) {
+    pub(crate) fn check_filters(&self, state: &State) {
         for key in &self.listed {
-            let (run, context) = (&self.groups[key], Context::of(state, *key, 0).expect("a listed group exists"));
-            assert!(run.filter.is_some() || context.group.filter().is_none(), "the filter of {key:?} runs");
-            let Some(filter) = &run.filter else { continue };
+            let (live, context) = (&self.groups[key], Context::of(state, *key, 0).expect("a listed group exists"));
+            assert!(live.filter.is_some() || context.group.filter().is_none(), "the filter of {key:?} runs");
+            let Some(filter) = &live.filter else { continue };
             for seq in filter.leaving.keys() {
-                assert!(!run.leased.contains_key(seq) && !context.group.is_settled(*seq), "{seq} leaves {key:?}, and is leased or settled");
+                assert!(
+                    !live.leased.contains_key(seq) && !context.group.is_settled(*seq),
+                    "{seq} leaves {key:?}, and is leased or settled"
+                );
             }
-            assert!(filter.leased.iter().all(|seq| run.leased.contains_key(seq)), "the filter of {key:?} waits only for leases that run");
+            assert!(filter.leased.iter().all(|seq| live.leased.contains_key(seq)), "the filter of {key:?} waits only for leases that run");
             assert!(filter.unproposed.is_empty() || self.filters.proposing.contains(key), "the settlements of {key:?} will be proposed");
         }
     }

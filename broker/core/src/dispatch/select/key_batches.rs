@@ -4,19 +4,20 @@
 //! One that comes back is *parked* until it holds the key and no other one of the run is *out*: leased, or waiting for its retry. So
 //! the same messages come again in order. A group without runs has nothing in here.
 
-use rustc_hash::{FxHashMap, FxHashSet};
+use rustc_hash::FxHashMap;
 
-use super::Dispatch;
-use super::choice::Picked;
-use super::group_run::{Context, GroupRun};
-use super::lease::{Holder, Lease};
-use super::line::Place;
+use crate::dispatch::Dispatch;
+use crate::dispatch::context::Context;
+use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::lease::record::{Holder, Lease};
+use crate::dispatch::select::choice::Picked;
+use crate::dispatch::select::line::PlaceInLine;
 use crate::ids::{Millis, Seq};
 use crate::options::OnFailure;
 use crate::state::State;
 
 /// Most messages of a run.
-pub const RUN_MAX: usize = 32;
+pub const KEY_BATCH_MAX: usize = 32;
 
 /// How many messages beyond the cursor a run searches for its key. It does not search while as many wait in their lanes.
 const SEARCHED_MAX: usize = 256;
@@ -24,53 +25,17 @@ const SEARCHED_MAX: usize = 256;
 /// How often a lease whose last attempt has failed looks whether the earlier ones of its run have ended, in milliseconds.
 const ORDER_WAIT_MS: u64 = 50;
 
-/// The messages of a group's runs.
-#[derive(Debug, Default)]
-pub(super) struct Runs {
-    /// The key of each message that was leased without holding it, until the message is settled.
-    members: FxHashMap<Seq, u64>,
-    parked: FxHashSet<Seq>,
-}
-
-impl Runs {
-    #[inline]
-    pub(super) fn is_empty(&self) -> bool {
-        self.members.is_empty() && self.parked.is_empty()
-    }
-
-    /// Whether a message has joined a run. Then it never is a new one again.
-    #[inline]
-    pub(super) fn has(&self, seq: Seq) -> bool {
-        !self.members.is_empty() && self.members.contains_key(&seq)
-    }
-
-    pub(super) fn join(&mut self, key: u64, seq: Seq) {
-        self.members.insert(seq, key);
-        self.unpark(seq);
-    }
-
-    /// Says whether it was parked.
-    pub(super) fn unpark(&mut self, seq: Seq) -> bool {
-        self.parked.remove(&seq)
-    }
-
-    /// Everything below `to` is settled.
-    pub(super) fn forget_below(&mut self, to: Seq) {
-        self.members.retain(|seq, _| *seq >= to);
-        self.parked.retain(|seq| *seq >= to);
-    }
-}
-
 impl Dispatch {
     /// Lets a lease last a little longer if its message is about to become a dead letter before an earlier one of its run. Says whether
     /// it does. So the dead letters of a key keep their order.
-    pub(super) fn keeps_order_of_run(&mut self, state: &State, now: Millis, counter: u64) -> bool {
+    pub(crate) fn keeps_batch_order(&mut self, state: &State, now: Millis, counter: u64) -> bool {
         let Some(&Lease { holder: Holder::Receipt, group, seq, attempt, .. }) = self.leases.get(counter) else { return false };
-        let (Some(context), Some(run)) = (Context::of(state, group, now), self.groups.get(&group)) else { return false };
-        let Some(&key) = run.runs.members.get(&seq) else { return false };
+        let (Some(context), Some(live)) = (Context::of(state, group, now), self.groups.get(&group)) else { return false };
+        let Some(&key) = live.batches.members.get(&seq) else { return false };
         let is_last = attempt >= context.rules().max_deliveries() && context.queue.on_failure() == OnFailure::Dlq;
-        let mut earlier = run.keys.holder(key).into_iter().chain(run.keys.behind(key).map(|(seq, _)| seq)).take_while(|other| *other < seq);
-        let waits = is_last && earlier.any(|other| run.leased.get(&other).is_some_and(|counter| self.is_running(*counter)));
+        let mut earlier =
+            live.keys.holder(key).into_iter().chain(live.keys.behind(key).map(|(seq, _)| seq)).take_while(|other| *other < seq);
+        let waits = is_last && earlier.any(|other| live.leased.get(&other).is_some_and(|counter| self.is_running(*counter)));
         if waits {
             self.leases.restart(now, counter, ORDER_WAIT_MS);
         }
@@ -78,46 +43,46 @@ impl Dispatch {
     }
 }
 
-impl GroupRun {
+impl GroupDispatch {
     /// The next message of the key of `last`, which the same pull has just got.
-    pub(super) fn pick_for_run(&mut self, context: Context<'_>, last: Seq) -> Option<Picked> {
+    pub(crate) fn pick_for_batch(&mut self, context: Context<'_>, last: Seq) -> Option<Picked> {
         let Context { queue, group, now } = context;
         let key = Some(queue.messages().get(last)?.properties.key).filter(|key| *key != 0)?;
-        if self.keys.waiting_for(key) < RUN_MAX as u64 && self.lanes.waiting() < SEARCHED_MAX {
+        if self.keys.waiting_for(key) < KEY_BATCH_MAX as u64 && self.lanes.waiting() < SEARCHED_MAX {
             self.sort_ahead(context, SEARCHED_MAX as u64);
         }
-        let (seq, lane) = self.keys.behind(key).take(RUN_MAX - 1).find(|(seq, _)| *seq > last && !group.is_settled(*seq))?;
+        let (seq, lane) = self.keys.behind(key).take(KEY_BATCH_MAX - 1).find(|(seq, _)| *seq > last && !group.is_settled(*seq))?;
         let facts = queue.messages().get(seq).filter(|facts| !facts.is_expired(now))?;
-        let is_free = if self.runs.has(seq) { self.runs.parked.contains(&seq) } else { seq < self.lanes.horizon() };
+        let is_free = if self.batches.has(seq) { self.batches.parked.contains(&seq) } else { seq < self.lanes.horizon() };
         let can_go = is_free && self.lanes.get(lane).is_open() && self.filter.as_ref().is_none_or(|filter| filter.has_passed(seq));
-        can_go.then(|| Picked::for_run(context, seq, facts, lane))
+        can_go.then(|| Picked::for_batch(context, seq, facts, lane))
     }
 
     /// Parks a message that has come back, if it must wait for its run. Says whether it must.
-    pub(super) fn park(&mut self, key: u64, seq: Seq) -> bool {
-        self.runs.unpark(seq);
+    pub(crate) fn park(&mut self, key: u64, seq: Seq) -> bool {
+        self.batches.unpark(seq);
         let Some(holder) = self.keys.holder(key) else { return false };
         if holder != seq {
             self.resume(holder);
-        } else if !self.keys.behind(key).take(RUN_MAX - 1).any(|(seq, _)| self.is_out(seq)) {
+        } else if !self.keys.behind(key).take(KEY_BATCH_MAX - 1).any(|(seq, _)| self.is_out(seq)) {
             return false;
         }
         self.ready.remove(&seq);
-        self.runs.parked.insert(seq);
+        self.batches.parked.insert(seq);
         true
     }
 
     /// Lets a parked message be looked at again.
-    pub(super) fn resume(&mut self, seq: Seq) {
-        if self.runs.unpark(seq) {
+    pub(crate) fn resume(&mut self, seq: Seq) {
+        if self.batches.unpark(seq) {
             self.bring_back(seq);
         }
     }
 
     /// A message is settled. The first one of its run may have waited for that.
-    pub(super) fn leave_run(&mut self, seq: Seq) {
-        self.runs.unpark(seq);
-        if let Some(holder) = self.runs.members.remove(&seq).and_then(|key| self.keys.holder(key)) {
+    pub(crate) fn leave_batch(&mut self, seq: Seq) {
+        self.batches.unpark(seq);
+        if let Some(holder) = self.batches.members.remove(&seq).and_then(|key| self.keys.holder(key)) {
             self.resume(holder);
         }
     }
@@ -127,13 +92,13 @@ impl GroupRun {
     }
 
     /// How many messages are out although they wait for their key.
-    pub(super) fn out_in_runs(&self) -> u64 {
-        self.runs.members.iter().filter(|(seq, key)| self.is_out(**seq) && self.keys.holder(**key) != Some(**seq)).count() as u64
+    pub(crate) fn out_in_batches(&self) -> u64 {
+        self.batches.members.iter().filter(|(seq, key)| self.is_out(**seq) && self.keys.holder(**key) != Some(**seq)).count() as u64
     }
 
     /// Gives the keys of a rebuilt group to their first messages. A rebuild forgets leases, so a message with attempts may stand behind
     /// others of its run that have none. Only a queue with a receipt key can have had runs, so no other one pays for this search.
-    pub(super) fn restore_keys(&mut self, context: Context<'_>) {
+    pub(crate) fn restore_keys(&mut self, context: Context<'_>) {
         let Context { queue, group, .. } = context;
         let properties = |seq: Seq| queue.messages().get(seq).map(|facts| facts.properties).filter(|properties| properties.key != 0);
         let last_tried: FxHashMap<u64, Seq> = group.attempts().keys().filter_map(|seq| Some((properties(*seq)?.key, *seq))).collect();
@@ -142,7 +107,7 @@ impl GroupRun {
         for seq in unsettled.take_while(|seq| *seq <= end) {
             let Some(properties) = properties(seq).filter(|of| last_tried.get(&of.key).is_some_and(|last| seq <= *last)) else { continue };
             let lane = self.lanes.find_or_add(properties.lane, context);
-            self.keep_lane(seq, lane);
+            self.pin_lane(seq, lane);
             if self.keys.holder(properties.key).is_none() {
                 self.keys.lock(properties.key, seq);
                 if seq == last_tried[&properties.key] {
@@ -150,10 +115,10 @@ impl GroupRun {
                     continue;
                 }
             } else {
-                self.lanes.keep(lane);
-                self.keys.wait(properties.key, Place::new(properties.priority, seq), lane);
+                self.lanes.pin(lane);
+                self.keys.wait(properties.key, PlaceInLine::new(properties.priority, seq), lane);
             }
-            self.runs.join(properties.key, seq);
+            self.batches.join(properties.key, seq);
             if !group.attempts().contains_key(&seq) {
                 self.bring_back(seq);
             }
@@ -161,8 +126,8 @@ impl GroupRun {
     }
 
     /// A parked message is nowhere else, unless it waits to be sorted again.
-    pub(super) fn check_runs(&self) {
+    pub(crate) fn check_batches(&self) {
         let is_elsewhere = |seq: &Seq| self.is_out(*seq) || self.suspects.contains_key(seq);
-        assert!(!self.runs.parked.iter().any(is_elsewhere), "a parked message is neither out nor a suspect");
+        assert!(!self.batches.parked.iter().any(is_elsewhere), "a parked message is neither out nor a suspect");
     }
 }

@@ -4,16 +4,16 @@
 
 use std::collections::VecDeque;
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::lanes::Slot;
-use super::line::Place;
+use crate::dispatch::select::lanes::Slot;
+use crate::dispatch::select::line::PlaceInLine;
 use crate::ids::Seq;
 
 /// The keys that are held. Messages without a key have the key 0, which nobody holds.
 #[derive(Debug, Default)]
-pub(super) struct Keys {
-    runs: FxHashMap<u64, KeyRun>,
+pub(crate) struct Keys {
+    locks: FxHashMap<u64, KeyLock>,
     /// The key that a message holds.
     held: FxHashMap<Seq, u64>,
     /// Messages that wait, of all keys.
@@ -24,48 +24,48 @@ pub(super) struct Keys {
 
 /// One ordering key: who holds it, and who comes after, in order.
 #[derive(Debug)]
-struct KeyRun {
+struct KeyLock {
     holder: Seq,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<Waiter>,
 }
 
 /// A message that waits for its key, and its lane, in 12 bytes.
 #[derive(Debug, Clone, Copy)]
 #[repr(C, packed(4))]
-struct Waiting(Place, Slot);
+struct Waiter(PlaceInLine, Slot);
 
 impl Keys {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.held.is_empty()
     }
 
-    pub(super) fn waiting(&self) -> u64 {
+    pub(crate) fn waiting(&self) -> u64 {
         self.waiting
     }
 
     /// The message of a key that is in flight or next.
     #[inline]
-    pub(super) fn holder(&self, key: u64) -> Option<Seq> {
-        if key == 0 { None } else { self.runs.get(&key).map(|run| run.holder) }
+    pub(crate) fn holder(&self, key: u64) -> Option<Seq> {
+        if key == 0 { None } else { self.locks.get(&key).map(|lock| lock.holder) }
     }
 
     /// How many messages that the cursor has passed wait for a key.
-    pub(super) fn waiting_for(&self, key: u64) -> u64 {
-        self.runs.get(&key).map_or(0, |run| run.waiting.len() as u64)
+    pub(crate) fn waiting_for(&self, key: u64) -> u64 {
+        self.locks.get(&key).map_or(0, |lock| lock.waiting.len() as u64)
     }
 
     /// Those messages in order, with their lanes. Some may be settled.
-    pub(super) fn behind(&self, key: u64) -> impl Iterator<Item = (Seq, Slot)> {
-        self.runs.get(&key).into_iter().flat_map(|run| &run.waiting).map(|&Waiting(place, lane)| (place.seq(), lane))
+    pub(crate) fn behind(&self, key: u64) -> impl Iterator<Item = (Seq, Slot)> {
+        self.locks.get(&key).into_iter().flat_map(|lock| &lock.waiting).map(|&Waiter(place, lane)| (place.seq(), lane))
     }
 
     /// Whether other messages wait for this one.
-    pub(super) fn is_awaited(&self, seq: Seq) -> bool {
-        self.held.get(&seq).is_some_and(|key| !self.runs[key].waiting.is_empty())
+    pub(crate) fn is_awaited(&self, seq: Seq) -> bool {
+        self.held.get(&seq).is_some_and(|key| !self.locks[key].waiting.is_empty())
     }
 
     /// The messages below `end` that hold a key, in order. The caller passes their keys on.
-    pub(super) fn holders_below(&mut self, end: Seq) -> Vec<Seq> {
+    pub(crate) fn holders_below(&mut self, end: Seq) -> Vec<Seq> {
         // A full queue drops a few messages with each publish, while all its sorted messages may hold keys.
         let gone = self.floor..end;
         self.floor = self.floor.max(end);
@@ -79,39 +79,76 @@ impl Keys {
 
     /// Gives a key that nobody holds to a message.
     #[inline]
-    pub(super) fn lock(&mut self, key: u64, seq: Seq) {
+    pub(crate) fn lock(&mut self, key: u64, seq: Seq) {
         if key != 0 {
-            self.runs.insert(key, KeyRun { holder: seq, waiting: VecDeque::new() });
+            self.locks.insert(key, KeyLock { holder: seq, waiting: VecDeque::new() });
             self.held.insert(seq, key);
         }
     }
 
     /// Lets a message wait for a key that is held.
-    pub(super) fn wait(&mut self, key: u64, place: Place, lane: Slot) {
-        self.runs.get_mut(&key).expect("the caller has found its holder").waiting.push_back(Waiting(place, lane));
+    pub(crate) fn wait(&mut self, key: u64, place: PlaceInLine, lane: Slot) {
+        self.locks.get_mut(&key).expect("the caller has found its holder").waiting.push_back(Waiter(place, lane));
         self.waiting += 1;
     }
 
     /// The same for a message that may be older than others that wait. Says whether it did not wait already.
-    pub(super) fn wait_in_order(&mut self, key: u64, place: Place, lane: Slot) -> bool {
-        let waiting = &mut self.runs.get_mut(&key).expect("the caller has found its holder").waiting;
-        let Err(at) = waiting.binary_search_by_key(&place.seq(), |&Waiting(place, _)| place.seq()) else { return false };
-        waiting.insert(at, Waiting(place, lane));
+    pub(crate) fn wait_in_order(&mut self, key: u64, place: PlaceInLine, lane: Slot) -> bool {
+        let waiting = &mut self.locks.get_mut(&key).expect("the caller has found its holder").waiting;
+        let Err(at) = waiting.binary_search_by_key(&place.seq(), |&Waiter(place, _)| place.seq()) else { return false };
+        waiting.insert(at, Waiter(place, lane));
         self.waiting += 1;
         true
     }
 
     /// Takes its key from a message, and gives it to the next one, if there is one.
-    pub(super) fn pass_on(&mut self, seq: Seq) -> Option<(Place, Slot)> {
+    pub(crate) fn pass_on(&mut self, seq: Seq) -> Option<(PlaceInLine, Slot)> {
         let key = self.held.remove(&seq)?;
-        let run = self.runs.get_mut(&key).expect("a held key has a run");
-        let Some(Waiting(next, lane)) = run.waiting.pop_front() else {
-            self.runs.remove(&key);
+        let lock = self.locks.get_mut(&key).expect("a held key has a lock");
+        let Some(Waiter(next, lane)) = lock.waiting.pop_front() else {
+            self.locks.remove(&key);
             return None;
         };
-        run.holder = next.seq();
+        lock.holder = next.seq();
         self.held.insert(next.seq(), key);
         self.waiting -= 1;
         Some((next, lane))
+    }
+}
+
+/// The messages of a group's runs.
+#[derive(Debug, Default)]
+pub(crate) struct KeyBatches {
+    /// The key of each message that was leased without holding it, until the message is settled.
+    pub(super) members: FxHashMap<Seq, u64>,
+    pub(super) parked: FxHashSet<Seq>,
+}
+
+impl KeyBatches {
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.members.is_empty() && self.parked.is_empty()
+    }
+
+    /// Whether a message has joined a run. Then it never is a new one again.
+    #[inline]
+    pub(crate) fn has(&self, seq: Seq) -> bool {
+        !self.members.is_empty() && self.members.contains_key(&seq)
+    }
+
+    pub(crate) fn join(&mut self, key: u64, seq: Seq) {
+        self.members.insert(seq, key);
+        self.unpark(seq);
+    }
+
+    /// Says whether it was parked.
+    pub(crate) fn unpark(&mut self, seq: Seq) -> bool {
+        self.parked.remove(&seq)
+    }
+
+    /// Everything below `to` is settled.
+    pub(crate) fn forget_below(&mut self, to: Seq) {
+        self.members.retain(|seq, _| *seq >= to);
+        self.parked.retain(|seq| *seq >= to);
     }
 }

@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use rustc_hash::FxHashMap;
 
-use super::choice::{self, Moment, Next, Rank, Share};
-use super::group_run::Context;
-use super::limits::{self, Bottleneck, Meter, NEVER, Start};
-use super::line::{Line, Place};
-use super::turns::Turns;
+use crate::dispatch::context::Context;
+use crate::dispatch::select::limits::{self, Bottleneck, InitialRates, Meter, NEVER};
+use crate::dispatch::select::line::{Line, PlaceInLine};
+use crate::dispatch::select::rank::{Moment, Next, Rank, Share, next_of};
+use crate::dispatch::select::turns::Turns;
 use crate::ids::{Millis, Seq};
 
 /// Lanes that wait for the disk at once, at most.
@@ -25,34 +25,34 @@ const WASTE_KEPT: usize = 1_024;
 pub(crate) struct Slot(u32);
 
 impl Slot {
-    pub(super) const UNNAMED: Slot = Slot(0);
+    pub(crate) const UNNAMED: Slot = Slot(0);
 
-    pub(super) fn at(index: usize) -> Slot {
+    pub(crate) fn at(index: usize) -> Slot {
         Slot(u32::try_from(index).expect("more lanes do not fit into memory"))
     }
 
-    pub(super) fn index(self) -> usize {
+    pub(crate) fn index(self) -> usize {
         self.0 as usize
     }
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Lane {
+pub(crate) struct Lane {
     /// The hash of its name. 0: it is the unnamed lane, or its slot is free.
     name: u64,
     /// Messages that were never delivered, and hold their ordering key.
-    pub(super) new: Line,
+    pub(crate) new: Line,
     /// Messages that were delivered before.
-    pub(super) again: BTreeSet<Place>,
-    pub(super) in_flight: u32,
+    pub(crate) again: BTreeSet<PlaceInLine>,
+    pub(crate) in_flight: u32,
     /// Its other messages: they wait for their key, their retry or their isolation.
-    away: u32,
+    pins: u32,
     max_in_flight: u64,
-    pub(super) meter: Meter,
-    pub(super) last_delivery: Moment,
+    pub(crate) meter: Meter,
+    pub(crate) last_delivery: Moment,
     /// When it is reviewed next.
     timer: Option<Millis>,
-    pub(super) redelivered_last: bool,
+    pub(crate) redelivered_last: bool,
     has_rate: bool,
     /// A pause or its rate stops it.
     is_stopped: bool,
@@ -63,7 +63,7 @@ pub(super) struct Lane {
 impl Lane {
     /// Whether no pause and no limit of its own stops it.
     #[inline]
-    pub(super) fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         !self.is_stopped && limits::has_room(self.max_in_flight, self.in_flight.into())
     }
 
@@ -72,22 +72,22 @@ impl Lane {
     }
 
     fn is_needed(&self) -> bool {
-        self.in_flight > 0 || self.away > 0 || !self.new.is_empty() || !self.again.is_empty() || self.timer.is_some() || self.is_awaited
+        self.in_flight > 0 || self.pins > 0 || !self.new.is_empty() || !self.again.is_empty() || self.timer.is_some() || self.is_awaited
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Lanes {
+pub(crate) struct Lanes {
     all: Vec<Lane>,
     slots: FxHashMap<u64, Slot>,
     free: Vec<Slot>,
     /// A rank in it may be too good, because the message that it is based on cannot go any more. It is never too bad.
-    pub(super) turns: Turns,
+    pub(crate) turns: Turns,
     /// The same lanes in the order of [`Share::Deliveries`], if the group has a rate.
     turns_by_deliveries: Option<Turns>,
-    pub(super) bottleneck: Bottleneck,
+    pub(crate) bottleneck: Bottleneck,
     timers: BTreeSet<(Millis, Slot)>,
-    pub(super) start: Start,
+    pub(crate) start: InitialRates,
     /// New messages from here on are held back by `max_unsettled`.
     horizon: Seq,
     /// The last delivery of any lane.
@@ -95,7 +95,7 @@ pub(super) struct Lanes {
     /// Places in all lines.
     waiting: usize,
     /// Whether some of those may be settled.
-    pub(super) may_hold_settled: bool,
+    pub(crate) may_hold_settled: bool,
     /// The lanes before this one are to be reviewed.
     unreviewed: usize,
     /// That review also removes settled messages.
@@ -103,7 +103,7 @@ pub(super) struct Lanes {
     /// Lanes that left their turn to wait for the disk.
     awaited: Vec<Slot>,
     /// The most urgent message that one of them waits for.
-    pub(super) first_awaited: Option<Place>,
+    pub(crate) first_awaited: Option<PlaceInLine>,
 }
 
 impl Default for Lanes {
@@ -116,7 +116,7 @@ impl Default for Lanes {
             turns_by_deliveries: None,
             bottleneck: Bottleneck::default(),
             timers: BTreeSet::new(),
-            start: Start::default(),
+            start: InitialRates::default(),
             horizon: Seq::MAX,
             last_delivery: Moment::default(),
             waiting: 0,
@@ -131,44 +131,44 @@ impl Default for Lanes {
 
 impl Lanes {
     #[inline]
-    pub(super) fn get(&self, slot: Slot) -> &Lane {
+    pub(crate) fn get(&self, slot: Slot) -> &Lane {
         &self.all[slot.index()]
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Lane> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Lane> {
         self.all.iter()
     }
 
     /// A lane by the hash of its name, if it is known.
-    pub(super) fn find(&self, name: u64) -> Option<Slot> {
+    pub(crate) fn find(&self, name: u64) -> Option<Slot> {
         if name == 0 { Some(Slot::UNNAMED) } else { self.slots.get(&name).copied() }
     }
 
     /// Messages in the lines of all lanes. Some may be settled.
-    pub(super) fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.waiting
     }
 
-    pub(super) fn horizon(&self) -> Seq {
+    pub(crate) fn horizon(&self) -> Seq {
         self.horizon
     }
 
     /// Whether no lane has a message in its lines that can go, now or when the disk has answered.
     #[inline]
-    pub(super) fn are_idle(&self) -> bool {
+    pub(crate) fn are_idle(&self) -> bool {
         self.turns.is_empty() && self.first_awaited.is_none()
     }
 
     /// What the lanes share at present.
     #[inline]
-    pub(super) fn share(&self, context: Context<'_>) -> Share {
+    pub(crate) fn share(&self, context: Context<'_>) -> Share {
         let is_rate = self.turns_by_deliveries.is_some() && self.bottleneck.is_rate(context.rules().limits().rate, context.now);
         if is_rate { Share::Deliveries } else { Share::Consumers }
     }
 
     /// The lane whose turn it is, and its rank.
     #[inline]
-    pub(super) fn first(&self, share: Share) -> Option<(Slot, Rank)> {
+    pub(crate) fn first(&self, share: Share) -> Option<(Slot, Rank)> {
         match share {
             Share::Consumers => self.turns.first(),
             Share::Deliveries => self.turns_by_deliveries.as_ref()?.first(),
@@ -176,12 +176,12 @@ impl Lanes {
     }
 
     /// When a lane may open by itself.
-    pub(super) fn next_timer(&self) -> Millis {
+    pub(crate) fn next_timer(&self) -> Millis {
         self.timers.first().map_or(NEVER, |(at, _)| *at)
     }
 
     /// A lane by the hash of its name. The caller gives a new one a message at once.
-    pub(super) fn find_or_add(&mut self, name: u64, context: Context<'_>) -> Slot {
+    pub(crate) fn find_or_add(&mut self, name: u64, context: Context<'_>) -> Slot {
         self.find(name).unwrap_or_else(|| {
             let slot = self.free.pop().unwrap_or_else(|| {
                 self.all.push(Lane::default());
@@ -195,7 +195,7 @@ impl Lanes {
     }
 
     /// Adds a message to the end of its lane, or to its place by age.
-    pub(super) fn add_new(&mut self, slot: Slot, place: Place) {
+    pub(crate) fn add_new(&mut self, slot: Slot, place: PlaceInLine) {
         let line = &mut self.all[slot.index()].new;
         let is_behind = line.push(place) && self.horizon == Seq::MAX;
         self.waiting += 1;
@@ -205,13 +205,13 @@ impl Lanes {
     }
 
     /// Adds a message that was delivered before, unless its lane has it.
-    pub(super) fn add_again(&mut self, slot: Slot, place: Place) {
+    pub(crate) fn add_again(&mut self, slot: Slot, place: PlaceInLine) {
         self.waiting += usize::from(self.all[slot.index()].again.insert(place));
         self.arrange(slot);
     }
 
     /// Takes a message out of its lane's lines. [`Lanes::arrange`] or [`Lanes::delivered`] follows.
-    pub(super) fn take(&mut self, slot: Slot, place: Place, is_again: bool) {
+    pub(crate) fn take(&mut self, slot: Slot, place: PlaceInLine, is_again: bool) {
         let lane = &mut self.all[slot.index()];
         if !is_again {
             lane.new.remove(place);
@@ -223,14 +223,14 @@ impl Lanes {
     }
 
     /// Keeps a lane for a message that is in none of its lines.
-    pub(super) fn keep(&mut self, slot: Slot) {
-        self.all[slot.index()].away += 1;
+    pub(crate) fn pin(&mut self, slot: Slot) {
+        self.all[slot.index()].pins += 1;
     }
 
-    /// Ends what [`Lanes::keep`] began.
-    pub(super) fn let_go(&mut self, slot: Slot) {
+    /// Ends what [`Lanes::pin`] began.
+    pub(crate) fn unpin(&mut self, slot: Slot) {
         let lane = &mut self.all[slot.index()];
-        lane.away -= 1;
+        lane.pins -= 1;
         if !lane.is_needed() {
             self.arrange(slot);
         }
@@ -238,7 +238,7 @@ impl Lanes {
 
     /// Counts a delivery. `is_again`: `None` for one outside the lane's order.
     #[inline]
-    pub(super) fn delivered(&mut self, slot: Slot, is_again: Option<bool>, context: Context<'_>) {
+    pub(crate) fn delivered(&mut self, slot: Slot, is_again: Option<bool>, context: Context<'_>) {
         self.last_delivery = self.last_delivery.next(context.queue.next_seq());
         let lane = &mut self.all[slot.index()];
         lane.last_delivery = self.last_delivery;
@@ -254,20 +254,20 @@ impl Lanes {
     }
 
     #[inline]
-    pub(super) fn lease_ended(&mut self, slot: Slot) {
+    pub(crate) fn lease_ended(&mut self, slot: Slot) {
         self.all[slot.index()].in_flight -= 1;
         self.arrange(slot);
     }
 
     /// The next message of a lane, whether or not the lane is open.
     #[inline]
-    pub(super) fn next_of(&self, slot: Slot) -> Option<Next> {
-        choice::next_of(self.get(slot), self.horizon)
+    pub(crate) fn next_of(&self, slot: Slot) -> Option<Next> {
+        next_of(self.get(slot), self.horizon)
     }
 
     /// Gives a lane the turn that it has now, or none. A lane that nothing needs is forgotten.
     #[inline]
-    pub(super) fn arrange(&mut self, slot: Slot) {
+    pub(crate) fn arrange(&mut self, slot: Slot) {
         // A plain queue ends here.
         if slot != Slot::UNNAMED || self.waiting > 0 || !self.turns.is_empty() {
             self.arrange_among_others(slot);
@@ -295,7 +295,7 @@ impl Lanes {
     }
 
     /// A lane leaves its turn until [`Lanes::end_waits_for_disk`], or until it changes. Says whether one more may do so.
-    pub(super) fn wait_for_disk(&mut self, slot: Slot, place: Place) -> bool {
+    pub(crate) fn wait_for_disk(&mut self, slot: Slot, place: PlaceInLine) -> bool {
         if self.awaited.len() >= AWAITED_MAX {
             return false;
         }
@@ -307,7 +307,7 @@ impl Lanes {
         true
     }
 
-    pub(super) fn end_waits_for_disk(&mut self) {
+    pub(crate) fn end_waits_for_disk(&mut self) {
         self.first_awaited = None;
         while let Some(slot) = self.awaited.pop() {
             self.all[slot.index()].is_awaited = false;
@@ -316,13 +316,13 @@ impl Lanes {
     }
 
     /// The limits or pauses may be others.
-    pub(super) fn review_all(&mut self) {
+    pub(crate) fn review_all(&mut self) {
         self.unreviewed = self.all.len();
     }
 
     /// Takes note of how far new messages may go, and of how many messages the queue stores.
     #[inline]
-    pub(super) fn follow(&mut self, horizon: Seq, stored: u64) {
+    pub(crate) fn follow(&mut self, horizon: Seq, stored: u64) {
         if horizon > std::mem::replace(&mut self.horizon, horizon) {
             self.review_all();
         }
@@ -341,12 +341,12 @@ impl Lanes {
 
     /// Whether [`Lanes::review_next`] has something to do. Until it has not, turns may be wrong.
     #[inline]
-    pub(super) fn need_review(&self, now: Millis) -> bool {
+    pub(crate) fn need_review(&self, now: Millis) -> bool {
         self.unreviewed > 0 || (!self.timers.is_empty() && self.next_timer() <= now)
     }
 
     /// Reviews one lane. Says at how many messages it has looked.
-    pub(super) fn review_next(&mut self, context: Context<'_>) -> usize {
+    pub(crate) fn review_next(&mut self, context: Context<'_>) -> usize {
         // A new rate begins a review of all lanes, which gives each its second rank.
         if context.rules().limits().rate.is_some() != self.turns_by_deliveries.is_some() {
             self.turns_by_deliveries = self.turns_by_deliveries.is_none().then(Turns::default);
@@ -391,7 +391,7 @@ impl Lanes {
     }
 
     /// Forgets all messages and turns. What the rates have counted stays.
-    pub(super) fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.end_waits_for_disk();
         for lane in &mut self.all {
             *lane = Lane { name: lane.name, meter: std::mem::take(&mut lane.meter), timer: lane.timer, ..Lane::default() };
@@ -401,12 +401,12 @@ impl Lanes {
     }
 
     /// `leases` has the lane of each lease, and `away` says how many other messages keep lanes.
-    pub(super) fn check_invariants(&self, leases: impl Iterator<Item = Slot>, away: u64) {
+    pub(crate) fn check_invariants(&self, leases: impl Iterator<Item = Slot>, pins: u64) {
         let mut in_flight = vec![0; self.all.len()];
         leases.for_each(|slot| in_flight[slot.index()] += 1);
         assert!(self.iter().map(|lane| lane.in_flight).eq(in_flight), "each lane counts its leases");
         assert_eq!(self.iter().map(Lane::waiting).sum::<usize>(), self.waiting, "the messages in lines are counted");
-        assert_eq!(self.iter().map(|lane| u64::from(lane.away)).sum::<u64>(), away, "the messages outside lines are counted");
+        assert_eq!(self.iter().map(|lane| u64::from(lane.pins)).sum::<u64>(), pins, "the messages outside lines are counted");
         assert_eq!(1 + self.slots.len() + self.free.len(), self.all.len(), "a slot has a lane or is free");
         let is_idle = |lane: &Lane| lane.name != 0 && !lane.is_needed();
         assert!(!self.all[self.unreviewed..].iter().any(is_idle), "a lane that nothing needs is forgotten");

@@ -12,7 +12,7 @@ use crate::queue::Queue;
 use crate::rate::Rate;
 
 /// A time that never comes.
-pub(super) const NEVER: Millis = Millis::MAX;
+pub(crate) const NEVER: Millis = Millis::MAX;
 
 /// When a rate has lain unused for want of consumers, they count as scarce for so many times as long.
 const SCARCE_TIMES: Millis = 4;
@@ -22,22 +22,22 @@ const SCARCE_MS_MAX: Millis = 600_000;
 
 /// How far the deliveries under a rate are ahead of the clock.
 #[derive(Debug, Clone, Copy)]
-struct Pace {
+struct Gcra {
     rate: Rate,
     /// The theoretical time of the next delivery. It counts in 1/(100 N) ms, in which interval and tolerance are whole numbers.
     due: u128,
 }
 
-impl Pace {
+impl Gcra {
     /// The pace of a rate that nobody has used.
-    fn rested(rate: Rate) -> Pace {
-        Pace { rate, due: 0 }
+    fn rested(rate: Rate) -> Gcra {
+        Gcra { rate, due: 0 }
     }
 
     /// The pace of a rate that may have been used to the full just before `at`.
-    fn exhausted(rate: Rate, at: Millis) -> Pace {
-        let pace = Pace::rested(rate);
-        Pace { rate, due: u128::from(at) * pace.per_ms() + pace.interval() + pace.tolerance() }
+    fn exhausted(rate: Rate, at: Millis) -> Gcra {
+        let gcra = Gcra::rested(rate);
+        Gcra { rate, due: u128::from(at) * gcra.per_ms() + gcra.interval() + gcra.tolerance() }
     }
 
     fn per_ms(self) -> u128 {
@@ -60,19 +60,22 @@ impl Pace {
 
 /// The rates that were in force when this dispatch began. Each waits one interval, since nobody knows what an earlier one delivered.
 #[derive(Debug, Default)]
-pub(super) struct Start {
+pub(crate) struct InitialRates {
     at: Millis,
     rates: BTreeSet<(u32, u64)>,
 }
 
-impl Start {
-    pub(super) fn new(queue: &Queue, group: &Group, at: Millis) -> Start {
-        Start { at, rates: all_limits(queue, group).filter_map(|limits| limits.rate).map(|rate| (rate.count, rate.span_ms)).collect() }
+impl InitialRates {
+    pub(crate) fn new(queue: &Queue, group: &Group, at: Millis) -> InitialRates {
+        InitialRates {
+            at,
+            rates: all_limits(queue, group).filter_map(|limits| limits.rate).map(|rate| (rate.count, rate.span_ms)).collect(),
+        }
     }
 }
 
 /// The limits of a group, those of its lanes, and those of each lane that has an exception.
-pub(super) fn all_limits<'a>(queue: &'a Queue, group: &'a Group) -> impl Iterator<Item = Limits> + 'a {
+pub(crate) fn all_limits<'a>(queue: &'a Queue, group: &'a Group) -> impl Iterator<Item = Limits> + 'a {
     let rules = queue.rules(group);
     let exceptions = queue.controls.lanes.keys().chain(group.controls.lanes.keys()).map(move |lane| rules.lane_limits(*lane));
     [rules.limits(), rules.usual_lane_limits()].into_iter().chain(exceptions)
@@ -80,45 +83,45 @@ pub(super) fn all_limits<'a>(queue: &'a Queue, group: &'a Group) -> impl Iterato
 
 /// Whether so many leases leave room for one more.
 #[inline]
-pub(super) fn has_room(max_in_flight: u64, in_flight: u64) -> bool {
+pub(crate) fn has_room(max_in_flight: u64, in_flight: u64) -> bool {
     max_in_flight == 0 || in_flight < max_in_flight
 }
 
 /// Counts the deliveries of a group or lane against its rate. Another rate begins anew.
 #[derive(Debug, Default)]
-pub(super) struct Meter(Option<Box<Pace>>);
+pub(crate) struct Meter(Option<Box<Gcra>>);
 
 impl Meter {
-    fn pace(&self, rate: Rate, start: &Start) -> Pace {
+    fn gcra(&self, rate: Rate, start: &InitialRates) -> Gcra {
         match self.0.as_deref() {
-            Some(pace) if pace.rate == rate => *pace,
-            _ if start.rates.contains(&(rate.count, rate.span_ms)) => Pace::exhausted(rate, start.at),
-            _ => Pace::rested(rate),
+            Some(gcra) if gcra.rate == rate => *gcra,
+            _ if start.rates.contains(&(rate.count, rate.span_ms)) => Gcra::exhausted(rate, start.at),
+            _ => Gcra::rested(rate),
         }
     }
 
     /// From when on a rate allows the next delivery.
-    pub(super) fn allows_at(&self, rate: Rate, start: &Start) -> Millis {
-        let pace = self.pace(rate, start);
-        pace.due.checked_sub(pace.tolerance()).map_or(0, |earliest| pace.after(earliest))
+    pub(crate) fn allows_at(&self, rate: Rate, start: &InitialRates) -> Millis {
+        let gcra = self.gcra(rate, start);
+        gcra.due.checked_sub(gcra.tolerance()).map_or(0, |earliest| gcra.after(earliest))
     }
 
     /// From when on neither a rate nor a pause stops the next delivery.
     #[inline]
-    pub(super) fn opens_at(&self, limits: Limits, pause: Pause, start: &Start) -> Millis {
+    pub(crate) fn opens_at(&self, limits: Limits, pause: Pause, start: &InitialRates) -> Millis {
         limits.rate.map_or(0, |rate| self.allows_at(rate, start)).max(pause.0)
     }
 
     /// Counts a delivery.
-    pub(super) fn count(&mut self, rate: Rate, start: &Start, now: Millis) {
-        let mut pace = self.pace(rate, start);
-        pace.due = pace.due.max(u128::from(now) * pace.per_ms()) + pace.interval();
-        **self.0.get_or_insert_with(|| Box::new(pace)) = pace;
+    pub(crate) fn count(&mut self, rate: Rate, start: &InitialRates, now: Millis) {
+        let mut gcra = self.gcra(rate, start);
+        gcra.due = gcra.due.max(u128::from(now) * gcra.per_ms()) + gcra.interval();
+        **self.0.get_or_insert_with(|| Box::new(gcra)) = gcra;
     }
 
     /// From when on the deliveries that it has counted make no difference.
-    pub(super) fn recovers_at(&self) -> Millis {
-        self.0.as_deref().map_or(0, |pace| pace.after(pace.due))
+    pub(crate) fn recovers_at(&self) -> Millis {
+        self.0.as_deref().map_or(0, |gcra| gcra.after(gcra.due))
     }
 }
 
@@ -126,7 +129,7 @@ impl Meter {
 ///
 /// A group cannot see how many workers are free. It sees whether they take what the rate allows.
 #[derive(Debug, Default)]
-pub(super) struct Bottleneck {
+pub(crate) struct Bottleneck {
     /// The rate of the last delivery that had one.
     rate: Option<Rate>,
     /// From when on the consumers have let a whole delivery of that rate go unused.
@@ -141,13 +144,13 @@ pub(super) struct Bottleneck {
 impl Bottleneck {
     /// Whether it is this rate.
     #[inline]
-    pub(super) fn is_rate(&self, rate: Option<Rate>, now: Millis) -> bool {
+    pub(crate) fn is_rate(&self, rate: Option<Rate>, now: Millis) -> bool {
         self.is_used_up && self.rate == rate && (self.consumers_scarce_until..self.unused_from).contains(&now)
     }
 
     /// Takes note of a delivery, after which the rate allows the next one at `allows_at`. Its message came at `arrived`, and its lane
     /// had `in_flight` others.
-    pub(super) fn count(&mut self, rate: Rate, allows_at: Millis, arrived: Millis, in_flight: u32, now: Millis) {
+    pub(crate) fn count(&mut self, rate: Rate, allows_at: Millis, arrived: Millis, in_flight: u32, now: Millis) {
         if self.rate != Some(rate) {
             *self = Bottleneck { rate: Some(rate), ..Bottleneck::default() };
         }

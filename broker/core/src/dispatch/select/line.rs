@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use crate::ids::Seq;
 use crate::properties::Priority;
 
-/// The bits of a [`Place`] that hold the position.
+/// The bits of a [`PlaceInLine`] that hold the position.
 const SEQ_BITS: u32 = 60;
 
 /// A line keeps room for so many places, however few it holds.
@@ -18,53 +18,53 @@ const AT_HAND: usize = 4;
 
 /// The priority and the position of a message. The lower place goes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, PartialOrd, Ord)]
-pub(super) struct Place(u64);
+pub(crate) struct PlaceInLine(u64);
 
-impl Place {
-    pub(super) fn new(priority: Priority, seq: Seq) -> Place {
+impl PlaceInLine {
+    pub(crate) fn new(priority: Priority, seq: Seq) -> PlaceInLine {
         debug_assert!(seq < 1 << SEQ_BITS, "no queue lives to get so many messages");
-        Place(u64::from(Priority::MAX.number() - priority.number()) << SEQ_BITS | seq)
+        PlaceInLine(u64::from(Priority::MAX.number() - priority.number()) << SEQ_BITS | seq)
     }
 
-    pub(super) fn seq(self) -> Seq {
+    pub(crate) fn seq(self) -> Seq {
         self.0 & ((1 << SEQ_BITS) - 1)
     }
 
     /// How far its priority is below the highest.
-    pub(super) fn level(self) -> u64 {
+    pub(crate) fn level(self) -> u64 {
         self.0 >> SEQ_BITS
     }
 
     /// The first place of the next lower priority.
-    fn next_level(self) -> Place {
-        Place((self.level() + 1) << SEQ_BITS)
+    fn next_level(self) -> PlaceInLine {
+        PlaceInLine((self.level() + 1) << SEQ_BITS)
     }
 }
 
 /// Places in order. Most come in that order, and take 8 bytes and no search.
 #[derive(Debug, Default)]
-pub(super) struct Line {
-    rising: VecDeque<Place>,
+pub(crate) struct Line {
+    rising: VecDeque<PlaceInLine>,
     /// None of them is above this one. With many lanes, reading their last one would wait for the memory.
-    last: Place,
+    last: PlaceInLine,
     /// A copy of their first `at_hand` ones, backwards, for the same reason.
-    firsts: [Place; AT_HAND],
+    firsts: [PlaceInLine; AT_HAND],
     at_hand: usize,
     /// Those that came behind a higher place.
-    others: BTreeSet<Place>,
+    others: BTreeSet<PlaceInLine>,
 }
 
 impl Line {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.rising.len() + self.others.len()
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rising.is_empty() && self.others.is_empty()
     }
 
     /// Adds a place that it does not have. Says whether that surely stands behind another one.
-    pub(super) fn push(&mut self, place: Place) -> bool {
+    pub(crate) fn push(&mut self, place: PlaceInLine) -> bool {
         let is_empty = self.rising.is_empty();
         if !is_empty && place < self.last {
             self.others.insert(place);
@@ -77,7 +77,7 @@ impl Line {
 
     /// The first place whose position is below `end`.
     #[inline]
-    pub(super) fn first_below(&self, end: Seq) -> Option<Place> {
+    pub(crate) fn first_below(&self, end: Seq) -> Option<PlaceInLine> {
         let mut first = lower(self.first_rising(), self.others.first())?;
         while first.seq() >= end {
             let from = first.next_level();
@@ -86,12 +86,12 @@ impl Line {
         Some(first)
     }
 
-    pub(super) fn contains(&self, place: Place) -> bool {
+    pub(crate) fn contains(&self, place: PlaceInLine) -> bool {
         self.others.contains(&place) || self.rising.binary_search(&place).is_ok()
     }
 
     /// Takes out a place that it has.
-    pub(super) fn remove(&mut self, place: Place) {
+    pub(crate) fn remove(&mut self, place: PlaceInLine) {
         if self.first_rising() == Some(&place) {
             self.rising.pop_front();
             self.at_hand = self.at_hand.saturating_sub(1);
@@ -106,7 +106,7 @@ impl Line {
         self.shrink();
     }
 
-    pub(super) fn retain(&mut self, stays: impl Fn(&Place) -> bool) {
+    pub(crate) fn retain(&mut self, stays: impl Fn(&PlaceInLine) -> bool) {
         self.rising.retain(&stays);
         self.at_hand = 0;
         self.others.retain(&stays);
@@ -114,12 +114,12 @@ impl Line {
     }
 
     /// The places before `end`, in no order.
-    pub(super) fn before(&self, end: Place) -> impl Iterator<Item = Place> {
+    pub(crate) fn before(&self, end: PlaceInLine) -> impl Iterator<Item = PlaceInLine> {
         self.rising.iter().take_while(move |place| **place < end).chain(self.others.range(..end)).copied()
     }
 
     #[inline]
-    fn first_rising(&self) -> Option<&Place> {
+    fn first_rising(&self) -> Option<&PlaceInLine> {
         self.firsts[..self.at_hand].last().or_else(|| self.rising.front())
     }
 
@@ -130,7 +130,7 @@ impl Line {
     }
 }
 
-fn lower(one: Option<&Place>, other: Option<&Place>) -> Option<Place> {
+fn lower(one: Option<&PlaceInLine>, other: Option<&PlaceInLine>) -> Option<PlaceInLine> {
     match (one, other) {
         (Some(one), Some(other)) => Some(*one.min(other)),
         _ => one.or(other).copied(),
@@ -146,7 +146,7 @@ mod tests {
         fn agrees_with_a_sorted_set(steps in proptest::collection::vec((0_u32..10, 0_u64..20), 0..80)) {
             let (mut line, mut plain) = (Line::default(), BTreeSet::new());
             for (priority, seq) in steps {
-                let place = Place::new(Priority::new(priority).unwrap(), seq);
+                let place = PlaceInLine::new(Priority::new(priority).unwrap(), seq);
                 if plain.insert(place) {
                     line.push(place);
                 } else {

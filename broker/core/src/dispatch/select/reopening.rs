@@ -2,38 +2,39 @@
 //!
 //! Leases run on. `unmatched.rs` decides which messages these are.
 
-use super::eligibility::is_spent;
-use super::group_run::{Context, GroupRun};
-use super::line::Place;
-use super::{Dispatch, GroupKey};
+use crate::dispatch::context::Context;
+use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::select::eligibility::is_spent;
+use crate::dispatch::select::line::PlaceInLine;
+use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, Seq};
 use crate::state::State;
 
 impl Dispatch {
     /// A group has not settled these messages any more. They are in ascending order.
-    pub(super) fn reopen(&mut self, state: &State, now: Millis, key: GroupKey, seqs: &[Seq]) {
-        let (Some(context), Some(run), Some(&first)) = (Context::of(state, key, now), self.groups.get_mut(&key), seqs.first()) else {
+    pub(crate) fn reopen(&mut self, state: &State, now: Millis, key: GroupKey, seqs: &[Seq]) {
+        let (Some(context), Some(live), Some(&first)) = (Context::of(state, key, now), self.groups.get_mut(&key), seqs.first()) else {
             return;
         };
-        let behind = &seqs[..seqs.partition_point(|seq| *seq < run.cursor)];
-        run.returned.retain(|seq| behind.binary_search(seq).is_err());
-        run.reopened.extend(behind);
-        run.delivered_below.set(run.delivered_below.get().min(first));
+        let behind = &seqs[..seqs.partition_point(|seq| *seq < live.cursor)];
+        live.returned.retain(|seq| behind.binary_search(seq).is_err());
+        live.reopened.extend(behind);
+        live.delivered_below.set(live.delivered_below.get().min(first));
         self.rewind_filter(context, first);
     }
 }
 
-impl GroupRun {
+impl GroupDispatch {
     /// Puts a message into its lane, or behind its ordering key. Either may still have it from before it was settled.
-    pub(super) fn sort_reopened(&mut self, context: Context<'_>, seq: Seq) {
+    pub(crate) fn sort_reopened(&mut self, context: Context<'_>, seq: Seq) {
         let Some(facts) = context.queue.messages().get(seq).filter(|_| !is_spent(context, seq)) else { return };
-        let (key, place) = (facts.properties.key, Place::new(facts.properties.priority, seq));
+        let (key, place) = (facts.properties.key, PlaceInLine::new(facts.properties.priority, seq));
         let holder = self.keys.holder(key);
         if holder == Some(seq) {
             return;
         }
         let slot = self.lanes.find_or_add(facts.properties.lane, context);
-        self.lanes.keep(slot);
+        self.lanes.pin(slot);
         self.lanes.take(slot, place, true);
         if self.lanes.get(slot).new.contains(place) {
             self.lanes.take(slot, place, false);
@@ -45,6 +46,6 @@ impl GroupRun {
         } else if self.keys.wait_in_order(key, place, slot) {
             return;
         }
-        self.lanes.let_go(slot);
+        self.lanes.unpin(slot);
     }
 }

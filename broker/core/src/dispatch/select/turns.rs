@@ -3,8 +3,8 @@
 //! It is a heap that knows where each lane is in it, because each delivery and each end of a lease moves a lane. What a rank means is in
 //! `choice.rs`.
 
-use super::choice::Rank;
-use super::lanes::Slot;
+use crate::dispatch::select::lanes::Slot;
+use crate::dispatch::select::rank::Rank;
 
 /// Children of a node. Four ranks are as long as a line of the processor's cache.
 const CHILDREN: usize = 4;
@@ -13,7 +13,7 @@ const CHILDREN: usize = 4;
 const ABSENT: usize = usize::MAX;
 
 #[derive(Debug, Default)]
-pub(super) struct Turns {
+pub(crate) struct Turns {
     ranks: Vec<Rank>,
     /// Whose each rank is.
     slots: Vec<Slot>,
@@ -22,22 +22,22 @@ pub(super) struct Turns {
 }
 
 impl Turns {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
     /// The lane with the lowest rank.
-    pub(super) fn first(&self) -> Option<(Slot, Rank)> {
+    pub(crate) fn first(&self) -> Option<(Slot, Rank)> {
         Some((*self.slots.first()?, self.ranks[0]))
     }
 
     /// All lanes, in no order.
-    pub(super) fn slots(&self) -> &[Slot] {
+    pub(crate) fn slots(&self) -> &[Slot] {
         &self.slots
     }
 
     /// Gives a lane a rank, whether or not it has one.
-    pub(super) fn set(&mut self, slot: Slot, rank: Rank) {
+    pub(crate) fn set(&mut self, slot: Slot, rank: Rank) {
         if self.indexes.len() <= slot.index() {
             self.indexes.resize(slot.index() + 1, ABSENT);
         }
@@ -52,7 +52,7 @@ impl Turns {
     }
 
     #[inline]
-    pub(super) fn remove(&mut self, slot: Slot) {
+    pub(crate) fn remove(&mut self, slot: Slot) {
         let Some(at) = self.indexes.get(slot.index()).copied().filter(|at| *at != ABSENT) else { return };
         self.indexes[slot.index()] = ABSENT;
         let (last, rank) = self.slots.pop().zip(self.ranks.pop()).expect("the lane is in the heap");

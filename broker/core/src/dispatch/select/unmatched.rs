@@ -12,10 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
-use super::failure::{DeadLetter, Reason};
-use super::filtering::Filtering;
-use super::group_run::Context;
-use super::{Dispatch, GroupKey, Proposal};
+use crate::dispatch::context::Context;
+use crate::dispatch::lease::failure::{DeadLetter, Reason};
+use crate::dispatch::select::filtering::Filtering;
+use crate::dispatch::{Dispatch, GroupKey, Proposal};
 use crate::entry::{Applied, Origin, Rerouted, Settle};
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::interval::IntervalSet;
@@ -25,8 +25,8 @@ use crate::state::State;
 
 /// What dispatch knows of the past of the stored messages.
 #[derive(Debug)]
-pub(super) struct Routing {
-    queues: FxHashMap<QueueId, Past>,
+pub(crate) struct Routing {
+    queues: FxHashMap<QueueId, History>,
     handovers: FxHashMap<QueueId, Handover>,
     /// See [`Dispatch::allow_rerouting`].
     may_reroute: bool,
@@ -34,7 +34,7 @@ pub(super) struct Routing {
 
 /// The past of the messages of one queue.
 #[derive(Debug, Default)]
-struct Past {
+struct History {
     /// A group has ended them, by its consumer or by a rule that the user has set. It may also have messages that are gone.
     handled: IntervalSet,
     /// They are not dropped.
@@ -57,7 +57,7 @@ struct Handover {
     waiting: BTreeSet<GroupId>,
 }
 
-impl Past {
+impl History {
     /// Something has changed that decides which group gets a message.
     fn keep_all(&mut self, queue: &Queue) {
         self.kept.insert(0..queue.next_seq());
@@ -73,23 +73,23 @@ impl Past {
 }
 
 impl Routing {
-    pub(super) fn beginning_with(state: &State) -> Routing {
+    pub(crate) fn beginning_with(state: &State) -> Routing {
         let mut routing = Routing { queues: FxHashMap::default(), handovers: FxHashMap::default(), may_reroute: true };
         for queue in state.queues().filter(|queue| queue.stored_messages() > 0) {
-            routing.note(queue, |past| {
-                past.keep_all(queue);
-                past.doubtful.insert(0..queue.next_seq());
+            routing.note(queue, |history| {
+                history.keep_all(queue);
+                history.doubtful.insert(0..queue.next_seq());
             });
         }
         routing
     }
 
     /// A stream keeps its messages, so it needs no past.
-    fn note(&mut self, queue: &Queue, change: impl FnOnce(&mut Past)) {
+    fn note(&mut self, queue: &Queue, change: impl FnOnce(&mut History)) {
         if queue.options.mode == Mode::Queue {
-            let past = self.queues.entry(queue.id).or_default();
-            change(past);
-            past.forget_gone(queue);
+            let history = self.queues.entry(queue.id).or_default();
+            change(history);
+            history.forget_gone(queue);
         }
     }
 
@@ -97,12 +97,12 @@ impl Routing {
     fn note_handled(&mut self, state: &State, queue: QueueId, seqs: &[Seq]) {
         // What a queue's only group has handled is gone.
         if let Some(queue) = state.queue(queue).filter(|queue| queue.groups().len() > 1) {
-            self.note(queue, |past| past.handled.insert_all(seqs));
+            self.note(queue, |history| history.handled.insert_all(seqs));
         }
     }
 
     #[inline]
-    pub(super) fn applied(&mut self, state: &State, applied: &Applied) {
+    pub(crate) fn applied(&mut self, state: &State, applied: &Applied) {
         match applied {
             Applied::Settled(Settle { queue, seqs, .. }) | Applied::Removed { queue, seqs, .. } => self.note_handled(state, *queue, seqs),
             Applied::Moved { origin, to, first, moved, .. } => self.moved(state, origin, *to, (*first..).zip(moved.iter().copied())),
@@ -111,7 +111,7 @@ impl Routing {
                     handover.proposed = handover.proposed.saturating_sub(1);
                 }
             }
-            Applied::Schema(queue) => state.queue(*queue).into_iter().for_each(|queue| self.note(queue, |past| past.keep_all(queue))),
+            Applied::Schema(queue) => state.queue(*queue).into_iter().for_each(|queue| self.note(queue, |history| history.keep_all(queue))),
             Applied::Queue(queue) if state.queue(*queue).is_none() => {
                 self.queues.remove(queue);
                 self.handovers.remove(queue);
@@ -126,7 +126,7 @@ impl Routing {
             self.note_handled(state, *queue, seqs);
         }
         let Some(queue) = state.queue(to) else { return };
-        let kept_delayed_below = self.queues.get(&to).map_or(0, |past| past.kept_delayed_below);
+        let kept_delayed_below = self.queues.get(&to).map_or(0, |history| history.kept_delayed_below);
         let is_kept = |at: usize| match origin {
             Origin::Due { keys, .. } => keys[at].number < kept_delayed_below,
             Origin::Failed { .. } | Origin::Invalid { .. } | Origin::Redriven { .. } => true,
@@ -134,10 +134,10 @@ impl Routing {
         };
         let kept: Vec<Seq> = arrived.filter(|(_, at)| is_kept(*at)).map(|(seq, _)| seq).collect();
         if !kept.is_empty() {
-            self.note(queue, |past| {
-                past.kept.insert_all(&kept);
+            self.note(queue, |history| {
+                history.kept.insert_all(&kept);
                 if matches!(origin, Origin::Redriven { only: Some(_), .. }) {
-                    past.doubtful.insert_all(&kept);
+                    history.doubtful.insert_all(&kept);
                 }
             });
         }
@@ -153,32 +153,32 @@ impl Dispatch {
     /// Whether a group is known to have handled a stored message.
     #[must_use]
     pub fn is_handled(&self, queue: QueueId, seq: Seq) -> bool {
-        self.routing.queues.get(&queue).is_some_and(|past| past.handled.contains(seq))
+        self.routing.queues.get(&queue).is_some_and(|history| history.handled.contains(seq))
     }
 
     /// Whether a group would judge a message again that it has settled, if a change left that without a group. `is_changed`: the change
     /// also replaces or removes the filter of this group.
     #[must_use]
     pub fn would_judge_again(&self, key: GroupKey, seq: Seq, is_changed: bool) -> bool {
-        let is_doubtful = self.routing.queues.get(&key.queue).is_some_and(|past| past.doubtful.contains(seq));
-        let Some(run) = self.groups.get(&key).filter(|_| !is_doubtful) else { return false };
-        seq >= run.skipped_below && (seq < run.formerly_judged_below || is_changed)
+        let is_doubtful = self.routing.queues.get(&key.queue).is_some_and(|history| history.doubtful.contains(seq));
+        let Some(live) = self.groups.get(&key).filter(|_| !is_doubtful) else { return false };
+        seq >= live.skipped_below && (seq < live.formerly_judged_below || is_changed)
     }
 
     /// A group has another filter, or none.
-    pub(super) fn filter_replaced(&mut self, state: &State, now: Millis, key: GroupKey) {
-        let (Some(context), Some(run)) = (Context::of(state, key, now), self.groups.get_mut(&key)) else { return };
+    pub(crate) fn filter_replaced(&mut self, state: &State, now: Millis, key: GroupKey) {
+        let (Some(context), Some(live)) = (Context::of(state, key, now), self.groups.get_mut(&key)) else { return };
         let Context { queue, group, .. } = context;
-        if run.filter.as_ref().is_some_and(|former| former.next != Seq::MAX) {
-            run.formerly_judged_below = queue.next_seq();
+        if live.filter.as_ref().is_some_and(|former| former.next != Seq::MAX) {
+            live.formerly_judged_below = queue.next_seq();
         }
         self.restart_filter(context);
         if queue.options.mode == Mode::Stream {
             return;
         }
-        self.routing.note(queue, |past| {
-            past.keep_all(queue);
-            past.handed_over = IntervalSet::default();
+        self.routing.note(queue, |history| {
+            history.keep_all(queue);
+            history.handed_over = IntervalSet::default();
         });
         let handover = self.routing.handovers.entry(queue.id).or_default();
         if group.filter().is_some() {
@@ -186,9 +186,9 @@ impl Dispatch {
         }
         let first_seq = queue.first_seq();
         for id in queue.groups().keys().filter(|id| handover.judging.keys().any(|judging| judging != *id)) {
-            let run = self.groups.get_mut(&GroupKey { queue: queue.id, group: *id }).expect("each group runs");
-            if run.formerly_judged_below > first_seq {
-                run.filter.get_or_insert_with(|| Box::new(Filtering::removed())).awaits_handover = true;
+            let live = self.groups.get_mut(&GroupKey { queue: queue.id, group: *id }).expect("each group runs");
+            if live.formerly_judged_below > first_seq {
+                live.filter.get_or_insert_with(|| Box::new(Filtering::removed())).awaits_handover = true;
                 handover.waiting.insert(*id);
             }
         }
@@ -197,11 +197,11 @@ impl Dispatch {
 
     /// Lets the groups go on that wait for a handover, if it is over.
     #[inline]
-    pub(super) fn end_handover(&mut self, state: &State, queue: QueueId) {
+    pub(crate) fn end_handover(&mut self, state: &State, queue: QueueId) {
         let Some(handover) = self.routing.handovers.get_mut(&queue) else { return };
         while let Some((&group, &end)) = handover.judging.first_key_value() {
             let key = GroupKey { queue, group };
-            let filter = self.groups.get(&key).and_then(|run| run.filter.as_ref());
+            let filter = self.groups.get(&key).and_then(|live| live.filter.as_ref());
             if filter.zip(Context::of(state, key, 0)).is_some_and(|(filter, context)| !filter.is_through(context, end)) {
                 return;
             }
@@ -212,7 +212,7 @@ impl Dispatch {
         }
         for group in self.routing.handovers.remove(&queue).expect("just found").waiting {
             let key = GroupKey { queue, group };
-            if let Some(filter) = self.groups.get_mut(&key).and_then(|run| run.filter.as_mut()) {
+            if let Some(filter) = self.groups.get_mut(&key).and_then(|live| live.filter.as_mut()) {
                 filter.awaits_handover = false;
             }
             self.make_runnable(key);
@@ -220,13 +220,13 @@ impl Dispatch {
     }
 
     /// Proposes what becomes of messages that a group's filter has rejected. They are in ascending order, and fit one entry.
-    pub(super) fn propose_for_rejected(&mut self, context: Context<'_>, seqs: &[Seq], proposals: &mut Vec<Proposal>) {
+    pub(crate) fn propose_for_rejected(&mut self, context: Context<'_>, seqs: &[Seq], proposals: &mut Vec<Proposal>) {
         let Context { queue, group, now } = context;
         let (mut settled, mut dropped) = (seqs.to_vec(), Vec::new());
         let (mut rerouted, mut elsewhere) = (BTreeMap::<Vec<GroupId>, Vec<Seq>>::new(), Vec::new());
         for seq in self.without_group(context, seqs) {
-            let (takers, past) = (self.takers(context, seq), self.routing.queues.get(&queue.id));
-            let is_kept = past.is_some_and(|past| past.kept.contains(seq));
+            let (takers, history) = (self.takers(context, seq), self.routing.queues.get(&queue.id));
+            let is_kept = history.is_some_and(|history| history.kept.contains(seq));
             if self.routing.may_reroute && (!takers.is_empty() || queue.is_dlq()) {
                 rerouted.entry(takers).or_default().push(seq);
             } else if !queue.is_dlq() && (is_kept || queue.options.on_unmatched == OnUnmatched::Dlq) {
@@ -241,12 +241,12 @@ impl Dispatch {
             elsewhere.push(seq);
         }
         for (to, seqs) in rerouted {
-            self.routing.note(queue, |past| past.handed_over.insert_all(&seqs));
+            self.routing.note(queue, |history| history.handed_over.insert_all(&seqs));
             self.routing.handovers.entry(queue.id).or_default().proposed += 1;
             proposals.push(Proposal::Reroute(Box::new(Rerouted { from: Settle { queue: queue.id, group: group.id, seqs }, to })));
         }
         if !dropped.is_empty() && queue.groups().len() > 1 {
-            self.routing.note(queue, |past| past.handled.insert_all(&dropped));
+            self.routing.note(queue, |history| history.handled.insert_all(&dropped));
         }
         settled.retain(|seq| elsewhere.binary_search(seq).is_err());
         if !settled.is_empty() {
@@ -263,7 +263,7 @@ impl Dispatch {
         let mut left = seqs.to_vec();
         // Filters run in the order of their groups. So the next group mostly still waits for the messages, and the others need no look.
         for (id, other) in queue.groups().range(group.id..).skip(1).chain(queue.groups().range(..group.id)) {
-            let filter = self.groups.get(&GroupKey { queue: queue.id, group: *id }).and_then(|run| run.filter.as_ref());
+            let filter = self.groups.get(&GroupKey { queue: queue.id, group: *id }).and_then(|live| live.filter.as_ref());
             left.retain(|seq| other.is_settled(*seq) || filter.is_some_and(|filter| filter.has_proposed(*seq)));
             if left.is_empty() {
                 return left;
@@ -275,13 +275,14 @@ impl Dispatch {
 
     /// The other groups that may have settled such a message by a former filter.
     fn takers(&self, Context { queue, group, .. }: Context<'_>, seq: Seq) -> Vec<GroupId> {
-        let may_move = |past: &Past| past.kept.contains(seq) && !past.doubtful.contains(seq) && !past.handed_over.contains(seq);
+        let may_move =
+            |history: &History| history.kept.contains(seq) && !history.doubtful.contains(seq) && !history.handed_over.contains(seq);
         if !self.routing.queues.get(&queue.id).is_some_and(may_move) {
             return Vec::new();
         }
         let has_changed = |id: &GroupId| {
-            let run = self.groups.get(&GroupKey { queue: queue.id, group: *id });
-            run.is_some_and(|run| (run.skipped_below..run.formerly_judged_below).contains(&seq))
+            let live = self.groups.get(&GroupKey { queue: queue.id, group: *id });
+            live.is_some_and(|live| (live.skipped_below..live.formerly_judged_below).contains(&seq))
         };
         queue.groups().keys().copied().filter(|id| *id != group.id && has_changed(id)).collect()
     }

@@ -6,7 +6,7 @@ use super::World;
 use super::foretold::Foretold;
 
 /// An entry that is not durable yet.
-pub(super) struct Waiting {
+pub(super) struct PendingEntry {
     pub(super) now: Millis,
     pub(super) kind: u8,
     /// What was written of it; empty for an entry without messages, which may still grow.
@@ -16,14 +16,14 @@ pub(super) struct Waiting {
 
 /// A batch under way to the disk.
 pub(super) struct Departed {
-    pub(super) entries: Vec<Waiting>,
+    pub(super) entries: Vec<PendingEntry>,
     /// How many messages were admitted in it.
     admitted: usize,
 }
 
 impl World {
     pub(super) fn enter(&mut self, body: Body) {
-        self.batch.push(Waiting { now: self.now, kind: body.kind(), payload: Vec::new(), body });
+        self.batch.push(PendingEntry { now: self.now, kind: body.kind(), payload: Vec::new(), body });
     }
 
     /// The next batch begins before this one is durable.
@@ -43,7 +43,7 @@ impl World {
         self.admitted.drain(..admitted);
     }
 
-    fn apply(&mut self, entries: Vec<Waiting>) {
+    fn apply(&mut self, entries: Vec<PendingEntry>) {
         say!(self, "commit {} entries", entries.len());
         for waiting in entries {
             let entry = self.journalled(waiting);
@@ -88,8 +88,8 @@ impl World {
     }
 
     /// Writes an entry to the journal, and gives it as the journal would.
-    pub(super) fn journalled(&mut self, waiting: Waiting) -> Entry {
-        let Waiting { now, kind, mut payload, body } = waiting;
+    pub(super) fn journalled(&mut self, waiting: PendingEntry) -> Entry {
+        let PendingEntry { now, kind, mut payload, body } = waiting;
         if payload.is_empty() {
             Entry { now, body: body.clone() }.encode(&mut payload);
         }

@@ -31,7 +31,7 @@ use qwerq_core::{Dispatch, LeaseId, Millis, Pending, QueueId, RowChange, Session
 
 use crate::model::{Model, PendingItem};
 use crate::random::Random;
-use batch::{Departed, Waiting};
+use batch::{Departed, PendingEntry};
 pub(crate) use covered::Covered;
 
 /// Steps of one seed, before the queues are drained.
@@ -51,7 +51,7 @@ pub(crate) struct World {
     model: Model,
     admission: Pending,
     admitted: Vec<PendingItem>,
-    batch: Vec<Waiting>,
+    batch: Vec<PendingEntry>,
     under_way: VecDeque<Departed>,
     /// Kind and payload of every durable entry.
     journal: Vec<(u8, Vec<u8>)>,

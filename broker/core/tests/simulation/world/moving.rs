@@ -6,7 +6,7 @@ use qwerq_core::dispatch::{DeadLetter, Reason};
 use qwerq_core::entry::{ItemHead, ItemWriter, MOVED_KIND, Moved, Origin};
 use qwerq_core::{Body, GroupId, Millis, Properties, QueueId, Seq};
 
-use super::batch::Waiting;
+use super::batch::PendingEntry;
 use super::{World, count};
 use crate::model::id_of;
 
@@ -20,7 +20,7 @@ impl World {
             writer.item(&mut payload, head, |out| out.extend_from_slice(&stored));
         }
         let body = Body::Moved(Moved { origin: origin.clone(), items: writer.finish() });
-        self.batch.push(Waiting { now: self.now, kind: MOVED_KIND, payload: payload[start..].to_vec(), body });
+        self.batch.push(PendingEntry { now: self.now, kind: MOVED_KIND, payload: payload[start..].to_vec(), body });
     }
 
     /// Delayed messages whose time has come move to the end of their queue, some at a time.

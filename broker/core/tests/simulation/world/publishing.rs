@@ -5,7 +5,7 @@ use qwerq_core::stored::key_hash;
 use qwerq_core::{Admission, Body, MessageId, NewMessage, Properties, Rejection};
 
 use super::World;
-use super::batch::Waiting;
+use super::batch::PendingEntry;
 
 /// Enough for the model; streams may have no limit of their own.
 const STORED_MAX: u64 = 2_500;
@@ -60,7 +60,7 @@ impl World {
         }
         if !writer.is_empty() {
             let body = Body::Publish(Publish { queue, items: writer.finish() });
-            self.batch.push(Waiting { now: self.now, kind: PUBLISH_KIND, payload: payload[start..].to_vec(), body });
+            self.batch.push(PendingEntry { now: self.now, kind: PUBLISH_KIND, payload: payload[start..].to_vec(), body });
         }
     }
 

@@ -1,7 +1,7 @@
 //! MESSAGE_RETRY, MESSAGE_REJECT and MESSAGE_DROP: an operator acts on one message of one group. The change and its audit record are one
 //! batch.
 //!
-//! The core decides what becomes of the message (`dispatch/intervention.rs`). This file finds it, and words the refusals.
+//! The core decides what becomes of the message (`dispatch/lease/intervention.rs`). This file finds it, and words the refusals.
 
 use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
 use qwerq_core::stored::Fields;

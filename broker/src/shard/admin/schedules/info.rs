@@ -3,7 +3,7 @@
 //! It changes nothing. Read on in `manage.rs`.
 
 use jiff::tz::TimeZone;
-use qwerq_core::schedule::{Key, Schedule, Times, Timing, Waiting};
+use qwerq_core::schedule::{Blocker, Key, Schedule, Times, Timing};
 use qwerq_core::{Millis, Queue};
 use qwerq_proto::{Opcode, wire};
 
@@ -92,10 +92,10 @@ impl Admin<'_> {
                     ),
                 )
             }
-            (_, Some(Waiting::Unsettled(seq))) => {
+            (_, Some(Blocker::Unsettled(seq))) => {
                 ("unsettled", format!("no group has settled the previous message; see `qwer-q explain {queue} --seq {seq}`"))
             }
-            (_, Some(Waiting::Refused(why))) => ("refused", format!("the queue refuses the message: {why}")),
+            (_, Some(Blocker::Refused(why))) => ("refused", format!("the queue refuses the message: {why}")),
             (_, None) => ("", String::new()),
         };
         let (cron, every_ms) = match &definition.timing {

@@ -1,0 +1,12 @@
+//! Leases, from the grant to the ack, the nack or the timeout. Read `record.rs`, `lifecycle.rs`, then `failure.rs`.
+
+pub(super) mod failure;
+pub(super) mod intervention;
+pub(super) mod isolation;
+pub(super) mod lifecycle;
+pub(super) mod postponed;
+pub(super) mod progress;
+pub(super) mod receipts;
+pub(super) mod record;
+pub(super) mod seq_map;
+pub(super) mod table;

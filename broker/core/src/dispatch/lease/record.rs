@@ -1,0 +1,134 @@
+//! [`Lease`]: the temporary hold of one consumer on one message, and its id.
+
+use std::hash::{DefaultHasher, Hasher};
+
+use crate::dispatch::GroupKey;
+use crate::dispatch::lease::progress::Progress;
+use crate::dispatch::select::lanes::Slot;
+use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
+use crate::properties::Priority;
+
+/// What an ack presents. Unguessable, and void once the epoch has changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct LeaseId {
+    /// The epoch that granted it.
+    pub epoch: u64,
+    /// Its number within the epoch.
+    pub counter: u64,
+    /// Proof that the broker granted it.
+    pub secret: u64,
+}
+
+/// Makes the ids of an epoch.
+#[derive(Debug)]
+pub(crate) struct LeaseIds {
+    pub(crate) epoch: u64,
+    /// Has read the broker's secret and the epoch.
+    hasher: DefaultHasher,
+}
+
+impl LeaseIds {
+    pub(crate) fn new(epoch: u64, secret: u64) -> LeaseIds {
+        let mut hasher = DefaultHasher::new();
+        hasher.write_u64(secret);
+        hasher.write_u64(epoch);
+        LeaseIds { epoch, hasher }
+    }
+
+    pub(super) fn id(&self, counter: u64) -> LeaseId {
+        let mut hasher = self.hasher.clone();
+        hasher.write_u64(counter);
+        LeaseId { epoch: self.epoch, counter, secret: hasher.finish() }
+    }
+}
+
+impl LeaseId {
+    /// The 24 bytes on the wire: each part big-endian.
+    #[must_use]
+    pub fn to_bytes(self) -> [u8; 24] {
+        let mut bytes = [0; 24];
+        bytes[..8].copy_from_slice(&self.epoch.to_be_bytes());
+        bytes[8..16].copy_from_slice(&self.counter.to_be_bytes());
+        bytes[16..].copy_from_slice(&self.secret.to_be_bytes());
+        bytes
+    }
+
+    /// Reads what [`LeaseId::to_bytes`] wrote; `None` when the length is wrong.
+    #[must_use]
+    pub fn from_bytes(bytes: &[u8]) -> Option<LeaseId> {
+        let bytes: &[u8; 24] = bytes.try_into().ok()?;
+        let part = |at: usize| u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
+        Some(LeaseId { epoch: part(0), counter: part(8), secret: part(16) })
+    }
+}
+
+/// Who may settle a lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Holder {
+    /// The connection that got it.
+    Connection,
+    /// Whoever is authorised and has its id.
+    Anybody,
+    /// Whoever is authorised and has its [receipt](crate::dispatch::Receipt).
+    Receipt,
+}
+
+/// A granted lease.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Lease {
+    /// The proof in its id.
+    pub(crate) secret: u64,
+    pub(crate) group: GroupKey,
+    pub(crate) seq: Seq,
+    pub(crate) lane: Slot,
+    /// Who got it.
+    pub(crate) subscription: SubscriptionKey,
+    /// Which of those that had this key one after the other.
+    pub(crate) serial: u64,
+    pub(crate) holder: Holder,
+    /// Its length when it was granted.
+    pub(crate) visibility_timeout_ms: u64,
+    pub(crate) granted_at: Millis,
+    pub(crate) deadline: Millis,
+    pub(crate) attempt: u32,
+    pub(crate) bytes: u32,
+    /// Its end is proposed and not durable yet.
+    pub(crate) settling: bool,
+    /// That end is an ack.
+    pub(crate) is_acked: bool,
+    /// Its subscription got the credit back with the ack.
+    pub(crate) has_returned_credit: bool,
+    pub(crate) priority: Priority,
+    pub(crate) progress: Progress,
+    /// Its client gets notices.
+    pub(crate) follows_controls: bool,
+    /// A notice has asked for it.
+    pub(crate) is_wanted: bool,
+}
+
+impl Lease {
+    /// The connection that may settle it; `None`: any.
+    pub(crate) fn owner(&self) -> Option<SessionId> {
+        (!self.is_detached()).then_some(self.subscription.session)
+    }
+
+    /// Whether it belongs to no connection.
+    pub(crate) fn is_detached(&self) -> bool {
+        self.holder != Holder::Connection
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_round_trip_and_depend_on_every_part() {
+        let id = LeaseIds::new(3, 77).id(9);
+        assert_eq!(LeaseId::from_bytes(&id.to_bytes()), Some(id));
+        assert_eq!(LeaseId::from_bytes(&id.to_bytes()[1..]), None);
+        for other in [LeaseIds::new(4, 77).id(9), LeaseIds::new(3, 77).id(8), LeaseIds::new(3, 78).id(9)] {
+            assert_ne!(id.secret, other.secret);
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! [`StepBudget`]: how many messages a group may still examine in this step. `steps.rs` hands out the budgets.
+
+use crate::ids::Seq;
+
+/// The group has used up its step.
+#[derive(Debug)]
+pub(crate) struct Interrupted;
+
+/// What a group may still do in a step.
+#[derive(Debug, Default)]
+pub(crate) struct StepBudget {
+    pub(crate) number: u64,
+    pub(crate) looks: u64,
+    /// The end of the queue when the group was interrupted.
+    pub(crate) interrupted_at: Option<Seq>,
+}
+
+impl StepBudget {
+    #[inline]
+    pub(crate) fn look(&mut self) -> Result<(), Interrupted> {
+        self.looks = self.looks.checked_sub(1).ok_or(Interrupted)?;
+        Ok(())
+    }
+
+    pub(crate) fn looked_at(&mut self, count: usize) {
+        self.looks = self.looks.saturating_sub(count as u64);
+    }
+}

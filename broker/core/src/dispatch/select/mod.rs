@@ -1,0 +1,17 @@
+//! Selects the message that a group delivers next. Read `eligibility.rs` (which messages can go), `limits.rs` (when), then `choice.rs`
+//! (which goes first).
+
+pub(super) mod budget;
+pub(super) mod choice;
+pub(super) mod eligibility;
+pub(super) mod filtering;
+pub(super) mod key_batches;
+pub(super) mod keys;
+pub(super) mod lanes;
+pub(super) mod limits;
+pub(super) mod line;
+pub(super) mod rank;
+pub(super) mod reopening;
+pub(super) mod suspects;
+pub(super) mod turns;
+pub(super) mod unmatched;

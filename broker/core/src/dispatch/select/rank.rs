@@ -1,0 +1,74 @@
+//! The rank of a lane: the order that `choice.rs` describes, packed into one number.
+
+use crate::dispatch::select::lanes::Lane;
+use crate::dispatch::select::line::PlaceInLine;
+use crate::ids::Seq;
+
+/// The turn of a lane. The lowest goes first.
+pub(crate) type Rank = u128;
+
+/// What lanes share.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Share {
+    /// The time of the consumers.
+    Consumers,
+    /// The deliveries that the group's rate allows.
+    Deliveries,
+}
+
+/// A moment in the order of a queue's arrivals and a group's deliveries. A clock is too coarse: a millisecond has hundreds of them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Moment {
+    arrived: Seq,
+    /// Deliveries since the last arrival.
+    delivered: u32,
+}
+
+impl Moment {
+    fn arrival(seq: Seq) -> Moment {
+        Moment { arrived: seq + 1, delivered: 0 }
+    }
+
+    /// The moment of the delivery after this one.
+    #[inline]
+    pub(crate) fn next(self, next_seq: Seq) -> Moment {
+        Moment { arrived: next_seq, delivered: if next_seq == self.arrived { self.delivered.saturating_add(1) } else { 1 } }
+    }
+}
+
+/// What a lane delivers next.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Next {
+    pub(crate) place: PlaceInLine,
+    pub(crate) is_again: bool,
+    /// The oldest message of that priority. The lane has had work since it came.
+    pub(crate) oldest: PlaceInLine,
+    rank: Rank,
+}
+
+impl Next {
+    #[inline]
+    pub(crate) fn rank(&self, share: Share) -> Rank {
+        const IN_FLIGHT: Rank = ((1 << 28) - 1) << 96;
+        match share {
+            Share::Consumers => self.rank,
+            Share::Deliveries => self.rank & !IN_FLIGHT,
+        }
+    }
+}
+
+/// The next message of a lane, of whose new messages only those below `horizon` can go.
+#[inline]
+pub(crate) fn next_of(lane: &Lane, horizon: Seq) -> Option<Next> {
+    let (new, again) = (lane.new.first_below(horizon), lane.again.first().copied());
+    let (place, oldest) = match (new, again) {
+        (Some(new), Some(again)) if new.level() == again.level() => (if lane.redelivered_last { new } else { again }, new.min(again)),
+        (Some(new), Some(again)) => (new.min(again), new.min(again)),
+        _ => new.or(again).map(|only| (only, only))?,
+    };
+    let since = lane.last_delivery.max(Moment::arrival(oldest.seq()));
+    let in_flight = lane.in_flight.min((1 << 28) - 1);
+    let rank =
+        Rank::from(place.level()) << 124 | Rank::from(in_flight) << 96 | Rank::from(since.arrived) << 32 | Rank::from(since.delivered);
+    Some(Next { place, is_again: again == Some(place), oldest, rank })
+}

@@ -1,0 +1,41 @@
+//! Suspects: messages that may crash their consumers. `lease/isolation.rs` delivers them alone.
+
+use crate::dispatch::select::lanes::Slot;
+use crate::group::Group;
+use crate::ids::{Millis, Seq, SubscriptionKey};
+use crate::options::OnFailure;
+use crate::queue::Queue;
+
+/// A message that waits to be delivered alone.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Suspect {
+    pub(crate) lane: Slot,
+    /// When a consumer was first reserved for it. A limit may end each reservation at once, so its wait counts from then.
+    pub(crate) reserved_since: Option<Millis>,
+}
+
+/// How far a group is with the suspect whose turn it is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Isolation {
+    /// A consumer gets nothing new until it is idle, or until the time is up.
+    Reserved {
+        /// Which.
+        consumer: SubscriptionKey,
+        /// For which suspect.
+        suspect: Seq,
+        /// When the suspect goes out anyway.
+        until: Millis,
+    },
+    /// The suspect is leased.
+    Running {
+        /// The lease's counter.
+        counter: u64,
+    },
+}
+
+/// Whether the next delivery must be alone: it is the last one before failure handling, and one before it took its consumer along.
+pub(crate) fn is_suspect(queue: &Queue, group: &Group, seq: Seq) -> bool {
+    !group.attempts().is_empty()
+        && queue.on_failure() != OnFailure::RetryForever
+        && group.attempts().get(&seq).is_some_and(|attempt| attempt.suspect && attempt.ended + 1 >= queue.rules(group).max_deliveries())
+}
