@@ -170,7 +170,8 @@ def test_a_child_whose_first_connection_fails_tries_again(tmp_path: Path) -> Non
     text = """
 import os, sys, qwerq
 from concurrent.futures import Future, ThreadPoolExecutor
-client = qwerq.SyncClient(sys.argv[1])
+# The scripted broker has one connection at a time. A parent that connects again would take the child's.
+client = qwerq.SyncClient(sys.argv[1], reconnect=qwerq.Reconnect(attempts=0))
 if os.fork() == 0:
     try:
         client.queue("notes").publish(b"refused")
