@@ -2,7 +2,7 @@
 //! users write them.
 //!
 //! The crate knows no socket, no clock and no broker. `docs/protocol.md` is the reference in prose, and `tests/vectors.md` has the
-//! test vectors. Read on in [`frame`], then [`opcode`] and [`wire`].
+//! test vectors. Read on in [`frame`], then [`opcode`], [`op`] and [`wire`].
 
 pub mod change_effect;
 pub mod controls;
@@ -10,8 +10,10 @@ pub mod duration;
 pub mod error;
 pub mod error_kind;
 mod excerpt;
+pub mod feature;
 pub mod frame;
 pub mod name;
+pub mod op;
 pub mod opcode;
 pub mod printable;
 pub mod queue_option;

@@ -4,11 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use prost::Message as _;
 use qwerq_broker::front_end::{
     Broker, Caller, FrontEnd, LocalSession, MoveStep, QueueChange, QueueNames, Receive, Received, Redeem, Redeemed, Redemption, Way,
 };
 use qwerq_broker::{Config, serve};
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{Opcode, op, wire};
 use tokio::sync::oneshot;
 
 /// Runs a broker on a directory for as long as `test` takes.
@@ -106,20 +107,20 @@ fn an_attachment_survives_a_delay_a_restart_a_chain_a_move_and_a_redrive_and_no_
         assert_eq!((got.deliveries, got.message.headers.len(), got.attachment == attachment), (1, 0, true));
         give_back(&mut session, "orders", &got).await;
 
-        let peeked = session.ask_frame(Opcode::Peek, &wire::Peek { queue: "failed".into(), ..Default::default() }).await;
+        let peeked = session.ask_encoded(Opcode::Peek, wire::Peek { queue: "failed".into(), ..Default::default() }.encode_to_vec()).await;
         let fetch = wire::Fetch { queue: "failed".into(), ..Default::default() };
-        for frame in [peeked, session.ask_frame(Opcode::Fetch, &fetch).await] {
-            assert!((payload.len()..payload.len() + 1_000).contains(&frame.expect("the queue exists").payload.len()));
+        for frame in [peeked, session.ask_encoded(Opcode::Fetch, fetch.encode_to_vec()).await] {
+            assert!((payload.len()..payload.len() + 1_000).contains(&frame.expect("the queue exists").len()));
         }
         let letters = Some(wire::DeadLetters { queue: "orders".into(), ..Default::default() });
-        let _: wire::Redriven = session.ask(Opcode::Redrive, &wire::Redrive { letters, ..Default::default() }).await.expect("it is there");
+        session.ask(op::Redrive, &wire::Redrive { letters, ..Default::default() }).await.expect("it is there");
         let got = one(&mut session, waiting("orders")).await;
         assert!(got.attachment == attachment && got.message.payload == payload);
 
         give_back(&mut session, "orders", &got).await;
         let letters = Some(wire::DeadLetters { queue: "orders".into(), id: got.message.id, ..Default::default() });
         let redrive = wire::Redrive { letters, payload: Some("corrected".into()), ..Default::default() };
-        let _: wire::Redriven = session.ask(Opcode::Redrive, &redrive).await.expect("it is there");
+        session.ask(op::Redrive, &redrive).await.expect("it is there");
         assert_eq!(one(&mut session, waiting("orders")).await.attachment, "");
     });
 }
@@ -129,14 +130,14 @@ fn a_receipt_settles_after_a_restart_but_not_in_another_group_or_a_later_queue_o
     let data = tempfile::tempdir().expect("a temporary directory");
     let receipt = with_broker(data.path(), async |mut session| {
         let publish = wire::Publish { queue: "orders".into(), items: vec![item("a")], ..Default::default() };
-        let _: wire::PublishAck = session.ask(Opcode::Publish, &publish).await.expect("it creates the queue");
+        session.ask(op::Publish, &publish).await.expect("it creates the queue");
         one(&mut session, waiting("orders")).await.receipt
     });
     with_broker(data.path(), async |mut session| {
         for (group, outcome) in [("billing", Redeemed::Invalid), ("default", Redeemed::Done), ("", Redeemed::Gone)] {
             assert_eq!(redeem(&mut session, ("orders", group), &receipt, Redemption::Settle).await, Ok(outcome));
         }
-        let _: wire::Done = session.ask(Opcode::QueueDelete, &wire::QueueName { name: "orders".into() }).await.expect("it is there");
+        session.ask(op::QueueDelete, &wire::QueueName { name: "orders".into() }).await.expect("it is there");
         create(&mut session, "orders", "none").await;
         publish(&mut session, "orders", item("b"), b"").await;
         one(&mut session, waiting("orders")).await;
@@ -150,7 +151,7 @@ fn a_wait_that_is_dropped_takes_no_message_and_one_of_several_waits_gets_a_whole
         create(&mut first, "orders", "none").await;
         let [mut second, mut third, mut gone] = [(); 3].map(|()| session(first.broker(), ""));
         let info = async |session: &mut LocalSession| -> wire::QueueInfo {
-            session.ask(Opcode::QueueInfo, &wire::QueueName { name: "orders".into() }).await.expect("it is there")
+            session.ask(op::QueueInfo, &wire::QueueName { name: "orders".into() }).await.expect("it is there")
         };
         let until_waiting = async |session: &mut LocalSession, count| {
             while info(session).await.groups.first().is_none_or(|group| group.consumers != count) {}
@@ -200,7 +201,7 @@ fn no_request_creates_a_queue_by_the_way_and_a_view_follows_each_change() {
         create(&mut session, "orders.eu", "none").await;
         let options = Some(wire::QueueOptions { dead_letter_queue: Some("orders.eu".into()), ..Default::default() });
         let _: wire::QueueInfo = session
-            .ask(Opcode::QueueUpdate, &wire::QueueUpdate { name: "orders".into(), options, ..wire::QueueUpdate::default() })
+            .ask(op::QueueUpdate, &wire::QueueUpdate { name: "orders".into(), options, ..wire::QueueUpdate::default() })
             .await
             .expect("valid");
         let view = broker.queue("orders").await.expect("it is there");
@@ -213,7 +214,7 @@ fn no_request_creates_a_queue_by_the_way_and_a_view_follows_each_change() {
         ] {
             assert_eq!(broker.queue_names(&caller, wanted).await.join(" "), names);
         }
-        let _: wire::Done = session.ask(Opcode::QueueDelete, &wire::QueueName { name: "orders".into() }).await.expect("it is there");
+        session.ask(op::QueueDelete, &wire::QueueName { name: "orders".into() }).await.expect("it is there");
         assert_eq!(labels().await, None);
     });
 }
@@ -223,7 +224,7 @@ async fn token(admin: &mut LocalSession, name: &str, rights: &[(&str, &str)]) ->
     let rights = rights.iter().map(|(right, queues)| wire::TokenRight { right: (*right).into(), queues: (*queues).into() }).collect();
     let create =
         wire::TokenCreate { name: name.into(), rights, secret_hash: qwerq_broker::token::hash_of(name).to_vec().into(), valid_ms: 0 };
-    let _: wire::Done = admin.ask(Opcode::TokenCreate, &create).await.expect("it may");
+    admin.ask(op::TokenCreate, &create).await.expect("it may");
     session(admin.broker(), name)
 }
 

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, Uri, header};
 use qwerq_broker::front_end::LocalSession;
-use qwerq_proto::{Opcode, name, wire};
+use qwerq_proto::{name, op, wire};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use utoipa::IntoParams;
@@ -66,7 +66,7 @@ async fn listed(session: &mut LocalSession, search: String) -> Result<Vec<wire::
     let mut list = wire::QueueList { search, limit: LIMIT, ..wire::QueueList::default() };
     let mut queues = Vec::new();
     loop {
-        let listed: wire::QueueListResponse = session.ask(Opcode::QueueList, &list).await?;
+        let listed = session.ask(op::QueueList, &list).await?;
         queues.extend(listed.queues);
         if listed.next.is_empty() {
             return Ok(queues);

@@ -111,14 +111,8 @@ impl Calls {
         state.machine.responders().map(|(key, queue, bounds, calls)| (key, queue.to_owned(), bounds, calls)).collect()
     }
 
-    /// CALL from a client.
-    ///
-    /// # Errors
-    /// The protocol error after which the connection closes. Everything else is answered through its outbox.
-    pub fn call(&self, session: SessionId, request_id: Option<u32>, sender: Sender<'_>, call: wire::Call) -> Result<(), wire::Error> {
-        let Some(request_id) = request_id else {
-            return Err(ErrorCode::CorrelationRequired.with("a CALL may wait, so it must carry a request id: set the flag CORRELATED"));
-        };
+    /// CALL from a client. The reply or the error goes to its outbox.
+    pub fn call(&self, session: SessionId, request_id: u32, sender: Sender<'_>, call: wire::Call) {
         let caller = Caller { session, request_id };
         let checked = self.check.request(sender, &call).inspect_err(|error| self.metrics.checked(&call.queue, error));
         let wire::Call { queue, payload, headers, timeout_ms, contract, .. } = call;
@@ -131,7 +125,6 @@ impl Calls {
             self.check.note_refusal(sender, &queue, &error, &payload);
             self.with_state(|state, _| self.refuse(state, session, Some(request_id), &error));
         }
-        Ok(())
     }
 
     fn take(&self, caller: Caller, queue: &str, contract: &[u8], timeout_ms: u64, request: Vec<u8>) -> Result<(), wire::Error> {

@@ -58,7 +58,7 @@ async fn next_error(outbox: &Outbox, request_id: u32) -> wire::Error {
 #[tokio::test(start_paused = true)]
 async fn a_request_reaches_the_responder_whole_and_its_reply_the_caller() {
     let scene = scene();
-    scene.calls.call(CALLER, Some(9), Sender::default(), ask(1_500)).expect("correlated");
+    scene.calls.call(CALLER, 9, Sender::default(), ask(1_500));
     let call = next_call(&scene.responder).await;
     assert_eq!(call.call_id.len(), 16);
     let expected = wire::Call { call_id: call.call_id.clone(), subscription: 5, timeout_ms: 1_500, ..ask(0) };
@@ -81,10 +81,10 @@ async fn calls_end_at_their_deadlines_without_traffic_and_thirty_seconds_are_the
     let calls = Arc::clone(&scene.calls);
     let clockwork = tokio::spawn(async move { calls.keep_time().await });
     let started = Instant::now();
-    scene.calls.call(CALLER, Some(1), Sender::default(), ask(0)).expect("correlated");
+    scene.calls.call(CALLER, 1, Sender::default(), ask(0));
     assert_eq!(next_call(&scene.responder).await.timeout_ms, 30_000);
     // A later call with an earlier deadline.
-    scene.calls.call(CALLER, Some(2), Sender::default(), ask(1_000)).expect("correlated");
+    scene.calls.call(CALLER, 2, Sender::default(), ask(1_000));
     for (request_id, at_ms) in [(2, 1_001), (1, 30_001)] {
         let error = next_error(&scene.caller, request_id).await;
         assert_eq!((error.name.as_str(), error.details["handed"].as_str()), ("timeout", "true"));
@@ -96,10 +96,10 @@ async fn calls_end_at_their_deadlines_without_traffic_and_thirty_seconds_are_the
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_stops_takes_no_calls_and_ends_those_that_it_cuts_off() {
     let scene = scene();
-    scene.calls.call(CALLER, Some(1), Sender::default(), ask(0)).expect("correlated");
+    scene.calls.call(CALLER, 1, Sender::default(), ask(0));
     next_call(&scene.responder).await;
     scene.calls.drain();
-    scene.calls.call(CALLER, Some(2), Sender::default(), ask(0)).expect("correlated");
+    scene.calls.call(CALLER, 2, Sender::default(), ask(0));
     assert_eq!(next_error(&scene.caller, 2).await.name, "draining");
     scene.calls.closed(CALLER, true);
     assert_eq!(next_error(&scene.caller, 1).await.name, "draining");
@@ -116,7 +116,7 @@ async fn a_call_that_was_not_begun_comes_whole_to_another_responder_also_from_cl
         old(ErrorCode::ResponderLost, "the responder has stopped serving"),
         old(ErrorCode::NoResponders, "the responder stopped serving before it began with this call"),
     ] {
-        scene.calls.call(CALLER, Some(9), Sender::default(), ask(1_500)).expect("correlated");
+        scene.calls.call(CALLER, 9, Sender::default(), ask(1_500));
         let call = next_call(&scene.responder).await;
         let (other, key) = (Arc::new(Outbox::default()), SubscriptionKey { session: SessionId(3), number: 7 });
         scene.calls.opened(key.session, Arc::clone(&other));
@@ -141,7 +141,7 @@ async fn what_cannot_be_given_back_fails_in_words_that_no_responder_uses() {
     let large = wire::Call { payload: vec![0; 1 << 20].into(), headers: Vec::new(), ..ask(0) };
     // More than the machine keeps, so that the last one cannot come back.
     scene.calls.credit(RESPONDER, Bounds { messages: 100, bytes: u64::MAX });
-    (0..17).for_each(|request_id| scene.calls.call(CALLER, Some(request_id), Sender::default(), large.clone()).expect("correlated"));
+    (0..17).for_each(|request_id| scene.calls.call(CALLER, request_id, Sender::default(), large.clone()));
     let mut bytes = BytesMut::from(&scene.responder.take(Vec::new()).await.expect("an open outbox")[..]);
     let frames = std::iter::from_fn(|| FrameDecoder::new(MAX_FRAME_BYTES).decode(&mut bytes).expect("frames"));
     let last = wire::Call::decode(frames.last().expect("calls").payload).expect("a CALL");
@@ -163,10 +163,4 @@ fn a_connection_that_has_closed_cannot_begin_to_serve() {
     let consume = wire::Consume { queue: "q".into(), ..wire::Consume::default() };
     scene.calls.serve(RESPONDER, Bounds { messages: 8, bytes: 1 << 20 }, &consume);
     assert!(!scene.calls.has_responder(RESPONDER));
-}
-
-#[test]
-fn a_call_without_a_request_id_closes_the_connection() {
-    let error = scene().calls.call(CALLER, None, Sender::default(), ask(0)).expect_err("not correlated");
-    assert_eq!(error.name, "correlation-required");
 }

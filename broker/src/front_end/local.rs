@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use prost::Message;
+use prost::{DecodeError, Message};
+use qwerq_proto::op::Operation;
 use qwerq_proto::{ErrorCode, Frame, FrameDecoder, MAX_FRAME_BYTES, Opcode, wire};
 use tokio::time::timeout;
 
@@ -98,36 +99,31 @@ impl LocalSession {
         }
     }
 
-    /// Asks for something whose answer is an `Answer`.
+    /// Makes a request, and waits for its reply.
     ///
     /// # Errors
-    /// What the broker refuses it with.
-    pub async fn ask<Answer: Message + Default>(&mut self, opcode: Opcode, request: &impl Message) -> Result<Answer, wire::Error> {
-        decode_answer(opcode, self.ask_frame(opcode, request).await?.payload)
+    /// The broker's refusal.
+    pub async fn ask<O: Operation>(&mut self, _: O, request: &O::Request) -> Result<O::Reply, wire::Error> {
+        O::decode(self.ask_encoded(O::OPCODE, O::encode(request)).await?).map_err(|error| undecodable(O::OPCODE, &error))
     }
 
-    /// Asks, and gives the answer as it comes.
-    ///
-    /// # Errors
-    /// What the broker refuses it with.
-    pub async fn ask_frame(&mut self, opcode: Opcode, request: &impl Message) -> Result<Frame, wire::Error> {
-        let length = request.encoded_len();
-        if length > MAX_FRAME_BYTES as usize {
-            let text = format!("the request has {length} bytes, at most {MAX_FRAME_BYTES} fit one frame");
-            return Err(ErrorCode::FrameTooLarge.with(text).detail("bytes", length).detail("limit", MAX_FRAME_BYTES));
-        }
-        self.exchange(opcode, Bytes::from(request.encode_to_vec())).await
-    }
-
-    /// Boxed, so that it is compiled once and not for each kind of request.
-    fn exchange(&mut self, opcode: Opcode, payload: Bytes) -> Pin<Box<dyn Future<Output = Result<Frame, wire::Error>> + Send + '_>> {
+    /// The same with the payloads of both frames. The future is boxed, so that it is compiled once and not for each operation.
+    pub fn ask_encoded(
+        &mut self,
+        opcode: Opcode,
+        request: Vec<u8>,
+    ) -> Pin<Box<dyn Future<Output = Result<Bytes, wire::Error>> + Send + '_>> {
         Box::pin(async move {
-            let request_id = Some(self.next_request());
-            let frame = Frame { opcode: opcode as u8, request_id, payload };
-            // Whoever has read the request into memory has found room for it.
+            let length = request.len();
+            if length > MAX_FRAME_BYTES as usize {
+                let text = format!("the request has {length} bytes, at most {MAX_FRAME_BYTES} fit one frame");
+                return Err(ErrorCode::FrameTooLarge.with(text).detail("bytes", length).detail("limit", MAX_FRAME_BYTES));
+            }
+            let frame = Frame { opcode: opcode as u8, request_id: Some(self.next_request()), payload: request.into() };
+            // The front end has reserved the memory when it read the request.
             let room = Room::none(&self.broker.shared.budget.requests);
             requests::handle(&self.broker.shared, &self.client, frame, Some(room), Instant::now()).await?;
-            self.answer(opcode).await
+            Ok(self.answer(opcode).await?.payload)
         })
     }
 
@@ -179,10 +175,12 @@ impl LocalSession {
 }
 
 pub(super) fn decode_answer<Answer: Message + Default>(opcode: Opcode, payload: Bytes) -> Result<Answer, wire::Error> {
-    Answer::decode(payload).map_err(|error| {
-        tracing::error!(opcode = opcode.name(), %error, "the broker does not understand its own answer");
-        ErrorCode::Internal.with(format!("the answer to {} cannot be read", opcode.name()))
-    })
+    Answer::decode(payload).map_err(|error| undecodable(opcode, &error))
+}
+
+fn undecodable(opcode: Opcode, error: &DecodeError) -> wire::Error {
+    tracing::error!(opcode = opcode.name(), %error, "the broker does not understand its own answer");
+    ErrorCode::Internal.with(format!("the answer to {} cannot be read", opcode.name()))
 }
 
 impl Drop for LocalSession {

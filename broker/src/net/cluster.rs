@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{Opcode, wire};
 
 use crate::cluster;
 use crate::metrics::is_denial;
@@ -21,18 +21,7 @@ pub(super) fn status(shared: &Shared, requester: Requester) {
 }
 
 /// Answers CLUSTER_CHANGE when it is done; the connection goes on meanwhile.
-///
-/// # Errors
-/// `correlation-required`: replies behind it would wait.
-pub(super) fn change(
-    shared: &Arc<Shared>,
-    requester: Requester,
-    caller: &Arc<Caller>,
-    change: wire::ClusterChange,
-) -> Result<(), wire::Error> {
-    if requester.request_id.is_none() {
-        return Err(ErrorCode::CorrelationRequired.with("CLUSTER_CHANGE must carry a request id; set the flag CORRELATED"));
-    }
+pub(super) fn change(shared: &Arc<Shared>, requester: Requester, caller: &Arc<Caller>, change: wire::ClusterChange) {
     let (shared, caller) = (Arc::clone(shared), Arc::clone(caller));
     tokio::spawn(async move {
         match carry_out(&shared, caller, change).await {
@@ -40,7 +29,6 @@ pub(super) fn change(
             Err(error) => reply(&shared, requester, Opcode::Error, &error),
         }
     });
-    Ok(())
 }
 
 /// Makes a change, and notes it or its refusal in the audit trail. It must run to its end, because the change goes on in any case.

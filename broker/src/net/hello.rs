@@ -1,7 +1,8 @@
 //! HELLO: the first frame of a connection, checked before anything else is read.
 
 use qwerq_core::SessionId;
-use qwerq_proto::{DEAD_LETTER_QUEUE, ErrorCode, FLOW_CONTROL, GROUPS, MAX_FRAME_BYTES, PROTOCOL_VERSION, STATUS, V0_1_1, VALUES, wire};
+use qwerq_proto::feature::Feature;
+use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, PROTOCOL_VERSION, wire};
 
 use crate::cluster::{ANY_NODE, Role};
 use crate::limits::{HEARTBEAT, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
@@ -73,6 +74,6 @@ pub(super) fn is_any_node(ack: &wire::HelloAck) -> bool {
 /// Those of the features that a client asks for which this broker has.
 fn granted(shared: &Shared, asked: &[String]) -> Vec<String> {
     let of_cluster = [CLUSTER, ANY_NODE].into_iter().filter(|_| shared.cluster.is_some());
-    let has = [SCHEMA_EVENTS, FLOW_CONTROL, STATUS, VALUES, GROUPS, DEAD_LETTER_QUEUE, V0_1_1].into_iter().chain(of_cluster);
+    let has = [SCHEMA_EVENTS].into_iter().chain(Feature::ALL.map(Feature::name)).chain(of_cluster);
     has.filter(|feature| asked.iter().any(|asked| asked == feature)).map(str::to_owned).collect()
 }

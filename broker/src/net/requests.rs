@@ -86,10 +86,14 @@ struct Ask<'a> {
 }
 
 impl Ask<'_> {
-    /// Decodes a request, and checks that its caller may make it.
+    /// Decodes a request, and checks that its caller may make it and that it has a request id if it needs one.
     #[inline]
     fn read<M>(self, request: Encoded<M>) -> Result<(Requester, M), Refused> {
-        self.permit((request.decode)(request.payload), request.claim)
+        let (requester, message) = self.permit((request.decode)(request.payload), request.claim)?;
+        if self.request_id.is_none() && (request.needs_id)(&message) {
+            return Err(self.without_id().into());
+        }
+        Ok((requester, message))
     }
 
     /// Checks that a request was decoded, and that its caller may make it.
@@ -108,6 +112,12 @@ impl Ask<'_> {
     fn denied(self, action: Option<&str>, error: wire::Error) -> Refused {
         self.shared.denied(&self.client.caller, action.unwrap_or(&action_of(self.opcode)), &error);
         if error.known_code() == Some(ErrorCode::Unauthorized) { Refused::Connection(error) } else { Refused::Request(error) }
+    }
+
+    #[cold]
+    fn without_id(self) -> wire::Error {
+        let name = self.opcode.name();
+        ErrorCode::CorrelationRequired.with(format!("this {name} may wait, so it must carry a request id; set the flag CORRELATED"))
     }
 
     fn malformed(self, error: &DecodeError) -> wire::Error {
@@ -170,7 +180,7 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
         Request::Call(request) => {
             let (requester, call) = ask.read(request)?;
             let began = Instant::now();
-            shared.calls.call(requester.session, requester.request_id, client.sender(), call)?;
+            shared.calls.call(requester.session, requester.request_id.expect("a CALL needs an id"), client.sender(), call);
             client.pace.worked_since(began).await;
             return Ok(());
         }
@@ -188,7 +198,7 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
         }
         Request::Fetch(request) => {
             let (requester, fetch) = ask.read(request)?;
-            Command::Fetch(requester, Box::new(may_wait(requester, fetch)?))
+            Command::Fetch(requester, Box::new(fetch))
         }
         Request::Cancel(request) => {
             let (_, cancel) = ask.read(request)?;
@@ -217,7 +227,8 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
         }
         Request::ClusterChange(request) => {
             let (requester, change) = ask.read(request)?;
-            return Ok(cluster::change(shared, requester, &client.caller, change)?);
+            cluster::change(shared, requester, &client.caller, change);
+            return Ok(());
         }
         Request::Status(request) => {
             let (requester, status) = ask.read(request)?;
@@ -229,10 +240,6 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
             return Err(ErrorCode::HelloRequired.with("HELLO is the first frame of a connection, and only the first").into());
         }
         Request::Operation(request) => {
-            if matches!(opcode, Opcode::Explain | Opcode::LaneList | Opcode::CancelDelayed | Opcode::Backup) && ask.request_id.is_none() {
-                let text = format!("{} must carry a request id; set the flag CORRELATED", opcode.name());
-                return Err(ErrorCode::CorrelationRequired.with(text).into());
-            }
             let (requester, operation) = ask.read(request)?;
             let expressions = filters::expressions_of(&operation);
             let has_filter = !expressions.is_empty();
@@ -269,14 +276,6 @@ async fn answer_status(shared: &Arc<Shared>, requester: Requester, caller: &Call
         Ok(status) => reply(shared, requester, Opcode::StatusResponse, &status),
         Err(error) => reply(shared, requester, Opcode::Error, &error),
     }
-}
-
-/// A FETCH that waits would hold up the replies behind it, unless it is correlated.
-fn may_wait(requester: Requester, fetch: wire::Fetch) -> Result<wire::Fetch, wire::Error> {
-    if fetch.wait_ms > 0 && requester.request_id.is_none() {
-        return Err(ErrorCode::CorrelationRequired.with("FETCH with wait_ms must carry a request id; set the flag CORRELATED"));
-    }
-    Ok(fetch)
 }
 
 /// Answers a request that was permitted.

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use prost::{DecodeError, Message};
 use qwerq_proto::name::DEFAULT_GROUP;
+use qwerq_proto::op::{self, Operation as _};
 use qwerq_proto::{Opcode, queue_option, wire};
 
 use crate::token::Right;
@@ -21,6 +22,8 @@ pub struct Encoded<M> {
     pub decode: fn(Bytes) -> Result<M, DecodeError>,
     /// What the message asks of a token.
     pub claim: fn(&M) -> Claim<'_>,
+    /// Whether the message must come with a request id.
+    pub needs_id: fn(&M) -> bool,
 }
 
 /// The claim of a message, by the facts of its row.
@@ -34,14 +37,27 @@ macro_rules! claim {
     }};
 }
 
+/// Whether a message needs a request id. A request without a reply has no type in [`op`].
+macro_rules! needs_id {
+    ($request:ident) => {
+        |_| false
+    };
+    ($request:ident, $when:ident) => {
+        op::$request::needs_id
+    };
+}
+
 macro_rules! requests {
     (
         requests {$(
-            $request:ident = $_value:literal, $text:literal, $_sender:ident, $message:ident $(-> $_reply:ident)?
-            { needs: $need:ident $(($right:ident))? $(, queue: $queue:ident)? $(, also: $also:ident)? $(, audit: $action:literal)? };
+            $request:ident = $_value:literal, $text:literal, $_sender:ident, $message:ident $(-> $_reply:ident)? {
+                $(repeat: $_repeat:ident,)? $(id: $id:ident,)? $(feature: $_feature:ident($_what:literal),)?
+                needs: $need:ident $(($right:ident))? $(, queue: $queue:ident)? $(, also: $also:ident)? $(, audit: $action:literal)?
+            };
         )*}
         operations {$(
             $operation:ident = $_op_value:literal, $op_text:literal, client, $op_message:ident -> $_op_reply:ident {
+                $(repeat: $_op_repeat:ident,)? $(id: $_op_id:ident,)? $(feature: $_op_feature:ident($_op_what:literal),)?
                 needs: $op_need:ident $(($op_right:ident))? $(, queue: $op_queue:ident)? $(, also: $op_also:ident)?
                 $(, audit: $op_action:literal)? $(, large: $large:literal)?
             };
@@ -66,11 +82,13 @@ macro_rules! requests {
                         payload,
                         decode: wire::$message::decode,
                         claim: |message| claim!(message, $need $(($right))? $(, queue: $queue)? $(, also: $also)?),
+                        needs_id: needs_id!($request $(, $id)?),
                     }),)*
                     $(Opcode::$operation => Request::Operation(Encoded {
                         payload,
                         decode: |payload| Ok(Box::new(Operation::$operation(wire::$op_message::decode(payload)?))),
                         claim: |operation| operation.claim(),
+                        needs_id: |operation| operation.needs_id(),
                     }),)*
                     $(Opcode::$reply)|* => return None,
                 })
@@ -89,6 +107,12 @@ macro_rules! requests {
                     $(Operation::$operation(message) => {
                         claim!(message, $op_need $(($op_right))? $(, queue: $op_queue)? $(, also: $op_also)?)
                     })*
+                }
+            }
+
+            fn needs_id(&self) -> bool {
+                match self {
+                    $(Operation::$operation(message) => op::$operation::needs_id(message),)*
                 }
             }
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 use qwerq_broker::front_end::LocalSession;
-use qwerq_proto::{ErrorCode, Opcode, name, wire};
+use qwerq_proto::{ErrorCode, Opcode, name, op, wire};
 
 use qwerq_contracts::json::{self, JsonError};
 use qwerq_contracts::registry::ContractVersion;
@@ -72,7 +72,7 @@ impl TypeCache {
             Some(types) => types,
             None => {
                 let get = wire::SchemaGet { queue: queue.to_owned(), version: version.version, fingerprint: Bytes::new() };
-                let schema: wire::SchemaResponse = session.ask(Opcode::SchemaGet, &get).await?;
+                let schema = session.ask(op::SchemaGet, &get).await?;
                 let made = tokio::task::spawn_blocking(move || types(&schema)).await;
                 let types = made.unwrap_or_else(|_| Err("the descriptor library gave up on it".to_owned())).map_err(|why| {
                     let text = format!("the contract of `{queue}` cannot be read for JSON: {why}; publish bytes as they are instead");

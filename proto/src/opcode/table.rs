@@ -1,14 +1,17 @@
-//! The one table of the protocol: a row declares an opcode, and for a request also its reply, its right and its name in the audit trail.
+//! The one table of the protocol: a row declares an opcode, and for a request also its reply and all that is to know about it.
 //!
-//! The table does not know what a request does. Macros read it: `opcode.rs` makes [`Opcode`](super::Opcode) of it, and the broker's
-//! `session/request.rs` makes the decoding, the check of rights and the audit names. `cargo xtask bless` writes docs/protocol.md and the
-//! opcodes of the other clients.
+//! The table does not know what a request does. Macros read it: `opcode.rs` makes [`Opcode`](super::Opcode) of it, `op.rs` makes a type
+//! for each request, and the broker's `session/request.rs` makes the decoding, the check of rights and the audit names. `cargo xtask bless`
+//! writes docs/protocol.md and the opcodes of the other clients.
 //!
 //! A row is `Variant = number, "NAME", sender, Message -> Reply { facts };`. `Message` is a type of wire.proto, and `Reply` is another row.
 //! A number is never reused. The facts of a request stand in this order:
 //!
 //! | fact | meaning |
 //! |---|---|
+//! | `repeat` | when a client may send it again after a lost connection: `always`, or another function of `op.rs`; without it never |
+//! | `id` | when it must carry a request id, in the same form |
+//! | `feature` | the feature of HELLO that brings the opcode, with the end of the error "the broker is too old for ..." |
 //! | `needs` | what the token must allow: a variant of the broker's `Need` |
 //! | `queue` | the field that names the queue; without it the request is about no queue |
 //! | `also` | a function of the broker's `session/request.rs` for a right or an audit name that depends on other fields |
@@ -32,95 +35,124 @@ macro_rules! opcode_table {
                 Heartbeat = 0x0a, "HEARTBEAT", both, Heartbeat { needs: Nothing };
                 Unsubscribe = 0x0b, "UNSUBSCRIBE", client, Unsubscribe -> SubscriptionEnded { needs: Nothing };
                 SchemaRegister = 0x10, "SCHEMA_REGISTER", client, SchemaRegister -> SchemaResponse
-                    { needs: Right(Contract), queue: queue, also: dry_run, audit: "contract.register" };
-                Call = 0x20, "CALL", both, Call -> CallResponse { needs: Right(Call), queue: queue };
+                    { repeat: always, needs: Right(Contract), queue: queue, also: dry_run, audit: "contract.register" };
+                Call = 0x20, "CALL", both, Call -> CallResponse { id: always, needs: Right(Call), queue: queue };
                 CallResponse = 0x21, "CALL_RESPONSE", both, CallResponse { needs: Nothing };
                 Hello = 0x40, "HELLO", client, Hello -> HelloAck { needs: Nothing };
                 Credit = 0x58, "CREDIT", client, Credit { needs: Nothing };
                 Release = 0x59, "RELEASE", client, Settle -> Settled { needs: Nothing };
                 Reject = 0x5a, "REJECT", client, Settle -> Settled { needs: Nothing };
-                Fetch = 0x5b, "FETCH", client, Fetch -> Fetched { needs: Right(Consume), queue: queue, also: fetching };
+                Fetch = 0x5b, "FETCH", client, Fetch -> Fetched { id: if_waiting, needs: Right(Consume), queue: queue, also: fetching };
                 Cancel = 0x5d, "CANCEL", client, Cancel { needs: Nothing };
                 SchemaActivate = 0x70, "SCHEMA_ACTIVATE", client, SchemaSelect -> SchemaResponse
-                    { needs: Right(Contract), queue: queue, audit: "contract.activate" };
-                ClusterStatus = 0x78, "CLUSTER_STATUS", client, ClusterStatus -> ClusterStatusResponse { needs: Nothing };
-                ClusterChange = 0x7a, "CLUSTER_CHANGE", client, ClusterChange -> Done { needs: Right(Admin), also: kind_of_change };
-                Status = 0xb8, "STATUS", client, Status -> StatusResponse { needs: Seen(Look), queue: queue };
+                    { repeat: always, needs: Right(Contract), queue: queue, audit: "contract.activate" };
+                ClusterStatus = 0x78, "CLUSTER_STATUS", client, ClusterStatus -> ClusterStatusResponse { repeat: always, needs: Nothing };
+                ClusterChange = 0x7a, "CLUSTER_CHANGE", client, ClusterChange -> Done
+                    { repeat: always, id: always, needs: Right(Admin), also: kind_of_change };
+                Status = 0xb8, "STATUS", client, Status -> StatusResponse
+                    { repeat: always, feature: Status("`status`"), needs: Seen(Look), queue: queue };
             }
             // The shard gets these requests as they are. Most new requests belong here.
             operations {
-                SchemaGet = 0x11, "SCHEMA_GET", client, SchemaGet -> SchemaResponse { needs: Any, queue: queue, large: true };
-                SchemaList = 0x30, "SCHEMA_LIST", client, SchemaList -> SchemaListResponse { needs: Known, queue: queue, large: true };
-                QueueList = 0x32, "QUEUE_LIST", client, QueueList -> QueueListResponse { needs: Seen(Look), large: true };
-                Seek = 0x50, "SEEK", client, GroupRequest -> Done { needs: Right(Manage), queue: queue, audit: "group.seek" };
+                SchemaGet = 0x11, "SCHEMA_GET", client, SchemaGet -> SchemaResponse
+                    { repeat: always, needs: Any, queue: queue, large: true };
+                SchemaList = 0x30, "SCHEMA_LIST", client, SchemaList -> SchemaListResponse
+                    { repeat: always, needs: Known, queue: queue, large: true };
+                QueueList = 0x32, "QUEUE_LIST", client, QueueList -> QueueListResponse { repeat: always, needs: Seen(Look), large: true };
+                Seek = 0x50, "SEEK", client, GroupRequest -> Done
+                    { repeat: always, needs: Right(Manage), queue: queue, audit: "group.seek" };
                 CommitOffset = 0x51, "COMMIT_OFFSET", client, CommitOffset -> Done
-                    { needs: Right(Consume), queue: queue, also: committing };
-                GroupPreview = 0x52, "GROUP_PREVIEW", client, GroupRequest -> Done { needs: Right(Manage), queue: queue };
-                ChangePreview = 0x53, "CHANGE_PREVIEW", client, ChangePreview -> ChangeEffect { needs: Right(Look), queue: queue };
+                    { repeat: always, needs: Right(Consume), queue: queue, also: committing };
+                GroupPreview = 0x52, "GROUP_PREVIEW", client, GroupRequest -> Done { repeat: always, needs: Right(Manage), queue: queue };
+                ChangePreview = 0x53, "CHANGE_PREVIEW", client, ChangePreview -> ChangeEffect
+                    { repeat: always, feature: V0_1_1("the preview of a change"), needs: Right(Look), queue: queue };
                 QueueCreate = 0x60, "QUEUE_CREATE", client, QueueCreate -> QueueInfoResponse
-                    { needs: Right(Manage), queue: name, also: creating, audit: "queue.create" };
+                    { repeat: always, needs: Right(Manage), queue: name, also: creating, audit: "queue.create" };
                 QueueUpdate = 0x61, "QUEUE_UPDATE", client, QueueUpdate -> QueueInfoResponse
-                    { needs: Right(Manage), queue: name, also: updating, audit: "queue.update" };
+                    { repeat: always, needs: Right(Manage), queue: name, also: updating, audit: "queue.update" };
                 QueueDelete = 0x62, "QUEUE_DELETE", client, QueueName -> Done { needs: Right(Manage), queue: name, audit: "queue.delete" };
-                QueueInfo = 0x63, "QUEUE_INFO", client, QueueName -> QueueInfoResponse { needs: Right(Look), queue: name };
+                QueueInfo = 0x63, "QUEUE_INFO", client, QueueName -> QueueInfoResponse { repeat: always, needs: Right(Look), queue: name };
                 QueuePurge = 0x65, "QUEUE_PURGE", client, QueueName -> QueuePurged
                     { needs: Right(Manage), queue: name, audit: "queue.purge" };
                 GroupCreate = 0x67, "GROUP_CREATE", client, GroupRequest -> Done
                     { needs: Right(Manage), queue: queue, audit: "group.create" };
-                Control = 0x90, "CONTROL", client, Control -> Controlled { needs: Right(Manage), queue: queue, also: kind_of_control };
-                ControlsGet = 0x92, "CONTROLS_GET", client, QueueName -> Controls { needs: Right(Look), queue: name, large: true };
-                LaneList = 0x94, "LANE_LIST", client, LaneList -> Lanes { needs: Right(Look), queue: queue };
+                Control = 0x90, "CONTROL", client, Control -> Controlled {
+                    repeat: unless_creating, feature: FlowControl("pauses and own options"),
+                    needs: Right(Manage), queue: queue, also: kind_of_control
+                };
+                ControlsGet = 0x92, "CONTROLS_GET", client, QueueName -> Controls
+                    { repeat: always, feature: FlowControl("pauses and own options"), needs: Right(Look), queue: name, large: true };
+                LaneList = 0x94, "LANE_LIST", client, LaneList -> Lanes
+                    { repeat: always, id: always, feature: FlowControl("lanes"), needs: Right(Look), queue: queue };
                 GroupDelete = 0x68, "GROUP_DELETE", client, GroupRequest -> Done
                     { needs: Right(Manage), queue: queue, audit: "group.delete" };
-                Peek = 0x69, "PEEK", client, Peek -> Fetched { needs: Right(Look), queue: queue, large: true };
-                CancelDelayed = 0xa0, "CANCEL_DELAYED", client, CancelDelayed -> DelayedCancelled { needs: Right(Publish), queue: queue };
-                PeekDelayed = 0xa2, "PEEK_DELAYED", client, PeekDelayed -> StoredPage { needs: Right(Look), queue: queue, large: true };
-                Dump = 0xa4, "DUMP", client, Dump -> StoredPage { needs: Right(Look), queue: queue, large: true };
-                Explain = 0x6a, "EXPLAIN", client, Explain -> Explained { needs: Right(Look), queue: queue };
+                Peek = 0x69, "PEEK", client, Peek -> Fetched { repeat: always, needs: Right(Look), queue: queue, large: true };
+                CancelDelayed = 0xa0, "CANCEL_DELAYED", client, CancelDelayed -> DelayedCancelled {
+                    repeat: unless_naming_a_message, id: always, feature: FlowControl("cancelling a delayed message"),
+                    needs: Right(Publish), queue: queue
+                };
+                PeekDelayed = 0xa2, "PEEK_DELAYED", client, PeekDelayed -> StoredPage
+                    { repeat: always, feature: FlowControl("listing delayed messages"), needs: Right(Look), queue: queue, large: true };
+                Dump = 0xa4, "DUMP", client, Dump -> StoredPage
+                    { repeat: always, feature: FlowControl("a dump"), needs: Right(Look), queue: queue, large: true };
+                Explain = 0x6a, "EXPLAIN", client, Explain -> Explained { repeat: always, id: always, needs: Right(Look), queue: queue };
                 History = 0xba, "HISTORY", client, History -> HistoryResponse
-                    { needs: Seen(Look), queue: queue, also: of_one_queue, large: true };
-                RefusalsGet = 0xbc, "REFUSALS_GET", client, QueueName -> Refusals { needs: Right(Look), queue: name, large: true };
-                MessageList = 0xc0, "MESSAGE_LIST", client, MessageList -> MessageStates { needs: Right(Look), queue: queue, large: true };
-                MessageGet = 0xc2, "MESSAGE_GET", client, MessageName -> MessageInfo { needs: Right(Look), queue: queue, large: true };
+                    { repeat: always, feature: Status("history"), needs: Seen(Look), queue: queue, also: of_one_queue, large: true };
+                RefusalsGet = 0xbc, "REFUSALS_GET", client, QueueName -> Refusals
+                    { repeat: always, feature: Status("the list of refusals"), needs: Right(Look), queue: name, large: true };
+                MessageList = 0xc0, "MESSAGE_LIST", client, MessageList -> MessageStates
+                    { repeat: always, feature: Status("requests about single messages"), needs: Right(Look), queue: queue, large: true };
+                MessageGet = 0xc2, "MESSAGE_GET", client, MessageName -> MessageInfo
+                    { repeat: always, feature: Status("requests about single messages"), needs: Right(Look), queue: queue, large: true };
                 MessageRetry = 0xc4, "MESSAGE_RETRY", client, MessageName -> Done
-                    { needs: Right(Manage), queue: queue, audit: "message.retry" };
+                    { feature: Status("requests about single messages"), needs: Right(Manage), queue: queue, audit: "message.retry" };
                 MessageReject = 0xc5, "MESSAGE_REJECT", client, MessageName -> Done
-                    { needs: Right(Manage), queue: queue, audit: "message.reject" };
+                    { feature: Status("requests about single messages"), needs: Right(Manage), queue: queue, audit: "message.reject" };
                 MessageDrop = 0xc6, "MESSAGE_DROP", client, MessageName -> Done
-                    { needs: Right(Manage), queue: queue, audit: "message.drop" };
+                    { feature: Status("requests about single messages"), needs: Right(Manage), queue: queue, audit: "message.drop" };
                 DeadLettersByError = 0xc8, "DEAD_LETTERS_BY_ERROR", client, DeadLetters -> DeadLetterKinds
-                    { needs: Right(Look), queue: queue, large: true };
-                DeadLetters = 0x6c, "DEAD_LETTERS", client, DeadLetters -> Fetched { needs: Right(Look), queue: queue, large: true };
+                    { repeat: always, feature: Status("dead letters by error"), needs: Right(Look), queue: queue, large: true };
+                DeadLetters = 0x6c, "DEAD_LETTERS", client, DeadLetters -> Fetched
+                    { repeat: always, needs: Right(Look), queue: queue, large: true };
                 Redrive = 0x6d, "REDRIVE", client, Redrive -> Redriven { needs: Right(Manage), also: redrive, audit: "dlq.redrive" };
                 DeadLettersPurge = 0x6f, "DEAD_LETTERS_PURGE", client, DeadLetters -> QueuePurged
                     { needs: Right(Manage), queue: queue, audit: "dlq.purge" };
                 SchemaRetire = 0x71, "SCHEMA_RETIRE", client, SchemaSelect -> SchemaResponse
-                    { needs: Right(Contract), queue: queue, audit: "contract.retire" };
+                    { repeat: always, needs: Right(Contract), queue: queue, audit: "contract.retire" };
                 SchemaDelete = 0x72, "SCHEMA_DELETE", client, QueueName -> Done
                     { needs: Right(Contract), queue: name, audit: "contract.delete" };
-                SchemaClients = 0x73, "SCHEMA_CLIENTS", client, QueueName -> SchemaClientsResponse { needs: Right(Look), queue: name };
-                ScheduleCreate = 0xa8, "SCHEDULE_CREATE", client, ScheduleSet -> ScheduleInfoResponse
-                    { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.create" };
-                ScheduleUpdate = 0xa9, "SCHEDULE_UPDATE", client, ScheduleSet -> ScheduleInfoResponse
-                    { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.update" };
-                SchedulePause = 0xaa, "SCHEDULE_PAUSE", client, ScheduleName -> ScheduleInfoResponse
-                    { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.pause" };
-                ScheduleResume = 0xab, "SCHEDULE_RESUME", client, ScheduleName -> ScheduleInfoResponse
-                    { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.resume" };
+                SchemaClients = 0x73, "SCHEMA_CLIENTS", client, QueueName -> SchemaClientsResponse
+                    { repeat: always, needs: Right(Look), queue: name };
+                ScheduleCreate = 0xa8, "SCHEDULE_CREATE", client, ScheduleSet -> ScheduleInfoResponse {
+                    repeat: always, feature: FlowControl("schedules"),
+                    needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.create"
+                };
+                ScheduleUpdate = 0xa9, "SCHEDULE_UPDATE", client, ScheduleSet -> ScheduleInfoResponse {
+                    repeat: always, feature: FlowControl("schedules"),
+                    needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.update"
+                };
+                SchedulePause = 0xaa, "SCHEDULE_PAUSE", client, ScheduleName -> ScheduleInfoResponse {
+                    repeat: always, feature: FlowControl("schedules"),
+                    needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.pause"
+                };
+                ScheduleResume = 0xab, "SCHEDULE_RESUME", client, ScheduleName -> ScheduleInfoResponse {
+                    repeat: always, feature: FlowControl("schedules"),
+                    needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.resume"
+                };
                 ScheduleRun = 0xac, "SCHEDULE_RUN", client, ScheduleName -> ScheduleInfoResponse
-                    { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.run" };
+                    { feature: FlowControl("schedules"), needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.run" };
                 ScheduleDelete = 0xad, "SCHEDULE_DELETE", client, ScheduleName -> Done
-                    { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.delete" };
+                    { feature: FlowControl("schedules"), needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.delete" };
                 ScheduleInfo = 0xae, "SCHEDULE_INFO", client, ScheduleName -> ScheduleInfoResponse
-                    { needs: Right(Look), queue: queue, large: true };
+                    { repeat: always, feature: FlowControl("schedules"), needs: Right(Look), queue: queue, large: true };
                 ScheduleList = 0xaf, "SCHEDULE_LIST", client, ScheduleList -> ScheduleListResponse
-                    { needs: Seen(Look), queue: queue, also: of_one_queue, large: true };
-                Audit = 0x75, "AUDIT", client, Audit -> AuditRecords { needs: Right(Admin), large: true };
+                    { repeat: always, feature: FlowControl("schedules"), needs: Seen(Look), queue: queue, also: of_one_queue, large: true };
+                Audit = 0x75, "AUDIT", client, Audit -> AuditRecords { repeat: always, needs: Right(Admin), large: true };
                 TokenCreate = 0x80, "TOKEN_CREATE", client, TokenCreate -> Done { needs: Right(Admin), audit: "token.create" };
                 TokenRotate = 0x81, "TOKEN_ROTATE", client, TokenRotate -> Done { needs: Right(Admin), audit: "token.rotate" };
                 TokenRevoke = 0x82, "TOKEN_REVOKE", client, TokenRevoke -> Done { needs: Right(Admin), audit: "token.revoke" };
-                TokenList = 0x83, "TOKEN_LIST", client, TokenList -> TokenListResponse { needs: Right(Admin) };
-                Backup = 0x88, "BACKUP", client, Backup -> BackupPart { needs: Right(Admin), audit: "backup.begin" };
+                TokenList = 0x83, "TOKEN_LIST", client, TokenList -> TokenListResponse { repeat: always, needs: Right(Admin) };
+                Backup = 0x88, "BACKUP", client, Backup -> BackupPart { id: always, needs: Right(Admin), audit: "backup.begin" };
             }
             // Only the broker sends these.
             replies {

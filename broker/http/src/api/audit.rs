@@ -2,7 +2,7 @@
 
 use axum::Json;
 use qwerq_broker::timestamp::format_ms;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -139,6 +139,6 @@ pub(crate) async fn list(Session(mut session): Session, Query(query): Query<Audi
         limit: u32::try_from(limit).expect("1,000 at most"),
         before: query.before,
     };
-    let listed: wire::AuditRecords = session.ask(Opcode::Audit, &audit).await?;
+    let listed = session.ask(op::Audit, &audit).await?;
     Ok(Json(AuditPage { records: listed.records.into_iter().map(Record::from).collect(), next: listed.next }))
 }

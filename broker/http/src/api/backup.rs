@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use hyper::body::Frame;
 use qwerq_broker::front_end::LocalSession;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 use tokio::sync::mpsc;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -32,7 +32,7 @@ pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     responses((status = 200, description = "The file of the backup", body = Vec<u8>, content_type = "application/octet-stream"))
 )]
 pub(crate) async fn backup(Session(mut session): Session) -> Result<Response, Problem> {
-    let first = session.ask(Opcode::Backup, &wire::Backup::default()).await?;
+    let first = session.ask(op::Backup, &wire::Backup::default()).await?;
     let (sender, parts) = mpsc::channel(1);
     tokio::spawn(async move {
         if let Err(error) = send(session, first, &sender).await {
@@ -54,7 +54,7 @@ async fn send(mut session: LocalSession, mut part: wire::BackupPart, body: &mpsc
         if body.send(Ok(part.data)).await.is_err() || body.reserve().await.is_err() {
             return Ok(());
         }
-        let next = session.ask(Opcode::Backup, &wire::Backup { offset, stored: part.last }).await;
+        let next = session.ask(op::Backup, &wire::Backup { offset, stored: part.last }).await;
         if part.last {
             // The file is whole, even if the broker could not record that.
             return Ok(());

@@ -9,7 +9,7 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use qwerq_web::server::Peer;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -131,7 +131,7 @@ pub(crate) async fn call(
     if let Some(peer) = &peer {
         peer.waits(call.payload.len());
     }
-    let reply: wire::CallResponse = Peer::while_there(peer.as_deref(), session.ask(Opcode::Call, &call)).await??;
+    let reply: wire::CallResponse = Peer::while_there(peer.as_deref(), session.ask(op::Call, &call)).await??;
     if let Some(error) = reply.error {
         return Err(failed(&queue, error));
     }

@@ -11,7 +11,7 @@ use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::timestamp;
 use qwerq_proto::error_kind::Tally;
 use qwerq_proto::rate::Pace;
-use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, Opcode, name, queue_option, wire};
+use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, Opcode, name, op, queue_option, wire};
 use qwerq_web::contracts::Typed;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -178,7 +178,7 @@ pub(crate) async fn list(
     };
     let (mut page, mut bytes, mut searched) = (wire::Fetched::default(), 0, None);
     for _ in 0..STEPS_MAX {
-        let step: wire::Fetched = session.ask(Opcode::DeadLetters, &letters).await?;
+        let step = session.ask(op::DeadLetters, &letters).await?;
         Searched::add(&mut searched, step.searched);
         bytes += step.messages.iter().map(|message| message.payload.len()).sum::<usize>();
         page.messages.extend(step.messages);
@@ -273,7 +273,7 @@ pub(crate) async fn by_error(
         (LetterChoice { group, reason, error, filter, since, until, ..LetterChoice::default() }).into_wire(meant(&session, queue).await)?
     {
         loop {
-            let step: wire::DeadLetterKinds = session.ask(Opcode::DeadLettersByError, &letters).await?;
+            let step = session.ask(op::DeadLettersByError, &letters).await?;
             Searched::add(&mut searched, step.searched);
             step.kinds.into_iter().for_each(|kind| tally.add(kind));
             let Some(next) = step.next_seq else { break };
@@ -414,7 +414,7 @@ pub(crate) async fn redrive(
             }
             let redrive = wire::Redrive { letters: Some(letters.clone()), to: to.clone(), all_groups, payload: payload.clone(), end_seq };
             let began = Instant::now();
-            let done: wire::Redriven = session.ask(Opcode::Redrive, &redrive).await?;
+            let done = session.ask(op::Redrive, &redrive).await?;
             (due, end_seq) = (began + pace.map_or(Duration::ZERO, |pace| pace.time_for(done.redriven)), done.end_seq);
             Searched::add(&mut all.searched, done.searched);
             all.redriven += done.redriven;
@@ -447,7 +447,7 @@ pub(crate) async fn purge(
     let mut left = Left::of(&choice);
     for mut letters in choice.into_wire(meant(&session, queue).await)? {
         while left.limit(&mut letters) {
-            let done: wire::Purged = session.ask(Opcode::DeadLettersPurge, &letters).await?;
+            let done = session.ask(op::DeadLettersPurge, &letters).await?;
             Searched::add(&mut searched, done.searched);
             purged += done.messages;
             left.took(done.messages);

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use qwerq_broker::timestamp;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -83,8 +83,7 @@ pub(crate) async fn list_delayed(
 ) -> Result<Json<DelayedPage>, Problem> {
     let max = u32::try_from(limit(query.limit, 20, 1_000)?).expect("1,000 at most");
     let (after, delay_key) = (query.after.unwrap_or_default(), query.delay_key.unwrap_or_default());
-    let page: wire::StoredPage =
-        session.ask(Opcode::PeekDelayed, &wire::PeekDelayed { queue: queue.clone(), after, max, delay_key }).await?;
+    let page = session.ask(op::PeekDelayed, &wire::PeekDelayed { queue: queue.clone(), after, max, delay_key }).await?;
     let given = |text: String| Some(text).filter(|text| !text.is_empty());
     let (mut messages, mut known) = (Vec::with_capacity(page.messages.len()), (0, None));
     for stored in page.messages {
@@ -141,6 +140,6 @@ pub(crate) async fn cancel_delayed(
 ) -> Result<Json<Cancelled>, Problem> {
     let id = cancel.id.as_deref().map(parse_id).transpose()?.unwrap_or_default();
     let request = wire::CancelDelayed { queue, delay_key: cancel.delay_key.unwrap_or_default(), id };
-    let cancelled: wire::DelayedCancelled = session.ask(Opcode::CancelDelayed, &request).await?;
+    let cancelled = session.ask(op::CancelDelayed, &request).await?;
     Ok(Json(Cancelled { removed: cancelled.removed }))
 }

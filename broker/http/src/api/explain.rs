@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -74,7 +74,7 @@ pub(crate) async fn explain(
         seq: query.seq,
         ordering_key: query.key.unwrap_or_default(),
     };
-    let explained: wire::Explained = session.ask(Opcode::Explain, &request).await?;
+    let explained = session.ask(op::Explain, &request).await?;
     let explanation = |found: wire::Explanation| Explanation {
         group: Some(found.group).filter(|group| !group.is_empty()),
         cause: found.cause,

@@ -3,9 +3,8 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::timestamp;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -154,7 +153,7 @@ pub(crate) async fn list_messages(
     let max = u32::try_from(limit(query.limit, 100, 1_000)?).expect("1,000 at most");
     let (state, after) = (query.state.unwrap_or_default(), query.after.unwrap_or_default());
     let list = wire::MessageList { queue, group: one_group(group)?, state, after, max };
-    let page: wire::MessageStates = session.ask(Opcode::MessageList, &list).await?;
+    let page = session.ask(op::MessageList, &list).await?;
     Ok(Json(MessageStates { messages: page.states.into_iter().map(MessageState::from).collect(), next: given(page.next) }))
 }
 
@@ -177,15 +176,10 @@ pub(crate) async fn show_message(
     Path(path): Path<MessagePath>,
 ) -> Result<Json<MessageInGroup>, Problem> {
     let name = path.into_wire()?;
-    let mut info: wire::MessageInfo = session.ask(Opcode::MessageGet, &name).await?;
+    let mut info = session.ask(op::MessageGet, &name).await?;
     let message = Message::all(&mut session, &state.contracts, &name.queue, info.message.as_slice()).await.pop();
     let found = message.zip(info.states.pop()).map(|(message, state)| Json(MessageInGroup { state: state.into(), message }));
     found.ok_or_else(|| Problem::new(ErrorCode::Internal, "the broker has answered without the message"))
-}
-
-async fn change(session: &mut LocalSession, opcode: Opcode, name: &wire::MessageName) -> Result<StatusCode, Problem> {
-    session.ask::<wire::Done>(opcode, name).await?;
-    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Try a message again now
@@ -200,7 +194,8 @@ pub(crate) async fn retry_message(
     Path(path): Path<MessagePath>,
     NoBody: NoBody,
 ) -> Result<StatusCode, Problem> {
-    change(&mut session, Opcode::MessageRetry, &path.into_wire()?).await
+    session.ask(op::MessageRetry, &path.into_wire()?).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Why an operator rejects a message.
@@ -225,7 +220,8 @@ pub(crate) async fn reject_message(
     RawBody(body): RawBody,
 ) -> Result<StatusCode, Problem> {
     let RejectReason { reason } = if body.is_empty() { RejectReason::default() } else { parse(&body)? };
-    change(&mut session, Opcode::MessageReject, &wire::MessageName { reason: reason.unwrap_or_default(), ..path.into_wire()? }).await
+    session.ask(op::MessageReject, &wire::MessageName { reason: reason.unwrap_or_default(), ..path.into_wire()? }).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Settle a message without handling it
@@ -240,5 +236,6 @@ pub(crate) async fn drop_message(
     Path(path): Path<MessagePath>,
     NoBody: NoBody,
 ) -> Result<StatusCode, Problem> {
-    change(&mut session, Opcode::MessageDrop, &path.into_wire()?).await
+    session.ask(op::MessageDrop, &path.into_wire()?).await?;
+    Ok(StatusCode::NO_CONTENT)
 }

@@ -8,7 +8,7 @@ use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
 use qwerq_proto::controls::{InForce, filtered_group};
 use qwerq_proto::wire::control::Change;
-use qwerq_proto::{ErrorCode, Opcode, change_effect, wire};
+use qwerq_proto::{ErrorCode, Opcode, change_effect, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -156,8 +156,8 @@ pub(crate) struct Commit {
 
 async fn groups_of(session: &mut LocalSession, name: String) -> Result<Vec<Group>, Problem> {
     let request = wire::QueueName { name };
-    let queue: wire::QueueInfo = session.ask(Opcode::QueueInfo, &request).await?;
-    Ok(Group::all(&queue, &session.ask(Opcode::ControlsGet, &request).await?))
+    let queue = session.ask(op::QueueInfo, &request).await?;
+    Ok(Group::all(&queue, &session.ask(op::ControlsGet, &request).await?))
 }
 
 async fn group_of(session: &mut LocalSession, queue: String, group: &str) -> Result<Json<Group>, Problem> {
@@ -212,11 +212,11 @@ pub(crate) async fn create(
     if let Some(changes) = changes {
         let (change, create_at) = (Some(Change::Update(changes)), Some(start_at.unwrap_or_default()));
         let request = wire::Control { queue: queue.clone(), group: group.clone(), change, create_at, ..wire::Control::default() };
-        let reply: wire::Controlled = session.ask(Opcode::Control, &request).await?;
+        let reply = session.ask(op::Control, &request).await?;
         notes = reply.notes;
     } else {
         let request = wire::GroupRequest { queue: queue.clone(), group: group.clone(), start_at };
-        let _: wire::Done = session.ask(Opcode::GroupCreate, &request).await?;
+        session.ask(op::GroupCreate, &request).await?;
     }
     group_of(&mut session, queue, &group).await.map(|Json(group)| Json(Group { notes, ..group }))
 }
@@ -255,7 +255,7 @@ pub(crate) async fn delete(
 ) -> Result<Response, Problem> {
     refuse_dry_run(query.as_deref())?;
     let request = wire::GroupRequest { queue, group, start_at: None };
-    let done: wire::Done = session.ask(Opcode::GroupDelete, &request).await?;
+    let done = session.ask(op::GroupDelete, &request).await?;
     Ok((StatusCode::NO_CONTENT, [("qwerq-dropped", done.dropped()), ("qwerq-removed", done.removed())]).into_response())
 }
 
@@ -303,11 +303,11 @@ pub(crate) async fn preview(
         let mut request =
             wire::ChangePreview { queue, groups: vec![wire::GroupUpdate { group, update, create_at: None }], ..Default::default() };
         let mut effect = wire::ChangeEffect::default();
-        while change_effect::add_step(&mut effect, session.ask(Opcode::ChangePreview, &request).await?, &mut request) {}
+        while change_effect::add_step(&mut effect, session.ask(op::ChangePreview, &request).await?, &mut request) {}
         let dropped = effect.losses.iter().map(|loss| loss.filtered).sum();
         return Ok(Json(wire::Done { dropped: Some(dropped), removed: Some(effect.unmatched), repeated: Some(0) }.into()));
     }
-    let done: wire::Done = session.ask(Opcode::GroupPreview, &wire::GroupRequest { queue, group, start_at }).await?;
+    let done = session.ask(op::GroupPreview, &wire::GroupRequest { queue, group, start_at }).await?;
     Ok(Json(done.into()))
 }
 
@@ -329,7 +329,7 @@ pub(crate) async fn seek(
     refuse_dry_run(query.as_deref())?;
     let start_at = Some(start_at::parse(&to.from)?);
     let request = wire::GroupRequest { queue: queue.clone(), group: group.clone(), start_at };
-    let done: wire::Done = session.ask(Opcode::Seek, &request).await?;
+    let done = session.ask(op::Seek, &request).await?;
     let Json(group) = group_of(&mut session, queue, &group).await?;
     Ok(Json(Group { effect: Some(done.into()), ..group }))
 }
@@ -349,6 +349,6 @@ pub(crate) async fn commit(
     // The response shows the group, so the right to look is checked before anything changes.
     session.demand(Opcode::CommitOffset, Right::Look, &queue)?;
     let request = wire::CommitOffset { queue: queue.clone(), group: group.clone(), offset: commit.offset };
-    let _: wire::Done = session.ask(Opcode::CommitOffset, &request).await?;
+    session.ask(op::CommitOffset, &request).await?;
     group_of(&mut session, queue, &group).await
 }

@@ -3,7 +3,7 @@
 use axum::Json;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::timestamp;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -99,7 +99,7 @@ pub(crate) async fn queue_history(
 }
 
 async fn ask(session: &mut LocalSession, queue: String, query: &HistoryQuery) -> Result<Json<History>, Problem> {
-    let found: wire::HistoryResponse = session.ask(Opcode::History, &wire::History { queue, span_ms: query.span_ms.unwrap_or(0) }).await?;
+    let found = session.ask(op::History, &wire::History { queue, span_ms: query.span_ms.unwrap_or(0) }).await?;
     let step = |wire::HistoryStep { at_ms, backlog, oldest_wait_ms, published, acked, failed }| HistoryStep {
         at: timestamp::format_ms(at_ms),
         backlog,

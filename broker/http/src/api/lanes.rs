@@ -4,7 +4,7 @@
 
 use axum::Json;
 use qwerq_proto::wire::control::Change;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -78,7 +78,7 @@ pub(crate) async fn list(
 ) -> Result<Json<Lanes>, Problem> {
     let limit = u32::try_from(limit(query.limit, 20, 1_000)?).expect("the limit is small");
     let request = wire::LaneList { queue, group: query.group.unwrap_or_default(), limit };
-    let wire::Lanes { lanes, total, group, notes } = session.ask(Opcode::LaneList, &request).await?;
+    let wire::Lanes { lanes, total, group, notes } = session.ask(op::LaneList, &request).await?;
     let lanes = lanes.into_iter().map(|lane| Lane {
         name: lane.name,
         waiting: lane.waiting,

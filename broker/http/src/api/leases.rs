@@ -8,7 +8,8 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
-use qwerq_proto::{ErrorCode, Opcode, excerpt, wire};
+use qwerq_proto::op::Operation;
+use qwerq_proto::{ErrorCode, excerpt, op, wire};
 use qwerq_web::server::Peer;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -104,7 +105,7 @@ pub(crate) async fn fetch(
         contract: Bytes::new(),
         reads: None,
     };
-    let fetched: wire::Fetched = Peer::while_there(peer.as_deref(), session.ask(Opcode::Fetch, &fetch)).await??;
+    let fetched: wire::Fetched = Peer::while_there(peer.as_deref(), session.ask(op::Fetch, &fetch)).await??;
     let messages = match wanted {
         Wanted::Json => Message::all(&mut session, &state.contracts, &queue, &fetched.messages).await,
         Wanted::Raw => Vec::new(),
@@ -219,7 +220,7 @@ pub(crate) struct RefusedLease {
     responses((status = 200, description = "How many, and which not", body = SettleAnswer))
 )]
 pub(crate) async fn ack(leases: Leases<AckRequest>) -> Result<Json<SettleAnswer>, Problem> {
-    leases.settle(Opcode::Ack).await
+    leases.settle(op::Ack).await
 }
 
 /// Put messages back
@@ -231,7 +232,7 @@ pub(crate) async fn ack(leases: Leases<AckRequest>) -> Result<Json<SettleAnswer>
     responses((status = 200, description = "How many, and which not", body = SettleAnswer))
 )]
 pub(crate) async fn nack(leases: Leases<NackRequest>) -> Result<Json<SettleAnswer>, Problem> {
-    leases.settle(Opcode::Nack).await
+    leases.settle(op::Nack).await
 }
 
 /// Give messages up
@@ -243,7 +244,7 @@ pub(crate) async fn nack(leases: Leases<NackRequest>) -> Result<Json<SettleAnswe
     responses((status = 200, description = "How many, and which not", body = SettleAnswer))
 )]
 pub(crate) async fn reject(leases: Leases<RejectRequest>) -> Result<Json<SettleAnswer>, Problem> {
-    leases.settle(Opcode::Reject).await
+    leases.settle(op::Reject).await
 }
 
 /// Put messages back as if they had not been fetched
@@ -255,7 +256,7 @@ pub(crate) async fn reject(leases: Leases<RejectRequest>) -> Result<Json<SettleA
     responses((status = 200, description = "How many, and which not", body = SettleAnswer))
 )]
 pub(crate) async fn release(leases: Leases<AckRequest>) -> Result<Json<SettleAnswer>, Problem> {
-    leases.settle(Opcode::Release).await
+    leases.settle(op::Release).await
 }
 
 /// Hold messages for longer
@@ -265,7 +266,7 @@ pub(crate) async fn release(leases: Leases<AckRequest>) -> Result<Json<SettleAns
     responses((status = 200, description = "How many, and which not", body = SettleAnswer))
 )]
 pub(crate) async fn extend(leases: Leases<ExtendRequest>) -> Result<Json<SettleAnswer>, Problem> {
-    leases.settle(Opcode::ExtendVisibility).await
+    leases.settle(op::ExtendVisibility).await
 }
 
 /// A request about leases, and the session that passes it to the broker.
@@ -288,12 +289,15 @@ impl<R: DeserializeOwned> FromRequest<HttpState> for Leases<R> {
 }
 
 impl<R: Settlement> Leases<R> {
-    async fn settle(self, opcode: Opcode) -> Result<Json<SettleAnswer>, Problem> {
+    async fn settle<O: Operation<Request = wire::Settle, Reply = wire::Settled>>(
+        self,
+        operation: O,
+    ) -> Result<Json<SettleAnswer>, Problem> {
         let Leases { mut session, queue, request } = self;
-        session.demand_consume(opcode, &queue)?;
+        session.demand_consume(O::OPCODE, &queue)?;
         // A queue that does not exist is reported only to callers who may look at it.
         if session.caller().who.may(Right::Look, &queue) {
-            let _: wire::QueueInfo = session.ask(Opcode::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
+            session.ask(op::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
         }
         let (leases, settle) = request.into_parts();
         let lease_ids = leases.iter().map(|lease| lease_id(lease)).collect::<Result<Vec<_>, _>>()?;
@@ -301,7 +305,7 @@ impl<R: Settlement> Leases<R> {
         let is_foreign = |at: &usize| queues.get(*at).and_then(Option::as_ref).is_some_and(|of| **of != *queue);
         let (foreign, own): (Vec<usize>, Vec<usize>) = (0..leases.len()).partition(is_foreign);
         let lease_ids = own.iter().map(|at| lease_ids[*at].clone()).collect();
-        let settled: wire::Settled = session.ask(opcode, &wire::Settle { lease_ids, confirm: true, ..settle }).await?;
+        let settled = session.ask(operation, &wire::Settle { lease_ids, confirm: true, ..settle }).await?;
         let stale = settled.refused.into_iter().map(|refused| {
             let at = own[usize::try_from(refused.index).expect("32 bits fit")];
             (at, refused.error.unwrap_or_else(|| ErrorCode::StaleLease.with("the lease is stale")))

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -193,7 +193,7 @@ async fn publish_one(
     contract: Bytes,
 ) -> Result<Json<Published>, Problem> {
     let publish = wire::Publish { queue, items: vec![item], atomic: false, contract };
-    let ack: wire::PublishAck = session.ask(Opcode::Publish, &publish).await?;
+    let ack = session.ask(op::Publish, &publish).await?;
     let durability = durability_word(ack.durability());
     let result =
         ack.results.into_iter().next().ok_or_else(|| Problem::new(ErrorCode::Internal, "the broker said nothing of the message"))?;
@@ -220,7 +220,7 @@ async fn publish_many(
     }
     let (mut results, mut durability) = (Vec::new().into_iter(), "");
     if !publish.items.is_empty() {
-        let ack: wire::PublishAck = session.ask(Opcode::Publish, &publish).await?;
+        let ack = session.ask(op::Publish, &publish).await?;
         durability = durability_word(ack.durability());
         results = ack.results.into_iter();
     }

@@ -4,7 +4,7 @@ use axum::Json;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::timestamp;
 use qwerq_proto::wire::control::Change;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -60,7 +60,7 @@ pub(super) async fn control(
     change: Change,
 ) -> Result<Json<Controlled>, Problem> {
     let request = wire::Control { queue, group, lane, change: Some(change), ..wire::Control::default() };
-    let reply: wire::Controlled = session.ask(Opcode::Control, &request).await?;
+    let reply = session.ask(op::Control, &request).await?;
     Ok(Json(Controlled { pause: reply.pause.map(Pause::from), notes: reply.notes }))
 }
 

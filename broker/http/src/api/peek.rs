@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::timestamp;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, op, wire};
 
 use crate::extract;
 use crate::problem::Problem;
@@ -106,7 +106,7 @@ pub(crate) async fn peek(
     loop {
         let missing = u32::try_from(limit - messages.len()).expect("1,000 at most");
         from.max = if filter.is_empty() { missing } else { SEARCH_PAGE };
-        let page: wire::Fetched = session.ask(Opcode::Peek, &from).await?;
+        let page = session.ask(op::Peek, &from).await?;
         let next = if page.searched.is_some() { page.next_seq } else { page.messages.last().map(|last| last.seq + 1) };
         steps += usize::from(page.searched.is_some());
         Searched::add(&mut searched, page.searched);

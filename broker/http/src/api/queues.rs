@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::timestamp;
 use qwerq_proto::controls::paired;
-use qwerq_proto::{ErrorCode, Opcode, queue_update, wire};
+use qwerq_proto::{ErrorCode, op, queue_update, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -74,7 +74,7 @@ pub(crate) struct Queue {
 impl Queue {
     /// Asks for the queue's controls too.
     async fn of(session: &mut LocalSession, queue: wire::QueueInfo) -> Result<Queue, Problem> {
-        let controls = session.ask(Opcode::ControlsGet, &wire::QueueName { name: queue.name.clone() }).await?;
+        let controls = session.ask(op::ControlsGet, &wire::QueueName { name: queue.name.clone() }).await?;
         Ok(Queue::with((queue, controls)))
     }
 
@@ -139,7 +139,7 @@ pub(crate) async fn list(Session(mut session): Session, Query(query): Query<List
         limit: u32::try_from(limit).expect("a page's size is small"),
         ..wire::QueueList::default()
     };
-    let listed: wire::QueueListResponse = session.ask(Opcode::QueueList, &list).await?;
+    let listed = session.ask(op::QueueList, &list).await?;
     let next = Some(listed.next).filter(|next| !next.is_empty());
     Ok(Json(QueuePage { queues: paired(listed.queues, listed.controls).map(Queue::with).collect(), next }))
 }
@@ -150,7 +150,7 @@ pub(crate) async fn list(Session(mut session): Session, Query(query): Query<List
     responses((status = 200, description = "The queue", body = Queue))
 )]
 pub(crate) async fn info(Session(mut session): Session, Path(name): Path<String>) -> Result<Json<Queue>, Problem> {
-    let queue: wire::QueueInfo = session.ask(Opcode::QueueInfo, &wire::QueueName { name }).await?;
+    let queue = session.ask(op::QueueInfo, &wire::QueueName { name }).await?;
     Queue::of(&mut session, queue).await.map(Json)
 }
 
@@ -168,7 +168,7 @@ pub(crate) async fn create(
     JsonBody(options): JsonBody<QueueOptions>,
 ) -> Result<Json<Queue>, Problem> {
     let create = wire::QueueCreate { name, options: Some(options.into()) };
-    let queue: wire::QueueInfo = session.ask(Opcode::QueueCreate, &create).await?;
+    let queue = session.ask(op::QueueCreate, &create).await?;
     Queue::of(&mut session, queue).await.map(Json)
 }
 
@@ -186,9 +186,8 @@ pub(crate) async fn update(
     JsonBody(options): JsonBody<QueueOptions>,
 ) -> Result<Json<Queue>, Problem> {
     let changes = wire::QueueOptions::from(options);
-    let queue: wire::QueueInfo = session
-        .ask(Opcode::QueueUpdate, &wire::QueueUpdate { name, options: Some(changes.clone()), ..wire::QueueUpdate::default() })
-        .await?;
+    let queue: wire::QueueInfo =
+        session.ask(op::QueueUpdate, &wire::QueueUpdate { name, options: Some(changes.clone()), ..wire::QueueUpdate::default() }).await?;
     let notes = queue_update::notes(&changes, &queue);
     Ok(Json(Queue { notes, ..Queue::of(&mut session, queue).await? }))
 }
@@ -217,9 +216,9 @@ pub(crate) async fn delete(
 ) -> Result<StatusCode, Problem> {
     let dead_letters = wire::QueueName { name: format!("{name}.dlq") };
     let is_missing = |error: &wire::Error| error.known_code() == Some(ErrorCode::QueueNotFound);
-    let gone = session.ask::<wire::Done>(Opcode::QueueDelete, &wire::QueueName { name }).await;
+    let gone = session.ask(op::QueueDelete, &wire::QueueName { name }).await;
     if query.with_dead_letters && gone.as_ref().err().is_none_or(is_missing) {
-        match session.ask::<wire::Done>(Opcode::QueueDelete, &dead_letters).await {
+        match session.ask(op::QueueDelete, &dead_letters).await {
             Err(error) if is_missing(&error) => {}
             // The queue itself may have been deleted earlier.
             outcome => return Ok(outcome.map(|_| StatusCode::NO_CONTENT)?),
@@ -247,6 +246,6 @@ pub(crate) struct Purged {
     responses((status = 200, description = "How many there were", body = Purged))
 )]
 pub(crate) async fn purge(Session(mut session): Session, Path(name): Path<String>, NoBody: NoBody) -> Result<Json<Purged>, Problem> {
-    let purged: wire::Purged = session.ask(Opcode::QueuePurge, &wire::QueueName { name }).await?;
+    let purged = session.ask(op::QueuePurge, &wire::QueueName { name }).await?;
     Ok(Json(Purged { purged: purged.messages, searched: None }))
 }

@@ -7,7 +7,7 @@ use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::metrics::{self, Outcome, text_of_payload};
 use qwerq_broker::timestamp;
 use qwerq_broker::token::Right;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -87,7 +87,7 @@ impl From<wire::Refusal> for Refusal {
     responses((status = 200, description = "The refusals, the newest first", body = Refusals))
 )]
 pub(crate) async fn refusals(Session(mut session): Session, Path(name): Path<String>) -> Result<Json<Refusals>, Problem> {
-    let found: wire::Refusals = session.ask(Opcode::RefusalsGet, &wire::QueueName { name }).await?;
+    let found = session.ask(op::RefusalsGet, &wire::QueueName { name }).await?;
     Ok(Json(Refusals { refusals: found.refusals.into_iter().map(Refusal::from).collect() }))
 }
 

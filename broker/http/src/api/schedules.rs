@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{Opcode, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -45,7 +45,7 @@ pub(crate) struct SchedulesQuery {
 
 async fn listed(session: &mut LocalSession, queue: String, query: SchedulesQuery) -> Result<Json<Schedules>, Problem> {
     let list = wire::ScheduleList { queue, after: query.after.unwrap_or_default() };
-    let page: wire::ScheduleListResponse = session.ask(Opcode::ScheduleList, &list).await?;
+    let page = session.ask(op::ScheduleList, &list).await?;
     let schedules = page.schedules.into_iter().map(|info| Schedule::new(info, None)).collect();
     Ok(Json(Schedules { schedules, next: Some(page.next).filter(|next| !next.is_empty()) }))
 }
@@ -84,7 +84,7 @@ pub(crate) async fn info(
     Session(mut session): Session,
     Path((queue, name)): Names,
 ) -> Result<Json<Schedule>, Problem> {
-    let info: wire::ScheduleInfo = session.ask(Opcode::ScheduleInfo, &wire::ScheduleName { queue, name }).await?;
+    let info = session.ask(op::ScheduleInfo, &wire::ScheduleName { queue, name }).await?;
     let typed = state.contracts.active(&mut session, Opcode::ScheduleInfo, &info.queue).await.unwrap_or_default();
     Ok(Json(Schedule::new(info, typed.as_ref())))
 }
@@ -137,10 +137,12 @@ async fn set(
     session.demand(opcode, Right::Publish, &queue)?;
     let typed = state.contracts.active(session, opcode, &queue).await?;
     let request = settings.into_wire(queue, name, typed.as_ref())?;
-    if opcode == Opcode::ScheduleCreate && request.payload.is_none() {
-        return Err(no_payload());
-    }
-    Ok(Json(Schedule::new(session.ask(opcode, &request).await?, None)))
+    let info = match opcode {
+        Opcode::ScheduleCreate if request.payload.is_none() => return Err(no_payload()),
+        Opcode::ScheduleCreate => session.ask(op::ScheduleCreate, &request).await?,
+        _ => session.ask(op::ScheduleUpdate, &request).await?,
+    };
+    Ok(Json(Schedule::new(info, None)))
 }
 
 /// Delete a schedule
@@ -152,7 +154,7 @@ async fn set(
     responses((status = 204, description = "It is gone"))
 )]
 pub(crate) async fn delete(Session(mut session): Session, Path((queue, name)): Names) -> Result<StatusCode, Problem> {
-    let _: wire::Done = session.ask(Opcode::ScheduleDelete, &wire::ScheduleName { queue, name }).await?;
+    session.ask(op::ScheduleDelete, &wire::ScheduleName { queue, name }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -166,7 +168,7 @@ pub(crate) async fn delete(Session(mut session): Session, Path((queue, name)): N
     responses((status = 200, description = "The schedule", body = Schedule))
 )]
 pub(crate) async fn pause(Session(mut session): Session, Path((queue, name)): Names, NoBody: NoBody) -> Result<Json<Schedule>, Problem> {
-    Ok(Json(Schedule::new(session.ask(Opcode::SchedulePause, &wire::ScheduleName { queue, name }).await?, None)))
+    Ok(Json(Schedule::new(session.ask(op::SchedulePause, &wire::ScheduleName { queue, name }).await?, None)))
 }
 
 /// Resume a schedule
@@ -179,7 +181,7 @@ pub(crate) async fn pause(Session(mut session): Session, Path((queue, name)): Na
     responses((status = 200, description = "The schedule", body = Schedule))
 )]
 pub(crate) async fn resume(Session(mut session): Session, Path((queue, name)): Names, NoBody: NoBody) -> Result<Json<Schedule>, Problem> {
-    Ok(Json(Schedule::new(session.ask(Opcode::ScheduleResume, &wire::ScheduleName { queue, name }).await?, None)))
+    Ok(Json(Schedule::new(session.ask(op::ScheduleResume, &wire::ScheduleName { queue, name }).await?, None)))
 }
 
 /// Run a schedule now
@@ -192,5 +194,5 @@ pub(crate) async fn resume(Session(mut session): Session, Path((queue, name)): N
     responses((status = 200, description = "The schedule", body = Schedule))
 )]
 pub(crate) async fn run(Session(mut session): Session, Path((queue, name)): Names, NoBody: NoBody) -> Result<Json<Schedule>, Problem> {
-    Ok(Json(Schedule::new(session.ask(Opcode::ScheduleRun, &wire::ScheduleName { queue, name }).await?, None)))
+    Ok(Json(Schedule::new(session.ask(op::ScheduleRun, &wire::ScheduleName { queue, name }).await?, None)))
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::timestamp;
 use qwerq_broker::token::Right;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use serde::{Deserialize, Serialize};
 use similar::TextDiff;
 use utoipa::{IntoParams, ToSchema};
@@ -53,7 +53,7 @@ pub(crate) struct Versions {
     responses((status = 200, description = "The active version of every contract, by queue", body = Versions))
 )]
 pub(crate) async fn list(Session(mut session): Session) -> Result<Json<Versions>, Problem> {
-    let listed: wire::SchemaListResponse = session.ask(Opcode::SchemaList, &wire::SchemaList::default()).await?;
+    let listed = session.ask(op::SchemaList, &wire::SchemaList::default()).await?;
     Ok(Json(Versions { versions: listed.versions.into_iter().map(SchemaVersion::from).collect() }))
 }
 
@@ -64,7 +64,7 @@ pub(crate) async fn list(Session(mut session): Session) -> Result<Json<Versions>
 )]
 pub(crate) async fn history(Session(mut session): Session, Path(queue): Path<String>) -> Result<Json<Versions>, Problem> {
     let of = wire::SchemaList { all_versions: true, queue: queue.clone() };
-    let listed: wire::SchemaListResponse = session.ask(Opcode::SchemaList, &of).await?;
+    let listed = session.ask(op::SchemaList, &of).await?;
     if listed.versions.is_empty() {
         let error = ErrorCode::SchemaNotFound.with(format!("queue `{queue}` has no contract")).detail("queue", &queue);
         return Err(error.into());
@@ -103,7 +103,7 @@ impl From<wire::SchemaResponse> for Registered {
     responses((status = 200, description = "The version, which is active now", body = Registered))
 )]
 pub(crate) async fn register(Session(mut session): Session, Proposed(register): Proposed) -> Result<Json<Registered>, Problem> {
-    let registered: wire::SchemaResponse = session.ask(Opcode::SchemaRegister, &register).await?;
+    let registered = session.ask(op::SchemaRegister, &register).await?;
     Ok(Json(registered.into()))
 }
 
@@ -137,14 +137,14 @@ pub(crate) async fn register_service(
     for register in registrations.clone() {
         session.demand(Opcode::SchemaRegister, Right::Contract, &register.queue)?;
         let dry_run = wire::SchemaRegister { dry_run: true, ..register.clone() };
-        let checked: wire::SchemaResponse = session.ask(Opcode::SchemaRegister, &dry_run).await?;
+        let checked = session.ask(op::SchemaRegister, &dry_run).await?;
         if checked.refused && !register.force {
             return Err(refused(&register.queue, &checked));
         }
     }
     let mut contracts = Vec::new();
     for register in registrations {
-        let registered: wire::SchemaResponse = session.ask(Opcode::SchemaRegister, &register).await?;
+        let registered = session.ask(op::SchemaRegister, &register).await?;
         contracts.push(Registered::from(registered));
     }
     Ok(Json(ServiceRegistered { contracts, warnings }))
@@ -177,7 +177,7 @@ fn refused(queue: &str, checked: &wire::SchemaResponse) -> Problem {
 )]
 pub(crate) async fn check(Session(mut session): Session, Proposed(register): Proposed) -> Result<Json<Verdict>, Problem> {
     let dry_run = wire::SchemaRegister { dry_run: true, force: false, ..register };
-    let response: wire::SchemaResponse = session.ask(Opcode::SchemaRegister, &dry_run).await?;
+    let response = session.ask(op::SchemaRegister, &dry_run).await?;
     Ok(Json(response.into()))
 }
 
@@ -187,7 +187,7 @@ pub(crate) async fn check(Session(mut session): Session, Proposed(register): Pro
     responses((status = 204, description = "It is gone"))
 )]
 pub(crate) async fn delete(Session(mut session): Session, Path(queue): Path<String>) -> Result<StatusCode, Problem> {
-    let _: wire::Done = session.ask(Opcode::SchemaDelete, &wire::QueueName { name: queue }).await?;
+    session.ask(op::SchemaDelete, &wire::QueueName { name: queue }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -286,7 +286,7 @@ fn one_text(files: &[wire::SourceFile]) -> String {
 
 async fn schema_of(session: &mut LocalSession, queue: String, version: u32) -> Result<wire::SchemaResponse, Problem> {
     let get = wire::SchemaGet { queue, version, fingerprint: Bytes::new() };
-    Ok(session.ask(Opcode::SchemaGet, &get).await?)
+    Ok(session.ask(op::SchemaGet, &get).await?)
 }
 
 /// A version's number; on the wire 0 is the active one.
@@ -324,7 +324,7 @@ pub(crate) async fn activate(
 ) -> Result<Json<Registered>, Problem> {
     let Activation { force, compatibility_for } = activation;
     let select = wire::SchemaSelect { queue, version: number(&version)?, force, compatibility_for };
-    let activated: wire::SchemaResponse = session.ask(Opcode::SchemaActivate, &select).await?;
+    let activated = session.ask(op::SchemaActivate, &select).await?;
     Ok(Json(Registered { existed: true, ..activated.into() }))
 }
 
@@ -343,7 +343,7 @@ pub(crate) async fn retire(
     NoBody: NoBody,
 ) -> Result<Json<SchemaVersion>, Problem> {
     let select = wire::SchemaSelect { queue, version: number(&version)?, ..wire::SchemaSelect::default() };
-    let response: wire::SchemaResponse = session.ask(Opcode::SchemaRetire, &select).await?;
+    let response = session.ask(op::SchemaRetire, &select).await?;
     Ok(Json(response.version.unwrap_or_default().into()))
 }
 
@@ -463,7 +463,7 @@ pub(crate) struct SchemaClient {
     responses((status = 200, description = "Clients, connected or gone for less than thirty days", body = SchemaClients))
 )]
 pub(crate) async fn clients(Session(mut session): Session, Path(queue): Path<String>) -> Result<Json<SchemaClients>, Problem> {
-    let found: wire::SchemaClients = session.ask(Opcode::SchemaClients, &wire::QueueName { name: queue }).await?;
+    let found = session.ask(op::SchemaClients, &wire::QueueName { name: queue }).await?;
     let client = |client: wire::SchemaClient| SchemaClient {
         client: client.client,
         client_version: Some(client.client_version).filter(|version| !version.is_empty()),

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::State;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
@@ -51,7 +51,7 @@ pub(crate) async fn read(
     Query(query): Query<ReadQuery>,
 ) -> Result<Json<MessagePage>, Problem> {
     let start_at = query.from.as_deref().map(start_at::parse).transpose()?;
-    let info: wire::QueueInfo = session.ask(Opcode::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
+    let info = session.ask(op::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
     if info.options.and_then(|options| options.mode).as_deref() != Some("stream") {
         let text = format!("`{queue}` is a queue, not a stream; look at it with /api/v1/queues/{queue}/messages");
         return Err(Problem::new(ErrorCode::WrongMode, text).detail("queue", &queue));

@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::timestamp;
 use qwerq_broker::token;
-use qwerq_proto::{ErrorCode, Opcode, duration, wire};
+use qwerq_proto::{ErrorCode, duration, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -122,7 +122,7 @@ pub(crate) async fn create(Session(mut session): Session, JsonBody(new): JsonBod
         secret_hash: token::hash_of(secret.expose()).to_vec().into(),
         valid_ms: millis("expires_in", new.expires_in)?,
     };
-    let _: wire::Done = session.ask(Opcode::TokenCreate, &create).await?;
+    session.ask(op::TokenCreate, &create).await?;
     Ok(Json(Secret { name: new.name, secret: secret.expose().to_owned() }))
 }
 
@@ -144,7 +144,7 @@ pub(crate) async fn info(Session(mut session): Session, Path(name): Path<String>
     responses((status = 204, description = "It lets nobody in any more"))
 )]
 pub(crate) async fn revoke(Session(mut session): Session, Path(name): Path<String>) -> Result<StatusCode, Problem> {
-    let _: wire::Done = session.ask(Opcode::TokenRevoke, &wire::TokenRevoke { name }).await?;
+    session.ask(op::TokenRevoke, &wire::TokenRevoke { name }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -165,12 +165,12 @@ pub(crate) async fn rotate(
         secret_hash: token::hash_of(secret.expose()).to_vec().into(),
         keep_former_ms: millis("keep_former", rotation.keep_former)?,
     };
-    let _: wire::Done = session.ask(Opcode::TokenRotate, &rotate).await?;
+    session.ask(op::TokenRotate, &rotate).await?;
     Ok(Json(Secret { name, secret: secret.expose().to_owned() }))
 }
 
 async fn listed(session: &mut LocalSession) -> Result<wire::TokenListResponse, Problem> {
-    Ok(session.ask(Opcode::TokenList, &wire::TokenList {}).await?)
+    Ok(session.ask(op::TokenList, &wire::TokenList {}).await?)
 }
 
 /// Parses an optional duration.

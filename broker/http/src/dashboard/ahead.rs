@@ -2,7 +2,7 @@
 
 use qwerq_broker::quantity::{count, counted};
 use qwerq_proto::controls::lane_name;
-use qwerq_proto::{Opcode, name, wire};
+use qwerq_proto::{name, op, wire};
 
 use super::time::{Dated, Time};
 use super::visit::Visit;
@@ -39,7 +39,7 @@ async fn lanes(visit: &mut Visit, queue: &wire::QueueInfo) -> Summary {
     let mut summary = Summary { title: "Lanes", page: "lanes", words: "Open the page to count them.".to_owned(), lines: Vec::new() };
     let request = wire::LaneList { queue: queue.name.clone(), group: String::new(), limit: LINES };
     if queue.depth <= COUNTED_DEPTH_MAX
-        && let Ok(wire::Lanes { mut lanes, total, .. }) = visit.try_ask(Opcode::LaneList, &request).await
+        && let Ok(wire::Lanes { mut lanes, total, .. }) = visit.try_ask(op::LaneList, &request).await
     {
         lanes.retain(|lane| !lane.name.is_empty());
         summary.words = if lanes.is_empty() { "No message waits in a named lane.".to_owned() } else { counted(total, "lane", "lanes") };
@@ -52,7 +52,7 @@ async fn lanes(visit: &mut Visit, queue: &wire::QueueInfo) -> Summary {
 
 async fn delayed(visit: &mut Visit, queue: &wire::QueueInfo) -> Summary {
     let request = wire::PeekDelayed { queue: queue.name.clone(), max: 1, ..wire::PeekDelayed::default() };
-    let first: wire::StoredPage = visit.try_ask(Opcode::PeekDelayed, &request).await.unwrap_or_default();
+    let first = visit.try_ask(op::PeekDelayed, &request).await.unwrap_or_default();
     let line =
         |stored: &wire::StoredMessage| Dated { before: "next due ".to_owned(), time: Time::at(stored.due_at_ms()), ..Dated::default() };
     let words = if queue.delayed == 0 { "No message is delayed.".to_owned() } else { counted(queue.delayed, "message", "messages") };
@@ -61,7 +61,7 @@ async fn delayed(visit: &mut Visit, queue: &wire::QueueInfo) -> Summary {
 
 async fn schedules(visit: &mut Visit, queue: &wire::QueueInfo) -> Summary {
     let request = wire::ScheduleList { queue: queue.name.clone(), after: String::new() };
-    let listed: wire::ScheduleListResponse = visit.try_ask(Opcode::ScheduleList, &request).await.unwrap_or_default();
+    let listed = visit.try_ask(op::ScheduleList, &request).await.unwrap_or_default();
     let line = |schedule: &wire::ScheduleInfo| match schedule.next.first().filter(|_| !schedule.paused) {
         Some(next) => Dated { before: format!("{}: next ", schedule.name), time: Time::short(next.at_ms), ..Dated::default() },
         None => {

@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::response::Response;
 use qwerq_broker::quantity::count;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -53,7 +53,7 @@ pub(super) async fn audit(mut visit: Visit, Asked(shown): Asked<Shown>) -> Resul
     let limit = u32::try_from(ROWS).expect("a page is short");
     let before = shown.before.parse().ok();
     let audit = wire::Audit { queue: shown.queue.clone(), limit, before, since_ms: None };
-    let listed: wire::AuditRecords = visit.ask(Opcode::Audit, &audit).await?;
+    let listed = visit.ask(op::Audit, &audit).await?;
     // The name of a queue needs no escape in an address.
     let of_queue = if shown.queue.is_empty() { String::new() } else { format!("queue={}&", shown.queue) };
     let pager = Pager {

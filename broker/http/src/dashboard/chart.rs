@@ -5,7 +5,7 @@
 use std::fmt::Write;
 
 use qwerq_broker::quantity::{age, count};
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 use serde_json::{Value, json};
 
 use super::frame::ErrorPage;
@@ -86,7 +86,7 @@ impl History {
     /// `queue` is empty for the sums of all queues. An unknown `span` is an hour.
     pub(super) async fn of(visit: &mut Visit, queue: &str, span: &str) -> Result<History, ErrorPage> {
         let (chosen, _, minutes) = SPANS.into_iter().find(|(value, ..)| *value == span).unwrap_or(SPANS[1]);
-        let history = visit.ask(Opcode::History, &wire::History { queue: queue.to_owned(), span_ms: minutes * 60_000 }).await?;
+        let history = visit.ask(op::History, &wire::History { queue: queue.to_owned(), span_ms: minutes * 60_000 }).await?;
         let spans = SPANS.map(|(value, text, _)| Span { value, text, is_current: value == chosen }).into();
         Ok(History { spans, ..History::new(&history, queue.is_empty()) })
     }

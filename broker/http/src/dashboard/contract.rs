@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::response::Response;
 use qwerq_contracts::bundled;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -85,15 +85,15 @@ pub(super) async fn contract(mut visit: Visit, QueueName(name): QueueName, Asked
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Contract).await?;
     let list = wire::SchemaList { all_versions: true, queue: name.clone() };
-    let list: wire::SchemaListResponse = visit.ask(Opcode::SchemaList, &list).await?;
+    let list = visit.ask(op::SchemaList, &list).await?;
     let got: Option<wire::SchemaResponse> = match list.versions.is_empty() {
         true => None,
         false => {
             let get = wire::SchemaGet { queue: name.clone(), version: shown.version.parse().unwrap_or(0), ..wire::SchemaGet::default() };
-            Some(visit.ask(Opcode::SchemaGet, &get).await?)
+            Some(visit.ask(op::SchemaGet, &get).await?)
         }
     };
-    let clients: wire::SchemaClients = visit.ask(Opcode::SchemaClients, &wire::QueueName { name: name.clone() }).await?;
+    let clients = visit.ask(op::SchemaClients, &wire::QueueName { name: name.clone() }).await?;
     let (current, sources) = got.map(|got| (got.version.unwrap_or_default(), got.sources)).unwrap_or_default();
     let older = list.versions.iter().map(|version| version.version).filter(|version| *version < current.version).max();
     let view = |version: wire::SchemaVersion| version_view(version, current.version, older);

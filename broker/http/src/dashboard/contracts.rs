@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::response::Response;
 use qwerq_broker::quantity::counted;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -56,7 +56,7 @@ pub(super) const GEN_COMMANDS: [&str; 4] = [
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
 pub(super) async fn contracts(mut visit: Visit, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
-    let list: wire::SchemaListResponse = visit.ask(Opcode::SchemaList, &wire::SchemaList::default()).await?;
+    let list = visit.ask(op::SchemaList, &wire::SchemaList::default()).await?;
     let mut versions = list.versions;
     versions.sort_by(|a, b| (&a.message_type, &a.queue).cmp(&(&b.message_type, &b.queue)));
     let summary = counted(versions.len() as u64, "queue has one", "queues have one");

@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use qwerq_broker::front_end::QueueNames;
 use qwerq_broker::quantity::count;
-use qwerq_proto::{OWN_DLQ_BASE, Opcode, queue_option, wire};
+use qwerq_proto::{OWN_DLQ_BASE, op, queue_option, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -191,7 +191,7 @@ async fn listed(visit: &mut Visit, mut wanted: wire::DeadLetters) -> Result<(Vec
     let mut listed = Vec::new();
     for _ in 0..STEPS_MAX {
         wanted.max = ROWS + 1 - u32::try_from(listed.len()).expect("a page at most");
-        let step: wire::Fetched = visit.ask(Opcode::DeadLetters, &wanted).await?;
+        let step = visit.ask(op::DeadLetters, &wanted).await?;
         listed.extend(step.messages);
         if listed.len() > ROWS as usize {
             let next = listed.pop().map(|dead_letter| dead_letter.seq);

@@ -4,7 +4,7 @@ use askama::Template;
 use axum::response::Response;
 use qwerq_broker::quantity::counted;
 use qwerq_broker::token::Right;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -60,7 +60,7 @@ pub(super) async fn delayed(mut visit: Visit, QueueName(name): QueueName, Asked(
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Delayed).await?;
     let request = wire::PeekDelayed { queue: name.clone(), after: wanted.after.clone(), max: ROWS, delay_key: wanted.delay_key.clone() };
-    let found: wire::StoredPage = visit.ask(Opcode::PeekDelayed, &request).await?;
+    let found = visit.ask(op::PeekDelayed, &request).await?;
     let mut contracts = PageContracts::of(&name);
     let mut rows = Vec::with_capacity(found.messages.len());
     for (seq, stored) in (1..).zip(found.messages) {

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::response::Response;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, op, wire};
 use serde::Deserialize;
 use similar::{ChangeTag, TextDiff};
 use utoipa::IntoParams;
@@ -91,7 +91,7 @@ pub(super) async fn diff(mut visit: Visit, QueueName(name): QueueName, Asked(pai
 
 async fn version(visit: &mut Visit, queue: &str, number: &str) -> Result<wire::SchemaResponse, ErrorPage> {
     let get = wire::SchemaGet { queue: queue.to_owned(), version: number.parse().unwrap_or(0), ..wire::SchemaGet::default() };
-    visit.ask(Opcode::SchemaGet, &get).await
+    visit.ask(op::SchemaGet, &get).await
 }
 
 fn number(response: &wire::SchemaResponse) -> u32 {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::response::Response;
 use qwerq_broker::metrics::{GroupsOf, QueueStats};
-use qwerq_proto::{ErrorCode, Opcode, name, wire};
+use qwerq_proto::{ErrorCode, name, op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -139,7 +139,7 @@ impl Scan<'_> {
             if self.is_spent() {
                 return Ok(Some(format!("&before=0&after={}", encoded(&request.after))));
             }
-            let delayed: wire::StoredPage = visit.ask(Opcode::PeekDelayed, &request).await?;
+            let delayed = visit.ask(op::PeekDelayed, &request).await?;
             for message in delayed.messages.into_iter().filter_map(|stored| stored.message) {
                 (self.looked_at, self.bytes) = (self.looked_at + 1, self.bytes + message.payload.len());
                 if self.search.takes(&message, None) {
@@ -169,7 +169,7 @@ impl Scan<'_> {
         let mut explanations = Vec::new();
         if is_key && !name::is_dlq(queue) {
             let request = wire::Explain { queue: queue.to_string(), ordering_key: key.clone(), ..wire::Explain::default() };
-            let explained: wire::Explained = visit.try_ask(Opcode::Explain, &request).await.unwrap_or_default();
+            let explained = visit.try_ask(op::Explain, &request).await.unwrap_or_default();
             explanations.extend(explained.explanations.into_iter().take(NAMES_MAX).map(|explanation| explanation.text));
         }
         let others = is_key.then(|| format!("/queues/{queue}/messages?key={}", encoded(key)));

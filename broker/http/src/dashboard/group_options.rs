@@ -4,7 +4,7 @@ use askama::Template;
 use axum::response::Response;
 use qwerq_broker::token::Right;
 use qwerq_proto::controls::{INHERIT, InForce};
-use qwerq_proto::{ErrorCode, Opcode, excerpt, name, wire};
+use qwerq_proto::{ErrorCode, excerpt, name, op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -51,7 +51,7 @@ pub(super) async fn group_options(
         return Err(visit.refused(ErrorCode::GroupNotFound.with(format!("queue `{queue_name}` has no group `{}`", excerpt(&group)))));
     }
     let head = QueueHead::of(&mut visit, &queue, Tab::Overview).await?;
-    let controls = visit.ask(Opcode::ControlsGet, &wire::QueueName { name: queue_name.clone() }).await?;
+    let controls = visit.ask(op::ControlsGet, &wire::QueueName { name: queue_name.clone() }).await?;
     let (in_force, of_queue) = (InForce::of(&queue, &controls, &group), InForce::of(&queue, &controls, ""));
     let has_lanes = !head.is_stream && !name::is_dlq(&queue_name);
     let pairs = views(&in_force.options).into_iter().zip(views(&of_queue.options));

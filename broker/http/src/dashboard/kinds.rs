@@ -3,7 +3,7 @@
 use qwerq_broker::quantity::{count, counted};
 use qwerq_broker::timestamp;
 use qwerq_proto::error_kind::Tally;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 
 use super::action::object;
 use super::frame::ErrorPage;
@@ -57,8 +57,7 @@ impl Kinds {
         let mut next = Some(wanted.from_seq);
         for _ in 0..STEPS_MAX {
             let Some(from_seq) = next else { break };
-            let step: wire::DeadLetterKinds =
-                visit.ask(Opcode::DeadLettersByError, &wire::DeadLetters { from_seq, ..wanted.clone() }).await?;
+            let step = visit.ask(op::DeadLettersByError, &wire::DeadLetters { from_seq, ..wanted.clone() }).await?;
             step.kinds.into_iter().for_each(|kind| tally.add(kind));
             search::add(&mut searched, step.searched);
             next = step.next_seq;

@@ -6,7 +6,7 @@ use askama::Template;
 use axum::response::Response;
 use qwerq_broker::quantity::{age, count, counted};
 use qwerq_proto::controls::{lane_name, summary};
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, op, wire};
 use serde::Deserialize;
 use serde_json::json;
 use utoipa::IntoParams;
@@ -70,7 +70,7 @@ pub(super) async fn lanes(
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Lanes).await?;
     let request = wire::LaneList { queue: name.clone(), group: group.clone(), limit: SHOWN };
-    let lanes = match visit.try_ask(Opcode::LaneList, &request).await {
+    let lanes = match visit.try_ask(op::LaneList, &request).await {
         Ok(lanes) => lanes,
         Err(error) if error.known_code() == Some(ErrorCode::WrongMode) => wire::Lanes { notes: vec![error.message], ..Default::default() },
         Err(error) => return Err(visit.refused(error)),

@@ -3,7 +3,7 @@
 
 use askama::Template;
 use axum::response::Response;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -164,7 +164,7 @@ async fn filtered(
     from_seq: u64,
 ) -> Result<(Vec<wire::Delivered>, Option<Progress>), ErrorPage> {
     let peek = wire::Peek { queue: queue.name.clone(), from_seq, max: ROWS, filter: filter.to_owned(), start_at: None };
-    let step: wire::Fetched = visit.ask(Opcode::Peek, &peek).await?;
+    let step = visit.ask(op::Peek, &peek).await?;
     let wire::Searched { read, unevaluated, reason, .. } = step.searched.unwrap_or_default();
     let next =
         step.next_seq.map_or_else(String::new, |next| format!("/queues/{}/messages?where={}&from={next}", queue.name, encoded(filter)));

@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::response::Response;
 use qwerq_broker::quantity::{bytes, count, counted};
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -119,8 +119,8 @@ pub(super) async fn queue(mut visit: Visit, QueueName(name): QueueName, Asked(qu
         Err(error) => (Vec::new(), Some(error.message)),
     };
     let consumers = consumer::of(&visit, Some(&name)).await?;
-    let set = visit.ask(Opcode::ControlsGet, &wire::QueueName { name: name.clone() }).await?;
-    let status = visit.ask(Opcode::Status, &wire::Status { queue: name.clone(), limit: TROUBLES }).await?;
+    let set = visit.ask(op::ControlsGet, &wire::QueueName { name: name.clone() }).await?;
+    let status = visit.ask(op::Status, &wire::Status { queue: name.clone(), limit: TROUBLES }).await?;
     let history = History::of(&mut visit, &name, &question.span).await?;
     let (unsettled, pager) = unsettled::list(&mut visit, &head, &question.state, &question.after).await?;
     let [span, state, after] = [&question.span, &question.state, &question.after].map(|value| encoded(value));
@@ -204,7 +204,7 @@ async fn explained(visit: &mut Visit, queue: &str, question: &Question) -> Resul
         // Keys may begin and end with spaces.
         _ => request.ordering_key = question.which.clone(),
     }
-    let explained: wire::Explained = visit.try_ask(Opcode::Explain, &request).await?;
+    let explained = visit.try_ask(op::Explain, &request).await?;
     let view = |explanation: wire::Explanation| ExplanationView { cause: explanation.cause, text: explanation.text };
     Ok(explained.explanations.into_iter().map(view).collect())
 }

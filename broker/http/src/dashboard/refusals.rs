@@ -1,7 +1,7 @@
 //! The last refusals of a queue on its page, with the messages that a value rule has only warned of.
 
 use qwerq_broker::quantity::{bytes, count};
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 
 use super::frame::ErrorPage;
 use super::message::as_text_or_bytes;
@@ -22,7 +22,7 @@ pub(super) struct RefusalView {
 
 /// The refusal that began last comes first. In the broker's order the rows would change places all the time.
 pub(super) async fn of(visit: &mut Visit, queue: &str) -> Result<Vec<RefusalView>, ErrorPage> {
-    let mut all: wire::Refusals = visit.ask(Opcode::RefusalsGet, &wire::QueueName { name: queue.to_owned() }).await?;
+    let mut all = visit.ask(op::RefusalsGet, &wire::QueueName { name: queue.to_owned() }).await?;
     all.refusals.sort_by_key(|refusal| std::cmp::Reverse(refusal.first_ms));
     let view = |(at, told): (usize, wire::Refusal)| RefusalView {
         id: format!("refusal-{}-{at}", told.first_ms),

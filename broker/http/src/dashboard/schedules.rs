@@ -6,7 +6,7 @@ use askama::Template;
 use axum::response::Response;
 use qwerq_broker::quantity::count;
 use qwerq_broker::token::Right;
-use qwerq_proto::{Opcode, duration, name, wire};
+use qwerq_proto::{duration, name, op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -87,11 +87,11 @@ pub(super) async fn schedules(
     let previous = (!part.after.is_empty() || !part.name.is_empty()).then(|| here.clone());
     let (listed, details) = if part.name.is_empty() {
         let list = wire::ScheduleList { queue: queue_name.clone(), after: part.after };
-        let listed: wire::ScheduleListResponse = visit.ask(Opcode::ScheduleList, &list).await?;
+        let listed = visit.ask(op::ScheduleList, &list).await?;
         (listed, None)
     } else {
         let named = wire::ScheduleName { queue: queue_name.clone(), name: part.name };
-        let mut info: wire::ScheduleInfo = visit.ask(Opcode::ScheduleInfo, &named).await?;
+        let mut info = visit.ask(op::ScheduleInfo, &named).await?;
         let facts = facts(&info);
         let wire::PublishItem { payload, headers, ordering_key, lane, priority, .. } = info.message.take().unwrap_or_default();
         let message = wire::Delivered { payload, headers, ordering_key, lane, priority, ..wire::Delivered::default() };

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use qwerq_broker::quantity::{count, counted};
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 
 use super::frame::ErrorPage;
 use super::message::{PageContracts, Readable, id_text, parse_id, searched};
@@ -184,7 +184,7 @@ async fn window(visit: &mut Visit, queue: &str, start: u64, end: u64) -> Result<
 /// Messages from a position on.
 pub(super) async fn peek(visit: &mut Visit, queue: &str, from_seq: u64, max: u32) -> Result<Vec<wire::Delivered>, ErrorPage> {
     let peek = wire::Peek { queue: queue.to_owned(), from_seq, max, ..wire::Peek::default() };
-    let peeked: wire::Fetched = visit.ask(Opcode::Peek, &peek).await?;
+    let peeked = visit.ask(op::Peek, &peek).await?;
     Ok(peeked.messages)
 }
 

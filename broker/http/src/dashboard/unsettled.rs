@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::response::Response;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -47,7 +47,7 @@ pub(super) struct FailureView {
 pub(super) async fn list(visit: &mut Visit, head: &QueueHead, state: &str, after: &str) -> Result<(Vec<StateView>, Pager), ErrorPage> {
     let request =
         wire::MessageList { queue: head.name.clone(), state: state.to_owned(), after: after.to_owned(), max: ROWS, group: String::new() };
-    let listed: wire::MessageStates = visit.ask(Opcode::MessageList, &request).await?;
+    let listed = visit.ask(op::MessageList, &request).await?;
     let link = |after: &str| format!("/queues/{}?state={}&after={}#unsettled", head.name, encoded(state), encoded(after));
     let pager = Pager {
         words: String::new(),
@@ -123,7 +123,7 @@ pub(super) async fn message(mut visit: Visit, QueueName(name): QueueName, Asked(
     let wrong = || visit.refused(ErrorCode::InvalidArgument.with("The address needs the position of a message, such as ?seq=12."));
     let seq = which.seq.trim().parse().map_err(|_| wrong())?;
     let request = wire::MessageName { queue: name.clone(), seq: Some(seq), ..wire::MessageName::default() };
-    let info = match visit.try_ask(Opcode::MessageGet, &request).await {
+    let info = match visit.try_ask(op::MessageGet, &request).await {
         Ok(info) => info,
         // A visitor who has just dropped the message gets this page again.
         Err(error) if error.known_code() == Some(ErrorCode::MessageNotFound) => wire::MessageInfo::default(),

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use prost::Message;
 use qwerq_broker::front_end::{Broker, Caller, LocalSession, Role};
 use qwerq_broker::token::Right;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::op::Operation;
+use qwerq_proto::{op, wire};
 use qwerq_web::server::Peer;
 
 use crate::HttpState;
@@ -39,18 +39,14 @@ impl FromRequestParts<HttpState> for Visit {
 }
 
 impl Visit {
-    /// Asks the broker for something whose answer is an `Answer`.
-    pub(super) async fn ask<Answer: Message + Default>(&mut self, opcode: Opcode, request: &impl Message) -> Result<Answer, ErrorPage> {
-        self.try_ask(opcode, request).await.map_err(|error| self.refused(error))
+    /// Makes a request. A refusal becomes an error page.
+    pub(super) async fn ask<O: Operation>(&mut self, operation: O, request: &O::Request) -> Result<O::Reply, ErrorPage> {
+        self.session.ask(operation, request).await.map_err(|error| self.refused(error))
     }
 
     /// The same, where a refusal is something to show on the page.
-    pub(super) async fn try_ask<Answer: Message + Default>(
-        &mut self,
-        opcode: Opcode,
-        request: &impl Message,
-    ) -> Result<Answer, wire::Error> {
-        self.session.ask(opcode, request).await
+    pub(super) async fn try_ask<O: Operation>(&mut self, operation: O, request: &O::Request) -> Result<O::Reply, wire::Error> {
+        self.session.ask(operation, request).await
     }
 
     /// Refuses a page that offers what its visitor may not do.
@@ -74,13 +70,13 @@ impl Visit {
     pub(super) async fn streams(&mut self, after: &str, limit: usize) -> Result<Vec<wire::QueueInfo>, ErrorPage> {
         let limit = u32::try_from(limit).unwrap_or(u32::MAX);
         let list = wire::QueueList { after: after.to_owned(), limit, mode: "stream".to_owned(), ..wire::QueueList::default() };
-        let listed: wire::QueueListResponse = self.ask(Opcode::QueueList, &list).await?;
+        let listed = self.ask(op::QueueList, &list).await?;
         Ok(listed.queues)
     }
 
     /// One queue.
     pub(super) async fn queue(&mut self, name: &str) -> Result<wire::QueueInfo, ErrorPage> {
-        self.ask(Opcode::QueueInfo, &wire::QueueName { name: name.to_owned() }).await
+        self.ask(op::QueueInfo, &wire::QueueName { name: name.to_owned() }).await
     }
 
     /// What the API's handlers look at besides the session.

@@ -16,7 +16,7 @@ use axum::extract::State;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
 use axum::response::Response;
 use qwerq_broker::front_end::{Caller, LocalSession};
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, op, wire};
 use qwerq_web::server::Peer;
 use tokio::time::timeout;
 
@@ -153,7 +153,7 @@ impl Watcher {
             none => none.insert(self.state.session(Arc::clone(&self.caller), "dashboard")),
         };
         let asked = wire::QueueName { name: queue.to_owned() };
-        let info: wire::QueueInfo = session.ask(Opcode::QueueInfo, &asked).await.ok()?;
+        let info = session.ask(op::QueueInfo, &asked).await.ok()?;
         Some(info.groups.into_iter().map(GroupView::from).collect())
     }
 

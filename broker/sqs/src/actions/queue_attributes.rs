@@ -2,7 +2,7 @@
 
 use qwerq_broker::front_end::{QueueChange, QueueView};
 use qwerq_broker::token::Right;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{Opcode, op, wire};
 use serde::{Deserialize, Serialize};
 
 use super::Call;
@@ -51,7 +51,7 @@ pub(super) async fn get(call: &mut Call<'_>, request: Request) -> Result<Found, 
 
 /// The visible, the hidden and the delayed messages of a group. A group that does not exist yet would get all stored messages.
 pub(super) async fn counts(call: &mut Call<'_>, name: &QueueName) -> Result<[u64; 3], Error> {
-    let info: wire::QueueInfo = call.session.ask(Opcode::QueueInfo, &wire::QueueName { name: name.queue.clone() }).await?;
+    let info = call.session.ask(op::QueueInfo, &wire::QueueName { name: name.queue.clone() }).await?;
     let (unsettled, hidden) = match info.groups.iter().find(|group| group.name == name.group()) {
         Some(group) => (group.lag, group.in_flight + group.backing_off),
         None => (info.depth.saturating_sub(info.delayed), 0),

@@ -2,7 +2,7 @@
 
 use qwerq_broker::front_end::QueueChange;
 use qwerq_broker::token::Right;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use serde::{Deserialize, Serialize};
 
 use super::{Call, OfQueue, queue_attributes, tags};
@@ -81,23 +81,23 @@ pub(super) async fn url(call: &mut Call<'_>, request: Request) -> Result<Url, Er
 pub(super) async fn purge(call: &mut Call<'_>, request: OfQueue) -> Result<(), Error> {
     let end = wire::StartAt { at: Some(wire::start_at::At::End(true)) };
     let purged = match call.name(request.queue_url.as_deref())? {
-        QueueName { queue, group: None } => call.session.ask_frame(Opcode::QueuePurge, &wire::QueueName { name: queue }).await,
+        QueueName { queue, group: None } => call.session.ask(op::QueuePurge, &wire::QueueName { name: queue }).await.map(drop),
         QueueName { queue, group: Some(group) } => {
-            call.session.ask_frame(Opcode::Seek, &wire::GroupRequest { queue, group, start_at: Some(end) }).await
+            call.session.ask(op::Seek, &wire::GroupRequest { queue, group, start_at: Some(end) }).await.map(drop)
         }
     };
-    purged.map(drop).map_err(Error::from)
+    purged.map_err(Error::from)
 }
 
 /// By the URL of a group, only that group is deleted.
 pub(super) async fn delete(call: &mut Call<'_>, request: OfQueue) -> Result<(), Error> {
     match call.name(request.queue_url.as_deref())? {
         QueueName { queue, group: None } => {
-            call.session.ask_frame(Opcode::QueueDelete, &wire::QueueName { name: queue.clone() }).await?;
+            call.session.ask(op::QueueDelete, &wire::QueueName { name: queue.clone() }).await?;
             call.endpoint.move_tasks.forget(&queue);
         }
         QueueName { queue, group: Some(group) } => {
-            call.session.ask_frame(Opcode::GroupDelete, &wire::GroupRequest { queue, group, start_at: None }).await?;
+            call.session.ask(op::GroupDelete, &wire::GroupRequest { queue, group, start_at: None }).await?;
         }
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! Requests about queues, groups and schemas: one method each, over the broker's own messages.
 
 use bytes::Bytes;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 
 use crate::client::Client;
 use crate::delivery::Peeked;
@@ -9,7 +9,7 @@ use crate::delivery_decoder::Fetched;
 use crate::error::Error;
 use crate::feature;
 use crate::group_change::GroupChange;
-use crate::request::Repeat;
+use crate::request::Encoded;
 use crate::subscription::StartAt;
 
 pub use qwerq_proto::wire::{
@@ -94,7 +94,7 @@ impl Client {
     pub async fn create_queue(&self, queue: &str, options: QueueOptions) -> Result<QueueInfo, Error> {
         let needs = feature::needed_by(&options);
         let request = wire::QueueCreate { name: queue.to_owned(), options: Some(options) };
-        self.ask_needing(needs, Opcode::QueueCreate, &request, Repeat::Safe).await?.decode(Opcode::QueueInfoResponse)
+        self.ask_needing(needs, op::QueueCreate, &request).await
     }
 
     /// Changes options of a queue; those that are not set stay.
@@ -104,7 +104,7 @@ impl Client {
     pub async fn update_queue(&self, queue: &str, options: QueueOptions) -> Result<QueueInfo, Error> {
         let needs = feature::needed_by(&options);
         let request = wire::QueueUpdate { name: queue.to_owned(), options: Some(options), ..wire::QueueUpdate::default() };
-        self.ask_needing(needs, Opcode::QueueUpdate, &request, Repeat::Safe).await?.decode(Opcode::QueueInfoResponse)
+        self.ask_needing(needs, op::QueueUpdate, &request).await
     }
 
     /// Sets and removes labels of a queue. The SQS port keeps attributes and tags in them.
@@ -114,7 +114,7 @@ impl Client {
     pub async fn update_labels(&self, queue: &str, labels: Vec<wire::Header>, removed_labels: Vec<String>) -> Result<QueueInfo, Error> {
         let request = wire::QueueUpdate { name: queue.to_owned(), options: None, labels, removed_labels };
         let needs = feature::Feature::V0_1_1.needed_for("the attributes and tags of SQS");
-        self.ask_needing(needs, Opcode::QueueUpdate, &request, Repeat::Safe).await?.decode(Opcode::QueueInfoResponse)
+        self.ask_needing(needs, op::QueueUpdate, &request).await
     }
 
     /// Options, depth and groups of a queue.
@@ -123,7 +123,7 @@ impl Client {
     /// `queue-not-found`; see [`Error`].
     pub async fn queue_info(&self, queue: &str) -> Result<QueueInfo, Error> {
         let request = wire::QueueName { name: queue.to_owned() };
-        self.request(Opcode::QueueInfo, &request, Opcode::QueueInfoResponse, Repeat::Safe).await
+        self.ask(op::QueueInfo, &request).await
     }
 
     /// All queues, by name.
@@ -140,7 +140,7 @@ impl Client {
     /// `queue-not-found`; see [`Error`].
     pub async fn delete_queue(&self, queue: &str) -> Result<(), Error> {
         let request = wire::QueueName { name: queue.to_owned() };
-        self.command(Opcode::QueueDelete, &request, Repeat::Unsafe).await
+        self.ask(op::QueueDelete, &request).await.map(drop)
     }
 
     /// Removes all messages of a queue and says how many.
@@ -149,7 +149,7 @@ impl Client {
     /// `queue-not-found`; see [`Error`].
     pub async fn purge_queue(&self, queue: &str) -> Result<u64, Error> {
         let request = wire::QueueName { name: queue.to_owned() };
-        let response: wire::Purged = self.request(Opcode::QueuePurge, &request, Opcode::QueuePurged, Repeat::Unsafe).await?;
+        let response = self.ask(op::QueuePurge, &request).await?;
         Ok(response.messages)
     }
 
@@ -158,7 +158,7 @@ impl Client {
     /// # Errors
     /// `group-exists`, `queue-not-found`, `invalid-name`; see [`Error`].
     pub async fn create_group(&self, queue: &str, group: &str, start_at: StartAt) -> Result<(), Error> {
-        self.command(Opcode::GroupCreate, &group_request(queue, group, Some(start_at)), Repeat::Unsafe).await
+        self.ask(op::GroupCreate, &group_request(queue, group, Some(start_at))).await.map(drop)
     }
 
     /// Deletes a consumer group with its progress.
@@ -183,7 +183,7 @@ impl Client {
     /// `wrong-mode` on a queue, `group-not-found`, `queue-not-found`; see [`Error`].
     pub async fn ack_through(&self, queue: &str, group: &str, offset: u64) -> Result<(), Error> {
         let request = wire::CommitOffset { queue: queue.to_owned(), group: group.to_owned(), offset };
-        self.command(Opcode::CommitOffset, &request, Repeat::Safe).await
+        self.ask(op::CommitOffset, &request).await.map(drop)
     }
 
     /// Looks at up to `max` stored messages from `from_seq` on without leasing them.
@@ -192,8 +192,8 @@ impl Client {
     /// `queue-not-found`; see [`Error`].
     pub async fn peek(&self, queue: &str, from_seq: u64, max: u32) -> Result<Vec<Peeked>, Error> {
         let request = wire::Peek { queue: queue.to_owned(), from_seq, max, start_at: None, filter: String::new() };
-        let reply = self.ask(Opcode::Peek, &request, Repeat::Safe).await?;
-        let arrivals = Fetched::decode(&reply.expect(Opcode::Fetched)?)?.arrivals;
+        let reply = self.exchange(Encoded::new(None, op::Peek, &request)).await?;
+        let arrivals = Fetched::decode(&reply.payload)?.arrivals;
         Ok(arrivals.into_iter().map(Peeked::new).collect())
     }
 
@@ -202,7 +202,7 @@ impl Client {
     /// # Errors
     /// `queue-not-found`, `group-not-found`, `invalid-argument`; see [`Error`].
     pub async fn explain(&self, explain: Explain) -> Result<Vec<Explanation>, Error> {
-        let response: wire::Explained = self.request(Opcode::Explain, &explain, Opcode::Explained, Repeat::Safe).await?;
+        let response = self.ask(op::Explain, &explain).await?;
         Ok(response.explanations)
     }
 
@@ -211,7 +211,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn audit(&self, audit: Audit) -> Result<AuditRecords, Error> {
-        self.request(Opcode::Audit, &audit, Opcode::AuditRecords, Repeat::Safe).await
+        self.ask(op::Audit, &audit).await
     }
 
     /// Registers a schema as its queue's contract, or as the next version of it, and makes it active. Creates the queue if need be.
@@ -249,8 +249,7 @@ impl Client {
             compatibility_for: if known_clients { "known-clients" } else { "" }.to_owned(),
             rules: rules.unwrap_or_default().to_owned(),
         };
-        // The same content is the same version, so a repeat changes nothing.
-        Schema::from_wire(self.ask_needing(needs, Opcode::SchemaRegister, &request, Repeat::Safe).await?.decode(Opcode::SchemaResponse)?)
+        Schema::from_wire(self.ask_needing(needs, op::SchemaRegister, &request).await?)
     }
 
     /// A version of a queue's contract; `None`: the active one.
@@ -259,7 +258,7 @@ impl Client {
     /// `schema-not-found`, `queue-not-found`; see [`Error`].
     pub async fn schema(&self, queue: &str, version: Option<u32>) -> Result<Schema, Error> {
         let request = wire::SchemaGet { queue: queue.to_owned(), version: version.unwrap_or_default(), fingerprint: Bytes::new() };
-        let response = self.request(Opcode::SchemaGet, &request, Opcode::SchemaResponse, Repeat::Safe).await?;
+        let response = self.ask(op::SchemaGet, &request).await?;
         Schema::from_wire(response)
     }
 
@@ -269,7 +268,7 @@ impl Client {
     /// `schema-not-found`, `queue-not-found`; see [`Error`].
     pub async fn schema_by_fingerprint(&self, queue: &str, fingerprint: &[u8]) -> Result<Schema, Error> {
         let request = wire::SchemaGet { queue: queue.to_owned(), version: 0, fingerprint: Bytes::copy_from_slice(fingerprint) };
-        let response = self.request(Opcode::SchemaGet, &request, Opcode::SchemaResponse, Repeat::Safe).await?;
+        let response = self.ask(op::SchemaGet, &request).await?;
         Schema::from_wire(response)
     }
 
@@ -291,7 +290,7 @@ impl Client {
 
     async fn activate_schema_for(&self, queue: &str, version: u32, force: bool, compatibility_for: &str) -> Result<Schema, Error> {
         let request = wire::SchemaSelect { queue: queue.to_owned(), version, force, compatibility_for: compatibility_for.to_owned() };
-        let response = self.request(Opcode::SchemaActivate, &request, Opcode::SchemaResponse, Repeat::Safe).await?;
+        let response = self.ask(op::SchemaActivate, &request).await?;
         Schema::from_wire(response)
     }
 
@@ -301,7 +300,7 @@ impl Client {
     /// `invalid-argument` for the active version, `schema-not-found`, `queue-not-found`; see [`Error`].
     pub async fn retire_schema(&self, queue: &str, version: u32) -> Result<Schema, Error> {
         let request = wire::SchemaSelect { queue: queue.to_owned(), version, ..wire::SchemaSelect::default() };
-        let response = self.request(Opcode::SchemaRetire, &request, Opcode::SchemaResponse, Repeat::Safe).await?;
+        let response = self.ask(op::SchemaRetire, &request).await?;
         Schema::from_wire(response)
     }
 
@@ -311,7 +310,7 @@ impl Client {
     /// `schema-not-found`, `queue-not-found`; see [`Error`].
     pub async fn delete_schema(&self, queue: &str) -> Result<(), Error> {
         let request = wire::QueueName { name: queue.to_owned() };
-        self.command(Opcode::SchemaDelete, &request, Repeat::Unsafe).await
+        self.ask(op::SchemaDelete, &request).await.map(drop)
     }
 
     /// Who publishes to a queue and consumes from it, with which version, now and in the last 30 days.
@@ -320,8 +319,7 @@ impl Client {
     /// `queue-not-found`; see [`Error`].
     pub async fn schema_clients(&self, queue: &str) -> Result<Vec<SchemaClient>, Error> {
         let request = wire::QueueName { name: queue.to_owned() };
-        let response: wire::SchemaClients =
-            self.request(Opcode::SchemaClients, &request, Opcode::SchemaClientsResponse, Repeat::Safe).await?;
+        let response = self.ask(op::SchemaClients, &request).await?;
         Ok(response.clients)
     }
 
@@ -342,8 +340,7 @@ impl Client {
     }
 
     async fn schema_list(&self, request: wire::SchemaList) -> Result<Vec<SchemaVersion>, Error> {
-        let response: wire::SchemaListResponse =
-            self.request(Opcode::SchemaList, &request, Opcode::SchemaListResponse, Repeat::Safe).await?;
+        let response = self.ask(op::SchemaList, &request).await?;
         Ok(response.versions)
     }
 }

@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use qwerq_proto::{ErrorCode, FRAME_OVERHEAD_BYTES, Opcode, wire};
+use qwerq_proto::{ErrorCode, FRAME_OVERHEAD_BYTES, Opcode, op, wire};
 use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::message::{Headers, Message};
-use crate::request::Repeat;
 use crate::subscription_buffer::SubscriptionBuffer;
 use crate::wire_time::millis;
 
@@ -87,7 +86,7 @@ impl Client {
             contract: contract.map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract)),
             ..wire::Call::default()
         };
-        let asking = self.request::<wire::CallResponse>(Opcode::Call, &call, Opcode::CallResponse, Repeat::Unsafe);
+        let asking = self.ask(op::Call, &call);
         let response = tokio::time::timeout(patience + LAST_WORD, asking).await.unwrap_or_else(|_| {
             let text = format!("neither a responder of queue {queue} nor the broker replied within {patience:?}");
             Err(Error::local(ErrorCode::Timeout, text))

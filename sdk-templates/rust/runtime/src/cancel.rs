@@ -1,15 +1,13 @@
 //! Cancelling a delayed message. The request waits for the client's earlier publishes to the queue, and is never sent twice.
 
 use bytes::Bytes;
-use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, Opcode, wire};
+use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, op, wire};
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::feature::Feature;
 use crate::flow_control::check_length;
 use crate::id::MessageId;
 use crate::queue::Queue;
-use crate::request::Repeat;
 
 impl Client {
     /// Removes the delayed message with that [delay key](crate::PublishOptions::delay_key). `true`: it is removed, and nobody gets it.
@@ -46,11 +44,7 @@ impl Client {
             // No value ever comes, so this returns when the last batch is gone.
             let _ = batches.changed().await;
         }
-        // A second request would answer `false` for a message that the first one has removed.
-        let reply = self
-            .ask_needing(Feature::FlowControl.needed_for("cancelling a delayed message"), Opcode::CancelDelayed, &request, Repeat::Unsafe)
-            .await?;
-        Ok(reply.decode::<wire::DelayedCancelled>(Opcode::DelayedCancelled)?.removed)
+        Ok(self.ask(op::CancelDelayed, &request).await?.removed)
     }
 }
 

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::op::Operation;
+use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use tokio::sync::oneshot;
 
 use crate::builder::ClientBuilder;
@@ -29,7 +30,7 @@ use crate::publish_window::Window;
 use crate::publisher::{Publisher, Receipt};
 use crate::queue::Queue;
 use crate::reconnect;
-use crate::request::{Repeat, Reply, Request};
+use crate::request::{Encoded, Reply, Request, undecodable};
 use crate::retry_key::RetryKeys;
 use crate::service::Service;
 use crate::settlement::{Note, Say};
@@ -220,11 +221,10 @@ impl Client {
             contract: options.contract.map_or_else(bytes::Bytes::new, |contract| bytes::Bytes::copy_from_slice(&contract)),
             reads: reads_to_wire(reads),
         };
-        let reply = self.ask(Opcode::Fetch, &request, Repeat::Unsafe).await?;
-        let leases = Arc::clone(&reply.leases);
-        let arrivals = Fetched::decode(&reply.expect(Opcode::Fetched)?)?.arrivals;
+        let reply = self.exchange(Encoded::new(None, op::Fetch, &request)).await?;
+        let arrivals = Fetched::decode(&reply.payload)?.arrivals;
         let keep = if options.detached { Keep::Detached } else { Keep::Renewed };
-        let mut deliveries = leases.deliveries(&queue.into(), arrivals, None, keep, tokio::time::Instant::now());
+        let mut deliveries = reply.leases.deliveries(&queue.into(), arrivals, None, keep, tokio::time::Instant::now());
         let taken = Taken::Together(self.next_batch());
         deliveries.retain_mut(|delivery| delivery.take(taken));
         Ok(deliveries)
@@ -283,7 +283,7 @@ impl Client {
         }
         // A confirmation of nothing confirms what was said before it.
         let nothing = wire::Settle { confirm: true, ..wire::Settle::default() };
-        match tokio::time::timeout(CONFIRM_LIMIT, self.ask(Opcode::Ack, &nothing, Repeat::Unsafe)).await {
+        match tokio::time::timeout(CONFIRM_LIMIT, self.ask(op::Ack, &nothing)).await {
             // A token that may not settle has settled nothing.
             Ok(Ok(_) | Err(Error::Refused(_))) => Ok(()),
             Ok(Err(Error::Closed)) => self.shared().closed().await,
@@ -292,44 +292,33 @@ impl Client {
         }
     }
 
-    /// Sends a request and waits for the message that answers it.
-    pub(crate) async fn request<R: prost::Message + Default>(
-        &self,
-        opcode: Opcode,
-        message: &impl prost::Message,
-        expected: Opcode,
-        repeat: Repeat,
-    ) -> Result<R, Error> {
-        self.ask(opcode, message, repeat).await?.decode(expected)
+    /// Sends a request and waits for its reply.
+    pub(crate) async fn ask<O: Operation>(&self, operation: O, request: &O::Request) -> Result<O::Reply, Error> {
+        self.ask_needing(None, operation, request).await
     }
 
-    /// Sends a request that is answered by DONE.
-    pub(crate) async fn command(&self, opcode: Opcode, message: &impl prost::Message, repeat: Repeat) -> Result<(), Error> {
-        self.request::<wire::Done>(opcode, message, Opcode::Done, repeat).await.map(|_| ())
-    }
-
-    pub(crate) async fn ask(&self, opcode: Opcode, message: &impl prost::Message, repeat: Repeat) -> Result<Reply, Error> {
-        self.ask_needing(None, opcode, message, repeat).await
-    }
-
-    /// As [`Client::ask`]. Only a broker with the feature that is `needed` gets the request.
-    pub(crate) async fn ask_needing(
+    /// The same for a request whose fields need a feature. Only a broker with that feature gets it.
+    pub(crate) async fn ask_needing<O: Operation>(
         &self,
         needed: Option<Needed>,
-        opcode: Opcode,
-        message: &impl prost::Message,
-        repeat: Repeat,
-    ) -> Result<Reply, Error> {
+        operation: O,
+        request: &O::Request,
+    ) -> Result<O::Reply, Error> {
+        O::decode(self.exchange(Encoded::new(needed, operation, request)).await?.payload).map_err(|error| undecodable(O::REPLY, &error))
+    }
+
+    /// Sends a request and waits for the frame of its reply.
+    pub(crate) async fn exchange(&self, request: Encoded) -> Result<Reply, Error> {
+        let Encoded { opcode, reply: expected, payload, may_repeat, needed } = request;
         self.shared().yield_without_runtime().await;
-        let payload = message.encode_to_vec();
         self.check_frame(payload.len())?;
         let (reply, answer) = oneshot::channel();
         let id = self.shared().next_request();
-        self.shared().command(Command::Request(Request { id, opcode, payload, repeat, needed, refused: 0, reply }))?;
+        self.shared().command(Command::Request(Request { id, opcode, payload, may_repeat, needed, refused: 0, reply }))?;
         let mut waiting = Waiting { shared: self.shared(), id: Some(id), answer };
         let answered = (&mut waiting.answer).await;
         waiting.id = None;
-        answered.unwrap_or(Err(Error::Closed))
+        answered.unwrap_or(Err(Error::Closed))?.expect(expected)
     }
 
     pub(crate) async fn open_consume(

@@ -1,11 +1,10 @@
 //! Questions about a broker's cluster, and its changes: one method each, over the broker's own messages.
 
 use qwerq_proto::wire::cluster_change::Change;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::request::Repeat;
 
 pub use qwerq_proto::wire::{ClusterMember, ClusterStatusResponse as ClusterStatus};
 
@@ -15,7 +14,7 @@ impl Client {
     /// # Errors
     /// `unsupported` when the broker runs alone; see [`Error`].
     pub async fn cluster_status(&self) -> Result<ClusterStatus, Error> {
-        self.request(Opcode::ClusterStatus, &wire::ClusterStatus {}, Opcode::ClusterStatusResponse, Repeat::Safe).await
+        self.ask(op::ClusterStatus, &wire::ClusterStatus {}).await
     }
 
     /// The version of the broker or node that this client is connected to, or was last.
@@ -51,6 +50,6 @@ impl Client {
 
     /// The leader that carries a change out may not lead at its end, so that another one is asked again.
     async fn change(&self, change: Change) -> Result<(), Error> {
-        self.command(Opcode::ClusterChange, &wire::ClusterChange { change: Some(change) }, Repeat::Safe).await
+        self.ask(op::ClusterChange, &wire::ClusterChange { change: Some(change) }).await.map(drop)
     }
 }

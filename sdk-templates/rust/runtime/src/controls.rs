@@ -6,12 +6,11 @@
 use std::time::Duration;
 
 use qwerq_proto::wire::control::Change;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, op, wire};
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::filters;
-use crate::request::Repeat;
 use crate::subscription::StartAt;
 use crate::wire_time::millis;
 
@@ -85,7 +84,7 @@ impl Client {
 
     async fn control(&self, target: &Target, change: Change) -> Result<wire::Controlled, Error> {
         let needed = filters::needed().filter(|_| matches!(&change, Change::Update(changes) if changes.filter.is_some()));
-        self.ask_needing(needed, Opcode::Control, &target.request(change), Repeat::Safe).await?.decode(Opcode::Controlled)
+        self.ask_needing(needed, op::Control, &target.request(change)).await
     }
 
     /// Creates a consumer group that has own options from its first delivery on.
@@ -95,7 +94,7 @@ impl Client {
     pub async fn create_group_with(&self, queue: &str, group: &str, start_at: StartAt, options: wire::QueueOptions) -> Result<(), Error> {
         let change = Change::Update(wire::OptionChanges { set: Some(options), inherit: Vec::new(), filter: None });
         let request = wire::Control { create_at: Some(start_at.into_wire()), ..Target::queue(queue).group(group).request(change) };
-        self.request::<wire::Controlled>(Opcode::Control, &request, Opcode::Controlled, Repeat::Unsafe).await.map(drop)
+        self.ask(op::Control, &request).await.map(drop)
     }
 
     /// The pauses of a queue and its groups, and the groups' own options and filters. A broker that is too old has none.
@@ -104,7 +103,7 @@ impl Client {
     /// # Errors
     /// `queue-not-found`; see [`Error`].
     pub async fn controls(&self, queue: &str) -> Result<wire::Controls, Error> {
-        match self.request(Opcode::ControlsGet, &wire::QueueName { name: queue.to_owned() }, Opcode::Controls, Repeat::Safe).await {
+        match self.ask(op::ControlsGet, &wire::QueueName { name: queue.to_owned() }).await {
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
                 Ok(wire::Controls { queue: queue.to_owned(), ..wire::Controls::default() })
             }
@@ -135,7 +134,7 @@ impl Client {
         let mut list = wire::QueueList { limit: QUEUES_AT_ONCE, with_setup, ..wire::QueueList::default() };
         let mut all = wire::QueueListResponse::default();
         loop {
-            let listed: wire::QueueListResponse = self.request(Opcode::QueueList, &list, Opcode::QueueListResponse, Repeat::Safe).await?;
+            let listed = self.ask(op::QueueList, &list).await?;
             all.queues.extend(listed.queues);
             all.controls.extend(listed.controls);
             all.labels.extend(listed.labels);
@@ -152,6 +151,6 @@ impl Client {
     /// See [`Client::pause`].
     pub async fn list_lanes(&self, queue: &str, group: Option<&str>, limit: u32) -> Result<wire::Lanes, Error> {
         let request = wire::LaneList { queue: queue.to_owned(), group: group.unwrap_or_default().to_owned(), limit };
-        self.request(Opcode::LaneList, &request, Opcode::Lanes, Repeat::Safe).await
+        self.ask(op::LaneList, &request).await
     }
 }

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use qwerq_proto::error_kind::Tally;
 use qwerq_proto::rate::Pace;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, op, wire};
 use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
@@ -19,7 +19,7 @@ use crate::error::{Error, Refusal};
 use crate::feature::{Feature, Needed};
 use crate::filters::{self, Searched};
 use crate::id::MessageId;
-use crate::request::Repeat;
+use crate::request::Encoded;
 use crate::wire_time::epoch_millis;
 
 pub use qwerq_proto::wire::DeadLetterKind;
@@ -200,8 +200,8 @@ impl<'a> DeadLetterSelection<'a> {
             return Ok(DeadLetterPage::default());
         }
         let request = self.to_wire(&Progress { from_seq, left: self.filter.max })?;
-        let reply = self.client.ask_needing(self.needed(), Opcode::DeadLetters, &request, Repeat::Safe).await?;
-        let page = Fetched::decode(&reply.expect(Opcode::Fetched)?)?;
+        let reply = self.client.exchange(Encoded::new(self.needed(), op::DeadLetters, &request)).await?;
+        let page = Fetched::decode(&reply.payload)?;
         page.searched.iter().for_each(self.watcher.0);
         Ok(DeadLetterPage { letters: page.arrivals.into_iter().map(Peeked::new).collect(), next_seq: page.next_seq })
     }
@@ -211,11 +211,9 @@ impl<'a> DeadLetterSelection<'a> {
     /// # Errors
     /// See [`DeadLetterSelection`].
     pub async fn by_error(&self) -> Result<DeadLetterKinds, Error> {
-        let needed = self.needed().or(Feature::Status.needed_for("dead letters by error"));
         let (mut tally, mut progress) = (Tally::default(), Progress::start(&self.filter));
         while progress.left != Some(0) {
-            let reply = self.client.ask_needing(needed, Opcode::DeadLettersByError, &self.to_wire(&progress)?, Repeat::Safe).await?;
-            let piece: wire::DeadLetterKinds = reply.decode(Opcode::DeadLetterKinds)?;
+            let piece = self.client.ask_needing(self.needed(), op::DeadLettersByError, &self.to_wire(&progress)?).await?;
             piece.searched.iter().for_each(self.watcher.0);
             let counted = piece.kinds.iter().map(|kind| kind.count).sum();
             piece.kinds.into_iter().for_each(|kind| tally.add(kind));
@@ -262,8 +260,7 @@ impl<'a> DeadLetterSelection<'a> {
                 end_seq,
             };
             let began = Instant::now();
-            let piece: wire::Redriven =
-                self.client.ask_needing(needed, Opcode::Redrive, &request, Repeat::Unsafe).await?.decode(Opcode::Redriven)?;
+            let piece = self.client.ask_needing(needed, op::Redrive, &request).await?;
             piece.searched.iter().for_each(self.watcher.0);
             total.redriven += piece.redriven;
             total.refused += piece.refused;
@@ -286,8 +283,7 @@ impl<'a> DeadLetterSelection<'a> {
     pub async fn purge(&self) -> Result<u64, Error> {
         let (mut removed, mut progress) = (0, Progress::start(&self.filter));
         while progress.left != Some(0) {
-            let reply = self.client.ask_needing(self.needed(), Opcode::DeadLettersPurge, &self.to_wire(&progress)?, Repeat::Unsafe).await?;
-            let piece: wire::Purged = reply.decode(Opcode::QueuePurged)?;
+            let piece = self.client.ask_needing(self.needed(), op::DeadLettersPurge, &self.to_wire(&progress)?).await?;
             piece.searched.iter().for_each(self.watcher.0);
             removed += piece.messages;
             if !progress.goes_on(piece.messages, piece.next_seq)? {

@@ -2,41 +2,10 @@
 //!
 //! Only the connection that writes a frame knows its broker, so `session` checks for the feature each time that it sends.
 
-use qwerq_proto::{DEAD_LETTER_QUEUE, ErrorCode, FLOW_CONTROL, GROUPS, STATUS, V0_1_1, VALUES, queue_option, wire};
+pub(crate) use qwerq_proto::feature::{Feature, Needed};
+use qwerq_proto::{ErrorCode, queue_option, wire};
 
 use crate::error::Error;
-
-/// A feature that the client asks each broker for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Feature {
-    FlowControl,
-    Status,
-    Values,
-    Groups,
-    DeadLetterQueue,
-    V0_1_1,
-}
-
-impl Feature {
-    pub(crate) const ALL: [Feature; 6] =
-        [Feature::FlowControl, Feature::Status, Feature::Values, Feature::Groups, Feature::DeadLetterQueue, Feature::V0_1_1];
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Feature::FlowControl => FLOW_CONTROL,
-            Feature::Status => STATUS,
-            Feature::Values => VALUES,
-            Feature::Groups => GROUPS,
-            Feature::DeadLetterQueue => DEAD_LETTER_QUEUE,
-            Feature::V0_1_1 => V0_1_1,
-        }
-    }
-
-    /// `what` completes the error "the broker is too old for ...".
-    pub(crate) fn needed_for(self, what: &'static str) -> Option<Needed> {
-        Some(Needed { feature: self, what })
-    }
-}
 
 /// The features that a broker has granted.
 #[derive(Debug, Clone, Copy, Default)]
@@ -50,13 +19,6 @@ impl Features {
     pub(crate) fn has(self, feature: Feature) -> bool {
         self.0[feature as usize]
     }
-}
-
-/// A feature that a request needs, and what for.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Needed {
-    pub(crate) feature: Feature,
-    pub(crate) what: &'static str,
 }
 
 /// The newest feature that a queue's options need.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use qwerq_proto::wire::control::Change;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, op, wire};
 
 use crate::client::Client;
 use crate::controls::Target;
@@ -14,7 +14,7 @@ use crate::delivery::Peeked;
 use crate::delivery_decoder::Fetched;
 use crate::error::Error;
 use crate::feature::{Feature, Needed};
-use crate::request::Repeat;
+use crate::request::Encoded;
 use crate::subscription::{ConsumeOptions, StartAt, Subscription};
 use crate::subscription_buffer::SubscriptionBuffer;
 
@@ -53,8 +53,8 @@ impl Client {
     /// `invalid-expression`, `contract-required`, `queue-not-found`, `unsupported` if the broker is too old; see [`Error`].
     pub async fn search(&self, queue: &str, expression: &str, from_seq: u64, max: u32) -> Result<SearchStep, Error> {
         let request = wire::Peek { queue: queue.to_owned(), from_seq, max, start_at: None, filter: checked(expression)? };
-        let reply = self.ask_needing(needed(), Opcode::Peek, &request, Repeat::Safe).await?;
-        let Fetched { arrivals, next_seq, searched } = Fetched::decode(&reply.expect(Opcode::Fetched)?)?;
+        let reply = self.exchange(Encoded::new(needed(), op::Peek, &request)).await?;
+        let Fetched { arrivals, next_seq, searched } = Fetched::decode(&reply.payload)?;
         Ok(SearchStep { messages: arrivals.into_iter().map(Peeked::new).collect(), next_seq, searched: searched.unwrap_or_default() })
     }
 
@@ -84,7 +84,7 @@ impl Client {
     ) -> Result<wire::Controlled, Error> {
         let change = Change::Update(wire::OptionChanges { set: Some(options), inherit: Vec::new(), filter: Some(checked(expression)?) });
         let request = wire::Control { create_at: Some(start_at.into_wire()), ..Target::queue(queue).group(group).request(change) };
-        self.ask_needing(needed(), Opcode::Control, &request, Repeat::Unsafe).await?.decode(Opcode::Controlled)
+        self.ask_needing(needed(), op::Control, &request).await
     }
 
     /// Gives a consumer group another filter, or none. It also applies to the messages that wait. One that no group takes any more

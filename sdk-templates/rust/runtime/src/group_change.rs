@@ -4,13 +4,12 @@
 //! about groups.
 
 use qwerq_proto::wire::control::Change;
-use qwerq_proto::{Opcode, change_effect, wire};
+use qwerq_proto::{change_effect, op, wire};
 
 use crate::admin::group_request;
 use crate::client::Client;
 use crate::error::Error;
 use crate::feature::Feature;
-use crate::request::Repeat;
 use crate::subscription::StartAt;
 
 /// A change of a consumer group. See [`Client::change_group`].
@@ -53,11 +52,11 @@ impl Client {
     /// # Errors
     /// `group-not-found`, `queue-not-found`; see [`Error`].
     pub async fn change_group(&self, queue: &str, group: &str, change: GroupChange) -> Result<Option<GroupEffect>, Error> {
-        let (opcode, repeat) = match change {
-            GroupChange::Delete => (Opcode::GroupDelete, Repeat::Unsafe),
-            GroupChange::Seek(_) => (Opcode::Seek, Repeat::Safe),
-        };
-        self.request(opcode, &change.request(queue, group), Opcode::Done, repeat).await.map(GroupEffect::of)
+        let request = change.request(queue, group);
+        Ok(GroupEffect::of(match change {
+            GroupChange::Delete => self.ask(op::GroupDelete, &request).await?,
+            GroupChange::Seek(_) => self.ask(op::Seek, &request).await?,
+        }))
     }
 
     /// Counts what [`Client::change_group`] would do, and changes nothing.
@@ -65,7 +64,7 @@ impl Client {
     /// # Errors
     /// `group-not-found`, `queue-not-found`, and `unsupported` if the broker is too old to count; see [`Error`].
     pub async fn preview_group_change(&self, queue: &str, group: &str, change: GroupChange) -> Result<GroupEffect, Error> {
-        let done = self.request(Opcode::GroupPreview, &change.request(queue, group), Opcode::Done, Repeat::Safe).await?;
+        let done = self.ask(op::GroupPreview, &change.request(queue, group)).await?;
         GroupEffect::of(done).ok_or_else(|| Error::protocol("the reply to GROUP_PREVIEW has no counts"))
     }
 
@@ -77,12 +76,11 @@ impl Client {
         if groups.is_empty() {
             return Ok(wire::Controlled::default());
         }
-        let repeat = if groups.iter().any(|group| group.create_at.is_some()) { Repeat::Unsafe } else { Repeat::Safe };
         let wire::GroupUpdate { group, update, create_at } = groups.remove(0);
         let change = Some(Change::Update(update.unwrap_or_default()));
         let request = wire::Control { queue: queue.to_owned(), group, lane: None, change, create_at, others: groups };
         let needed = Feature::V0_1_1.needed_for("a change of several groups in one step");
-        self.ask_needing(needed, Opcode::Control, &request, repeat).await?.decode(Opcode::Controlled)
+        self.ask_needing(needed, op::Control, &request).await
     }
 
     /// Counts the messages that new filters or lower limits would take from groups, and changes nothing. It reads the whole backlog.
@@ -90,9 +88,9 @@ impl Client {
     /// # Errors
     /// Those that the change itself would have, and `unsupported` before version 0.1.1.
     pub async fn preview_change(&self, mut request: wire::ChangePreview) -> Result<wire::ChangeEffect, Error> {
-        let (needed, mut effect) = (Feature::V0_1_1.needed_for("the preview of a change"), wire::ChangeEffect::default());
+        let mut effect = wire::ChangeEffect::default();
         loop {
-            let step = self.ask_needing(needed, Opcode::ChangePreview, &request, Repeat::Safe).await?.decode(Opcode::ChangeEffect)?;
+            let step = self.ask(op::ChangePreview, &request).await?;
             if !change_effect::add_step(&mut effect, step, &mut request) {
                 return Ok(effect);
             }

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::feature::Feature;
-use crate::request::Repeat;
 use crate::wire_time::millis;
 
 impl Client {
@@ -16,9 +14,7 @@ impl Client {
     /// # Errors
     /// `queue-not-found`, `unsupported` if the broker is too old; see [`Error`].
     pub async fn refusals(&self, queue: &str) -> Result<Vec<wire::Refusal>, Error> {
-        let (needed, request) = (Feature::Status.needed_for("the list of refusals"), wire::QueueName { name: queue.to_owned() });
-        let reply = self.ask_needing(needed, Opcode::RefusalsGet, &request, Repeat::Safe).await?;
-        Ok(reply.decode::<wire::Refusals>(Opcode::Refusals)?.refusals)
+        Ok(self.ask(op::RefusalsGet, &wire::QueueName { name: queue.to_owned() }).await?.refusals)
     }
 
     /// The figures of a queue in the last `span`, which is at most a week. `None` gives the sums of all queues that the token may look at.
@@ -28,7 +24,6 @@ impl Client {
     /// `queue-not-found`, `invalid-argument` for a longer span, `unsupported` if the broker is too old; see [`Error`].
     pub async fn history(&self, queue: Option<&str>, span: Duration) -> Result<wire::HistoryResponse, Error> {
         let request = wire::History { queue: queue.unwrap_or_default().to_owned(), span_ms: millis(span) };
-        let reply = self.ask_needing(Feature::Status.needed_for("history"), Opcode::History, &request, Repeat::Safe).await?;
-        reply.decode(Opcode::HistoryResponse)
+        self.ask(op::History, &request).await
     }
 }

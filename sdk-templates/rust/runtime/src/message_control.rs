@@ -4,15 +4,13 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 
 use crate::client::Client;
 use crate::delivery::Peeked;
 use crate::delivery_decoder::Arrival;
 use crate::error::Error;
-use crate::feature::Feature;
 use crate::id::MessageId;
-use crate::request::{Repeat, Reply};
 
 pub use qwerq_proto::wire::{FailedAttempt, MessageList, MessageState, MessageStates};
 
@@ -36,7 +34,7 @@ impl Client {
     /// # Errors
     /// `queue-not-found`, `group-not-found`, `invalid-argument`, `unsupported` if the broker is too old; see [`Error`].
     pub async fn list_messages(&self, list: &MessageList) -> Result<MessageStates, Error> {
-        self.ask_about_messages(Opcode::MessageList, list, Repeat::Safe).await?.decode(Opcode::MessageStates)
+        self.ask(op::MessageList, list).await
     }
 
     /// The message at a position, with its state in one group or in all groups.
@@ -58,7 +56,7 @@ impl Client {
 
     async fn find_message(&self, mut name: wire::MessageName) -> Result<MessageInfo, Error> {
         loop {
-            match self.ask_about_messages(Opcode::MessageGet, &name, Repeat::Safe).await?.decode(Opcode::MessageInfo)? {
+            match self.ask(op::MessageGet, &name).await? {
                 wire::MessageInfo { message: Some(message), states, .. } => {
                     let encoded = Bytes::from(message.encode_to_vec());
                     return Ok(MessageInfo { message: Peeked::new(Arrival::decode(&encoded, &encoded)?), states });
@@ -76,7 +74,7 @@ impl Client {
     /// `wrong-message-state` if the group has settled the message or has not tried it, `group-required`, and those of
     /// [`Client::message`]. After [`Error::Disconnected`] the change may be made or not; [`Client::message`] shows which.
     pub async fn retry_message(&self, queue: &str, group: &str, seq: u64) -> Result<(), Error> {
-        self.change_message(Opcode::MessageRetry, &named(queue, group, Some(seq))).await
+        self.ask(op::MessageRetry, &named(queue, group, Some(seq))).await.map(drop)
     }
 
     /// Makes a message a dead letter of one group, whatever the queue's `on_failure` is. `reason` becomes its error, and may be empty.
@@ -84,7 +82,7 @@ impl Client {
     /// # Errors
     /// As [`Client::retry_message`], but the message need not have been tried. It must not be a dead letter.
     pub async fn reject_message(&self, queue: &str, group: &str, seq: u64, reason: &str) -> Result<(), Error> {
-        self.change_message(Opcode::MessageReject, &wire::MessageName { reason: reason.to_owned(), ..named(queue, group, Some(seq)) }).await
+        self.ask(op::MessageReject, &wire::MessageName { reason: reason.to_owned(), ..named(queue, group, Some(seq)) }).await.map(drop)
     }
 
     /// Settles a message for one group without handling it.
@@ -92,14 +90,6 @@ impl Client {
     /// # Errors
     /// As [`Client::retry_message`], but the message need not have been tried.
     pub async fn drop_message(&self, queue: &str, group: &str, seq: u64) -> Result<(), Error> {
-        self.change_message(Opcode::MessageDrop, &named(queue, group, Some(seq))).await
-    }
-
-    async fn change_message(&self, opcode: Opcode, name: &wire::MessageName) -> Result<(), Error> {
-        self.ask_about_messages(opcode, name, Repeat::Unsafe).await?.expect(Opcode::Done).map(drop)
-    }
-
-    async fn ask_about_messages(&self, opcode: Opcode, request: &impl prost::Message, repeat: Repeat) -> Result<Reply, Error> {
-        self.ask_needing(Feature::Status.needed_for("requests about single messages"), opcode, request, repeat).await
+        self.ask(op::MessageDrop, &named(queue, group, Some(seq))).await.map(drop)
     }
 }

@@ -2,13 +2,12 @@
 //!
 //! These requests change nothing. The audit trail records one only if its right is missing.
 
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, op, wire};
 
 use crate::admin::group_request;
 use crate::client::Client;
 use crate::error::Error;
 use crate::feature;
-use crate::request::Repeat;
 
 impl Client {
     /// Checks that the broker knows these options of a queue. The queue need not exist.
@@ -18,8 +17,8 @@ impl Client {
     pub async fn check_knows_options(&self, queue: &str, options: &wire::QueueOptions) -> Result<(), Error> {
         let Some(needed) = feature::needed_by(options) else { return Ok(()) };
         let request = wire::QueueName { name: queue.to_owned() };
-        let reply = self.ask_needing(Some(needed), Opcode::QueueInfo, &request, Repeat::Safe).await;
-        unless(ErrorCode::Unsupported, reply.and_then(|reply| reply.decode::<wire::QueueInfo>(Opcode::QueueInfoResponse)))
+        let reply = self.ask_needing(Some(needed), op::QueueInfo, &request).await;
+        unless(ErrorCode::Unsupported, reply)
     }
 
     /// Checks that the token has the right `manage` for a queue. It passes if the broker is too old to say.
@@ -27,7 +26,7 @@ impl Client {
     /// # Errors
     /// `forbidden`; see [`Error`].
     pub async fn check_may_manage(&self, queue: &str) -> Result<(), Error> {
-        unless(ErrorCode::Forbidden, self.command(Opcode::GroupPreview, &group_request(queue, "", None), Repeat::Safe).await)
+        unless(ErrorCode::Forbidden, self.ask(op::GroupPreview, &group_request(queue, "", None)).await)
     }
 
     /// Checks that the broker takes messages with an [attachment](crate::PublishOptions::attachment) for a queue from this token.
@@ -36,8 +35,8 @@ impl Client {
     /// `unsupported` before version 0.1.1, `forbidden` without the right `manage`; see [`Error`].
     pub async fn check_may_publish_attachments(&self, queue: &str) -> Result<(), Error> {
         let (needed, request) = (feature::Feature::V0_1_1.needed_for("the attributes of SQS"), group_request(queue, "", None));
-        let reply = self.ask_needing(needed, Opcode::GroupPreview, &request, Repeat::Safe).await;
-        match reply.and_then(|reply| reply.expect(Opcode::Done)) {
+        let reply = self.ask_needing(needed, op::GroupPreview, &request).await;
+        match reply {
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => Err(error),
             outcome => unless(ErrorCode::Forbidden, outcome),
         }
@@ -50,7 +49,7 @@ impl Client {
     pub async fn check_may_publish(&self, queue: &str) -> Result<(), Error> {
         // It names no message.
         let request = wire::CancelDelayed { queue: queue.to_owned(), ..wire::CancelDelayed::default() };
-        let reply = self.request::<wire::DelayedCancelled>(Opcode::CancelDelayed, &request, Opcode::DelayedCancelled, Repeat::Safe).await;
+        let reply = self.ask(op::CancelDelayed, &request).await;
         unless(ErrorCode::Forbidden, reply)
     }
 }

@@ -3,21 +3,29 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use prost::Message;
 use qwerq_proto::Opcode;
+use qwerq_proto::op::Operation;
 use tokio::sync::oneshot;
 
 use crate::error::Error;
 use crate::feature::Needed;
 use crate::lease::Leases;
 
-/// Whether a request that may have been carried out may be sent again on the next connection.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Repeat {
-    /// Twice is like once.
-    Safe,
-    /// Only if it was never written.
-    Unsafe,
+/// An encoded request, with what the table of opcodes says about it.
+pub(crate) struct Encoded {
+    pub(crate) opcode: Opcode,
+    pub(crate) reply: Opcode,
+    pub(crate) payload: Vec<u8>,
+    pub(crate) may_repeat: bool,
+    pub(crate) needed: Option<Needed>,
+}
+
+impl Encoded {
+    /// `needed` is a feature that its fields need. It must not be older than the feature of the opcode.
+    pub(crate) fn new<O: Operation>(needed: Option<Needed>, _: O, request: &O::Request) -> Encoded {
+        let (payload, may_repeat) = (O::encode(request), O::may_repeat(request));
+        Encoded { opcode: O::OPCODE, reply: O::REPLY, payload, may_repeat, needed: needed.or(O::feature()) }
+    }
 }
 
 /// A request on its way.
@@ -26,7 +34,8 @@ pub(crate) struct Request {
     pub(crate) id: u32,
     pub(crate) opcode: Opcode,
     pub(crate) payload: Vec<u8>,
-    pub(crate) repeat: Repeat,
+    /// Whether it may be sent again on the next connection after it was written.
+    pub(crate) may_repeat: bool,
     /// The feature that its broker must have.
     pub(crate) needed: Option<Needed>,
     /// How often the broker has answered `overloaded`.
@@ -50,17 +59,17 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
-    /// The payload of a frame of that opcode.
-    pub(crate) fn expect(self, expected: Opcode) -> Result<Bytes, Error> {
+    /// Refuses a frame of another opcode.
+    pub(crate) fn expect(self, expected: Opcode) -> Result<Reply, Error> {
         if self.opcode == expected as u8 {
-            return Ok(self.payload);
+            return Ok(self);
         }
         let got = Opcode::from_u8(self.opcode).map_or("an unknown opcode", Opcode::name);
         Err(Error::protocol(format_args!("the broker answered {got} instead of {}", expected.name())))
     }
+}
 
-    /// The message that a frame of that opcode carries.
-    pub(crate) fn decode<R: Message + Default>(self, expected: Opcode) -> Result<R, Error> {
-        R::decode(self.expect(expected)?).map_err(|error| Error::protocol(format_args!("{} does not decode: {error}", expected.name())))
-    }
+/// The error for a reply whose payload is not its message.
+pub(crate) fn undecodable(reply: Opcode, error: &prost::DecodeError) -> Error {
+    Error::protocol(format_args!("{} does not decode: {error}", reply.name()))
 }

@@ -2,13 +2,11 @@
 //!
 //! A change needs the rights `manage` and `publish` for the queue. A broker that is too old for schedules gives `unsupported`.
 
-use qwerq_proto::Opcode;
-use qwerq_proto::wire::{Done, ScheduleInfo, ScheduleList, ScheduleListResponse, ScheduleName, ScheduleSet};
+use qwerq_proto::op;
+use qwerq_proto::wire::{ScheduleInfo, ScheduleList, ScheduleName, ScheduleSet};
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::feature::Feature;
-use crate::request::Repeat;
 
 impl Client {
     /// Creates a schedule, which publishes a message at set times. Creating the same one again changes nothing.
@@ -16,7 +14,7 @@ impl Client {
     /// # Errors
     /// `schedule-exists`, `invalid-argument`, `schema-violation`; see [`Error`].
     pub async fn create_schedule(&self, schedule: &ScheduleSet) -> Result<ScheduleInfo, Error> {
-        self.about_schedules(Opcode::ScheduleCreate, schedule, Opcode::ScheduleInfoResponse, Repeat::Safe).await
+        self.ask(op::ScheduleCreate, schedule).await
     }
 
     /// Changes the fields of a schedule that are set. It begins anew if its times change, or if the broker's clock was set back.
@@ -24,7 +22,7 @@ impl Client {
     /// # Errors
     /// `schedule-not-found`, `invalid-argument`, `schema-violation`; see [`Error`].
     pub async fn update_schedule(&self, schedule: &ScheduleSet) -> Result<ScheduleInfo, Error> {
-        self.about_schedules(Opcode::ScheduleUpdate, schedule, Opcode::ScheduleInfoResponse, Repeat::Safe).await
+        self.ask(op::ScheduleUpdate, schedule).await
     }
 
     /// A schedule with its message, its next times and its last run.
@@ -32,7 +30,7 @@ impl Client {
     /// # Errors
     /// `schedule-not-found`; see [`Error`].
     pub async fn schedule_info(&self, queue: &str, name: &str) -> Result<ScheduleInfo, Error> {
-        self.about_schedules(Opcode::ScheduleInfo, &named(queue, name), Opcode::ScheduleInfoResponse, Repeat::Safe).await
+        self.ask(op::ScheduleInfo, &named(queue, name)).await
     }
 
     /// The schedules of a queue, or of all queues that the token may look at, without their messages.
@@ -42,8 +40,7 @@ impl Client {
     pub async fn list_schedules(&self, queue: Option<&str>) -> Result<Vec<ScheduleInfo>, Error> {
         let (mut list, mut all) = (ScheduleList { queue: queue.unwrap_or_default().to_owned(), after: String::new() }, Vec::new());
         loop {
-            let page: ScheduleListResponse =
-                self.about_schedules(Opcode::ScheduleList, &list, Opcode::ScheduleListResponse, Repeat::Safe).await?;
+            let page = self.ask(op::ScheduleList, &list).await?;
             all.extend(page.schedules);
             if page.next.is_empty() {
                 return Ok(all);
@@ -57,7 +54,7 @@ impl Client {
     /// # Errors
     /// `schedule-not-found`; see [`Error`].
     pub async fn pause_schedule(&self, queue: &str, name: &str) -> Result<ScheduleInfo, Error> {
-        self.about_schedules(Opcode::SchedulePause, &named(queue, name), Opcode::ScheduleInfoResponse, Repeat::Safe).await
+        self.ask(op::SchedulePause, &named(queue, name)).await
     }
 
     /// Lets a paused schedule go on with its next time.
@@ -65,7 +62,7 @@ impl Client {
     /// # Errors
     /// `schedule-not-found`; see [`Error`].
     pub async fn resume_schedule(&self, queue: &str, name: &str) -> Result<ScheduleInfo, Error> {
-        self.about_schedules(Opcode::ScheduleResume, &named(queue, name), Opcode::ScheduleInfoResponse, Repeat::Safe).await
+        self.ask(op::ScheduleResume, &named(queue, name)).await
     }
 
     /// Publishes the message of a schedule once, now. Its times stay as they are.
@@ -73,7 +70,7 @@ impl Client {
     /// # Errors
     /// `schedule-not-found`, and those of a publish; see [`Error`].
     pub async fn run_schedule(&self, queue: &str, name: &str) -> Result<ScheduleInfo, Error> {
-        self.about_schedules(Opcode::ScheduleRun, &named(queue, name), Opcode::ScheduleInfoResponse, Repeat::Unsafe).await
+        self.ask(op::ScheduleRun, &named(queue, name)).await
     }
 
     /// Deletes a schedule. The messages that it has published stay.
@@ -81,17 +78,7 @@ impl Client {
     /// # Errors
     /// `schedule-not-found`; see [`Error`].
     pub async fn delete_schedule(&self, queue: &str, name: &str) -> Result<(), Error> {
-        self.about_schedules::<Done>(Opcode::ScheduleDelete, &named(queue, name), Opcode::Done, Repeat::Unsafe).await.map(drop)
-    }
-
-    async fn about_schedules<R: prost::Message + Default>(
-        &self,
-        opcode: Opcode,
-        request: &impl prost::Message,
-        expected: Opcode,
-        repeat: Repeat,
-    ) -> Result<R, Error> {
-        self.ask_needing(Feature::FlowControl.needed_for("schedules"), opcode, request, repeat).await?.decode(expected)
+        self.ask(op::ScheduleDelete, &named(queue, name)).await.map(drop)
     }
 }
 

@@ -3,15 +3,14 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 
 use crate::client::Client;
 use crate::delivery::Peeked;
 use crate::delivery_decoder::Arrival;
 use crate::error::Error;
-use crate::feature::Feature;
 use crate::fields::{Fields, Value, text};
-use crate::request::Repeat;
+use crate::request::Encoded;
 use crate::wire_time::from_epoch_millis;
 
 /// A stored message with its times.
@@ -48,7 +47,7 @@ impl Client {
     pub async fn peek_delayed(&self, queue: &str, after: Option<&str>, max: u32) -> Result<StoredPage, Error> {
         let request =
             wire::PeekDelayed { queue: queue.to_owned(), after: after.unwrap_or_default().to_owned(), max, delay_key: String::new() };
-        self.page("listing delayed messages", Opcode::PeekDelayed, &request).await
+        self.page(Encoded::new(None, op::PeekDelayed, &request)).await
     }
 
     /// Looks at the delayed message that has a delay key.
@@ -57,7 +56,7 @@ impl Client {
     /// See [`Client::peek_delayed`].
     pub async fn peek_delay_key(&self, queue: &str, delay_key: &str) -> Result<Option<StoredMessage>, Error> {
         let request = wire::PeekDelayed { queue: queue.to_owned(), delay_key: delay_key.to_owned(), ..wire::PeekDelayed::default() };
-        let page = self.page("listing delayed messages", Opcode::PeekDelayed, &request).await?;
+        let page = self.page(Encoded::new(None, op::PeekDelayed, &request)).await?;
         // An empty key would ask for the first of all messages.
         Ok(page.messages.into_iter().find(|found| found.message.delay_key.as_deref() == Some(delay_key)))
     }
@@ -69,12 +68,11 @@ impl Client {
     /// As [`Client::peek_delayed`]; `group-not-found`; `invalid-argument` if the connection was lost since the first page.
     pub async fn dump(&self, queue: &str, group: Option<&str>, after: Option<&str>) -> Result<StoredPage, Error> {
         let (group, after) = (group.unwrap_or_default().to_owned(), after.unwrap_or_default().to_owned());
-        self.page("a dump", Opcode::Dump, &wire::Dump { queue: queue.to_owned(), after, group }).await
+        self.page(Encoded::new(None, op::Dump, &wire::Dump { queue: queue.to_owned(), after, group })).await
     }
 
-    async fn page(&self, what: &'static str, opcode: Opcode, request: &impl prost::Message) -> Result<StoredPage, Error> {
-        let frame =
-            self.ask_needing(Feature::FlowControl.needed_for(what), opcode, request, Repeat::Safe).await?.expect(Opcode::StoredPage)?;
+    async fn page(&self, request: Encoded) -> Result<StoredPage, Error> {
+        let frame = self.exchange(request).await?.payload;
         let mut page = StoredPage::default();
         let mut fields = Fields::new(&frame);
         while let Some(field) = fields.next()? {

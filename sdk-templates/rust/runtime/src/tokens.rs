@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::feature::Feature;
-use crate::request::Repeat;
 
 pub use qwerq_proto::wire::{Token, TokenListResponse as TokenList, TokenRight};
 
@@ -18,7 +17,7 @@ impl Client {
     /// # Errors
     /// `forbidden` without the right `admin`; see [`Error`].
     pub async fn list_tokens(&self) -> Result<TokenList, Error> {
-        self.request(Opcode::TokenList, &wire::TokenList {}, Opcode::TokenListResponse, Repeat::Safe).await
+        self.ask(op::TokenList, &wire::TokenList {}).await
     }
 
     /// Makes a token of a secret that the caller has made, of which the broker gets the SHA-256 only. It ends after `valid`, if that is said.
@@ -36,7 +35,7 @@ impl Client {
         let secret_hash = Bytes::copy_from_slice(&secret_hash);
         let needs = Feature::Groups.needed_for("a token for one group").filter(|_| rights.iter().any(|right| right.queues.contains(':')));
         let create = wire::TokenCreate { name: name.to_owned(), rights, secret_hash, valid_ms: millis(valid) };
-        self.ask_needing(needs, Opcode::TokenCreate, &create, Repeat::Unsafe).await?.decode::<wire::Done>(Opcode::Done).map(|_| ())
+        self.ask_needing(needs, op::TokenCreate, &create).await.map(drop)
     }
 
     /// Gives a token another secret. The former one stays valid for `keep_former`, if that is said.
@@ -46,7 +45,7 @@ impl Client {
     pub async fn rotate_token(&self, name: &str, secret_hash: [u8; 32], keep_former: Option<Duration>) -> Result<(), Error> {
         let secret_hash = Bytes::copy_from_slice(&secret_hash);
         let rotate = wire::TokenRotate { name: name.to_owned(), secret_hash, keep_former_ms: millis(keep_former) };
-        self.command(Opcode::TokenRotate, &rotate, Repeat::Unsafe).await
+        self.ask(op::TokenRotate, &rotate).await.map(drop)
     }
 
     /// Revokes a token and ends its connections.
@@ -54,7 +53,7 @@ impl Client {
     /// # Errors
     /// `token-not-found`, `invalid-argument` for the last admin's, `forbidden`; see [`Error`].
     pub async fn revoke_token(&self, name: &str) -> Result<(), Error> {
-        self.command(Opcode::TokenRevoke, &wire::TokenRevoke { name: name.to_owned() }, Repeat::Unsafe).await
+        self.ask(op::TokenRevoke, &wire::TokenRevoke { name: name.to_owned() }).await.map(drop)
     }
 }
 

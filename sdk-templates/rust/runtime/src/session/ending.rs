@@ -13,7 +13,6 @@ use crate::error::Error;
 use crate::outcome::Outcome;
 use crate::publish_batch::{Batch, PublishQueue};
 use crate::reconnect::{Resumable, answer, fail_note, put_back, survivors};
-use crate::request::Repeat;
 use crate::settlement::{Note, Say, Settlement};
 use crate::shared::{AnyBuffer, Command};
 use crate::shutdown::{Close, Shutdown};
@@ -72,7 +71,7 @@ impl Session {
                 What::Publish(publish_queue, batch) => {
                     batches.extend(survivors(&self.shared, batch, maybe_stored, now).map(|b| (publish_queue, b)))
                 }
-                What::Request(request) if !maybe_stored || request.repeat == Repeat::Safe => {
+                What::Request(request) if !maybe_stored || request.may_repeat => {
                     self.resumable.requests.insert(request.id, request);
                 }
                 // Whoever does not wait any more needs no answer, here and below.
