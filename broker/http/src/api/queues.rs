@@ -186,7 +186,7 @@ pub(crate) async fn update(
     JsonBody(options): JsonBody<QueueOptions>,
 ) -> Result<Json<Queue>, Problem> {
     let changes = wire::QueueOptions::from(options);
-    let queue: wire::QueueInfo =
+    let queue =
         session.ask(op::QueueUpdate, &wire::QueueUpdate { name, options: Some(changes.clone()), ..wire::QueueUpdate::default() }).await?;
     let notes = queue_update::notes(&changes, &queue);
     Ok(Json(Queue { notes, ..Queue::of(&mut session, queue).await? }))
