@@ -74,3 +74,24 @@ jobs:
         env:
           CARGO_REGISTRY_TOKEN: ${{ steps.crates.outputs.token }}
           GH_TOKEN: ${{ github.token }}
+
+  # The manual of the newest release. A tag with a hyphen is a prerelease.
+  book:
+    if: ${{ !contains(github.ref_name, '-') }}
+    needs: [publish]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.pages.outputs.page_url }}
+    steps:
+      - uses: actions/checkout@v6
+      - run: cargo --locked xtask book
+      - uses: actions/upload-pages-artifact@v4
+        with:
+          path: target/book/html
+      - uses: actions/deploy-pages@v4
+        id: pages
