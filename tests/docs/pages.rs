@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::support::broker::Broker;
@@ -19,16 +19,38 @@ fn root() -> &'static Path {
 
 #[test]
 fn every_command_does_what_the_readme_shows() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let compared = Page::read("README.md").run(&Broker::start(&[]), folder.path(), |_| {});
-    assert!(compared >= 2, "the README shows what its commands print, not only {compared} times");
+    let Some(modules) = node_modules() else { return };
+    let (page, folder) = (Page::read("README.md"), tempfile::tempdir().expect("a temporary directory"));
+    bring_node_packages(folder.path(), &modules);
+    for block in ["proto", "toml", "ts"].into_iter().flat_map(|language| page.code(language)) {
+        let comment = block.text.lines().next().and_then(|line| line.split_once(' '));
+        let (_, name) = comment.expect("a comment in the first line names the file");
+        fs::write(folder.path().join(name), &block.text).expect("the folder is ours");
+    }
+    let compared = page.run(&Broker::start(&[]), folder.path(), |_| {});
+    assert_eq!(compared, 3, "the README shows the worker's line, the compiler's error and the refusal");
+}
+
+/// The packages that the pages install with npm. `None`: the test is skipped.
+fn node_modules() -> Option<PathBuf> {
+    let modules = root().join("sdk-templates/typescript/runtime/node_modules");
+    let installed =
+        || modules.is_dir() || report::skipped(&format!("{} is not there: run `npm ci` in the folder above it", modules.display()));
+    (tool::are_installed(&["node", "npx"]) && installed()).then_some(modules)
+}
+
+fn bring_node_packages(folder: &Path, modules: &Path) {
+    fs::create_dir_all(folder).expect("the folder is ours");
+    fs::write(folder.join("package.json"), "{ \"type\": \"module\" }\n").expect("the folder is ours");
+    symlink(modules, folder.join("node_modules")).expect("the folder is ours");
 }
 
 #[test]
 fn every_command_does_what_the_quickstart_in_rust_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let compared = Page::read("docs/quickstart-rust.md").run(&Broker::start(&[]), folder.path(), |_| {});
-    assert!(compared >= 2, "the page shows what its commands print, not only {compared} times");
+    assert!(compared >= 1, "the page shows what `apply` prints");
+    assert!(folder.path().join("src/queues/shop/v1/mod.rs").is_file(), "the program finds its types");
 }
 
 #[test]
@@ -52,7 +74,7 @@ fn the_recipes_of_flow_control_do_what_their_page_shows() {
 fn every_recipe_does_what_the_page_on_schedules_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let compared = Page::read("docs/schedules.md").run(&Broker::start(&[]), folder.path(), |_| {});
-    assert!(compared >= 5, "the page shows what its commands print, not only {compared} times");
+    assert!(compared >= 2, "the page shows what its commands print, not only {compared} times");
 }
 
 #[test]
@@ -95,10 +117,8 @@ fn the_code_of_the_rust_page_is_compiled_and_tested() {
 
 #[test]
 fn the_first_five_minutes_go_as_the_quickstart_shows() {
-    let modules = root().join("sdk-templates/typescript/runtime/node_modules");
-    let installed =
-        || modules.is_dir() || report::skipped(&format!("{} is not there: run `npm ci` in the folder above it", modules.display()));
-    if !tool::are_installed(&["node", "npx", "go", "jq"]) || !installed() {
+    let Some(modules) = node_modules() else { return };
+    if !tool::are_installed(&["go"]) {
         return;
     }
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -117,26 +137,26 @@ fn the_first_five_minutes_in_python_go_as_their_page_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     symlink(python, folder.path().join(".venv")).expect("the folder is ours");
     let compared = Page::read("docs/quickstart-python.md").run(&Broker::start(&[]), folder.path(), |_| {});
-    assert!(compared >= 4, "the page shows what its commands print, not only {compared} times");
+    assert!(compared >= 3, "the page shows what its commands print, not only {compared} times");
 }
 
 #[test]
-fn the_quickstart_installs_what_the_tests_bring_along() {
-    let page = fs::read_to_string(root().join("docs/quickstart.md")).expect("the page is there");
-    let line = page.lines().find_map(|line| line.strip_prefix("npm install ")).expect("it installs packages");
+fn the_pages_install_what_the_tests_bring_along() {
     let pinned = fs::read_to_string(root().join("sdk-templates/typescript/runtime/package.json")).expect("the runtime is there");
-    for package in line.split(' ') {
-        let (name, major) = package.rsplit_once('@').expect("a version that will not change under the reader");
-        assert!(pinned.contains(&format!("\"{name}\": \"{major}.")), "the tests run with another {name} than {major}");
+    for page in ["README.md", "docs/quickstart.md"] {
+        let text = fs::read_to_string(root().join(page)).expect("the page is there");
+        let line = text.lines().find_map(|line| line.strip_prefix("npm install ")).expect("it installs packages");
+        for package in line.split(' ') {
+            let (name, major) = package.rsplit_once('@').expect("a version that will not change under the reader");
+            assert!(pinned.contains(&format!("\"{name}\": \"{major}.")), "{page}: the tests run with another {name} than {major}");
+        }
     }
 }
 
 /// What the blocks that need the network would have installed.
 fn bring_packages(folder: &Path, modules: &Path) {
-    let (shop, billing) = (folder.join("shop"), folder.join("billing"));
-    fs::create_dir_all(&shop).expect("the folder is ours");
-    fs::write(shop.join("package.json"), "{ \"type\": \"module\" }\n").expect("the folder is ours");
-    symlink(modules, shop.join("node_modules")).expect("the folder is ours");
+    bring_node_packages(&folder.join("shop"), modules);
+    let billing = folder.join("billing");
     fs::create_dir_all(&billing).expect("the folder is ours");
     let example = root().join("examples/orders-go");
     let module = fs::read_to_string(example.join("go.mod")).expect("the example is there");

@@ -1,4 +1,4 @@
-//! docs/codegen.md, "Contracts in CI": its jobs do what the page says, run as they stand there.
+//! docs/ci.md: its jobs do what the page says, run as they stand there.
 
 use std::fs;
 use std::path::Path;
@@ -7,21 +7,20 @@ use std::process::{Command, Output};
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, done, stdout};
+use crate::support::page::Page;
 use crate::support::project::RUST_FROM_PROTO;
 use crate::support::repository::{Repository, git};
 
 const ORDER: &str = "syntax = \"proto3\";\npackage shop.v1;\nmessage Order {\n  string id = 1;\n  string note = 2;\n}\n";
 
-/// The texts of the section's blocks in a language: those that ask no broker, and those that ask one.
-fn jobs(language: &str) -> [Vec<String>; 2] {
-    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/codegen.md")).expect("docs/codegen.md is there");
-    let (_, section) = page.split_once("\n## Contracts in CI\n").expect("the page has this section, which is its last one");
-    let (offline, online) = section.split_once("\n### With a broker\n").expect("the section has this part");
-    [offline, online].map(|part| {
-        let fence = format!("```{language}\n");
-        let blocks = part.split(&*fence).skip(1);
-        blocks.map(|block| block.split("```").next().expect("a part").to_owned()).collect()
-    })
+/// The commands of the page's two jobs, each as a script: that of a pull request, and that after the merge.
+fn jobs() -> [String; 2] {
+    let script = |workflow: &str| {
+        let commands = workflow.lines().filter_map(|line| line.split_once("run: qwer-q "));
+        commands.map(|(_, command)| format!("qwer-q {command}\n")).collect::<String>()
+    };
+    let jobs: Vec<String> = Page::read("docs/ci.md").code("yaml").iter().map(|block| script(&block.text)).collect();
+    jobs.try_into().expect("the page has two jobs")
 }
 
 /// A shell with the binary on its path, in a folder.
@@ -48,8 +47,7 @@ fn register(folder: &Path, broker: &Broker, proto: &str) {
 
 #[test]
 fn a_pull_request_is_checked_by_one_job_that_asks_no_broker() {
-    let [scripts, _] = jobs("sh");
-    let [check] = &scripts[..] else { panic!("{scripts:?}") };
+    let [check, _] = &jobs();
     let repository = Repository::new(&[("qwerq.toml", RUST_FROM_PROTO), ("proto/order.proto", ORDER)]);
     let mut broker = Broker::start(&[]);
     broker.kill();
@@ -81,8 +79,7 @@ fn a_pull_request_is_checked_by_one_job_that_asks_no_broker() {
 
 #[test]
 fn the_lock_is_compared_with_the_broker() {
-    let [_, scripts] = jobs("sh");
-    let [verify, _] = &scripts[..] else { panic!("{scripts:?}") };
+    let verify = "qwer-q gen verify";
     let (folder, protos) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let broker = Broker::start(&[]);
     register(protos.path(), &broker, ORDER);
@@ -90,36 +87,25 @@ fn the_lock_is_compared_with_the_broker() {
     passes(folder.path(), &broker, "qwer-q gen");
     assert_eq!(passes(folder.path(), &broker, verify), "orders: the same, version 1\n");
     register(protos.path(), &broker, &ORDER.replace("}", "  int32 count = 3;\n}"));
-    contains_all(&passes(folder.path(), &broker, verify), &["compatible\n", "the contracts are newer"]);
+    let newer = shell(folder.path(), &broker, verify);
+    assert_eq!(newer.status.code(), Some(4));
+    contains_all(&stdout(&newer), &["compatible\n"]);
     register(protos.path(), &broker, &ORDER.replace("string note", "int32 note"));
     assert_eq!(shell(folder.path(), &broker, verify).status.code(), Some(5));
 }
 
 #[test]
 fn contracts_of_the_repository_are_registered_after_the_merge() {
-    let [_, scripts] = jobs("sh");
-    let [_, push] = &scripts[..] else { panic!("{scripts:?}") };
+    let [_, apply] = &jobs();
     let folder = tempfile::tempdir().expect("a folder");
     let config = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n";
     fs::write(folder.path().join("qwerq.toml"), config).expect("the file can be written");
     fs::write(folder.path().join("order.proto"), ORDER).expect("the file can be written");
     let broker = Broker::start(&[]);
-    passes(folder.path(), &broker, push);
-    passes(folder.path(), &broker, "qwer-q gen push --check");
+    passes(folder.path(), &broker, apply);
+    passes(folder.path(), &broker, "qwer-q apply --dry-run");
     fs::write(folder.path().join("order.proto"), ORDER.replace("string note", "int32 note")).expect("the file can be written");
-    let refused = shell(folder.path(), &broker, push);
+    let refused = shell(folder.path(), &broker, apply);
     assert_eq!(refused.status.code(), Some(1), "it breaks whoever reads orders");
     contains_all(&stdout(&refused), &["break: shop.v1.Order.note:"]);
-}
-
-#[test]
-fn workflows_run_the_same_commands() {
-    for (scripts, workflows) in jobs("sh").iter().zip(&jobs("yaml")) {
-        let [workflow] = &workflows[..] else { panic!("{workflows:?}") };
-        let commands: Vec<&str> = workflow.lines().filter_map(|line| line.split_once("run: qwer-q ")).map(|(_, command)| command).collect();
-        assert!(!commands.is_empty(), "{workflow}");
-        for command in commands {
-            assert!(scripts.iter().any(|script| script.contains(&format!("qwer-q {command}"))), "{command}");
-        }
-    }
 }

@@ -2,7 +2,7 @@
 
 // `apply` and `export`.
 mod apply;
-// The jobs for CI of docs/codegen.md.
+// The jobs for CI of docs/ci.md.
 mod ci;
 // The generated code that this repository keeps.
 mod committed;

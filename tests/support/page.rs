@@ -122,7 +122,8 @@ impl Page {
     fn run_block(&self, block: &Block, shown: Option<&str>, broker: &Broker, folder: &Path) {
         let ran = shell(&format!("exec 2>&1\n{}", block.text), broker, folder).finish();
         let printed = String::from_utf8(ran.stdout).expect("the output is text");
-        let refused = shown.is_some_and(|shown| shown.lines().any(|line| line.starts_with("error: ")));
+        // An error of `qwer-q`, or of the compiler of TypeScript.
+        let refused = shown.is_some_and(|shown| shown.lines().any(|line| line.starts_with("error: ") || line.contains(": error TS")));
         assert_eq!(ran.status.success(), !refused, "{}:{}: {printed}", self.name, block.line);
         if let Some(shown) = shown {
             assert_eq!(without_ids_and_times(&printed), without_ids_and_times(shown), "{}:{}", self.name, block.line);
