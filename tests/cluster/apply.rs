@@ -1,6 +1,6 @@
 //! `apply` and `export` with the address of a follower.
 
-use crate::nodes::Nodes;
+use crate::support::nodes::Nodes;
 
 #[test]
 fn apply_and_export_find_the_leader() {

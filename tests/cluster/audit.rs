@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::nodes::Nodes;
 use crate::support::http::ask;
+use crate::support::nodes::Nodes;
 
 #[test]
 fn the_next_leader_knows_who_has_changed_what() {

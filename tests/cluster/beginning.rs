@@ -2,8 +2,8 @@
 
 use qwerq_proto::wire;
 
-use crate::nodes::Nodes;
-use crate::session::Session;
+use crate::support::nodes::Nodes;
+use crate::support::session::Session;
 
 /// Publishes so many messages to the queue `q` of a node.
 fn publish(nodes: &Nodes, id: u64, count: u64) {

@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
 
-use crate::session::{Ended, Session};
 use crate::support::patience::{Wait, give_up, until_count};
+use crate::support::session::{Ended, Session};
 
 const QUEUE: &str = "orders";
 const CONSUMERS: u64 = 2;

@@ -145,7 +145,7 @@ async fn stored(client: &Client) -> BTreeMap<String, usize> {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_languages_go_on_when_the_leader_is_killed_and_what_they_published_is_there_once() {
     awaited("the next answer comes", async {
-        let mut nodes = Nodes::three();
+        let mut nodes = Nodes::formed(3);
         let seeds = nodes.seeds();
         let client = Client::connect(&seeds).await.expect("a leader is found");
         client.create_queue("log", QueueOptions { mode: Some("stream".to_owned()), ..QueueOptions::default() }).await.expect("made");
@@ -156,7 +156,7 @@ async fn three_languages_go_on_when_the_leader_is_killed_and_what_they_published
         programs.iter_mut().for_each(|(program, _)| program.read(BEFORE));
         reached.await.expect("it publishes");
         let first = nodes.leader();
-        nodes.node(first).kill();
+        nodes.kill(first);
         let mut acked = rust.await.expect("it goes on");
         for (program, _folder) in programs {
             acked.extend(program.end());
@@ -179,21 +179,22 @@ fn ended(output: &Output, exit: i32) -> String {
 
 #[test]
 fn a_cluster_is_shown_and_changed_from_every_side() {
-    let mut nodes = Nodes::three();
+    let mut nodes = Nodes::new(4, 3);
+    nodes.form();
     let leader = nodes.leader();
     let follower = (1..=3).find(|id| *id != leader).expect("there are three");
     let third = (1..=3).find(|id| ![leader, follower].contains(id)).expect("there are three");
-    let leader_http = nodes.node(leader).http.to_string();
+    let leader_http = nodes.http(leader).to_string();
 
     // The command line: any node answers, and asks the leader unless told not to.
     for id in 1..=3 {
-        let text = ended(&nodes.node(id).run(&["cluster", "status"]), 0);
+        let text = ended(&nodes.run(id, &["cluster", "status"]), 0);
         contains_all(&text, &[&format!("node {leader} leads; seen by node {leader}"), "follower", "LAG", "VERSION"]);
         until("each node has said its version", || {
-            let text = ended(&nodes.node(id).run(&["cluster", "status"]), 0);
+            let text = ended(&nodes.run(id, &["cluster", "status"]), 0);
             text.lines().filter(|row| row.contains(concat!(" ", env!("CARGO_PKG_VERSION"), " "))).count() == 3
         });
-        let local = ended(&nodes.node(id).run(&["cluster", "status", "--local", "--json"]), 0);
+        let local = ended(&nodes.run(id, &["cluster", "status", "--local", "--json"]), 0);
         let local: serde_json::Value = serde_json::from_str(&local).expect("JSON");
         assert_eq!((&local["node_id"], &local["leader"]), (&id.into(), &leader.into()));
         let lags = local["members"].as_array().expect("members").iter().filter(|member| member["lag"].is_u64()).count();
@@ -202,35 +203,34 @@ fn a_cluster_is_shown_and_changed_from_every_side() {
 
     // Probes: a follower is ready, but does not lead.
     for id in 1..=3 {
-        assert_eq!(nodes.node(id).get("/readyz").status, 200);
-        assert_eq!(nodes.node(id).get("/readyz?leader=true").status, if id == leader { 200 } else { 503 });
+        until("the node is ready", || nodes.get(id, "/readyz").status == 200);
+        assert_eq!(nodes.get(id, "/readyz?leader=true").status, if id == leader { 200 } else { 503 });
     }
 
     // REST: every node shows the cluster, the leader alone changes it and serves.
-    let node = nodes.node(follower);
-    let shown = node.get("/api/v1/cluster").ok();
+    let shown = nodes.get(follower, "/api/v1/cluster").ok();
     assert_eq!((&shown["role"], &shown["leader"]), (&"follower".into(), &leader.into()));
     let body = serde_json::json!({ "id": follower }).to_string();
     for (method, path, body) in
         [("POST", "/api/v1/cluster/transfer", body.as_str()), ("GET", "/api/v1/queues", ""), ("GET", "/api/v1/consumers", "")]
     {
-        let problem = ask(node.http, method, path, &[JSON], body.as_bytes()).problem(503, "not-leader");
+        let problem = ask(nodes.http(follower), method, path, &[JSON], body.as_bytes()).problem(503, "not-leader");
         assert_eq!(problem["details"]["leader_http"], leader_http.as_str(), "{path}");
     }
 
     // The dashboard: a follower has the cluster's page and a way to the leader.
-    let html = |node: &crate::support::nodes::Node, path: &str| ask(node.http, "GET", path, &[("accept", "text/html")], b"");
-    let page = html(node, "/cluster");
+    let html = |id: u64, path: &str| ask(nodes.http(id), "GET", path, &[("accept", "text/html")], b"");
+    let page = html(follower, "/cluster");
     assert_eq!(page.status, 200);
     contains_all(page.text(), &[&format!("href=\"http://{leader_http}/cluster\""), "This node follows", "aria-current=\"page\">Cluster"]);
-    let page = html(node, "/");
+    let page = html(follower, "/");
     assert_eq!(page.status, 503);
     contains_all(page.text(), &["Another node leads", &format!("href=\"http://{leader_http}/\"")]);
-    let page = html(nodes.node(leader), "/cluster");
+    let page = html(leader, "/cluster");
     assert!(!page.text().contains("This node follows") && page.text().contains("<strong>leader</strong>"), "{}", page.text());
 
     // Metrics: one leader, which knows how far the others are.
-    let metrics: Vec<String> = (1..=3).map(|id| nodes.node(id).get("/metrics").text().to_owned()).collect();
+    let metrics: Vec<String> = (1..=3).map(|id| nodes.get(id, "/metrics").text().to_owned()).collect();
     let leads = metrics.iter().filter(|page| page.contains("\nqwerq_cluster_is_leader 1\n")).count();
     assert_eq!(leads, 1);
     for page in &metrics {
@@ -240,35 +240,32 @@ fn a_cluster_is_shown_and_changed_from_every_side() {
     }
 
     // Leadership moves, by a command that was given to a node that does not lead.
-    let said = ended(&nodes.node(third).run(&["cluster", "transfer", &follower.to_string()]), 0);
+    let said = ended(&nodes.run(third, &["cluster", "transfer", &follower.to_string()]), 0);
     assert_eq!(said, format!("node {follower} leads\n"));
     assert_eq!(nodes.leader(), follower);
 
     // A node goes, and another one comes.
-    let unasked = nodes.run(&["cluster", "remove", &third.to_string()]);
+    let unasked = nodes.run_anywhere(&["cluster", "remove", &third.to_string()]);
     ended(&unasked, 2);
     contains_all(&stderr(&unasked), &["remove node", "--yes"]);
-    ended(&nodes.run(&["cluster", "remove", &third.to_string(), "--yes"]), 0);
-    nodes.node(third).kill();
-    nodes.all.retain(|node| node.id != third);
-    let fourth = nodes.add(4);
-    fourth.start();
-    let target = format!("4={}", fourth.raft);
-    assert_eq!(ended(&nodes.run(&["cluster", "add", &target]), 0), format!("node 4 at {} is a voting member\n", &target[2..]));
-    let voters = |status: &serde_json::Value| status["members"].as_array().expect("members").iter().filter(|m| m["voter"] == true).count();
-    nodes.until("three vote again", |status| voters(status) == 3);
+    ended(&nodes.run_anywhere(&["cluster", "remove", &third.to_string(), "--yes"]), 0);
+    nodes.kill(third);
+    nodes.start(4);
+    let target = format!("4={}", nodes.link(follower, 4).address);
+    assert_eq!(ended(&nodes.run_anywhere(&["cluster", "add", &target]), 0), format!("node 4 at {} is a voting member\n", &target[2..]));
+    nodes.until_members_are(&[leader.min(follower), leader.max(follower), 4]);
 
     // Nonsense is told with a next step.
-    let refused = nodes.run(&["cluster", "transfer", "77"]);
+    let refused = nodes.run_anywhere(&["cluster", "transfer", "77"]);
     ended(&refused, 1);
     contains_all(&stderr(&refused), &["error: invalid-argument", "77", "next: `qwer-q cluster status`"]);
 
     // Without a majority nobody leads, which is not the same as nobody being there.
-    let (left, gone) = nodes.all.split_first_mut().expect("there are three");
-    gone.iter_mut().for_each(crate::support::nodes::Node::kill);
+    nodes.kill(follower);
+    nodes.kill(4);
     let mut said = String::new();
     until("the node that is left has no leader", || {
-        let listed = left.run(&["queue", "list"]);
+        let listed = nodes.run(leader, &["queue", "list"]);
         said = stderr(&listed);
         listed.status.code() == Some(3)
     });

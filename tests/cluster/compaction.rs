@@ -6,9 +6,9 @@ use std::path::PathBuf;
 
 use qwerq_proto::{Opcode, wire};
 
-use crate::nodes::Nodes;
-use crate::session::Session;
 use crate::support::compaction::{has_compacted, killed_at};
+use crate::support::nodes::Nodes;
+use crate::support::session::Session;
 
 /// The node's identity, its vote and its log.
 fn files(nodes: &Nodes, id: u64) -> BTreeMap<PathBuf, Vec<u8>> {

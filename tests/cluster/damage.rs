@@ -7,10 +7,10 @@ use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
 
 use crate::checker::Load;
-use crate::nodes::Nodes;
-use crate::session::Session;
 use crate::support::child::Finish;
+use crate::support::nodes::Nodes;
 use crate::support::patience::until;
+use crate::support::session::Session;
 
 /// Publishes so much that logs are purged: a checkpoint is due at 64 MiB, and 160 MiB of the log are kept.
 fn publish_much(nodes: &Nodes, leader: u64) -> u64 {

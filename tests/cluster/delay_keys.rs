@@ -1,7 +1,7 @@
 //! Delay keys and cancels when another node leads.
 
-use crate::nodes::Nodes;
 use crate::support::cli::contains_all;
+use crate::support::nodes::Nodes;
 
 #[test]
 fn a_leader_that_was_filled_by_a_snapshot_has_the_keys_and_not_the_cancelled_messages() {

@@ -2,9 +2,9 @@
 
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
-use crate::nodes::Nodes;
-use crate::session::{Ended, Session};
 use crate::support::disk::SmallDisk;
+use crate::support::nodes::Nodes;
+use crate::support::session::{Ended, Session};
 
 /// Less than the reserve of a small disk, which publishes may not touch, also after the node has deleted its spare segment.
 const LEFT: u64 = 24 << 20;

@@ -3,8 +3,8 @@
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
 use crate::checker::Load;
-use crate::nodes::Nodes;
-use crate::session::{Ended, Session};
+use crate::support::nodes::Nodes;
+use crate::support::session::{Ended, Session};
 
 fn payload(text: &str) -> wire::PublishItem {
     wire::PublishItem { payload: bytes::Bytes::copy_from_slice(text.as_bytes()), ..wire::PublishItem::default() }

@@ -1,8 +1,8 @@
 //! The filter of a group in a cluster: a node gets it by a snapshot or by the log, and applies it when it leads.
 
-use crate::nodes::Nodes;
 use crate::support::broker::Broker;
 use crate::support::cli::done;
+use crate::support::nodes::Nodes;
 use crate::support::raw::Raw;
 use crate::support::regions::{EU, drain, publish, register};
 

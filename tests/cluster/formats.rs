@@ -3,13 +3,13 @@
 use std::io::{Read, Write};
 use std::net::TcpListener;
 
-use crate::nodes::Nodes;
-use crate::session::{Ended, Session};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, stderr};
 use crate::support::groups;
 use crate::support::lanes::{self, item};
+use crate::support::nodes::Nodes;
 use crate::support::patience::until;
+use crate::support::session::{Ended, Session};
 
 /// What a leader answers to a publish with a lane: nothing, or why it is not supported.
 fn refusal_of_a_lane(nodes: &Nodes) -> Option<String> {

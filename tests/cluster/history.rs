@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::nodes::Nodes;
+use crate::support::nodes::Nodes;
 
 #[test]
 fn a_node_that_leads_again_has_its_own_past_without_deleted_queues() {

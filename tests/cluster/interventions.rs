@@ -1,7 +1,7 @@
 //! What an operator has done to single messages, when another node leads.
 
-use crate::nodes::Nodes;
 use crate::support::cli::contains_all;
+use crate::support::nodes::Nodes;
 use crate::support::raw::Raw;
 
 #[test]

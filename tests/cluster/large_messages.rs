@@ -6,12 +6,12 @@ use std::process::Command;
 
 use qwerq_proto::{Opcode, wire};
 
-use crate::nodes::Nodes;
 use crate::recovery::recover;
-use crate::session::Session;
 use crate::support::broker::binary;
 use crate::support::child::Finish;
+use crate::support::nodes::Nodes;
 use crate::support::patience::until;
+use crate::support::session::Session;
 
 /// So many fill two segments of the journal.
 const COUNT: u8 = 72;

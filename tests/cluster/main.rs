@@ -1,4 +1,4 @@
-//! Clusters of real processes on this machine. In most tests nodes reach each other through links that the test owns, so that any of them can
+//! Clusters of real processes on this machine. Nodes reach each other through links that the test owns, so that any of them can
 //! be cut; the books of what was acknowledged are kept here, outside of the brokers.
 
 // `apply` and `export`.
@@ -50,13 +50,11 @@ mod takeover;
 mod tls;
 // Tokens, which all nodes know.
 mod tokens;
+// A rolling upgrade from an older binary, and the way back.
+mod upgrade;
 
 // Load, and the books about it.
 mod checker;
-// The processes of a cluster.
-mod nodes;
-// A connection to one node.
-mod session;
 
 #[expect(dead_code, reason = "the journal's tests use all of it")]
 #[path = "../../broker/tests/journal/rng.rs"]

@@ -3,10 +3,10 @@
 use qwerq_proto::{Opcode, wire};
 
 use crate::checker::Load;
-use crate::nodes::Nodes;
-use crate::session::Session;
 use crate::support::child::Finish;
+use crate::support::nodes::Nodes;
 use crate::support::patience::Patient;
+use crate::support::session::Session;
 
 #[test]
 fn a_broker_that_ran_alone_grows_to_three_nodes_with_all_that_it_has() {

@@ -4,10 +4,10 @@ use std::process::Output;
 
 use qwerq_proto::wire;
 
-use crate::nodes::Nodes;
-use crate::session::Session;
 use crate::support::broker::binary;
 use crate::support::child::Finish;
+use crate::support::nodes::Nodes;
+use crate::support::session::Session;
 
 /// Publishes five messages to the queue `q` of the node that leads.
 fn publish(nodes: &Nodes) {

@@ -5,8 +5,8 @@ use std::cell::RefCell;
 use qwerq_broker::timestamp::parse_ms;
 use serde_json::Value;
 
-use crate::nodes::Nodes;
 use crate::support::cli::stdout;
+use crate::support::nodes::Nodes;
 
 /// Waits until a leader has more than `count` messages. Gives the time of each, and how many times it has missed.
 fn more_than(nodes: &Nodes, count: usize) -> Vec<(u64, u64)> {

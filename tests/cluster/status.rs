@@ -6,22 +6,21 @@ use crate::support::patience::until;
 
 #[test]
 fn status_comes_from_the_leader_or_says_that_there_is_no_majority() {
-    let mut nodes = Nodes::three();
+    let mut nodes = Nodes::formed(3);
     let leader = nodes.leader();
     let (follower, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    assert!(nodes.run(&["publish", "orders", "{}"]).status.success());
-    let said = stdout(&nodes.node(follower).run(&["status"]));
+    assert!(nodes.run_anywhere(&["publish", "orders", "{}"]).status.success());
+    let said = stdout(&nodes.run(follower, &["status"]));
     contains_all(&said, &["orders has never had a consumer", " of 3 nodes answer, node ", "data: format 1, for release a5a4c78"]);
-    contains_all(&stdout(&nodes.run(&["cluster", "status"])), &["data: format 1, for release a5a4c78"]);
+    contains_all(&stdout(&nodes.run_anywhere(&["cluster", "status"])), &["data: format 1, for release a5a4c78"]);
 
-    nodes.node(leader).kill();
-    nodes.node(other).kill();
-    let last = nodes.node(follower);
+    nodes.kill(leader);
+    nodes.kill(other);
     until("the last node knows that it is alone", || {
-        let answer = last.get("/api/v1/status");
+        let answer = nodes.get(follower, "/api/v1/status");
         answer.status == 200 && answer.json()["troubles"][0]["kind"] == "no-majority"
     });
-    let checked = last.run(&["status", "--check"]);
+    let checked = nodes.run(follower, &["status", "--check"]);
     assert_eq!(checked.status.code(), Some(4), "{checked:?}");
     contains_all(&stdout(&checked), &["The cluster serves nobody", "next: qwer-q cluster status", "cluster: no node leads"]);
 }

@@ -4,10 +4,10 @@ use std::process::Command;
 
 use qwerq_proto::{Opcode, wire};
 
-use crate::nodes::Nodes;
-use crate::session::Session;
 use crate::support::child::Finish;
+use crate::support::nodes::Nodes;
 use crate::support::patience::until;
+use crate::support::session::Session;
 
 #[test]
 fn a_leader_that_wakes_from_suspend_does_not_trust_its_lease() {

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use qwerq::{Client, Message};
 
-use crate::nodes::Nodes;
 use crate::soak::variable;
+use crate::support::nodes::Nodes;
 
 /// What a leader may come to.
 const FATES: [&str; 3] = ["killed", "paused", "cut off"];

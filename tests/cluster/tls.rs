@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::process::Command;
 
 use crate::checker::Load;
-use crate::nodes::Nodes;
 use crate::support::broker::binary;
 use crate::support::certificates::Certificates;
 use crate::support::child::Finish;
 use crate::support::http::ask;
+use crate::support::nodes::Nodes;
 use crate::support::patience::{Patient, connect};
 
 /// So many nodes that know of one another and have these flags. The first is to begin the cluster.

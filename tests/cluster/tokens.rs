@@ -2,12 +2,12 @@
 
 use serde_json::Value;
 
-use crate::nodes::Nodes;
 use crate::recovery::recover;
-use crate::session::{Ended, Session};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, stderr, stdout};
+use crate::support::nodes::Nodes;
 use crate::support::patience::until;
+use crate::support::session::{Ended, Session};
 
 /// Makes a token by a command that any node is given.
 fn token(nodes: &Nodes, name: &str, rights: &[&str]) -> String {

@@ -16,7 +16,7 @@ fn one_program_uses_the_queues_of_two_clusters() {
     let blocks = Page::read("docs/clustering.md").blocks();
     let at = blocks.iter().position(|block| block.language == "python").expect("the page has a program");
     let (commands, program, printed) = (&blocks[at - 1].text, &blocks[at].text, &blocks[at + 1].text);
-    let (shop, bank) = (Nodes::three(), Nodes::three());
+    let (shop, bank) = (Nodes::formed(3), Nodes::formed(3));
     let project = tempfile::tempdir().expect("a temporary directory");
     for (example, file) in [("orders/proto/shop/v1", "order.proto"), ("replay/proto/bank/v1", "movement.proto")] {
         fs::copy(folder(example).join(file), project.path().join(file)).expect("the example is there");
@@ -31,8 +31,8 @@ fn one_program_uses_the_queues_of_two_clusters() {
     assert_eq!(run(Command::new(python).args(["-c", program])), *printed);
 
     for (cluster, has, lacks) in [(&shop, "orders", "movements"), (&bank, "movements", "orders")] {
-        let queues = stdout(&cluster.run(&["queue", "list"]));
+        let queues = stdout(&cluster.run_anywhere(&["queue", "list"]));
         assert!(queues.contains(has) && !queues.contains(lacks), "{queues}");
     }
-    contains_all(&stdout(&bank.run(&["peek", "-q", "movements"])), &["ada", "-1250"]);
+    contains_all(&stdout(&bank.run_anywhere(&["peek", "-q", "movements"])), &["ada", "-1250"]);
 }

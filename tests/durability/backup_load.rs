@@ -144,6 +144,6 @@ fn each_backup_of_a_broker_has_what_was_acknowledged_and_nothing_settled() {
 
 #[test]
 fn each_backup_of_a_cluster_has_the_same_and_a_cluster_begins_with_it() {
-    let nodes = Nodes::three();
+    let nodes = Nodes::formed(3);
     judge(Run::begin(BACKUPS, 5), &nodes.seeds(), "--cluster-node-id 7 --cluster-bind 127.0.0.1:0 --cluster-bootstrap");
 }

@@ -12,21 +12,28 @@ use crate::support::patience::{connect, until};
 
 const PORT: [&str; 2] = ["--sqs-port", "0"];
 
+fn three_with_the_port() -> Nodes {
+    let mut nodes = Nodes::new(3, 3);
+    nodes.set(&PORT.map(str::to_owned));
+    nodes.form();
+    nodes
+}
+
 #[test]
 fn a_follower_answers_as_the_leader_and_a_handle_outlives_the_leader() {
-    let mut nodes = Nodes::three_with(&PORT);
+    let mut nodes = three_with_the_port();
     let leader = nodes.leader();
     let [first, second] = [1, 2].map(|step| (leader + step - 1) % 3 + 1);
-    let [sqs, other] = [first, second].map(|id| Sqs::at(nodes.node(id).sqs));
+    let [sqs, other] = [first, second].map(|id| Sqs::at(nodes.sqs(id)));
     // A client cannot pass itself off as a node.
     let forged = [("qwerq-hop", "guess 192.0.2.1:1")];
     assert_eq!(sqs.call_with("ListQueues", &forged, b"{}").status, 421, "a request makes one hop at most");
-    result(&Sqs::at(nodes.node(leader).sqs).call_with("CreateQueue", &forged, br#"{"QueueName": "forged"}"#));
-    assert!(!nodes.node(leader).get("/api/v1/audit").text().contains("192.0.2.1"));
+    result(&Sqs::at(nodes.sqs(leader)).call_with("CreateQueue", &forged, br#"{"QueueName": "forged"}"#));
+    assert!(!nodes.get(leader, "/api/v1/audit").text().contains("192.0.2.1"));
     let mut client = connect(sqs.address);
     write!(client, "POST /?Action=CreateQueue&QueueName=audited HTTP/1.1\r\n\r\n").expect("it is sent");
     let from = format!("\"{}\"", client.local_addr().expect("an address"));
-    until("the audit trail has the client's address", || nodes.node(leader).get("/api/v1/audit").text().contains(&from));
+    until("the audit trail has the client's address", || nodes.get(leader, "/api/v1/audit").text().contains(&from));
 
     let queue = sqs.queue("orders");
     assert_eq!(sqs.ok("CreateQueue", json!({"QueueName": "orders"}))["QueueUrl"], queue.url);
@@ -37,7 +44,7 @@ fn a_follower_answers_as_the_leader_and_a_handle_outlives_the_leader() {
         received.join().expect("it ends")
     });
     queue.send("again");
-    nodes.node(leader).kill();
+    nodes.kill(leader);
     until("the message is deleted", || {
         let answer = queue.try_delete(&done);
         assert!(matches!(answer.status, 200 | 503), "{}", answer.text());
@@ -45,8 +52,8 @@ fn a_follower_answers_as_the_leader_and_a_handle_outlives_the_leader() {
     });
     assert_eq!(bodies(&other.queue("orders").receive()), ["again"]);
 
-    nodes.node(second).kill();
-    until("no node leads", || nodes.node(first).get("/readyz").status == 503);
+    nodes.kill(second);
+    until("no node leads", || nodes.get(first, "/readyz").status == 503);
     let answer = queue.call("SendMessage", json!({"MessageBody": "x"}));
     assert_eq!((answer.status, answer.header("x-amzn-query-error")), (503, Some("ServiceUnavailable;Receiver")));
 }
@@ -55,11 +62,12 @@ fn a_follower_answers_as_the_leader_and_a_handle_outlives_the_leader() {
 #[test]
 fn a_follower_reaches_a_leader_that_speaks_only_tls_and_has_tokens() {
     let (for_clients, for_nodes) = (Certificates::new(), Certificates::new());
-    let flags = [for_clients.flags(), for_nodes.flags_of_node()].concat();
-    let flags: Vec<&str> = flags.iter().map(String::as_str).chain(PORT).chain(["--auth-token", "admin"]).collect();
-    let nodes = Nodes::started(&flags);
-    for node in &nodes.all {
-        let stranger = Sqs { certificates: Some(&for_clients), ..Sqs::at(node.sqs) };
+    let others = PORT.into_iter().chain(["--auth-token", "admin"]).map(str::to_owned).collect();
+    let mut nodes = Nodes::new(3, 3);
+    nodes.set(&[for_clients.flags(), for_nodes.flags_of_node(), others].concat());
+    nodes.start_members();
+    for id in 1..=3 {
+        let stranger = Sqs { certificates: Some(&for_clients), ..Sqs::at(nodes.sqs(id)) };
         let sqs = stranger.with_key("admin");
         let create = || sqs.call("CreateQueue", json!({"QueueName": "orders"}));
         until("the node answers", || create().status == 200);
@@ -71,28 +79,26 @@ fn a_follower_reaches_a_leader_that_speaks_only_tls_and_has_tokens() {
 /// A leader of an older version tells no port either.
 #[test]
 fn a_follower_says_that_the_leader_lacks_the_port() {
-    let mut nodes = Nodes::three();
+    let mut nodes = Nodes::formed(3);
     let follower = nodes.leader() % 3 + 1;
-    let follower = nodes.node(follower);
-    follower.kill();
-    follower.flags.extend(PORT.map(str::to_owned));
-    follower.start();
+    nodes.kill(follower);
+    nodes.start_with(follower, &PORT);
     until("the node names the flag", || {
-        let answer = Sqs::at(follower.sqs).call("ListQueues", json!({}));
+        let answer = Sqs::at(nodes.sqs(follower)).call("ListQueues", json!({}));
         answer.status == 503 && answer.text().contains("start all nodes with --sqs-port")
     });
 }
 
 #[test]
 fn a_long_poll_ends_without_an_error_when_another_node_takes_over() {
-    let mut nodes = Nodes::three_with(&PORT);
+    let nodes = three_with_the_port();
     let leader = nodes.leader();
     let next = leader % 3 + 1;
-    let queue = Sqs::at(nodes.node(next).sqs).create("orders", json!({}));
+    let queue = Sqs::at(nodes.sqs(next)).create("orders", json!({}));
     thread::scope(|scope| {
         let received = scope.spawn(|| queue.receive_with(json!({"WaitTimeSeconds": 20})));
-        until("the receive waits", || nodes.node(leader).get("/api/v1/queues/orders").json()["groups"][0]["consumers"] == 1);
-        assert!(nodes.run(&["cluster", "transfer", &next.to_string()]).status.success());
+        until("the receive waits", || nodes.get(leader, "/api/v1/queues/orders").json()["groups"][0]["consumers"] == 1);
+        assert!(nodes.run_anywhere(&["cluster", "transfer", &next.to_string()]).status.success());
         assert_eq!(bodies(&received.join().expect("it ends")), [""; 0]);
     });
     queue.send("x");

@@ -34,6 +34,7 @@ pub(crate) mod raw;
 pub(crate) mod regions;
 pub(crate) mod report;
 pub(crate) mod repository;
+pub(crate) mod session;
 pub(crate) mod signal;
 pub(crate) mod terminal;
 pub(crate) mod tool;

@@ -1,159 +1,416 @@
-//! The nodes of a cluster: processes of this build on loopback, each with ports and a directory of its own that outlive a kill.
+//! [`Nodes`]: a cluster's processes, each on a directory of its own, and the links between them.
 
-use std::net::{SocketAddr, TcpListener};
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 
-use serde_json::Value;
+use qwerq_proto::{Opcode, wire};
+use rustix::process::Signal;
 
 use super::broker::{address_in, binary};
 use super::child::Finish;
+use super::disk::SmallDisk;
 use super::http::{Answer, ask};
-use super::patience::{Patient, until};
+use super::link::Link;
+use super::patience::{self, Patient};
+use super::protection::{ADMIN, Protection};
+use super::signal;
+use crate::session::Session;
 
-/// A node; killed when dropped.
-pub(crate) struct Node {
-    pub(crate) id: u64,
-    pub(crate) client: SocketAddr,
-    pub(crate) http: SocketAddr,
-    pub(crate) raft: SocketAddr,
-    /// Its SQS port, if that is on. Each start takes another one.
-    pub(crate) sqs: Option<SocketAddr>,
-    data: PathBuf,
-    pub(crate) flags: Vec<String>,
-    child: Option<Child>,
+/// How many entries a node may be behind under load.
+const CLOSE: u64 = 8;
+
+/// A running node's ports.
+struct Running {
+    child: Child,
+    client: SocketAddr,
+    http: SocketAddr,
+    raft: SocketAddr,
+    sqs: Option<SocketAddr>,
 }
 
-/// Nodes that are started together.
+/// A cluster.
 pub(crate) struct Nodes {
-    pub(crate) all: Vec<Node>,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
+    running: BTreeMap<u64, Running>,
+    links: BTreeMap<(u64, u64), Link>,
+    ids: Vec<u64>,
+    members: Vec<u64>,
+    /// Where nodes say that others reach them. Nobody is to find a way around the links, so it is nowhere, unless a test says otherwise.
+    advertised: BTreeMap<u64, SocketAddr>,
+    /// Small disks on which some have their data.
+    disks: BTreeMap<u64, SmallDisk>,
+    /// Libraries that some nodes load before all others.
+    preloaded: BTreeMap<u64, PathBuf>,
+    /// Binaries that some nodes run in place of this build.
+    binaries: BTreeMap<u64, String>,
+    /// Flags of all nodes that are started from now on.
+    flags: Vec<String>,
+    /// What the nodes demand of whoever connects to them. `None`: nothing.
+    protection: Option<Protection>,
 }
 
 impl Nodes {
-    /// Three nodes with further flags that listen, and may not have formed their cluster yet.
-    pub(crate) fn started(flags: &[&str]) -> Nodes {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let mut nodes = Nodes { all: Vec::new(), folder };
-        for id in 1..=3 {
-            nodes.add(id).flags.extend(flags.iter().map(|flag| (*flag).to_owned()));
+    /// So many nodes, with links between all of them, none of which runs yet. The first `members` are the cluster that node 1 is to begin.
+    pub(crate) fn new(count: u64, members: u64) -> Nodes {
+        let ids: Vec<u64> = (1..=count).collect();
+        let pairs = ids.iter().flat_map(|from| ids.iter().map(move |to| (*from, *to))).filter(|(from, to)| from != to);
+        let links = pairs.map(|pair| (pair, Link::new())).collect();
+        let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+        Nodes {
+            directory,
+            running: BTreeMap::new(),
+            links,
+            ids,
+            members: (1..=members).collect(),
+            advertised: BTreeMap::new(),
+            disks: BTreeMap::new(),
+            preloaded: BTreeMap::new(),
+            binaries: BTreeMap::new(),
+            flags: Vec::new(),
+            protection: None,
         }
-        let peers: Vec<String> = nodes.all[1..].iter().map(|node| format!("{}={}", node.id, node.raft)).collect();
-        nodes.all[0].flags.extend(["--cluster-bootstrap".to_owned(), "--cluster-peers".to_owned(), peers.join(",")]);
-        nodes.all.iter_mut().for_each(Node::start);
+    }
+
+    /// The same, of nodes that speak TLS only, on all ports, and let nobody in without a token. Commands are the admin's.
+    pub(crate) fn protected(count: u64, members: u64) -> Nodes {
+        let mut nodes = Nodes::new(count, members);
+        let protection = Protection::new();
+        nodes.set(&protection.flags_of_member());
+        nodes.protection = Some(protection);
         nodes
     }
 
-    /// Three nodes, all of which vote when this returns.
-    pub(crate) fn three() -> Nodes {
-        Nodes::three_with(&[])
+    /// What the nodes demand.
+    pub(crate) fn protection(&self) -> &Protection {
+        self.protection.as_ref().expect("they are protected")
     }
 
-    /// The same with further flags.
-    pub(crate) fn three_with(flags: &[&str]) -> Nodes {
-        let nodes = Nodes::started(flags);
-        nodes.until("all three vote", |status| {
-            let members = status["members"].as_array().expect("members");
-            // A node that lags may not know yet who votes.
-            let votes = |member: &Value| member["voter"] == true && member["lag"] == 0 && !member["client_address"].is_null();
-            members.len() == 3 && members.iter().all(votes)
-        });
+    /// Starts nodes with these flags from now on.
+    pub(crate) fn set(&mut self, flags: &[String]) {
+        self.flags = flags.to_vec();
+    }
+
+    /// Has a node say from its next start on that others reach it there.
+    pub(crate) fn advertise(&mut self, id: u64, address: SocketAddr) {
+        self.advertised.insert(id, address);
+    }
+
+    /// So many nodes that have formed a cluster.
+    pub(crate) fn formed(count: u64) -> Nodes {
+        let mut nodes = Nodes::new(count, count);
+        nodes.form();
         nodes
     }
 
-    /// A node that has not been started.
-    pub(crate) fn add(&mut self, id: u64) -> &mut Node {
-        let [client, http, raft] = addresses();
-        let data = self.folder.path().join(id.to_string());
-        self.all.push(Node { id, client, http, raft, sqs: None, data, flags: Vec::new(), child: None });
-        self.all.last_mut().expect("it was pushed")
+    /// Starts the members, and waits until they have formed a cluster.
+    pub(crate) fn form(&mut self) {
+        self.start_members();
+        self.until_members_are(&self.members);
     }
 
-    pub(crate) fn node(&mut self, id: u64) -> &mut Node {
-        self.all.iter_mut().find(|node| node.id == id).expect("a node of that number")
+    /// Starts the members. They may not have formed their cluster yet.
+    pub(crate) fn start_members(&mut self) {
+        let members = self.members.clone();
+        members[1..].iter().for_each(|id| self.start(*id));
+        self.start_with(members[0], &["--cluster-bootstrap"]);
     }
 
-    /// Waits until the leader sees the cluster so, and gives its number. Asks again and again: whoever leads may change meanwhile.
-    #[track_caller]
-    pub(crate) fn until(&self, what: &str, wanted: impl Fn(&Value) -> bool) -> u64 {
-        let leads_and_sees_it = |node: &&Node| {
-            let answer = ask(node.http, "GET", "/api/v1/cluster", &[], b"");
-            let status = if answer.status == 200 { answer.json() } else { return false };
-            status["leader"] == node.id && wanted(&status) && node.get("/readyz?leader=true").status == 200
-        };
-        let mut leader = None;
-        until(what, || {
-            leader = self.all.iter().filter(|node| node.child.is_some()).find(leads_and_sees_it).map(|node| node.id);
-            leader.is_some()
-        });
-        leader.expect("just found")
+    /// Has a node run this binary from its next start on.
+    pub(crate) fn use_binary(&mut self, id: u64, binary: &str) {
+        self.binaries.insert(id, binary.to_owned());
     }
 
-    /// Waits until somebody leads.
-    #[track_caller]
-    pub(crate) fn leader(&self) -> u64 {
-        self.until("a node leads", |_| true)
+    /// How many there are, running or not.
+    pub(crate) fn count(&self) -> u64 {
+        self.ids.len() as u64
     }
 
-    /// All of them, as clients are told.
-    pub(crate) fn seeds(&self) -> String {
-        self.all.iter().map(|node| node.client.to_string()).collect::<Vec<_>>().join(",")
+    pub(crate) fn data(&self, id: u64) -> PathBuf {
+        self.disks.get(&id).map_or_else(|| self.directory.path().join(format!("node-{id}")), SmallDisk::data)
     }
 
-    /// A client command of the binary that knows all nodes.
-    pub(crate) fn run(&self, args: &[&str]) -> Output {
-        command(&self.seeds(), args).finish()
+    /// Gives a node that has not started yet a disk of its own.
+    pub(crate) fn place(&mut self, id: u64, disk: SmallDisk) {
+        self.disks.insert(id, disk);
     }
-}
 
-impl Node {
-    pub(crate) fn start(&mut self) {
-        let mut command = Command::new(binary());
-        command.args(["serve", "--port", &self.client.port().to_string(), "--metrics-port", &self.http.port().to_string()]);
-        command.args(["--cluster-node-id", &self.id.to_string(), "--cluster-bind", &self.raft.to_string()]);
-        command.arg("--data-dir").arg(&self.data).args(&self.flags).env_remove("QWERQ_AUTH_TOKEN");
-        let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the binary starts");
-        // Once it has said its first line, it listens.
-        let stdout = Patient::new("the node listens", child.stdout.take().expect("stdout is piped"));
+    /// Has a node that has not started yet load a library before all others.
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    pub(crate) fn preload(&mut self, id: u64, library: PathBuf) {
+        self.preloaded.insert(id, library);
+    }
+
+    /// The disk that a node was given.
+    pub(crate) fn disk(&self, id: u64) -> &SmallDisk {
+        &self.disks[&id]
+    }
+
+    pub(crate) fn start(&mut self, id: u64) {
+        self.start_with(id, &[]);
+    }
+
+    /// Starts a node with further flags, and waits until it is ready.
+    pub(crate) fn start_with(&mut self, id: u64, flags: &[&str]) {
+        let others = if flags.contains(&"--cluster-bootstrap") { &self.members } else { &self.ids };
+        let peers: Vec<String> =
+            others.iter().filter(|to| **to != id).map(|to| format!("{to}={}", self.links[&(id, *to)].address)).collect();
+        let mut command = self.command(id, flags);
+        if !peers.is_empty() {
+            command.arg("--cluster-peers").arg(peers.join(","));
+        }
+        self.wait_for(id, command);
+    }
+
+    /// Starts a node that is to begin a cluster and knows of no other nodes.
+    pub(crate) fn begin_alone(&mut self, id: u64) {
+        let command = self.command(id, &["--cluster-bootstrap"]);
+        self.wait_for(id, command);
+    }
+
+    /// Starts a node that knows of no others, and waits for a cluster to take it up.
+    pub(crate) fn start_alone(&mut self, id: u64) {
+        let command = self.command(id, &[]);
+        self.wait_for(id, command);
+    }
+
+    /// Starts a node that is to begin a cluster and refuses to start.
+    pub(crate) fn begin_alone_in_vain(&self, id: u64) {
+        let status = self.command(id, &["--cluster-bootstrap"]).stdout(Stdio::null()).spawn().expect("the binary starts").finish().status;
+        assert!(!status.success(), "{}", self.log(id));
+    }
+
+    /// Starts a node that does not run, which must end at once and say this.
+    pub(crate) fn refuses_to_start(&self, id: u64, said: &str) {
+        let status = self.command(id, &[]).stdout(Stdio::null()).spawn().expect("the binary starts").finish().status;
+        assert!(!status.success() && self.log(id).contains(said), "not {said:?}: {}", self.log(id));
+    }
+
+    fn command(&self, id: u64, flags: &[&str]) -> Command {
+        let log = std::fs::OpenOptions::new().create(true).append(true).open(self.directory.path().join(format!("node-{id}.log")));
+        let binary = self.binaries.get(&id).map_or(binary(), String::as_str);
+        let mut command = self.disks.get(&id).map_or_else(|| Command::new(binary), |disk| disk.command(binary));
+        command.args(["serve", "--port", "0", "--metrics-port", "0", "--cluster-bind", "127.0.0.1:0"]);
+        let advertised = self.advertised.get(&id).map_or_else(|| "127.0.0.1:1".to_owned(), SocketAddr::to_string);
+        command.args(["--cluster-advertise", &advertised]);
+        command.arg("--cluster-node-id").arg(id.to_string()).arg("--data-dir").arg(self.data(id)).args(&self.flags).args(flags);
+        command.env_remove("QWERQ_AUTH_TOKEN").env_remove("RUST_LOG").envs(self.preloaded.get(&id).map(|library| ("LD_PRELOAD", library)));
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log.expect("a log"));
+        command
+    }
+
+    fn wait_for(&mut self, id: u64, mut command: Command) {
+        let mut child = command.spawn().expect("the binary starts");
         let mut line = String::new();
-        std::io::BufRead::read_line(&mut std::io::BufReader::new(stdout), &mut line).expect("stdout is text");
-        assert!(line.contains("broker "), "node {} says {line:?}", self.id);
-        self.sqs = address_in(&line, "sqs");
-        self.child = Some(child);
+        let stdout = Patient::new("the node is ready", child.stdout.take().expect("stdout is piped"));
+        BufReader::new(stdout).read_line(&mut line).expect("stdout is text");
+        let address = |name| address_in(&line, name).unwrap_or_else(|| panic!("node {id} is ready, not {line:?}\n{}", self.log(id)));
+        let (client, http, raft) = (address("broker"), address("http"), address("cluster"));
+        for ((_, to), link) in &self.links {
+            if *to == id {
+                link.lead_to(raft);
+            }
+        }
+        self.running.insert(id, Running { child, client, http, raft, sqs: address_in(&line, "sqs") });
     }
 
-    /// SIGKILL, at once.
-    pub(crate) fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            child.kill().expect("the node runs");
-            child.wait().expect("the node was ours");
+    /// What a node has logged.
+    pub(crate) fn log(&self, id: u64) -> String {
+        std::fs::read_to_string(self.directory.path().join(format!("node-{id}.log"))).unwrap_or_default()
+    }
+
+    pub(crate) fn client(&self, id: u64) -> SocketAddr {
+        self.running[&id].client
+    }
+
+    pub(crate) fn http(&self, id: u64) -> SocketAddr {
+        self.running[&id].http
+    }
+
+    pub(crate) fn get(&self, id: u64, path: &str) -> Answer {
+        ask(self.http(id), "GET", path, &[], b"")
+    }
+
+    /// A node's SQS port, if that is on.
+    pub(crate) fn sqs(&self, id: u64) -> Option<SocketAddr> {
+        self.running[&id].sqs
+    }
+
+    /// Where the links to a node lead.
+    pub(crate) fn raft(&self, id: u64) -> SocketAddr {
+        self.running[&id].raft
+    }
+
+    /// Where the clients of running nodes connect.
+    pub(crate) fn clients(&self) -> Vec<SocketAddr> {
+        self.running.values().map(|running| running.client).collect()
+    }
+
+    /// The same, as `--broker` takes it.
+    pub(crate) fn seeds(&self) -> String {
+        self.clients().iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(",")
+    }
+
+    /// SIGKILL.
+    pub(crate) fn kill(&mut self, id: u64) {
+        let mut running = self.running.remove(&id).expect("it runs");
+        running.child.kill().expect("it runs");
+        running.child.wait().expect("it was ours");
+    }
+
+    /// Waits until a node ends by itself, which is a bad end.
+    pub(crate) fn until_ended(&mut self, id: u64) {
+        let status = self.running.remove(&id).expect("it runs").child.finish().status;
+        assert!(!status.success(), "{}", self.log(id));
+    }
+
+    /// Replaces the disk of a node that does not run by an empty one.
+    pub(crate) fn lose_disk(&self, id: u64) {
+        assert!(!self.running.contains_key(&id), "node {id} runs");
+        std::fs::remove_dir_all(self.data(id)).expect("it had data");
+    }
+
+    /// SIGTERM, and waits for the end, which must be a good one.
+    pub(crate) fn stop(&mut self, id: u64) {
+        self.signal(id, Signal::TERM);
+        let mut running = self.running.remove(&id).expect("it runs");
+        let status = running.child.finish().status;
+        assert!(status.success(), "node {id} ends with {status}\n{}", self.log(id));
+    }
+
+    fn signal(&self, id: u64, signal: Signal) {
+        signal::signal(&self.running[&id].child, signal);
+    }
+
+    pub(crate) fn pause(&self, id: u64) {
+        self.signal(id, Signal::STOP);
+    }
+
+    pub(crate) fn resume(&self, id: u64) {
+        self.signal(id, Signal::CONT);
+    }
+
+    /// The way from a node to another.
+    pub(crate) fn link(&self, from: u64, to: u64) -> &Link {
+        &self.links[&(from, to)]
+    }
+
+    /// Cuts a node off from all others, both ways.
+    pub(crate) fn isolate(&self, id: u64) {
+        self.links.iter().filter(|((from, to), _)| *from == id || *to == id).for_each(|(_, link)| link.cut());
+    }
+
+    pub(crate) fn mend_all(&self) {
+        self.links.values().for_each(Link::mend);
+    }
+
+    /// The cluster as a node sees it; `None` while it does not answer.
+    pub(crate) fn status(&self, id: u64) -> Option<wire::ClusterStatusResponse> {
+        let address = self.running.get(&id)?.client;
+        let session = match &self.protection {
+            Some(protection) => Session::open_by_tls(address, &["any-node"], &protection.certificates, ADMIN),
+            None => Session::open(address, &["any-node"]),
+        };
+        let mut session = session.ok()?;
+        session.ask(Opcode::ClusterStatus, &wire::ClusterStatus {}, Opcode::ClusterStatusResponse).ok()
+    }
+
+    /// The same as the leader sees it.
+    pub(crate) fn status_anywhere(&self) -> Option<wire::ClusterStatusResponse> {
+        self.running.keys().filter_map(|id| self.status(*id)).find(|status| status.leader == Some(status.node_id))
+    }
+
+    /// Waits until something is so.
+    #[track_caller]
+    pub(crate) fn until(&self, what: &str, is_so: impl Fn(&Nodes) -> bool) {
+        patience::until(what, || is_so(self));
+    }
+
+    /// Waits until each of these nodes knows that they are the voters, and has all that there is.
+    pub(crate) fn until_members_are(&self, ids: &[u64]) {
+        self.until("these are the voters", |nodes| {
+            let Some(status) = nodes.status_anywhere() else { return false };
+            status.members.iter().all(|member| member.lag.is_some_and(|lag| lag <= CLOSE)) && ids.iter().all(|id| nodes.voters(*id) == ids)
+        });
+    }
+
+    /// Who votes, as a node sees it.
+    pub(crate) fn voters(&self, id: u64) -> Vec<u64> {
+        let members = self.status(id).map(|status| status.members).unwrap_or_default();
+        members.iter().filter(|member| member.voter).map(|member| member.id).collect()
+    }
+
+    /// Waits for a leader among the nodes that run, but for these, and says which it is.
+    pub(crate) fn leader_but(&self, not: &[u64]) -> u64 {
+        let leader = std::cell::Cell::new(None);
+        self.until("a node leads", |nodes| {
+            let mut candidates = nodes.running.keys().filter(|id| !not.contains(id));
+            leader.set(candidates.find(|id| nodes.status(**id).is_some_and(|status| status.leader == Some(**id))).copied());
+            leader.get().is_some()
+        });
+        leader.get().expect("just found")
+    }
+
+    pub(crate) fn leader(&self) -> u64 {
+        self.leader_but(&[])
+    }
+
+    /// Has node 1 lead, and says so.
+    pub(crate) fn led_by_the_first(&self) -> u64 {
+        let leader = self.leader();
+        if leader != 1 {
+            self.succeed(leader, &["cluster", "transfer", "1"]);
+        }
+        1
+    }
+
+    /// The other running nodes.
+    pub(crate) fn followers(&self, leader: u64) -> Vec<u64> {
+        self.running.keys().copied().filter(|id| *id != leader).collect()
+    }
+
+    /// A client command of the binary, addressed to a node.
+    pub(crate) fn run(&self, id: u64, args: &[&str]) -> Output {
+        self.client_command(id, args).finish()
+    }
+
+    /// The same, addressed to all running nodes, which are not protected.
+    pub(crate) fn run_anywhere(&self, args: &[&str]) -> Output {
+        Command::new(binary()).args(args).env("QWERQ_BROKER", self.seeds()).env_remove("QWERQ_AUTH_TOKEN").finish()
+    }
+
+    /// A client command that is addressed to a node, before it is run.
+    pub(crate) fn client_command(&self, id: u64, args: &[&str]) -> Command {
+        let mut command = Command::new(binary());
+        command.args(args).env("QWERQ_BROKER", self.client(id).to_string()).env_remove("QWERQ_AUTH_TOKEN");
+        if let Some(protection) = &self.protection {
+            protection.tell(command.env("QWERQ_BROKER", format!("qwerqs://{}", self.client(id))));
+        }
+        command
+    }
+
+    /// The same, which must succeed.
+    pub(crate) fn succeed(&self, id: u64, args: &[&str]) -> String {
+        let output = self.run(id, args);
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        assert!(output.status.success(), "{args:?}: {text}{}\n{}", String::from_utf8_lossy(&output.stderr), self.log(id));
+        text
+    }
+}
+
+impl Drop for Nodes {
+    fn drop(&mut self) {
+        for running in self.running.values_mut() {
+            // A stopped process is killed as well; it may have ended already.
+            let _ = running.child.kill();
+            let _ = running.child.wait();
+        }
+        if std::thread::panicking() {
+            for id in &self.ids {
+                eprintln!("node {id}:\n{}", self.log(*id));
+            }
         }
     }
-
-    pub(crate) fn get(&self, path: &str) -> Answer {
-        ask(self.http, "GET", path, &[], b"")
-    }
-
-    /// A client command of the binary that knows this node.
-    pub(crate) fn run(&self, args: &[&str]) -> Output {
-        command(&self.client.to_string(), args).finish()
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
-fn command(seeds: &str, args: &[&str]) -> Command {
-    let mut command = Command::new(binary());
-    command.args(args).env("QWERQ_BROKER", seeds).env_remove("QWERQ_AUTH_TOKEN").stdin(Stdio::null());
-    command
-}
-
-/// Ports that nobody else has been given: they are held together, and let go together.
-fn addresses() -> [SocketAddr; 3] {
-    let held = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-    held.map(|listener| listener.local_addr().expect("bound"))
 }

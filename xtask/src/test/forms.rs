@@ -44,6 +44,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "cli::bench::",
             "cluster::disks::a_follower_names_the_room",
             "cluster::soak::",
+            "cluster::upgrade::",
             "delivery::calls::ten_thousand_calls",
             "delivery::crowds::",
             "durability::any_damage::",

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use prost::Message;
 use qwerq_proto::{Frame, FrameDecoder, MAX_FRAME_BYTES, Opcode, encode_frame, wire};
 
-use crate::support::certificates::Certificates;
+use super::certificates::Certificates;
 
 /// How long a node that is paused or cut off is waited for.
 const NODE_TIMEOUT: Duration = Duration::from_secs(4);

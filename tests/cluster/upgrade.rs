@@ -1,0 +1,82 @@
+//! A rolling upgrade under load, and the way back.
+//!
+//! `QWERQ_OLDER_BINARY` names the older `qwer-q`. Without it this build plays both versions, so that the test itself stays in order.
+
+use crate::checker::Load;
+use crate::support::broker::binary;
+use crate::support::cli::{stderr, stdout};
+use crate::support::nodes::Nodes;
+
+const ALL: [u64; 3] = [1, 2, 3];
+
+/// A cluster under load. The load's consumers keep up, so a second queue has a backlog that each version must read from the disk.
+struct Rollout {
+    nodes: Nodes,
+    load: Load,
+    backlog: Vec<String>,
+}
+
+impl Rollout {
+    /// Starts a node that was stopped with another binary. It follows first, and then it leads.
+    fn start_with(&mut self, id: u64, binary: &str) {
+        self.load.nodes(self.nodes.clients());
+        self.publish_and_check();
+        self.nodes.use_binary(id, binary);
+        self.nodes.start(id);
+        self.load.nodes(self.nodes.clients());
+        self.nodes.until_members_are(&ALL);
+        self.publish_and_check();
+        self.nodes.until("the restarted node leads", |nodes| {
+            // The leader refuses while that node lags.
+            nodes.run_anywhere(&["cluster", "transfer", &id.to_string()]);
+            nodes.leader() == id
+        });
+        self.publish_and_check();
+    }
+
+    /// Waits for progress of the load, adds a message to the backlog, and checks that the leader has the whole backlog.
+    fn publish_and_check(&mut self) {
+        self.load.go_on_for(100);
+        let text = format!("message-{}", self.backlog.len());
+        let published = self.nodes.run_anywhere(&["publish", "backlog", &format!("\"{text}\""), "--idempotency-key", &text]);
+        assert!(published.status.success(), "{}", stderr(&published));
+        self.backlog.push(text);
+
+        let peeked = self.nodes.run_anywhere(&["peek", "backlog", "--count", "100"]);
+        let lines = stdout(&peeked);
+        let is_stored = |(line, text): (&str, &String)| line.contains(&format!("\"{text}\""));
+        let is_whole = lines.lines().count() == self.backlog.len() && lines.lines().zip(&self.backlog).all(is_stored);
+        assert!(is_whole, "the backlog is not {:?}:\n{lines}{}", self.backlog, stderr(&peeked));
+    }
+}
+
+#[test]
+fn a_rolling_upgrade_and_the_way_back_lose_nothing() {
+    let older = std::env::var("QWERQ_OLDER_BINARY").unwrap_or_else(|_| binary().to_owned());
+    let mut nodes = Nodes::new(3, 3);
+    ALL.into_iter().for_each(|id| nodes.use_binary(id, &older));
+    nodes.form();
+    let mut rollout = Rollout { load: Load::begin(nodes.clients()), nodes, backlog: Vec::new() };
+    rollout.publish_and_check();
+
+    // The followers first, as docs/clustering.md says.
+    let leader = rollout.nodes.leader();
+    for id in rollout.nodes.followers(leader).into_iter().chain([leader]) {
+        rollout.nodes.stop(id);
+        rollout.start_with(id, binary());
+    }
+
+    // A rollback may follow a crash, so the older version also recovers a journal that this one has not closed.
+    let leader = rollout.nodes.leader();
+    let followers = rollout.nodes.followers(leader);
+    rollout.nodes.kill(leader);
+    rollout.start_with(leader, &older);
+    for id in followers {
+        rollout.nodes.stop(id);
+        rollout.start_with(id, &older);
+    }
+
+    let acknowledged = rollout.load.acknowledged();
+    let gap = rollout.load.check();
+    println!("{older}: {acknowledged} acknowledged publishes, none lost, twice or out of order; the longest gap was {gap:.1?}");
+}
