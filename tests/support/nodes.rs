@@ -16,8 +16,8 @@ use super::http::{Answer, ask};
 use super::link::Link;
 use super::patience::{self, Patient};
 use super::protection::{ADMIN, Protection};
+use super::session::Session;
 use super::signal;
-use crate::session::Session;
 
 /// How many entries a node may be behind under load.
 const CLOSE: u64 = 8;

@@ -27,7 +27,7 @@ use crate::files::sim::SimFiles;
 use crate::files::{DiskFiles, Files};
 use crate::journal::{self, Journal, JournalError};
 use crate::shard::{Command, Member};
-use crate::store::{Applied, Room, Store, StoreOptions};
+use crate::store::{Applied, Capacity, Store, StoreOptions};
 
 /// The entry before a cluster's first.
 const FOUNDING: Applied = Applied { term: 0, index: 1, crc: 0 };
@@ -38,8 +38,8 @@ const SEGMENT_BYTES: u32 = 8 << 10;
 /// What the shard takes a batch to hold at most: more than any does.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
-fn room(is_low: bool) -> Room {
-    Room { map_used: 0, map_bytes: 1 << 40, disk_free: if is_low { 1_000 << 20 } else { 1 << 40 }, disk_bytes: 1 << 40 }
+fn room(is_low: bool) -> Capacity {
+    Capacity { map_used: 0, map_bytes: 1 << 40, disk_free: if is_low { 1_000 << 20 } else { 1 << 40 }, disk_bytes: 1 << 40 }
 }
 
 pub(super) fn store_options() -> StoreOptions {

@@ -15,7 +15,8 @@ use super::ledger::{Covered, Ledger};
 use super::network::{Net, Weather};
 use super::node::{Node, address};
 use super::runtime::{self, WORLD, dice, spawn_on, up_to};
-use crate::cluster::{rpc, voters};
+use crate::cluster::membership::voters;
+use crate::cluster::raft::rpc;
 use crate::files::sim::Failure;
 
 /// What clocks may differ by, in millionths, either way.
