@@ -18,18 +18,19 @@ pub const BYTES_MAX: usize = MAX_FRAME_BYTES as usize;
 /// `unsupported` for a compressed body, `frame-too-large`, `invalid-argument` for one that is cut off, and those of `entries_memory`.
 pub async fn read(mut request: Request, entries_memory: fn(&[u8]) -> Result<u64, wire::Error>) -> Result<Bytes, wire::Error> {
     if let Some(encoding) = encoding_of(request.headers()) {
-        let text = format!("the body is packed ({encoding}), and the broker would store it like that; send it without Content-Encoding");
+        let text =
+            format!("the body is compressed ({encoding}), and the broker would store it like that; send it without Content-Encoding");
         return Err(ErrorCode::Unsupported.with(text));
     }
     let peer = request.extensions().get::<Peer>().cloned();
     if let Some(peer) = &peer {
-        peer.take_room(length_of(request.headers())).await;
+        peer.reserve(length_of(request.headers())).await;
     }
     DefaultBodyLimit::max(BYTES_MAX).apply(&mut request);
     let body = Bytes::from_request(request, &()).await.map_err(unread)?;
     let entries_memory = entries_memory(&body)?;
     if let Some(peer) = &peer {
-        peer.body_came(body.len(), entries_memory).await;
+        peer.body_read(body.len(), entries_memory).await;
     }
     Ok(body)
 }

@@ -22,20 +22,20 @@ const PAUSES_MS: [u64; PREFIX.len()] = [20, 50, 200, 1_000, 5_000, 20_000, 0];
 
 /// Whether the handler of a connection waits for another client.
 #[derive(Debug, Default)]
-pub(crate) struct Waiting(AtomicBool);
+pub(crate) struct LongPoll(AtomicBool);
 
 /// The handler waits until this is dropped.
-pub(crate) struct Wait<'a>(&'a Waiting);
+pub(crate) struct LongPollGuard<'a>(&'a LongPoll);
 
-impl Waiting {
+impl LongPoll {
     /// The handler must have read the whole request.
-    pub(crate) fn begin(&self) -> Wait<'_> {
+    pub(crate) fn begin(&self) -> LongPollGuard<'_> {
         self.0.store(true, Ordering::Relaxed);
-        Wait(self)
+        LongPollGuard(self)
     }
 }
 
-impl Drop for Wait<'_> {
+impl Drop for LongPollGuard<'_> {
     fn drop(&mut self) {
         self.0.0.store(false, Ordering::Relaxed);
     }
@@ -44,7 +44,7 @@ impl Drop for Wait<'_> {
 /// The stream of a connection. It probes when it is flushed: hyper does that after each poll of a handler, once it has nothing to write.
 pub(crate) struct Probing<S> {
     stream: S,
-    waiting: Arc<Waiting>,
+    long_poll: Arc<LongPoll>,
     /// The first byte of the next request, which was read in search of the end of the stream.
     read_ahead: Option<u8>,
     has_ended: bool,
@@ -54,8 +54,8 @@ pub(crate) struct Probing<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Probing<S> {
-    pub(crate) fn new(stream: S, waiting: Arc<Waiting>) -> Probing<S> {
-        Probing { stream, waiting, read_ahead: None, has_ended: false, sent_early: 0, pause: None }
+    pub(crate) fn new(stream: S, long_poll: Arc<LongPoll>) -> Probing<S> {
+        Probing { stream, long_poll, read_ahead: None, has_ended: false, sent_early: 0, pause: None }
     }
 
     /// Sends the next bytes when they are due. It is ready when there is no more to do.
@@ -109,7 +109,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Probing<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.waiting.0.load(Ordering::Relaxed)
+        if self.long_poll.0.load(Ordering::Relaxed)
             && let Poll::Ready(probed) = self.poll_probe(context)
         {
             probed?;

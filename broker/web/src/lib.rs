@@ -6,10 +6,10 @@
 //! Each log line names its target, `qwerq_broker::http::MODULE`, because operators filter the broker's log by `RUST_LOG=qwerq_broker`.
 
 pub mod body;
+mod connection;
 pub mod contracts;
 pub mod deadline;
-mod door;
 mod half_close;
 pub mod json_lists;
+mod limiter;
 pub mod server;
-mod visit;

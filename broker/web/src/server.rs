@@ -1,4 +1,4 @@
-//! HTTP connections: their timeouts, and a graceful stop. `door.rs` keeps their limit. The router makes the responses.
+//! HTTP connections: their timeouts, and a graceful stop. `limiter.rs` keeps their limit. The router makes the responses.
 
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
@@ -23,9 +23,9 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::door::{Door, Place};
-use super::half_close::{Probing, Waiting};
-use super::visit::{Socket, Visit};
+use super::connection::{Connection, Socket};
+use super::half_close::{LongPoll, Probing};
+use super::limiter::{Limiter, Slot};
 
 /// How long a client may take to send the head of its next request; a connection that is idle for so long is closed.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,7 +37,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 
 /// How long an idle connection that was told to close may take to end gracefully.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a front end serves on its port.
 pub struct Site {
@@ -62,9 +62,9 @@ pub struct Peer {
     /// Whether the connection uses TLS.
     pub is_encrypted: bool,
     stream: Arc<TcpStream>,
-    visit: Arc<Visit>,
-    waiting: Arc<Waiting>,
-    place: Arc<Place>,
+    state: Arc<Connection>,
+    long_poll: Arc<LongPoll>,
+    slot: Arc<Slot>,
     probes: &'static [&'static str],
     refuse: fn(&HeaderMap, wire::Error) -> Response,
 }
@@ -83,22 +83,22 @@ impl Peer {
             tracing::debug!(target: "qwerq_broker::http::server", %error, "TCP_NODELAY is not available");
         }
         set_notsent_lowat(&self.stream);
-        Socket::new(Arc::clone(&self.stream), Arc::clone(&self.visit))
+        Socket::new(Arc::clone(&self.stream), Arc::clone(&self.state))
     }
 
     /// Waits for the memory that a body of so many bytes takes.
-    pub(crate) async fn take_room(&self, body_bytes: u64) {
-        self.visit.take_room(body_bytes).await;
+    pub(crate) async fn reserve(&self, body_bytes: u64) {
+        self.state.reserve(body_bytes).await;
     }
 
     /// Gives back the memory that the body did not need, after it has arrived, and takes that of its entries.
-    pub(crate) async fn body_came(&self, body_bytes: usize, entries_memory: u64) {
-        self.visit.body_came(body_bytes as u64, entries_memory).await;
+    pub(crate) async fn body_read(&self, body_bytes: usize, entries_memory: u64) {
+        self.state.body_read(body_bytes as u64, entries_memory).await;
     }
 
     /// Gives back the memory that the request does not need while it waits for another client.
     pub fn waits(&self, body_bytes: usize) {
-        self.visit.waits(body_bytes as u64);
+        self.state.waits(body_bytes as u64);
     }
 
     /// Waits for an answer that depends on another client, unless this client leaves first. It may close its sending side meanwhile. The
@@ -108,7 +108,7 @@ impl Peer {
     /// `cancelled`: the client has left.
     pub async fn while_there<T>(peer: Option<&Peer>, answer: impl Future<Output = T>) -> Result<T, wire::Error> {
         let Some(peer) = peer else { return Ok(answer.await) };
-        let _wait = peer.waiting.begin();
+        let _wait = peer.long_poll.begin();
         tokio::select! {
             biased;
             answer = answer => Ok(answer),
@@ -129,20 +129,20 @@ pub fn client_name(headers: &HeaderMap, unnamed: &str) -> String {
 /// client that stalls in the middle of a request can delay the return, so the broker limits its wait.
 pub async fn serve(port: Port, Site { clients, router, refuse, connections_max, probes }: Site) {
     let Port { listener, descriptors, tls, budget, stop: mut shutdown } = port;
-    let mut door = Door::new(Acceptor::new(&listener, clients, None), descriptors, clients, connections_max, !probes.is_empty());
+    let mut limiter = Limiter::new(Acceptor::new(&listener, clients, None), descriptors, clients, connections_max, !probes.is_empty());
     let refusing = Router::new().fallback(async move |headers: HeaderMap| tls_required(&headers, refuse));
     let (stop, stopped) = watch::channel(false);
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            (socket, address, place) = door.next() => {
-                let visit = Arc::new(Visit::new(door.resting(), &budget));
-                if place.is_in_lobby() {
+            (socket, address, slot) = limiter.next() => {
+                let state = Arc::new(Connection::new(limiter.idle(), &budget));
+                if slot.is_overflow() {
                     // It holds no slot, so closing it would make no room.
-                    visit.begin();
+                    state.begin();
                 }
-                let (stream, waiting, place) = (Arc::new(socket), Arc::default(), Arc::new(place));
-                let peer = Peer { address, is_encrypted: false, stream, visit, waiting, place, probes, refuse };
+                let (stream, long_poll, slot) = (Arc::new(socket), Arc::default(), Arc::new(slot));
+                let peer = Peer { address, is_encrypted: false, stream, state, long_poll, slot, probes, refuse };
                 let (router, stopped) = (router.clone(), stopped.clone());
                 match tls.clone() {
                     None => connections.spawn(serve_plain(peer, router, stopped)),
@@ -153,7 +153,7 @@ pub async fn serve(port: Port, Site { clients, router, refuse, connections_max, 
             () = &mut shutdown => break,
         }
     }
-    drop(door);
+    drop(limiter);
     drop(listener);
     stop.send_replace(true);
     while connections.join_next().await.is_some() {}
@@ -161,29 +161,29 @@ pub async fn serve(port: Port, Site { clients, router, refuse, connections_max, 
 
 async fn serve_plain(peer: Peer, router: Router, stopped: watch::Receiver<bool>) {
     let socket = peer.socket();
-    converse(peer, socket, router, stopped).await;
+    serve_stream(peer, socket, router, stopped).await;
 }
 
 /// Serves a client that speaks TLS, or a plain client if TLS is optional. Otherwise `refusing` answers a plain client.
 async fn serve_either(mut peer: Peer, tls: Arc<Tls>, router: Router, refusing: Router, stopped: watch::Receiver<bool>) {
     let until = Instant::now() + HANDSHAKE_TIMEOUT;
-    let visit = Arc::clone(&peer.visit);
-    let shaken = async {
+    let state = Arc::clone(&peer.state);
+    let handshake = async {
         match speaks_tls(&peer.stream, until).await? {
             true => tls.accept(peer.socket(), until).await.map(Some),
             false => Ok(None),
         }
     };
     // The connection has no request yet, so it closes when others need its slot.
-    let shaken = tokio::select! {
-        shaken = shaken => shaken,
-        () = visit.leave.notified() => return,
-        () = peer.place.dismissed() => return,
+    let handshake = tokio::select! {
+        handshake = handshake => handshake,
+        () = state.close.notified() => return,
+        () = peer.slot.evicted() => return,
     };
-    match shaken {
+    match handshake {
         Ok(Some(stream)) => {
             peer.is_encrypted = true;
-            converse(peer, stream, router, stopped).await;
+            serve_stream(peer, stream, router, stopped).await;
         }
         Ok(None) if tls.is_optional() => serve_plain(peer, router, stopped).await,
         Ok(None) => serve_plain(peer, refusing, stopped).await,
@@ -199,29 +199,29 @@ fn tls_required(headers: &HeaderMap, refuse: fn(&HeaderMap, wire::Error) -> Resp
 }
 
 /// Speaks HTTP on a stream.
-async fn converse<S>(peer: Peer, stream: S, router: Router, mut stopped: watch::Receiver<bool>)
+async fn serve_stream<S>(peer: Peer, stream: S, router: Router, mut stopped: watch::Receiver<bool>)
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let (visit, place) = (Arc::clone(&peer.visit), Arc::clone(&peer.place));
-    let stream = Probing::new(stream, Arc::clone(&peer.waiting));
+    let (state, slot) = (Arc::clone(&peer.state), Arc::clone(&peer.slot));
+    let stream = Probing::new(stream, Arc::clone(&peer.long_poll));
     let router = TowerToHyperService::new(router);
     let with_peer = service_fn(move |mut request: Request<Incoming>| {
-        peer.visit.begin();
+        peer.state.begin();
         request.extensions_mut().insert(peer.clone());
         let (router, peer) = (router.clone(), peer.clone());
         async move {
             let is_probe = peer.probes.contains(&request.uri().path());
-            let mut response = if is_probe || peer.place.enter().await {
+            let mut response = if is_probe || peer.slot.enter().await {
                 router.call(request).await?
             } else {
                 let text = "all connections of the broker are in use; try again, or raise its --http-connections and its limit of files";
                 (peer.refuse)(request.headers(), ErrorCode::Overloaded.with(text).retry_after_ms(1_000))
             };
-            if peer.place.is_in_lobby() {
+            if peer.slot.is_overflow() {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
-            Ok::<_, std::convert::Infallible>(response.map(|body| peer.visit.answer(body)))
+            Ok::<_, std::convert::Infallible>(response.map(|body| peer.state.answer(body)))
         }
     });
     let connection = http1::Builder::new()
@@ -238,10 +238,10 @@ where
             connection.as_mut().graceful_shutdown();
             connection.await
         }
-        () = place.dismissed() => Ok(()),
-        () = visit.leave.notified() => {
+        () = slot.evicted() => Ok(()),
+        () = state.close.notified() => {
             connection.as_mut().graceful_shutdown();
-            timeout(LAST_WORDS, connection).await.unwrap_or(Ok(()))
+            timeout(SHUTDOWN_TIMEOUT, connection).await.unwrap_or(Ok(()))
         }
     };
     if let Err(error) = ended {
@@ -284,7 +284,7 @@ mod tests {
     const REQUEST: &str = "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n";
 
     #[tokio::test]
-    async fn who_has_no_request_leaves_when_others_need_the_place() {
+    async fn an_idle_connection_is_closed_when_others_need_its_slot() {
         let address = served(2).await;
         let mut inside = [TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap()];
         for socket in &mut inside {
@@ -295,13 +295,13 @@ mod tests {
         send(&mut outside, REQUEST).await;
         answered(&mut outside).await;
         let [mut first, mut second] = inside;
-        assert_eq!(first.read(&mut [0; 1]).await.unwrap(), 0, "it has rested for longest");
+        assert_eq!(first.read(&mut [0; 1]).await.unwrap(), 0, "it has been idle for longest");
         send(&mut second, REQUEST).await;
         answered(&mut second).await;
     }
 
     #[tokio::test]
-    async fn who_has_a_request_stays_until_it_is_answered() {
+    async fn a_connection_with_a_request_stays_until_it_is_answered() {
         let address = served(1).await;
         let mut inside = TcpStream::connect(address).await.unwrap();
         send(&mut inside, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4\r\nExpect: 100-continue\r\n\r\n").await;
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_has_closed_its_sending_side_gets_its_answer() {
+    async fn a_client_that_has_closed_its_sending_side_gets_its_answer() {
         let address = served(1).await;
         let mut socket = TcpStream::connect(address).await.unwrap();
         send(&mut socket, REQUEST).await;

@@ -25,40 +25,40 @@ use tokio::time::{Instant, Sleep, sleep};
 const MEMORY_PER_BYTE: u64 = 4;
 
 /// How often a stalled client is checked for holding memory that others wait for.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Idle connections, in the order in which they became idle.
 #[derive(Debug, Default)]
-pub(crate) struct Resting(Mutex<(u64, BTreeMap<u64, Arc<Notify>>)>);
+pub(crate) struct IdleConnections(Mutex<(u64, BTreeMap<u64, Arc<Notify>>)>);
 
-impl Resting {
+impl IdleConnections {
     fn lock(&self) -> MutexGuard<'_, (u64, BTreeMap<u64, Arc<Notify>>)> {
         // A panic cannot leave the data inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn enter(&self, leave: &Arc<Notify>) -> u64 {
-        let mut resting = self.lock();
-        resting.0 += 1;
-        let number = resting.0;
-        resting.1.insert(number, Arc::clone(leave));
+    fn enter(&self, close: &Arc<Notify>) -> u64 {
+        let mut idle = self.lock();
+        idle.0 += 1;
+        let number = idle.0;
+        idle.1.insert(number, Arc::clone(close));
         number
     }
 
     /// Tells the connection that has been idle for longest to close, if there is one.
-    pub(crate) fn send_one_away(&self) {
-        if let Some((_, leave)) = self.lock().1.pop_first() {
-            leave.notify_one();
+    pub(crate) fn close_oldest(&self) {
+        if let Some((_, close)) = self.lock().1.pop_first() {
+            close.notify_one();
         }
     }
 }
 
 /// One connection.
 #[derive(Debug)]
-pub(crate) struct Visit {
-    resting: Arc<Resting>,
+pub(crate) struct Connection {
+    idle: Arc<IdleConnections>,
     /// Notified when other connections need the slot.
-    pub(crate) leave: Arc<Notify>,
+    pub(crate) close: Arc<Notify>,
     state: Mutex<State>,
     budget: Arc<Budget>,
 }
@@ -66,18 +66,18 @@ pub(crate) struct Visit {
 #[derive(Debug, Default)]
 struct State {
     /// Its number among the idle connections. `None`: it has a request.
-    resting: Option<u64>,
+    idle: Option<u64>,
     /// The memory of its request.
     request: Option<Room>,
     /// The memory of its response.
     answer: Option<Room>,
 }
 
-impl Visit {
-    pub(crate) fn new(resting: &Arc<Resting>, budget: &Arc<Budget>) -> Visit {
-        let leave = Arc::default();
-        let state = State { resting: Some(resting.enter(&leave)), ..State::default() };
-        Visit { resting: Arc::clone(resting), leave, state: Mutex::new(state), budget: Arc::clone(budget) }
+impl Connection {
+    pub(crate) fn new(idle: &Arc<IdleConnections>, budget: &Arc<Budget>) -> Connection {
+        let close = Arc::default();
+        let state = State { idle: Some(idle.enter(&close)), ..State::default() };
+        Connection { idle: Arc::clone(idle), close, state: Mutex::new(state), budget: Arc::clone(budget) }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -85,21 +85,21 @@ impl Visit {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A request has come.
+    /// A request begins, so the connection is not idle.
     pub(crate) fn begin(&self) {
-        if let Some(number) = self.lock().resting.take() {
-            self.resting.lock().1.remove(&number);
+        if let Some(number) = self.lock().idle.take() {
+            self.idle.lock().1.remove(&number);
         }
     }
 
-    /// Its answer is written.
+    /// The response is written, so the connection is idle.
     fn end(&self) {
         let mut state = self.lock();
-        *state = State { resting: Some(self.resting.enter(&self.leave)), ..State::default() };
+        *state = State { idle: Some(self.idle.enter(&self.close)), ..State::default() };
     }
 
     /// Waits for the memory for a body of this length. A small body needs no reservation.
-    pub(crate) async fn take_room(&self, body_bytes: u64) {
+    pub(crate) async fn reserve(&self, body_bytes: u64) {
         let memory = body_bytes.saturating_mul(MEMORY_PER_BYTE);
         if memory > ALLOWANCE_BYTES {
             let room = self.budget.take_for_request(memory).await;
@@ -108,8 +108,8 @@ impl Visit {
     }
 
     /// Shrinks the reservation to the real length of the body, and adds the memory that its entries take when it is parsed.
-    pub(crate) async fn body_came(&self, body_bytes: u64, entries_memory: u64) {
-        self.keep_room(body_bytes.saturating_mul(MEMORY_PER_BYTE));
+    pub(crate) async fn body_read(&self, body_bytes: u64, entries_memory: u64) {
+        self.shrink_to(body_bytes.saturating_mul(MEMORY_PER_BYTE));
         let room = self.lock().request.take_if(|_| entries_memory > ALLOWANCE_BYTES);
         if let Some(mut room) = room {
             room.take_more(entries_memory).await;
@@ -119,10 +119,10 @@ impl Visit {
 
     /// Shrinks the reservation to the body alone, while the request waits for another client.
     pub(crate) fn waits(&self, body_bytes: u64) {
-        self.keep_room(body_bytes);
+        self.shrink_to(body_bytes);
     }
 
-    fn keep_room(&self, memory: u64) {
+    fn shrink_to(&self, memory: u64) {
         let mut state = self.lock();
         if memory <= ALLOWANCE_BYTES {
             state.request = None;
@@ -132,7 +132,7 @@ impl Visit {
     }
 
     /// The answer, whose memory counts until it is written.
-    pub(crate) fn answer(self: &Arc<Visit>, body: Body) -> Answer {
+    pub(crate) fn answer(self: &Arc<Connection>, body: Body) -> Answer {
         let bytes = body.size_hint().exact().unwrap_or_default();
         if bytes > ALLOWANCE_BYTES {
             let room = self.budget.count_answer(bytes);
@@ -142,13 +142,13 @@ impl Visit {
     }
 
     /// Whether it keeps memory that others wait for.
-    fn is_in_the_way(&self) -> bool {
+    fn blocks_others(&self) -> bool {
         let state = self.lock();
         (state.request.is_some() && self.budget.has_waiting_request()) || (state.answer.is_some() && self.budget.has_too_many_answers())
     }
 }
 
-impl Drop for Visit {
+impl Drop for Connection {
     fn drop(&mut self) {
         self.begin();
     }
@@ -156,7 +156,7 @@ impl Drop for Visit {
 
 /// Ends a request when the last byte of its answer has been written.
 #[derive(Debug)]
-struct Written(Arc<Visit>);
+struct Written(Arc<Connection>);
 
 impl Drop for Written {
     fn drop(&mut self) {
@@ -208,7 +208,7 @@ impl hyper::body::Body for Answer {
 /// A connection's socket. It fails when its client stalls and holds memory that others wait for.
 pub(crate) struct Socket {
     stream: Arc<TcpStream>,
-    visit: Arc<Visit>,
+    connection: Arc<Connection>,
     reading: Progress,
     writing: Progress,
 }
@@ -216,12 +216,12 @@ pub(crate) struct Socket {
 /// A client's progress in one direction.
 #[derive(Default)]
 struct Progress {
-    waiting: Option<Waiting>,
-    again: Option<Pin<Box<Sleep>>>,
+    stall: Option<Stall>,
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 /// A wait for the client.
-struct Waiting {
+struct Stall {
     /// When the client last made progress.
     since: Instant,
     /// When the socket was last found not ready.
@@ -232,25 +232,25 @@ struct Waiting {
 
 impl Progress {
     fn moved(&mut self, bytes: usize) {
-        let Some(waiting) = &mut self.waiting else { return };
-        waiting.moved += bytes as u64;
-        if waiting.moved >= PROGRESS_BYTES {
-            self.waiting = None;
+        let Some(stall) = &mut self.stall else { return };
+        stall.moved += bytes as u64;
+        if stall.moved >= PROGRESS_BYTES {
+            self.stall = None;
         }
     }
 
     /// Called while the socket is not ready. Fails when the client has stalled for too long and others need its memory.
-    fn wait(&mut self, context: &mut Context<'_>, visit: &Visit) -> Poll<io::Error> {
+    fn wait(&mut self, context: &mut Context<'_>, connection: &Connection) -> Poll<io::Error> {
         let now = Instant::now();
-        // During a wait this runs at least every `LOOK_AGAIN`. So an older record belongs to an earlier wait.
-        let waiting = self.waiting.take().filter(|waiting| now - waiting.seen < 2 * LOOK_AGAIN);
-        let since = waiting.as_ref().map_or(now, |waiting| waiting.since);
-        self.waiting = Some(Waiting { since, seen: now, moved: waiting.map_or(0, |waiting| waiting.moved) });
+        // During a wait this runs at least every `POLL_INTERVAL`. So an older record belongs to an earlier wait.
+        let stall = self.stall.take().filter(|stall| now - stall.seen < 2 * POLL_INTERVAL);
+        let since = stall.as_ref().map_or(now, |stall| stall.since);
+        self.stall = Some(Stall { since, seen: now, moved: stall.map_or(0, |stall| stall.moved) });
         loop {
-            let again = self.again.get_or_insert_with(|| Box::pin(sleep(LOOK_AGAIN)));
-            ready!(again.as_mut().poll(context));
-            self.again = None;
-            if now - since >= STALL_TIMEOUT && visit.is_in_the_way() {
+            let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(POLL_INTERVAL)));
+            ready!(timer.as_mut().poll(context));
+            self.timer = None;
+            if now - since >= STALL_TIMEOUT && connection.blocks_others() {
                 tracing::warn!(target: "qwerq_broker::http::visit", "an HTTP client makes no progress, and others need the memory; the broker closes its connection");
                 return Poll::Ready(io::ErrorKind::TimedOut.into());
             }
@@ -259,15 +259,15 @@ impl Progress {
 }
 
 impl Socket {
-    pub(crate) fn new(stream: Arc<TcpStream>, visit: Arc<Visit>) -> Socket {
-        Socket { stream, visit, reading: Progress::default(), writing: Progress::default() }
+    pub(crate) fn new(stream: Arc<TcpStream>, connection: Arc<Connection>) -> Socket {
+        Socket { stream, connection, reading: Progress::default(), writing: Progress::default() }
     }
 
     fn write(&mut self, context: &mut Context<'_>, write: impl Fn(&TcpStream) -> io::Result<usize>) -> Poll<io::Result<usize>> {
         loop {
             match self.stream.poll_write_ready(context) {
                 Poll::Ready(ready) => ready?,
-                Poll::Pending => return self.writing.wait(context, &self.visit).map(Err),
+                Poll::Pending => return self.writing.wait(context, &self.connection).map(Err),
             }
             match write(&self.stream) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
@@ -287,8 +287,8 @@ impl AsyncRead for Socket {
             match socket.stream.poll_read_ready(context) {
                 Poll::Ready(ready) => ready?,
                 // An idle connection has its own timeout.
-                Poll::Pending if socket.visit.lock().request.is_none() => return Poll::Pending,
-                Poll::Pending => return socket.reading.wait(context, &socket.visit).map(Err),
+                Poll::Pending if socket.connection.lock().request.is_none() => return Poll::Pending,
+                Poll::Pending => return socket.reading.wait(context, &socket.connection).map(Err),
             }
             match socket.stream.try_read_buf(buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}

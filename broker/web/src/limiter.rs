@@ -1,0 +1,215 @@
+//! [`Limiter`] accepts connections, up to their limit and while there are file descriptors. It closes idle connections to free slots.
+//!
+//! Health probes must not wait behind clients, and only its request shows that a connection is a probe. So an overflow pool takes a few
+//! connections beyond the limit. There a probe is answered, and a client waits for a slot. If the pool stays full, its clients are refused,
+//! because a probe may wait in the listen backlog. This module knows no HTTP; `server.rs` reads the requests.
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use qwerq_broker::front_end::{Accepted, Acceptor, Descriptors};
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::connection::IdleConnections;
+
+/// How long the server waits for an idle connection to close before it tells the next one, when new connections need the slot.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// How often the server checks whether file descriptors are short.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Connections in the overflow pool. Their file descriptors are part of the broker's reserve.
+const OVERFLOW_SLOTS: usize = 14;
+
+/// How long connections wait in the backlog before the clients in the full overflow pool are refused.
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a connection may take for its request when others wait for its slot in the overflow pool.
+const GRACE: Duration = Duration::from_millis(250);
+
+/// No connection is waiting to be accepted if none comes within this time.
+const EMPTY_BACKLOG_TIMEOUT: Duration = Duration::from_millis(1);
+
+/// A slot of the port, and a file descriptor.
+type Permits = (OwnedSemaphorePermit, OwnedSemaphorePermit);
+
+/// What a connection needs to be served.
+#[derive(Debug)]
+struct Limits {
+    slots: Arc<Semaphore>,
+    descriptors: Descriptors,
+    idle: Arc<IdleConnections>,
+}
+
+impl Limits {
+    fn try_take(&self) -> Option<Permits> {
+        Some((Arc::clone(&self.slots).try_acquire_owned().ok()?, self.descriptors.try_take()?))
+    }
+
+    /// Waits for a slot. The connection that has been idle for longest is closed to make room.
+    async fn take(&self) -> Permits {
+        if let Some(permits) = self.try_take() {
+            return permits;
+        }
+        let slot = Arc::clone(&self.slots).acquire_owned();
+        let mut both = pin!(async { (slot.await.expect("nobody closes the semaphore"), self.descriptors.take().await) });
+        loop {
+            self.idle.close_oldest();
+            if let Ok(permits) = timeout(CLOSE_TIMEOUT, both.as_mut()).await {
+                return permits;
+            }
+        }
+    }
+}
+
+/// The slot of one connection: within the limits, or in the overflow pool.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    inside: OnceLock<Permits>,
+    overflow: Mutex<Option<OwnedSemaphorePermit>>,
+    limits: Arc<Limits>,
+    is_contended: watch::Receiver<bool>,
+}
+
+impl Slot {
+    pub(crate) fn is_overflow(&self) -> bool {
+        self.inside.get().is_none()
+    }
+
+    /// Waits until the connection is within the limits. `false`: it must close, because others need the overflow pool.
+    pub(crate) async fn enter(&self) -> bool {
+        if self.is_overflow() {
+            tokio::select! {
+                biased;
+                permits = self.limits.take() => drop(self.inside.set(permits)),
+                () = self.contended() => return false,
+            }
+            self.overflow.lock().unwrap_or_else(PoisonError::into_inner).take();
+        }
+        true
+    }
+
+    /// Completes when the connection must close, because it has used up its grace period in a contended overflow pool.
+    pub(crate) async fn evicted(&self) {
+        loop {
+            if !self.is_overflow() {
+                return std::future::pending().await;
+            }
+            self.contended().await;
+            sleep(GRACE).await;
+            if self.is_overflow() {
+                return;
+            }
+        }
+    }
+
+    async fn contended(&self) {
+        // An error means that the port has stopped.
+        let _ = self.is_contended.clone().wait_for(|is_contended| *is_contended).await;
+    }
+}
+
+/// Accepts connections. Those that get no slot wait in the system's backlog, where they cost this process nothing.
+pub(crate) struct Limiter<'a> {
+    entrance: Acceptor<'a>,
+    limits: Arc<Limits>,
+    overflow: Arc<Semaphore>,
+    clients: &'static str,
+    connections_max: usize,
+    /// An accepted connection that waits for a slot.
+    next: Option<Accepted>,
+    /// Since when connections have waited for the overflow pool without a break.
+    waiting_since: Option<Instant>,
+    is_contended: watch::Sender<bool>,
+    /// A connection has had to wait for a slot, and none has got one at once since then.
+    is_full: bool,
+}
+
+impl<'a> Limiter<'a> {
+    /// A port without probes has no overflow pool.
+    pub(crate) fn new(
+        entrance: Acceptor<'a>,
+        descriptors: Descriptors,
+        clients: &'static str,
+        connections_max: usize,
+        has_probes: bool,
+    ) -> Limiter<'a> {
+        let slots = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
+        Limiter {
+            entrance,
+            limits: Arc::new(Limits { slots, descriptors, idle: Arc::default() }),
+            overflow: Arc::new(Semaphore::new(if has_probes { OVERFLOW_SLOTS } else { 0 })),
+            clients,
+            connections_max,
+            next: None,
+            waiting_since: None,
+            is_contended: watch::Sender::new(false),
+            is_full: false,
+        }
+    }
+
+    /// The idle connections.
+    pub(crate) fn idle(&self) -> &Arc<IdleConnections> {
+        &self.limits.idle
+    }
+
+    /// The next connection. Nothing is lost when this is dropped and called again.
+    pub(crate) async fn next(&mut self) -> (TcpStream, SocketAddr, Slot) {
+        self.accept().await;
+        let inside = self.limits.try_take();
+        if inside.is_some() {
+            self.is_full = false;
+        } else if !self.is_full && self.limits.slots.available_permits() == 0 {
+            tracing::warn!(target: "qwerq_broker::http::server",
+                connections = self.connections_max,
+                of = self.clients,
+                "all HTTP connections are in use; the broker closes those without a request for new ones (--http-connections)"
+            );
+            self.is_full = true;
+        }
+        let (inside, overflow) = if inside.is_some() { (inside, None) } else { self.wait_for_slot().await };
+        let Accepted { socket, address, .. } = self.next.take().expect("just accepted");
+        let slot = Slot {
+            inside: inside.map_or_else(OnceLock::new, OnceLock::from),
+            overflow: Mutex::new(overflow),
+            limits: Arc::clone(&self.limits),
+            is_contended: self.is_contended.subscribe(),
+        };
+        (socket, address, slot)
+    }
+
+    async fn accept(&mut self) {
+        while self.next.is_none() {
+            let usual = if self.limits.descriptors.are_short() { CLOSE_TIMEOUT } else { POLL_INTERVAL };
+            match timeout(if self.waiting_since.is_some() { EMPTY_BACKLOG_TIMEOUT } else { usual }, self.entrance.next()).await {
+                Ok(accepted) => self.next = Some(accepted),
+                Err(_) if self.waiting_since.take().is_some() => drop(self.is_contended.send_replace(false)),
+                // Clients of the binary protocol need file descriptors too.
+                Err(_) if self.limits.descriptors.are_short() => self.limits.idle.close_oldest(),
+                Err(_) => {}
+            }
+        }
+    }
+
+    async fn wait_for_slot(&mut self) -> (Option<Permits>, Option<OwnedSemaphorePermit>) {
+        if let Ok(slot) = Arc::clone(&self.overflow).try_acquire_owned() {
+            return (None, Some(slot));
+        }
+        let until = *self.waiting_since.get_or_insert_with(Instant::now) + BACKLOG_TIMEOUT;
+        let contention = async {
+            sleep_until(until).await;
+            self.is_contended.send_replace(true);
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            slot = Arc::clone(&self.overflow).acquire_owned() => (None, slot.ok()),
+            permits = self.limits.take() => (Some(permits), None),
+            never = contention => never,
+        }
+    }
+}
