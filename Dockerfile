@@ -44,8 +44,8 @@ ENV PATH=/usr/local/bin QWERQ_DATA_DIR=/data QWERQ_BIND=0.0.0.0
 # By number, so that Kubernetes can see that it is not root.
 USER 10001:10001
 VOLUME /data
-# Broker, HTTP, Raft.
-EXPOSE 9876 9877 9878
+# Broker, HTTP, Raft; and SQS, if QWERQ_SQS_PORT=9324 opens it.
+EXPOSE 9876 9877 9878 9324
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["qwer-q", "health"]
 ENTRYPOINT ["qwer-q"]
 CMD ["serve"]

@@ -40,7 +40,7 @@ pub mod troubles;
 pub use cluster::{ClusterConfig, Recovery, RecoveryError, Survivor};
 pub use config::{Config, Durability};
 pub use limits::BUDGET_BYTES;
-pub use serve::{Addresses, ServeError, serve};
+pub use serve::{Addresses, ServeError, Setup, serve, serve_after};
 pub use system::past::Past;
 pub use system::raise_file_limit;
 pub use tls::TlsConfig;

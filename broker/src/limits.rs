@@ -26,7 +26,7 @@ pub(crate) const MESSAGE_BYTES_MAX: u32 = MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES
 pub(crate) const HEADERS_MAX: usize = 64;
 
 /// Most bytes of a message's header names and values.
-pub(crate) const HEADER_BYTES_MAX: usize = 32 << 10;
+pub const HEADER_BYTES_MAX: usize = 32 << 10;
 
 /// Longest idempotency or ordering key, in bytes.
 pub(crate) const KEY_BYTES_MAX: usize = 1_024;

@@ -4,6 +4,7 @@ mod no_access;
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
@@ -14,7 +15,7 @@ use crate::calls::Calls;
 use crate::cluster::{Cluster, ClusterConfig, FrontEnds, Node};
 use crate::config::Config;
 use crate::files::Reserve;
-use crate::front_end::{FrontEnd, HTTP, Task, Threads};
+use crate::front_end::{Broker, FrontEnd, HTTP, PROTOCOL_PORT, Task, Threads};
 use crate::limits::{DRAIN, DRAIN_MIN, FRONT_END_DRAIN, HAND_OVER, LAST_ANSWERS, LAST_FRAMES};
 use crate::metrics::Metrics;
 use crate::net::{self, Phase};
@@ -88,11 +89,30 @@ impl Addresses {
     }
 }
 
+/// What must be done before clients are served, by [`Broker::connect_for_setup`]. It says whether it has succeeded.
+pub type Setup<'a> = Box<dyn FnOnce(Broker) -> Pin<Box<dyn Future<Output = bool> + 'a>> + 'a>;
+
 /// Runs a broker and its front ends until `stop` completes, then drains them.
 ///
 /// # Errors
 /// [`ServeError`]; the process should exit non-zero.
 pub async fn serve(
+    config: Config,
+    front_ends: Vec<FrontEnd>,
+    on_ready: impl FnOnce(Addresses),
+    stop: impl Future<Output = ()>,
+) -> Result<(), ServeError> {
+    serve_after(None, config, front_ends, on_ready, stop).await
+}
+
+/// Like [`serve`], but the broker is ready only after `setup`. If that fails, the broker stops in order.
+///
+/// A node of a cluster calls `on_ready` before the set-up, which needs a leader: the other nodes may start only after that call.
+///
+/// # Errors
+/// As [`serve`].
+pub async fn serve_after(
+    setup: Option<Setup<'_>>,
     config: Config,
     front_ends: Vec<FrontEnd>,
     on_ready: impl FnOnce(Addresses),
@@ -127,7 +147,7 @@ pub async fn serve(
             let listener = listen(cluster.bind, "--cluster-bind").await?;
             addresses.cluster = Some(address_of(&listener)?);
             let ports = addresses.front_ends.iter().map(|(name, address)| ((*name).to_owned(), address.port()));
-            let offered = FrontEnds::new(ports.collect(), tls.clone());
+            let offered = FrontEnds::new(ports.chain([(PROTOCOL_PORT.to_owned(), addresses.broker.port())]).collect(), tls.clone());
             let (node, cluster) = become_node(&config, cluster, listener, tls_of_nodes.clone(), &addresses, offered, &metrics)?;
             (Some(Arc::new(node.with_reserve(&reserve))), Some(cluster))
         }
@@ -187,7 +207,6 @@ pub async fn serve(
     let thread = std::thread::Builder::new().name("shard".to_owned()).spawn(run);
     let thread = thread.map_err(|_| ServeError::Lost { what: "shard thread" })?;
 
-    let connections = net::start(broker_listener, Arc::clone(&shared), stop_receiver);
     let clockwork = {
         let calls = Arc::clone(&calls);
         tokio::spawn(async move { calls.keep_time().await })
@@ -202,11 +221,20 @@ pub async fn serve(
              QWERQ_AUTH_TOKEN, or make tokens with `qwer-q token create`"
         );
     }
-    shared.lifecycle.advance_to(Phase::Ready);
-    on_ready(addresses);
-
+    let mut connections = None;
+    let running = async {
+        let open = || {
+            connections = Some(net::start(broker_listener, Arc::clone(&shared), stop_receiver));
+            on_ready(addresses);
+        };
+        if become_ready(setup, &shared, open).await {
+            std::future::pending::<()>().await;
+        }
+    };
     let mut shard_ended = std::pin::pin!(shard_ended);
     tokio::select! {
+        biased;
+        () = running => {}
         outcome = &mut shard_ended => return Err(failed(&config, outcome)),
         () = &mut stop => {}
     }
@@ -224,9 +252,11 @@ pub async fn serve(
     let goaway = Instant::now();
     let until = (told + DRAIN).max(goaway + DRAIN_MIN);
     stop_sender.send_replace(Some(until));
-    tokio::select! {
-        outcome = &mut shard_ended => return Err(failed(&config, outcome)),
-        _ = timeout_at(until + LAST_FRAMES, connections) => {}
+    if let Some(connections) = connections {
+        tokio::select! {
+            outcome = &mut shard_ended => return Err(failed(&config, outcome)),
+            _ = timeout_at(until + LAST_FRAMES, connections) => {}
+        }
     }
     clockwork.abort();
     // The shard holds a sender itself, so this arrives.
@@ -251,6 +281,24 @@ pub async fn serve(
         Ok(Ok(_)) => Ok(()),
         other => Err(failed(&config, other)),
     }
+}
+
+/// Runs the set-up, and calls `open` when the port of the binary protocol is to accept. Says whether the broker is ready.
+async fn become_ready(setup: Option<Setup<'_>>, shared: &Arc<net::Shared>, open: impl FnOnce()) -> bool {
+    let mut open = Some(open);
+    if let Some(setup) = setup {
+        if let Some(open) = open.take_if(|_| shared.cluster.is_some()) {
+            open();
+        }
+        if !setup(Broker::new(Arc::clone(shared))).await {
+            return false;
+        }
+    }
+    shared.lifecycle.advance_to(Phase::Ready);
+    if let Some(open) = open {
+        open();
+    }
+    true
 }
 
 /// Saves the history on a thread of its own. A slow disk must not make the stop longer.

@@ -2158,7 +2158,7 @@ pub struct AuditRecord {
     /// The address of the client.
     #[prost(string, tag = "4")]
     pub from: ::prost::alloc::string::String,
-    /// How the request came: `protocol`, `websocket`, `http` or `sqs`.
+    /// How the request came: `protocol`, `websocket`, `http`, `sqs` or `setup`.
     #[prost(string, tag = "5")]
     pub by: ::prost::alloc::string::String,
     /// The name that the client gives itself.

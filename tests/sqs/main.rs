@@ -1,5 +1,7 @@
 //! The SQS port, by plain HTTP against the real binary.
 
+// `serve --apply`: the queues of a file exist when the broker is ready.
+mod at_start;
 // A client of the JSON protocol, and its queues.
 mod client;
 // Followers that pass requests to the leader.

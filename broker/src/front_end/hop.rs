@@ -1,13 +1,21 @@
 //! What a front end of a follower needs to pass requests on to the leader. `cluster/network/front_ends.rs` opens the connections.
 
 use std::io;
+use std::sync::Arc;
 
 use qwerq_proto::secret::Secret;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::cluster::{ClusterStatus, Member};
+use crate::cluster::{ClusterStatus, Member, Role};
+use crate::net::connection;
 
 use super::{Broker, Stream};
+
+/// The name under which a node offers the port of the binary protocol to other nodes.
+pub(crate) const PROTOCOL_PORT: &str = "protocol";
+
+/// The buffer of a connection inside the process.
+const PIPE_BYTES: usize = 64 << 10;
 
 /// A connection to a front end of the leader.
 pub struct Hop {
@@ -29,6 +37,21 @@ impl Broker {
         let descriptor = self.shared.descriptors.try_take().ok_or_else(|| io::Error::other("this node has no free file descriptor"))?;
         let (stream, pass) = hops.connect(&status.cluster_id, leader, name).await?;
         Ok(Hop { stream, pass, descriptor })
+    }
+
+    /// Opens a connection of the binary protocol for the [`Setup`](crate::Setup). A broker that runs alone or leads serves it in this
+    /// process, as the admin's. A follower connects to its leader, which asks for a token as usual.
+    ///
+    /// # Errors
+    /// `Unsupported` if the leader's version or settings do not allow it. Other errors may pass.
+    pub async fn connect_for_setup(&self) -> io::Result<Box<dyn Stream>> {
+        if let Some(status) = self.cluster_status().filter(|status| status.role != Role::Leader) {
+            let leader = status.leading_member().ok_or_else(|| io::Error::other("no node leads"))?;
+            return Ok(self.hop(&status, leader, PROTOCOL_PORT).await?.stream);
+        }
+        let (client, server) = tokio::io::duplex(PIPE_BYTES);
+        tokio::spawn(connection::serve_setup(server, Arc::clone(&self.shared)));
+        Ok(Box::new(client))
     }
 
     /// Whether `pass` is that of a [`Hop`] to this node.

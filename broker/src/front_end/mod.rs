@@ -19,8 +19,8 @@ use tokio::net::TcpListener;
 pub use crate::accept::{Accepted, Acceptor, Descriptors};
 pub use crate::cluster::{ClusterStatus, Member, Role, State as NodeState, runs_alone};
 pub use crate::limits::{
-    ALLOWANCE_BYTES, ATTACHMENT_BYTES_MAX, ENTRY_MEMORY_BYTES, HEARTBEAT, PROGRESS_BYTES, PUBLISH_HEADERS_MAX, PUBLISH_WINDOW_BYTES,
-    PUBLISH_WINDOW_REQUESTS, STALL_TIMEOUT,
+    ALLOWANCE_BYTES, ATTACHMENT_BYTES_MAX, ENTRY_MEMORY_BYTES, HEADER_BYTES_MAX, HEARTBEAT, PROGRESS_BYTES, PUBLISH_HEADERS_MAX,
+    PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS, STALL_TIMEOUT,
 };
 pub use crate::net::{ConnectionInfo, Phase};
 pub use crate::policies::QueueView;
@@ -31,6 +31,7 @@ pub use crate::system::set_notsent_lowat;
 pub use crate::tls::{Tls, is_spoken as speaks_tls};
 pub use handle::{Broker, Stream, Task};
 pub use hop::Hop;
+pub(crate) use hop::PROTOCOL_PORT;
 pub use local::LocalSession;
 pub use local_requests::Received;
 pub use qwerq_core::dispatch::{Redeemed, Redemption};

@@ -125,6 +125,12 @@ pub(crate) async fn serve_websocket(
     drop(connection);
 }
 
+/// Serves the set-up of this process, which is the admin without a token.
+pub(crate) async fn serve_setup(stream: tokio::io::DuplexStream, shared: Arc<Shared>) {
+    let ((read, write), stop) = (tokio::io::split(stream), shared.draining.subscribe());
+    converse(StreamSource(read), StreamSink(write), shared.new_outbox(), &shared, stop, ("this process", Way::Setup)).await;
+}
+
 /// Speaks the protocol over any transport.
 async fn converse(
     mut source: impl Source,
@@ -141,7 +147,7 @@ async fn converse(
     let mut writer = tokio::spawn(writer.run(sink, Arc::clone(&farewell)));
     let mut buffer = BytesMut::new();
     let refused;
-    match greet(&mut source, &mut buffer, shared, session, peer).await {
+    match greet(&mut source, &mut buffer, shared, session, peer, way).await {
         Ok(Greeted { request_id, who, client, client_version, ack }) => {
             outbox.append(|out| encode_frame(out, Opcode::HelloAck, request_id, &ack));
             outbox.wake();
@@ -250,6 +256,7 @@ async fn greet(
     shared: &Shared,
     session: SessionId,
     peer: &str,
+    way: Way,
 ) -> Result<Greeted, Ending> {
     let decoder = FrameDecoder::new(MAX_FRAME_BYTES_BEFORE_HELLO);
     let first = async {
@@ -272,9 +279,9 @@ async fn greet(
         .map_err(|error| Ending::protocol(ErrorCode::MalformedMessage.with(format!("HELLO does not decode as qwerq.v1.Hello: {error}"))))?;
     let address = peer.parse().ok().map(|peer: SocketAddr| peer.ip());
     let is_wrong_token = |error: &wire::Error| error.known_code() == Some(ErrorCode::Unauthorized) && !hello.token.is_empty();
-    let mut checked = hello::check(shared, session, &hello);
+    let mut checked = hello::check(shared, session, &hello, way);
     if checked.as_ref().is_err_and(is_wrong_token) {
-        checked = Box::pin(shared.learn_tokens(address)).await.and_then(|()| hello::check(shared, session, &hello));
+        checked = Box::pin(shared.learn_tokens(address)).await.and_then(|()| hello::check(shared, session, &hello, way));
     }
     let (who, ack) = match checked {
         Ok(checked) => checked,

@@ -6,9 +6,10 @@ use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, PROTOCOL_VERSION, wire};
 
 use crate::cluster::{ANY_NODE, Role};
 use crate::limits::{HEARTBEAT, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
+use crate::session::Way;
 use crate::token::Who;
 
-use super::Shared;
+use super::{Phase, Shared};
 
 /// The feature of those who want SCHEMA_CHANGED.
 pub(super) const SCHEMA_EVENTS: &str = "schema-events";
@@ -20,8 +21,9 @@ const CLUSTER: &str = "cluster";
 ///
 /// # Errors
 /// The ERROR after which the connection closes.
-pub(super) fn check(shared: &Shared, session: SessionId, hello: &wire::Hello) -> Result<(Who, wire::HelloAck), wire::Error> {
-    let Some(who) = shared.tokens.whose(&hello.token)? else {
+pub(super) fn check(shared: &Shared, session: SessionId, hello: &wire::Hello, way: Way) -> Result<(Who, wire::HelloAck), wire::Error> {
+    let who = if way == Way::Setup { Some(Who::Admin) } else { shared.tokens.whose(&hello.token)? };
+    let Some(who) = who else {
         let text = if hello.token.is_empty() {
             "the broker needs a token; set --auth-token or QWERQ_AUTH_TOKEN"
         } else if hello.token.contains(char::is_whitespace) {
@@ -45,6 +47,10 @@ pub(super) fn check(shared: &Shared, session: SessionId, hello: &wire::Hello) ->
         let status = cluster.status();
         if status.role != Role::Leader {
             return Err(status.not_leader());
+        }
+        // A node accepts connections during its set-up, so that operators can ask about the cluster.
+        if way != Way::Setup && shared.lifecycle.phase() == Phase::Starting {
+            return Err(ErrorCode::Starting.with("the broker applies the file of --apply; try again in a moment"));
         }
     }
     let ack = wire::HelloAck {

@@ -28,6 +28,8 @@ pub enum Way {
     Http,
     /// The SQS port.
     Sqs,
+    /// The set-up at the start of the broker, from inside its process.
+    Setup,
 }
 
 impl fmt::Display for Way {
@@ -37,6 +39,7 @@ impl fmt::Display for Way {
             Way::WebSocket => "websocket",
             Way::Http => "http",
             Way::Sqs => "sqs",
+            Way::Setup => "setup",
         })
     }
 }

@@ -3,6 +3,7 @@
 //! `wanted` parses the file's values. `plan` compares each queue with the broker and judges the final state, `report` prints the result,
 //! and `steps` changes the broker. The first change comes after the last judgement.
 
+mod at_start;
 mod dead_letter_queues;
 mod mistakes;
 mod plan;
@@ -11,13 +12,14 @@ mod steps;
 mod wanted;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use qwerq_broker::shard::preview::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
 use qwerq_codegen::config::CONFIG;
 use qwerq_proto::{name, size};
 
+pub(super) use self::at_start::StartFile;
 use self::mistakes::Mistakes;
 use self::plan::{Action, Kind, Plan, Run, Undeclared};
 use self::report::Report;
@@ -70,15 +72,26 @@ pub(crate) struct ApplyArgs {
 
 pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
     let mut report = Report::new(args);
-    let queues = read(args, &mut report)?;
+    let queues = read(&args.config, &mut report)?;
     args.force.check(queues.iter().filter(|queue| queue.contract.is_some()).map(|queue| &queue.name))?;
-    broker::block_on(apply(args, &queues, &mut report))
+    broker::block_on(async {
+        let client = args.broker.connect().await?;
+        let run = Run {
+            client: &client,
+            compiled: plan::Compiled::default(),
+            forced: &args.force.queues,
+            is_dry: args.dry_run,
+            prunes: args.prune,
+            keeps_messages: false,
+        };
+        apply(&run, &queues, &mut report).await
+    })
 }
 
-fn read(args: &ApplyArgs, report: &mut Report) -> Result<Vec<wanted::Queue>, Failure> {
-    let file = args.config.display();
+fn read(config: &Path, report: &mut Report) -> Result<Vec<wanted::Queue>, Failure> {
+    let file = config.display();
     let wrong = || Failure::usage(format!("{file} is wrong; nothing is changed"));
-    let mut repository = repository::read(&args.config).map_err(|found| report.mistakes(&found, wrong()))?;
+    let mut repository = repository::read(config).map_err(|found| report.mistakes(&found, wrong()))?;
     if repository.files.iter().all(|config| config.queues().is_empty()) {
         let what = if repository.files.is_empty() { format!("there is no {file}") } else { format!("{file} declares no queue") };
         return Err(
@@ -92,41 +105,38 @@ fn read(args: &ApplyArgs, report: &mut Report) -> Result<Vec<wanted::Queue>, Fai
     if mistakes.is_empty() { Ok(queues) } else { Err(report.mistakes(&mistakes.sorted(), wrong())) }
 }
 
-async fn apply(args: &ApplyArgs, queues: &[wanted::Queue], report: &mut Report) -> Result<(), Failure> {
-    let client = args.broker.connect().await?;
-    let run =
-        Run { client: &client, compiled: plan::Compiled::default(), forced: &args.force.queues, is_dry: args.dry_run, prunes: args.prune };
-    let (mut plans, others) = judged(&run, queues, report, "nothing is changed").await?;
+async fn apply(run: &Run<'_>, queues: &[wanted::Queue], report: &mut Report) -> Result<(), Failure> {
+    let (mut plans, others) = judged(run, queues, report, "nothing is changed").await?;
     report.plans(&plans, &others)?;
     let changes = match plans.iter().map(|plan| plan.changes.len()).sum() {
-        0 => return report.summary(&unchanged(args, &plans, &others)),
+        0 => return report.summary(&unchanged(&report.config, &plans, &others)),
         1 => "1 change".to_owned(),
         count => format!("{count} changes"),
     };
-    if args.dry_run {
-        let failure = Failure::differs(format!("the broker differs from {} by {changes}", args.config.display()));
-        return Err(failure.next_step(if args.prune {
+    if run.is_dry {
+        let failure = Failure::differs(format!("the broker differs from {} by {changes}", report.config));
+        return Err(failure.next_step(if run.prunes {
             "run `qwer-q apply --prune` without --dry-run"
         } else {
             "run `qwer-q apply` without --dry-run"
         }));
     }
     let mut made = 1;
-    while let Some((queue, error)) = first_error(&run, &plans).await {
+    while let Some((queue, error)) = first_error(run, &plans).await {
         if !steps::is_conflict(&error) || made == PLANS_MAX {
             let failure = broker::failure(error, Some(&queue)).context(format!("queue {queue} is not as the file says yet"));
             return Err(failure.context("the changes that were made stay, and the next `qwer-q apply` makes the rest"));
         }
-        plans = judged(&run, queues, report, "somebody changed the broker during this run").await?.0;
+        plans = judged(run, queues, report, "somebody changed the broker during this run").await?.0;
         made += 1;
     }
     report.summary(&format!("made {changes}"))?;
-    Ok(client.close().await?)
+    Ok(run.client.close().await?)
 }
 
 /// The last line of a run that has nothing to change.
-fn unchanged(args: &ApplyArgs, plans: &[Plan], others: &[String]) -> String {
-    let (file, mut undeclared) = (args.config.display(), plans.iter().flat_map(|plan| &plan.undeclared).peekable());
+fn unchanged(file: &str, plans: &[Plan], others: &[String]) -> String {
+    let mut undeclared = plans.iter().flat_map(|plan| &plan.undeclared).peekable();
     if undeclared.peek().is_none() && others.is_empty() {
         return format!("the broker matches {file}; nothing to change");
     }
@@ -150,6 +160,9 @@ async fn judged(
     mistakes.append(dead_letter_queues::check(run, queues, &plans).await?);
     plans.iter_mut().for_each(|plan| mistakes.append(std::mem::take(&mut plan.mistakes)));
     if mistakes.is_empty() {
+        if run.keeps_messages {
+            at_start::refuse_losses(&plans)?;
+        }
         found.others.retain(|queue| !name::is_dlq(queue));
         return Ok((plans, found.others));
     }

@@ -106,6 +106,8 @@ pub(super) struct Plan {
     pub(super) link: Link,
     /// How many bytes the messages of its schedules have afterwards.
     pub(super) schedule_bytes: usize,
+    /// A sentence for each change that takes stored messages from the queue or a group.
+    pub(super) losses: Vec<String>,
     pub(super) mistakes: Mistakes,
 }
 
@@ -118,6 +120,8 @@ pub(super) struct Run<'a> {
     pub(super) is_dry: bool,
     /// It resets or removes what the file does not name.
     pub(super) prunes: bool,
+    /// It refuses a plan that takes stored messages from a queue or a group.
+    pub(super) keeps_messages: bool,
 }
 
 /// One queue while it is planned.

@@ -24,10 +24,12 @@ const OTHERS_MAX: usize = 20;
 pub(super) struct Report {
     output: Output,
     is_json: bool,
+    /// The lines go to the log of the broker that runs in this process.
+    is_log: bool,
     annotator: Option<Annotator>,
     /// The folders that the names of .proto files are relative to.
     pub(super) folders: Vec<PathBuf>,
-    config: String,
+    pub(super) config: String,
 }
 
 impl Kind {
@@ -70,7 +72,33 @@ impl Report {
     pub(super) fn new(args: &ApplyArgs) -> Report {
         let folder = args.config.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
         let annotator = args.annotations.map(|_| Annotator::new(|| repository_top(folder)));
-        Report { output: Output::stdout(), is_json: args.json, annotator, folders: Vec::new(), config: args.config.display().to_string() }
+        Report {
+            output: Output::stdout(),
+            is_json: args.json,
+            is_log: false,
+            annotator,
+            folders: Vec::new(),
+            config: args.config.display().to_string(),
+        }
+    }
+
+    pub(super) fn to_log(config: &Path) -> Report {
+        Report {
+            output: Output::stdout(),
+            is_json: false,
+            is_log: true,
+            annotator: None,
+            folders: Vec::new(),
+            config: config.display().to_string(),
+        }
+    }
+
+    fn line(&mut self, text: impl AsRef<str>) -> Result<(), Failure> {
+        if self.is_log {
+            tracing::info!("--apply: {}", text.as_ref());
+            return Ok(());
+        }
+        self.output.line(text)
     }
 
     /// `others` are the queues that the file does not name.
@@ -86,7 +114,7 @@ impl Report {
             self.undeclared(queue, &Undeclared { kind: Kind::Queue, name: String::new(), key: None, guards_messages: false })?;
         }
         if others.len() > shown {
-            self.output.line(format!("? {} more queues are not in {}, and stay", others.len() - shown, self.config))?;
+            self.line(format!("? {} more queues are not in {}, and stay", others.len() - shown, self.config))?;
         }
         self.output.flush()
     }
@@ -106,7 +134,7 @@ impl Report {
             None => String::new(),
         };
         let why = if *guards_messages { "; its default could delete messages, so only the file can reset it" } else { "" };
-        self.output.line(format!("? {key}{} is not in {}, and stays{why}", kind.subject(name, queue), self.config))
+        self.line(format!("? {key}{} is not in {}, and stays{why}", kind.subject(name, queue), self.config))
     }
 
     /// Prints only the contracts that have a break, for a run that is refused.
@@ -121,7 +149,7 @@ impl Report {
     /// The last line for people.
     pub(super) fn summary(&mut self, text: &str) -> Result<(), Failure> {
         if !self.is_json {
-            self.output.line(text)?;
+            self.line(text)?;
         }
         self.output.flush()
     }
@@ -154,8 +182,11 @@ impl Report {
         }
         let ((sign, word), subject) = (change.action.sign_and_word(), change.kind.subject(&change.name, queue));
         let lines = lines(change);
-        self.output.line(format!("{sign} {subject}"))?;
-        lines.iter().try_for_each(|line| self.output.line(line))?;
+        self.line(format!("{sign} {subject}"))?;
+        lines.iter().try_for_each(|line| self.line(line))?;
+        if self.is_log {
+            return change.findings.iter().try_for_each(|finding| self.line(describe(finding)));
+        }
         print_findings(&change.findings, &mut self.output)?;
         let Some(annotator) = &self.annotator else { return Ok(()) };
         let title = format!("{word} {subject}");

@@ -22,11 +22,12 @@ use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 use qwerq_broker::config::Commits;
 use qwerq_broker::front_end::FrontEnd;
-use qwerq_broker::{ClusterConfig, Config, Durability, TlsConfig};
+use qwerq_broker::{ClusterConfig, Config, Durability, Setup, TlsConfig};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::SchemaMode;
 use tokio::signal::unix::SignalKind;
 
+use super::apply::StartFile;
 use crate::failure::Failure;
 use crate::input::interruption::Interruption;
 use crate::input::setting::Setting;
@@ -44,6 +45,7 @@ RUST_LOG filters the log, such as RUST_LOG=debug.
 Examples:
   qwer-q serve
   qwer-q serve --data-dir /var/lib/qwerq
+  qwer-q serve --apply qwerq.toml
   qwer-q serve --bind 0.0.0.0 --auth-token-file /run/secrets/qwerq
   QWERQ_SCHEMA_MODE=strict qwer-q serve --visibility-timeout 2m";
 
@@ -112,6 +114,7 @@ pub(crate) fn run(args: ServeArgs) -> Result<(), Failure> {
 fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
     memory::keep_no_large_buffers();
     qwerq_broker::raise_file_limit();
+    let file = settings.apply.as_deref().map(StartFile::read).transpose()?;
     let config = config(settings, log.dropped())?;
     let interruption = interruption();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
@@ -121,10 +124,20 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
         interruption.happened().await;
         systemd::notify("STOPPING=1");
     };
-    let served = runtime.block_on(qwerq_broker::serve(config, front_ends, announce, stop));
+    let mut applied = Ok(());
+    let outcome = &mut applied;
+    let setup = file.map(|file| -> Setup<'_> {
+        Box::new(move |broker| {
+            Box::pin(async move {
+                *outcome = file.apply(broker).await;
+                outcome.is_ok()
+            })
+        })
+    });
+    let served = runtime.block_on(qwerq_broker::serve_after(setup, config, front_ends, announce, stop));
     // A connection may still wait for a slow peer; nothing of it matters once the broker is drained.
     runtime.shutdown_background();
-    served.map_err(|error| chain(&error))
+    served.map_err(|error| chain(&error)).and(applied)
 }
 
 /// The protocols that a broker serves besides the binary one.

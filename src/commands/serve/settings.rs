@@ -47,6 +47,8 @@ pub(crate) struct Settings {
     pub(crate) metrics_port: u16,
     /// TCP port of the SQS API; 0 lets the system choose; none: it is off.
     pub(crate) sqs_port: Option<u16>,
+    /// The qwerq.toml that is applied before the broker is ready.
+    pub(crate) apply: Option<PathBuf>,
     pub(crate) data_dir: PathBuf,
     /// Address that all ports listen on.
     pub(crate) bind: IpAddr,
@@ -110,6 +112,7 @@ impl Default for Settings {
             port: qwerq_proto::BROKER_PORT,
             metrics_port: qwerq_proto::HTTP_PORT,
             sqs_port: None,
+            apply: None,
             data_dir: PathBuf::from("./qwerq-data"),
             bind: IpAddr::V4(Ipv4Addr::LOCALHOST),
             schema_mode: SchemaMode::Permissive,
@@ -207,6 +210,15 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         default: "off",
         doc: "TCP port for the SDKs of Amazon SQS, such as 9324; 0 takes a free one.",
         set: |s, text| store(&mut s.sqs_port, (text != "off").then(|| port(text)).transpose()),
+    },
+    BrokerSetting {
+        flag: "apply",
+        short: None,
+        placeholder: "FILE",
+        default: "",
+        doc: "Apply this qwerq.toml at each start, as `qwer-q apply` does. The broker is ready afterwards. It does not start if the file is \
+              wrong, or would remove stored messages.",
+        set: |s, text| store(&mut s.apply, path(text).map(Some)),
     },
     BrokerSetting {
         flag: "data-dir",

@@ -131,7 +131,7 @@ fn check(config: &Config) -> Result<()> {
     let user = config.user.split(':').next().unwrap_or_default();
     ensure!(user.parse::<u32>().is_ok_and(|uid| uid != 0), "the user is {:?}, not a number other than 0", config.user);
     ensure!(config.volumes.contains_key("/data"), "/data is no volume");
-    for port in ["9876/tcp", "9877/tcp", "9878/tcp"] {
+    for port in ["9876/tcp", "9877/tcp", "9878/tcp", "9324/tcp"] {
         ensure!(config.exposed_ports.contains_key(port), "{port} is not exposed");
     }
     for label in ["title", "description", "version", "source", "licenses"] {

@@ -58,7 +58,7 @@ pub(crate) struct Record {
     /// Address of the other side.
     #[schema(example = "10.0.0.7:51312")]
     from: String,
-    /// The way in: `protocol`, `websocket`, `http` or `sqs`.
+    /// The way in: `protocol`, `websocket`, `http`, `sqs` or `setup`.
     #[schema(example = "protocol")]
     by: String,
     /// What the client calls itself.

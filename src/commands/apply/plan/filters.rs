@@ -45,6 +45,7 @@ impl Planner<'_> {
             notes.push((Kind::Group, counted.map_or_else(unknown, |effect| change_effect::of_filters(&effect))));
         }
         for (kind, notes) in notes {
+            self.plan.losses.extend(notes.iter().cloned());
             let is_meant = |change: &&mut super::Change| {
                 change.kind == kind && (kind == Kind::Queue || change.values.iter().any(|value| value.key == "where"))
             };
