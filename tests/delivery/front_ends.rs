@@ -58,7 +58,7 @@ async fn publish(session: &mut LocalSession, queue: &str, item: wire::PublishIte
         items: vec![wire::PublishItem { attachment: Bytes::copy_from_slice(attachment), ..item }],
         ..Default::default()
     };
-    let ack = session.publish_existing(publish).await.expect("the queue exists");
+    let ack = session.publish_existing(publish, Vec::new()).await.expect("the queue exists");
     assert_eq!(ack.results[0].error, None);
 }
 
@@ -164,7 +164,10 @@ fn a_wait_that_is_dropped_takes_no_message_and_one_of_several_waits_gets_a_whole
         let publishing = async {
             until_waiting(&mut first, 2).await;
             let items = ["a", "b", "c"].map(|payload| wire::PublishItem { ordering_key: "k".into(), ..item(payload) }).into();
-            first.publish_existing(wire::Publish { queue: "orders".into(), items, ..Default::default() }).await.expect("it exists");
+            first
+                .publish_existing(wire::Publish { queue: "orders".into(), items, ..Default::default() }, Vec::new())
+                .await
+                .expect("it exists");
             std::future::pending::<()>().await;
         };
         let received = tokio::select! {
@@ -181,7 +184,7 @@ fn no_request_creates_a_queue_by_the_way_and_a_view_follows_each_change() {
     with_new_broker(async |mut session| {
         let (broker, caller) = (session.broker().clone(), Arc::clone(session.caller()));
         let publish = wire::Publish { queue: "orders".into(), items: vec![item("a")], ..Default::default() };
-        let errors = [session.publish_existing(publish).await.err(), session.receive(waiting("orders")).await.err()];
+        let errors = [session.publish_existing(publish, Vec::new()).await.err(), session.receive(waiting("orders")).await.err()];
         assert_eq!(errors.map(|error| error.map(|error| error.name)), [(); 2].map(|()| Some("queue-not-found".to_owned())));
         assert_eq!(broker.queue("orders").await, None);
 

@@ -71,16 +71,17 @@ fn each_start_applies_the_file_unless_it_is_wrong_or_would_remove_messages() {
 #[test]
 fn a_node_of_a_cluster_applies_its_file_through_the_leader() {
     let folder = folder();
-    let mut nodes = Nodes::started(&["--sqs-port", "0", "--apply", &write(&folder, ORDERS)]);
-    for node in &nodes.all {
-        until("the node is ready", || node.get("/readyz").status == 200);
-        until("it has the queue", || Sqs::at(node.sqs).call("GetQueueUrl", json!({"QueueName": "orders"})).status == 200);
+    let mut nodes = Nodes::new(3, 3);
+    nodes.set(&["--sqs-port", "0", "--apply", &write(&folder, ORDERS)].map(str::to_owned));
+    nodes.form();
+    for id in 1..=3 {
+        until("the node is ready", || nodes.get(id, "/readyz").status == 200);
+        Sqs::at(nodes.sqs(id)).ok("GetQueueUrl", json!({"QueueName": "orders"}));
     }
     write(&folder, &format!("{ORDERS}[[queue]]\nname = \"mails\"\n"));
     let follower = nodes.leader() % 3 + 1;
-    let follower = nodes.node(follower);
-    follower.kill();
-    follower.start();
-    until("the node is ready", || follower.get("/readyz").status == 200);
-    Sqs::at(follower.sqs).ok("GetQueueUrl", json!({"QueueName": "mails"}));
+    nodes.kill(follower);
+    nodes.start(follower);
+    until("the node is ready", || nodes.get(follower, "/readyz").status == 200);
+    Sqs::at(nodes.sqs(follower)).ok("GetQueueUrl", json!({"QueueName": "mails"}));
 }

@@ -20,7 +20,7 @@ fn three_with_the_port() -> Nodes {
 }
 
 #[test]
-fn a_follower_answers_as_the_leader_and_a_handle_outlives_the_leader() {
+fn a_follower_answers_as_the_leader_and_a_lease_and_its_handle_outlive_the_leader() {
     let mut nodes = three_with_the_port();
     let leader = nodes.leader();
     let [first, second] = [1, 2].map(|step| (leader + step - 1) % 3 + 1);
@@ -35,7 +35,7 @@ fn a_follower_answers_as_the_leader_and_a_handle_outlives_the_leader() {
     let from = format!("\"{}\"", client.local_addr().expect("an address"));
     until("the audit trail has the client's address", || nodes.get(leader, "/api/v1/audit").text().contains(&from));
 
-    let queue = sqs.queue("orders");
+    let (queue, idle) = (sqs.queue("orders"), sqs.create("idle", json!({})));
     assert_eq!(sqs.ok("CreateQueue", json!({"QueueName": "orders"}))["QueueUrl"], queue.url);
     assert_eq!(sqs.queue("missing").refused("ReceiveMessage", json!({})), "NonExistentQueue");
     let done = thread::scope(|scope| {
@@ -43,19 +43,30 @@ fn a_follower_answers_as_the_leader_and_a_handle_outlives_the_leader() {
         other.queue("orders").send("done");
         received.join().expect("it ends")
     });
+    queue.send("hidden");
+    queue.hide(&done, 3_600);
+    let hidden = queue.one_with(json!({"VisibilityTimeout": 3_600}));
     queue.send("again");
-    nodes.kill(leader);
+    thread::scope(|scope| {
+        let received = scope.spawn(|| idle.receive_with(json!({"WaitTimeSeconds": 20})));
+        until("the receive waits", || nodes.get(leader, "/api/v1/queues/idle").json()["groups"][0]["consumers"] == 1);
+        nodes.kill(leader);
+        assert_eq!(bodies(&received.join().expect("it gets no error")), [""; 0]);
+    });
     until("the message is deleted", || {
         let answer = queue.try_delete(&done);
         assert!(matches!(answer.status, 200 | 503), "{}", answer.text());
         answer.status == 200
     });
-    assert_eq!(bodies(&other.queue("orders").receive()), ["again"]);
+    assert_eq!(other.queue("orders").one()["Body"], "again");
+    queue.hide(&hidden, 0);
+    assert_eq!(queue.one()["Body"], "hidden");
 
     nodes.kill(second);
     until("no node leads", || nodes.get(first, "/readyz").status == 503);
     let answer = queue.call("SendMessage", json!({"MessageBody": "x"}));
     assert_eq!((answer.status, answer.header("x-amzn-query-error")), (503, Some("ServiceUnavailable;Receiver")));
+    assert_eq!(bodies(&queue.receive()), [""; 0]);
 }
 
 /// The nodes know neither the authority of the certificate for clients, nor a name in it.

@@ -133,3 +133,20 @@ fn a_task_moves_dead_letters_to_a_source_that_was_created_again() {
     task(&sqs, &dead, "COMPLETED");
     assert_eq!(bodies(&queue.receive()), ["a"]);
 }
+
+#[test]
+fn a_late_delete_of_the_last_receive_removes_the_dead_letter_unless_somebody_holds_it() {
+    let (mut broker, sqs) = start(&[]);
+    let dead = sqs.create("dead", json!({"VisibilityTimeout": "3600"}));
+    let queue = sqs.create("orders", dead.as_target(1));
+    queue.send("held");
+    queue.send("done");
+    let got = queue.receive_with(json!({"VisibilityTimeout": 1}));
+    until("they are dead letters", || dead.counts() == [2, 0, 0]);
+    assert_eq!(dead.one()["Body"], "held");
+    broker.kill();
+    broker.restart();
+    let [queue, dead] = ["orders", "dead"].map(|name| Sqs::of(&broker).queue(name));
+    got.iter().for_each(|message| queue.delete(message));
+    assert_eq!((queue.counts(), dead.counts()), ([0, 0, 0], [0, 1, 0]));
+}

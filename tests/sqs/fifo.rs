@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::client::{Queue, bodies, code, start};
+use crate::client::{Queue, Sqs, bodies, code, start};
 use crate::support::patience::until;
 
 /// Sends each body to the group that its first letter names.
@@ -23,6 +23,26 @@ fn a_receive_gives_a_run_of_a_group_and_the_group_waits_until_it_ends() {
     queue.delete(&run[1]);
     assert_eq!(bodies(&queue.receive()), [""; 0]);
     queue.delete(&run[0]);
+    assert_eq!(bodies(&queue.receive()), ["a3"]);
+}
+
+#[test]
+fn the_first_of_a_group_comes_again_at_once_and_a_restart_keeps_the_group_waiting() {
+    let (mut broker, sqs) = start(&[]);
+    let queue = sqs.create_fifo("a.fifo", json!({"VisibilityTimeout": "3600"}));
+    send(&queue, &["a1", "a2"]);
+    let first = queue.receive();
+    send(&queue, &["a3"]);
+    queue.hide(&first[0], 0);
+    let again = queue.receive();
+    assert_eq!(bodies(&again), ["a1"]);
+    broker.kill();
+    broker.restart();
+    let queue = Sqs::of(&broker).queue("a.fifo");
+    for held in [&again[0], &first[1]] {
+        assert_eq!(bodies(&queue.receive()), [""; 0]);
+        queue.delete(held);
+    }
     assert_eq!(bodies(&queue.receive()), ["a3"]);
 }
 

@@ -83,7 +83,6 @@ fn a_wrong_message_is_refused() {
         of("a", text("Number", "1e127")),
         of("a", text("Binary", "v")),
         of("a", text("String", "\u{1b}")),
-        of("a", text("String", &"v".repeat(32 << 10))),
         of("aWs.a", text("String", "v")),
         of("a..b", text("String", "v")),
         of("qwerq-reason", text("String", "v")),
@@ -158,4 +157,17 @@ fn the_delay_of_a_message_counts_before_that_of_its_queue() {
     queue.send("later");
     queue.send_with("now", json!({"DelaySeconds": 0}));
     assert_eq!((bodies(&queue.receive()), queue.counts()), (vec!["now"], [0, 1, 1]));
+}
+
+#[test]
+fn text_attributes_may_be_larger_than_headers_and_an_id_is_a_valid_uuid() {
+    let (_broker, sqs) = start(&[]);
+    let queue = sqs.create("orders", json!({}));
+    let [large, medium] = [900_000, 20_000].map(|bytes| text("String.trace", &"x".repeat(bytes)));
+    let attributes = json!({"a": large, "b": medium, "c": medium, "d": text("Number", "1")});
+    let sent = queue.send_with("x", json!({"MessageAttributes": attributes}));
+    let got = queue.one();
+    assert!(got["MessageAttributes"] == attributes && got["MD5OfMessageAttributes"] == sent["MD5OfMessageAttributes"]);
+    let id = got["MessageId"].as_str().expect("an id");
+    assert!(&id[14..15] == "4" && "89ab".contains(&id[19..20]), "{id}");
 }

@@ -1,10 +1,13 @@
 //! Queues that SQS clients share with typed clients, with REST and with other groups.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use qwerq_broker::timestamp::parse_ms;
 use serde_json::{Value, json};
 
-use crate::client::{bodies, code, start, text};
+use crate::client::{Sqs, bodies, code, start, text};
 use crate::support::broker::Broker;
-use crate::support::cli::done;
+use crate::support::cli::{done, stdout};
 use crate::support::http::ask;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
@@ -88,12 +91,18 @@ fn a_native_queue_keeps_its_options_and_its_dead_letter_queue() {
     let (broker, sqs) = start(&[]);
     done(&broker, &["queue", "create", "orders", "--max-deliveries", "1"]);
     let (queue, dead) = (sqs.create("orders", json!({})), sqs.queue("orders.dlq"));
+    assert_eq!(queue.attributes()["RedrivePolicy"], dead.as_target(1)["RedrivePolicy"]);
+    queue.set(dead.as_target(1));
     queue.send("poison");
     queue.hide(&queue.one(), 0);
     until("it is a dead letter", || dead.call("GetQueueAttributes", json!({})).status == 200 && dead.counts() == [1, 0, 0]);
+    assert_eq!(dead.ok("ListDeadLetterSourceQueues", json!({})), json!({"queueUrls": [queue.url]}));
+    assert_eq!(dead.attributes()["RedrivePolicy"], Value::Null);
     assert_eq!(dead.refused("SendMessage", json!({"MessageBody": "x"})), "UnsupportedOperation");
     sqs.ok("StartMessageMoveTask", json!({"SourceArn": dead.arn}));
     assert_eq!(queue.one()["Body"], "poison");
+    done(&broker, &["queue", "create", "drops", "--on-failure", "drop", "--max-deliveries", "3"]);
+    assert_eq!(sqs.queue("drops").attributes()["RedrivePolicy"], r#"{"maxReceiveCount":3}"#);
 }
 
 #[test]
@@ -138,4 +147,62 @@ fn a_typed_message_comes_as_json_along_a_chain_and_after_a_move_and_a_held_one_d
         assert_eq!(serde_json::from_str::<Value>(message["Body"].as_str().expect("a body")).expect("JSON")["id"], "o-1");
     }
     assert_eq!((last.counts(), other.counts()), ([0, 1, 0], [0, 1, 0]));
+}
+
+#[test]
+fn create_queue_with_the_name_of_a_group_creates_the_group() {
+    let (_broker, sqs) = start(&[]);
+    let [queue, billing, _] = ["orders", "orders~billing", "orders~billing"].map(|name| sqs.create(name, json!({})));
+    queue.send("paid");
+    queue.delete(&queue.one());
+    assert_eq!(bodies(&billing.receive()), ["paid"]);
+}
+
+#[test]
+fn a_message_without_a_key_in_a_fifo_queue_is_a_group_of_its_own() {
+    let (broker, sqs) = start(&[]);
+    let queue = sqs.create_fifo("a.fifo", json!({}));
+    rest(&broker, "queues/a.fifo/messages", &json!({"payload_text": "x"}));
+    let got = queue.one();
+    assert_eq!([&got["Attributes"]["MessageGroupId"], &got["Attributes"]["MessageDeduplicationId"]], [&got["MessageId"]; 2]);
+}
+
+#[test]
+fn json_that_breaks_the_contract_becomes_a_dead_letter_if_the_queue_says_so() {
+    let (broker, sqs) = start(&["--on-invalid", "dlq"]);
+    let queue = sqs.create("orders", json!({}));
+    register(&broker, "orders");
+    // The second one is valid protobuf: an id of 32 bytes.
+    let wrong = [r#"{"id": 5}"#.to_owned(), format!("\n {}", "x".repeat(32))];
+    wrong.iter().for_each(|body| drop(queue.send(body)));
+    let one = rest(&broker, "queues/orders/messages", &json!({"body": {"totl": 1}}));
+    assert!(one["dead_lettered"].to_string().contains("totl"), "{one}");
+    let many = rest(&broker, "queues/orders/messages", &json!([{}, {"body": {"id": "o-1"}}, {"body": {"id": 6}}]));
+    assert_eq!([1, 2].map(|at| many["results"][at]["dead_lettered"].is_object()), [false, true], "{many}");
+    assert_eq!(bodies(&queue.receive()), [r#"{"id":"o-1"}"#]);
+    assert_eq!(bodies(&sqs.queue("orders.dlq").receive()), [&wrong[0], &wrong[1], r#"{"totl":1}"#, r#"{"id":6}"#]);
+}
+
+#[test]
+fn a_longer_retention_period_reaches_waiting_and_delayed_messages_and_dead_letters() {
+    let (mut broker, sqs) = start(&[]);
+    let dead = sqs.create("dead", json!({"MessageRetentionPeriod": "3600"}));
+    let queue = sqs.create("orders", dead.as_target(1));
+    queue.send("failed");
+    queue.hide(&queue.one(), 0);
+    queue.send("waits");
+    queue.send_with("delayed", json!({"DelaySeconds": 900}));
+    for seconds in ["1209600", "60"] {
+        [&queue, &dead].into_iter().for_each(|queue| queue.set(json!({"MessageRetentionPeriod": seconds})));
+    }
+    broker.kill();
+    broker.restart();
+    assert_eq!(Sqs::of(&broker).queue("orders").counts(), [1, 0, 1]);
+    for (name, count) in [("orders", 2), ("dead", 1)] {
+        let dump = stdout(&broker.run(&["queue", "dump", name]));
+        let expiry = |line| parse_ms(serde_json::from_str::<Value>(line).ok()?["expires_at"].as_str()?).ok();
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
+        let days_left: Vec<_> = dump.lines().filter_map(expiry).map(|at| (at / 1_000 - now.as_secs() + 43_200) / 86_400).collect();
+        assert_eq!(days_left, vec![14; count], "{dump}");
+    }
 }

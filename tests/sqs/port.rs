@@ -92,6 +92,22 @@ fn no_web_page_can_use_the_port() {
 }
 
 #[test]
+fn get_works_for_actions_that_only_read() {
+    let (_broker, sqs) = start(&[]);
+    sqs.create("orders", json!({})).send("kept");
+    let get = |path, headers: &[(&str, &str)]| ask(sqs.address, "GET", path, headers, b"");
+    assert!(get("/?Action=ListQueues", &[("Host", "queue:9324")]).text().contains("http://queue:9324/000000000000/orders"));
+    assert_eq!(get("/000000000000/orders?Action=GetQueueAttributes&AttributeName.1=All", &[]).status, 200);
+    for path in ["/", "/000000000000/orders?Action=ReceiveMessage"] {
+        assert_eq!(get(path, &[]).status, 405);
+    }
+    assert_eq!(get("/000000000000/orders?Action=ListQueues", &[("X-Amz-Target", "AmazonSQS.PurgeQueue")]).status, 405);
+    for (host, status) in [("localhost:9324", 200), ("page.test:9324", 405)] {
+        assert_eq!(get("/?Action=ListQueues", &[("Host", host), ("User-Agent", "Mozilla/5.0")]).status, status);
+    }
+}
+
+#[test]
 fn with_a_certificate_the_port_speaks_only_tls() {
     let certificates = Certificates::new();
     let flags = certificates.flags();

@@ -167,3 +167,10 @@ fn a_permission_is_a_statement_of_the_policy() {
     assert_eq!(queue.attributes()["Policy"], Value::Null);
     assert_eq!(queue.refused("RemovePermission", json!({"Label": "shop"})), "InvalidParameterValue");
 }
+
+#[test]
+fn an_allow_policy_may_have_null_for_its_sources() {
+    let (_broker, sqs) = start(&[]);
+    let closed = sqs.create("closed", json!({"RedriveAllowPolicy": r#"{"redrivePermission": "denyAll", "sourceQueueArns": null}"#}));
+    assert_eq!(sqs.refused("CreateQueue", json!({"QueueName": "orders", "Attributes": closed.as_target(1)})), "InvalidParameterValue");
+}

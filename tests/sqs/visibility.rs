@@ -22,14 +22,34 @@ fn every_receive_counts_and_there_is_no_limit_and_no_backoff() {
     queue.send("again");
     let first = queue.one()["Attributes"].take();
     for count in 2..=12 {
-        until("the message is visible", || queue.counts() == [1, 0, 0]);
         let [got] = &queue.receive_with(json!({"VisibilityTimeout": count % 2 * 60}))[..] else {
             panic!("receive {count} gets one message")
         };
         assert_eq!(got["Attributes"]["ApproximateReceiveCount"], count.to_string());
         assert_eq!(got["Attributes"]["ApproximateFirstReceiveTimestamp"], first["ApproximateFirstReceiveTimestamp"]);
-        queue.hide(got, 0);
+        if count % 2 == 1 {
+            queue.hide(got, 0);
+        }
     }
+}
+
+#[test]
+fn a_timeout_of_0_hides_nothing_from_the_next_receive_when_commits_overlap() {
+    let broker = Broker::start_with(&["--sqs-port", "0"], &[("QWERQ_TEST_COMMITS", "overlapped")]);
+    let queue = Sqs::of(&broker).create("orders", json!({}));
+    queue.send("a");
+    (0..50).for_each(|_| assert_eq!(bodies(&queue.receive_with(json!({"VisibilityTimeout": 0}))), ["a"]));
+}
+
+#[test]
+fn an_earlier_handle_may_change_the_visibility_and_the_later_receive_keeps_its_message() {
+    let (_broker, sqs) = start(&[]);
+    let queue = sqs.create("orders", json!({"VisibilityTimeout": "600"}));
+    queue.send("a");
+    let earlier = queue.one_with(json!({"VisibilityTimeout": 0}));
+    queue.one();
+    queue.hide(&earlier, 0);
+    assert_eq!(queue.counts(), [0, 1, 0]);
 }
 
 #[test]
@@ -70,17 +90,44 @@ fn a_changed_handle_or_that_of_another_queue_is_invalid() {
 }
 
 #[test]
-fn a_restart_delivers_again_at_once_and_old_handles_still_delete() {
+fn a_message_stays_hidden_through_a_kill_and_a_stop_and_its_handle_works() {
     let (mut broker, sqs) = start(&[]);
-    let queue = sqs.create("orders", json!({"VisibilityTimeout": "600"}));
+    let queue = sqs.create("orders", json!({"VisibilityTimeout": "3600"}));
     queue.send("done");
     queue.send("again");
-    let done = queue.receive().remove(0);
+    let got = queue.receive();
     broker.kill();
     broker.restart();
     let queue = Sqs::of(&broker).queue("orders");
-    queue.delete(&done);
-    assert_eq!(bodies(&queue.receive()), ["again"]);
+    assert_eq!((queue.receive(), queue.counts()), (vec![], [0, 2, 0]));
+    queue.delete(&got[0]);
+    assert!(broker.terminate().success());
+    broker.restart();
+    let queue = Sqs::of(&broker).queue("orders");
+    assert_eq!((queue.receive(), queue.counts()), (vec![], [0, 1, 0]));
+    queue.hide(&got[1], 0);
+    let again = queue.one();
+    assert_eq!((&again["Body"], &again["Attributes"]["ApproximateReceiveCount"]), (&json!("again"), &json!("2")));
+}
+
+#[test]
+fn a_change_of_the_visibility_works_after_a_restart_and_outlives_the_next_one() {
+    let (mut broker, sqs) = start(&[]);
+    let queue = sqs.create("orders", json!({"VisibilityTimeout": "3600"}));
+    queue.send("longer");
+    queue.send("shorter");
+    let (longer, shorter) = (queue.one_with(json!({"VisibilityTimeout": 1})), queue.one());
+    broker.kill();
+    broker.restart();
+    let queue = Sqs::of(&broker).queue("orders");
+    queue.hide(&longer, 3_600);
+    queue.hide(&shorter, 1);
+    broker.kill();
+    broker.restart();
+    let queue = Sqs::of(&broker).queue("orders");
+    // It comes after the first deadline of the other one.
+    assert_eq!(queue.one()["Body"], "shorter");
+    assert_eq!(queue.counts(), [0, 2, 0]);
 }
 
 #[test]

@@ -140,6 +140,23 @@ impl Delayed {
         }
     }
 
+    /// Gives each message the expiry that `change` makes of its due time and its expiry. Returns those that have changed.
+    pub(crate) fn change_expiries(&mut self, change: impl Fn(Millis, Millis) -> Millis) -> Vec<DelayedKey> {
+        let differs =
+            |(key, message): &(DelayedKey, DelayedMessage)| change(key.due, message.properties.expires_at) != message.properties.expires_at;
+        let changed: Vec<_> = self.iter().filter(differs).map(|(key, _)| key).collect();
+        for key in &changed {
+            self.scratch.clear();
+            self.messages.remove(*key, |bytes| {
+                let (mut message, delay_key) = DelayedMessage::unpack(bytes);
+                message.properties.expires_at = change(key.due, message.properties.expires_at);
+                message.pack(delay_key, &mut self.scratch);
+            });
+            self.messages.insert(*key, &self.scratch);
+        }
+        changed
+    }
+
     pub(crate) fn remove(&mut self, key: DelayedKey) -> Option<DelayedMessage> {
         let message = self.messages.remove(key, |bytes| {
             let (message, delay_key) = DelayedMessage::unpack(bytes);

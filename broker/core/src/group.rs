@@ -8,6 +8,7 @@ use crate::controls::Controls;
 use crate::format::{self, Format};
 use crate::ids::{GroupId, Millis, Seq};
 use crate::interval::IntervalSet;
+use crate::stored_leases::StoredLeases;
 
 /// What is remembered of a message whose delivery ended without being settled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,6 +55,8 @@ pub struct Group {
     pub(crate) settled: IntervalSet,
     /// Unsettled messages with ended deliveries.
     pub(crate) attempts: BTreeMap<Seq, Attempt>,
+    /// The leases of deliveries with receipts.
+    pub(crate) leases: StoredLeases,
     /// Streams: what retention took before the group settled it, and what it has not confirmed to know of: how many messages up to which
     /// position. Between two positions lies something that the group may still settle.
     skipped: BTreeMap<Seq, u64>,
@@ -71,6 +74,7 @@ impl Group {
             floor,
             settled: IntervalSet::default(),
             attempts: BTreeMap::new(),
+            leases: StoredLeases::default(),
             skipped: BTreeMap::new(),
             controls: Controls::default(),
             filter: None,
@@ -165,6 +169,7 @@ impl Group {
         if !self.attempts.is_empty() {
             self.attempts.remove(&seq);
         }
+        self.leases.end(seq);
         if seq == self.floor {
             self.floor += 1;
             self.absorb();
@@ -193,6 +198,7 @@ impl Group {
         self.floor = to;
         self.settled.remove_below(to);
         self.attempts = self.attempts.split_off(&to);
+        self.leases.running = self.leases.running.split_off(&to);
         self.absorb();
     }
 
@@ -201,6 +207,7 @@ impl Group {
         self.floor = to;
         self.settled = IntervalSet::default();
         self.attempts.clear();
+        self.leases = StoredLeases::default();
         self.skipped.clear();
     }
 
@@ -213,7 +220,12 @@ impl Group {
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        out.push(if self.filter.is_some() { Format::VALUES } else { Format::FIRST }.0);
+        if self.leases.is_empty() {
+            out.push(if self.filter.is_some() { Format::VALUES } else { Format::FIRST }.0);
+        } else {
+            out.extend([Format::V0_1_1.0, u8::from(self.filter.is_some())]);
+            self.leases.encode(out);
+        }
         if let Some(filter) = &self.filter {
             put_bytes(out, filter.expression.as_bytes());
             put_varint(out, filter.filtered);
@@ -245,9 +257,12 @@ impl Group {
     }
 
     pub(crate) fn decode(id: GroupId, from: &mut Decoder<'_>) -> Result<Group, DecodeError> {
-        let has_filter = format::format(from, "group version")? >= Format::VALUES;
+        let (has_filter, leases) = match format::format(from, "group version")? {
+            format if format >= Format::V0_1_1 => (from.byte()? != 0, StoredLeases::decode(from)?),
+            format => (format >= Format::VALUES, StoredLeases::default()),
+        };
         let filter = if has_filter { Some(GroupFilter { expression: from.text()?.into(), filtered: from.varint()? }) } else { None };
-        let mut group = Group { filter, ..Group::new(id, from.text()?.to_owned(), from.varint()?) };
+        let mut group = Group { filter, leases, ..Group::new(id, from.text()?.to_owned(), from.varint()?) };
         let (mut last, mut skipped) = (group.floor, Vec::new());
         for _ in 0..from.count("settled intervals")? {
             let (gap, length) = (from.varint()?, from.varint()?);
@@ -280,8 +295,8 @@ impl Group {
         if let Some(first) = self.settled.iter().next() {
             assert!(first.start > self.floor, "group `{}`: the floor {} itself is settled", self.name, self.floor);
         }
-        for seq in self.attempts.keys() {
-            assert!(!self.is_settled(*seq), "group `{}`: {seq} is settled and has attempts", self.name);
+        for seq in self.attempts.keys().chain(self.leases.running.keys()) {
+            assert!(!self.is_settled(*seq), "group `{}`: {seq} is settled and has attempts or a lease", self.name);
         }
     }
 }

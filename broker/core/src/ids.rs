@@ -75,13 +75,15 @@ impl MessageIds {
 }
 
 impl MessageId {
-    /// An id that sorts by time. Whoever makes several in one millisecond counts them ([`MessageIds`]).
+    /// An id that sorts by time, and is also a valid UUID. Whoever makes several in one millisecond counts them ([`MessageIds`]).
     #[must_use]
     pub fn ulid(now: Millis, shard: u16, queue: QueueId, counter: u32) -> MessageId {
         let mut bytes = [0; 16];
         bytes[..6].copy_from_slice(&now.to_be_bytes()[2..]);
         bytes[6..8].copy_from_slice(&shard.to_be_bytes());
         bytes[8..12].copy_from_slice(&queue.0.to_be_bytes());
+        // The version and the variant of a UUID, for clients that write the id as one and validate it.
+        (bytes[6], bytes[8]) = (0x40 | bytes[6] & 0x0f, 0x80 | bytes[8] & 0x3f);
         bytes[12..].copy_from_slice(&counter.to_be_bytes());
         MessageId(bytes)
     }

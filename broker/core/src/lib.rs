@@ -38,6 +38,7 @@ mod schema;
 mod seen_clients;
 mod state;
 pub mod stored;
+mod stored_leases;
 mod wall_clock;
 
 pub use admit::{Admission, NewMessage, Pending};
@@ -64,3 +65,4 @@ pub use row::RowChange;
 pub use schema::{SchemaFile, SchemaRecord, Schemas};
 pub use seen_clients::ClientKey;
 pub use state::{Changes, Space, State};
+pub use stored_leases::StoredLease;

@@ -161,6 +161,11 @@ impl Messages {
         chunks.min()
     }
 
+    /// Gives each message the expiry that `change` makes of its time and its expiry. Returns the numbers of the chunks that have changed.
+    pub(crate) fn change_expiries(&mut self, change: impl Fn(Millis, Millis) -> Millis) -> Vec<u64> {
+        self.chunks.iter_mut().filter_map(|chunk| chunk.change_expiries(&change).then_some(chunk.number)).collect()
+    }
+
     pub(crate) fn push(&mut self, seq: Seq, facts: Facts) {
         debug_assert!(facts.size != u32::MAX, "a size is far below 4 GiB");
         let (number, at) = split(seq);

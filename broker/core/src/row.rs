@@ -10,7 +10,7 @@
 //! | `F` 11 zeros, 2 or 3, time, number | a record of the audit trail, of a change or a refusal; the same is true of it |
 //! | `Q` queue `0` | queue: name, options, next_seq, active schema version |
 //! | `Q` queue `1` version | a schema version |
-//! | `Q` queue `2` group | group: filter, floor, settled intervals, attempts |
+//! | `Q` queue `2` group | group: filter, floor, settled intervals, attempts; from format 9 on, the leases with receipts |
 //! | `Q` queue `3` chunk | sizes, times and properties of 1,024 sequences |
 //! | `Q` queue `4` key | an idempotency key |
 //! | `Q` queue `30` | contract: retired versions, how many were deleted |

@@ -1,15 +1,17 @@
 //! The durable machine: queues, groups, contracts. It changes only by [`State::apply`].
 //!
-//! It knows nothing of leases, connections or files. What changed since the last checkpoint is taken with [`State::take_changes`].
+//! It knows no connections or files, and only the leases that have receipts. What changed since the last checkpoint is taken with [`State::take_changes`].
 //! Messages that change their place (due, dead-lettered, redriven, purged) and groups that do are in `state/moves.rs`.
 
 mod controls;
 mod dead_letter_queues;
 mod delays;
 mod filters;
+mod leases;
 mod moves;
 mod repair;
 mod schedules;
+mod ttl;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
@@ -256,6 +258,8 @@ impl State {
             Body::Publish(publish) => self.publish(now, publish),
             Body::Settle(settle) => self.settle(now, settle),
             Body::AttemptEnded(attempt) => self.attempt_ended(now, attempt),
+            Body::Leased(leased) => self.leased(now, leased),
+            Body::TtlExtended { queue, ttl_ms } => self.ttl_extended(now, queue, ttl_ms),
             Body::Floor { queue, to } => self.retained(queue, to),
             Body::QueueCreated { queue, name, options } => self.queue_created(now, queue, &name, options),
             Body::QueueUpdated { queue, options } => self.queue_updated(queue, options),
@@ -407,6 +411,7 @@ impl State {
             if group.is_settled(ended.seq) {
                 continue;
             }
+            group.leases.end(ended.seq);
             // A message that was only snoozed so far has not failed.
             let before = group.attempts.get(&ended.seq).filter(|before| before.ended > 0);
             let snoozed = ended.attempts == before.map_or(0, |before| before.ended) && ended.not_before > now;

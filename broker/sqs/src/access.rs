@@ -1,14 +1,16 @@
-//! Who may ask. The access key id of a request is its token, and its signature is ignored. No web page may ask.
+//! Authentication. The access key id of a request is its token, and its signature is ignored. Requests of web pages are refused.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use axum::http::uri::Authority;
 use axum::http::{HeaderMap, header};
 use qwerq_broker::front_end::{Broker, Caller, Way};
 use qwerq_broker::token::Who;
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::parameter::is_word;
+use crate::request::text_of;
 
 /// The region in ARNs for a request that names none.
 const REGION: &str = "us-east-1";
@@ -44,6 +46,13 @@ pub(crate) async fn admit(broker: &Broker, headers: &HeaderMap, address: SocketA
     };
     let who = who.inspect_err(|error| broker.turned_away(&peer, Way::Sqs, error))?;
     Ok(Arc::new(Caller { who, peer: peer.into(), way: Way::Sqs }))
+}
+
+/// Whether a browser asks by a name that a web page may have pointed at this port. Its GET then has no header Origin.
+pub(crate) fn may_be_dns_rebinding(headers: &HeaderMap) -> bool {
+    let is_browser = text_of(headers, header::USER_AGENT.as_str()).is_some_and(|agent| agent.starts_with("Mozilla/"));
+    let host = text_of(headers, header::HOST.as_str()).and_then(|host| host.parse::<Authority>().ok());
+    is_browser && !host.is_some_and(|host| host.host() == "localhost" || host.host().trim_matches(['[', ']']).parse::<IpAddr>().is_ok())
 }
 
 /// A node of a cluster refuses a token only after it has learned the newest tokens. An address with many wrong tokens must wait.

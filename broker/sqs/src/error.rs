@@ -48,6 +48,7 @@ kinds! {
     InvalidSecurity = 403, "InvalidSecurity", "InvalidSecurity";
     MalformedQueryString = 400, "MalformedQueryString", "MalformedQueryString";
     MethodNotAllowed = 405, "MethodNotAllowed", "MethodNotAllowed";
+    Misconfigured = 503, "ServiceUnavailable", "ServiceUnavailable";
     MissingAction = 400, "MissingAction", "MissingAction";
     MissingParameter = 400, "MissingRequiredParameterException", "MissingParameter";
     OverLimit = 403, "OverLimit", "OverLimit";

@@ -38,10 +38,10 @@ const PASSED_HEADERS: [&str; 6] = ["authorization", "content-type", "host", "use
 const NOT_LEADER: StatusCode = StatusCode::MISDIRECTED_REQUEST;
 
 /// How long a request waits for a leader. SDKs try only three times within a second or less, and an election takes longer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often a request that waits looks who leads.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+/// How often a waiting request checks which node leads.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long an idle connection is used again. The leader closes it after 30 s.
 const IDLE_MAX: Duration = Duration::from_secs(20);
@@ -52,12 +52,20 @@ pub(crate) fn first_sender(broker: &Broker, headers: &HeaderMap) -> Option<Socke
     address.parse().ok().filter(|_| broker.is_pass_of_node(pass))
 }
 
+/// A client's request, with the scheme by which it has come.
+#[derive(Clone, Copy)]
+pub(crate) struct Incoming<'a> {
+    pub(crate) head: &'a Parts,
+    pub(crate) body: &'a Bytes,
+    pub(crate) scheme: &'static str,
+}
+
 /// Idle connections to the leader, the newest last.
 #[derive(Default)]
-pub(crate) struct Forwarder(Mutex<Vec<Link>>);
+pub(crate) struct Forwarder(Mutex<Vec<Connection>>);
 
 /// A connection to a leader.
-struct Link {
+struct Connection {
     leader: u64,
     sender: SendRequest<Body>,
     pass: Secret,
@@ -74,29 +82,23 @@ enum Failure {
 
 impl Forwarder {
     /// Gets the leader's answer to a request. `None`: this node must answer, because it leads or runs alone.
-    pub(crate) async fn pass_on(
-        &self,
-        broker: &Broker,
-        peer: &Peer,
-        request: (&Parts, &Bytes),
-        scheme: &'static str,
-    ) -> Result<Option<Response>, Error> {
-        let until = Instant::now() + PATIENCE;
+    pub(crate) async fn forward(&self, broker: &Broker, peer: &Peer, request: Incoming<'_>) -> Result<Option<Response>, Error> {
+        let until = Instant::now() + LEADER_TIMEOUT;
         loop {
             let Some(status) = broker.cluster_status().filter(|status| status.role != Role::Leader) else { return Ok(None) };
-            if request.0.headers.contains_key(HOP) {
+            if request.head.headers.contains_key(HOP) {
                 return Ok(Some(NOT_LEADER.into_response()));
             }
             let answered = match status.leading_member().filter(|leader| leader.id != status.node_id) {
                 Some(leader) => {
-                    let asked = self.ask(broker, (&status, leader), |pass| passed_on(request, pass, peer.address, scheme));
+                    let asked = self.ask(broker, &status, leader, |pass| forwarded(request, pass, peer.address));
                     Peer::while_there(Some(peer), asked).await?
                 }
                 None => Err(Failure::NotDone(status.not_leader().into())),
             };
             match answered {
                 Ok(response) => return Ok(Some(response)),
-                Err(Failure::NotDone(_)) if Instant::now() < until => sleep(LOOK_AGAIN).await,
+                Err(Failure::NotDone(_)) if Instant::now() < until => sleep(POLL_INTERVAL).await,
                 Err(Failure::NotDone(error) | Failure::Final(error)) => return Err(error),
             }
         }
@@ -105,24 +107,26 @@ impl Forwarder {
     async fn ask(
         &self,
         broker: &Broker,
-        (status, leader): (&ClusterStatus, &Member),
+        status: &ClusterStatus,
+        leader: &Member,
         request: impl FnOnce(&Secret) -> Request<Body>,
     ) -> Result<Response, Failure> {
         let unavailable = |why: &str| Kind::ServiceUnavailable.with(format!("Node {} leads the cluster, and {why}.", leader.id));
         let not_reached = |why: &dyn std::fmt::Display| Failure::NotDone(unavailable(&format!("its SQS port cannot be reached: {why}")));
         let lost = || Failure::Final(unavailable("it has not answered; the request may have taken effect"));
-        let mut link = match self.take(leader.id) {
-            Some(link) => link,
+        let mut connection = match self.take(leader.id) {
+            Some(connection) => connection,
             None => connect(broker, status, leader).await.map_err(|error| match error.kind() {
                 io::ErrorKind::Unsupported => {
-                    Failure::Final(unavailable(&format!("{error}; start all nodes with --sqs-port, and alike for TLS")))
+                    let why = format!("{error}; start all nodes with --sqs-port, and alike for TLS");
+                    Failure::Final(Error { kind: Kind::Misconfigured, ..unavailable(&why) })
                 }
                 _ => not_reached(&error),
             })?,
         };
         let exchange = async {
-            link.sender.ready().await.map_err(|error| not_reached(&error))?;
-            let sent = link.sender.try_send_request(request(&link.pass)).await;
+            connection.sender.ready().await.map_err(|error| not_reached(&error))?;
+            let sent = connection.sender.try_send_request(request(&connection.pass)).await;
             let response =
                 sent.map_err(|mut error| error.take_message().map_or_else(lost, |_| not_reached(&"the connection has closed")))?;
             let (mut head, body) = response.into_parts();
@@ -134,24 +138,24 @@ impl Forwarder {
             response = exchange => response?,
             () = replaced(broker, leader.id) => return Err(lost()),
         };
-        self.idle().push(Link { used_at: Instant::now(), ..link });
+        self.idle().push(Connection { used_at: Instant::now(), ..connection });
         if response.status() == NOT_LEADER { Err(not_reached(&"it has just stopped leading")) } else { Ok(response) }
     }
 
-    fn take(&self, leader: u64) -> Option<Link> {
+    fn take(&self, leader: u64) -> Option<Connection> {
         let mut idle = self.idle();
-        let stale = idle.partition_point(|link| link.used_at.elapsed() > IDLE_MAX);
+        let stale = idle.partition_point(|connection| connection.used_at.elapsed() > IDLE_MAX);
         idle.drain(..stale);
-        std::iter::from_fn(|| idle.pop()).find(|link| link.leader == leader && !link.sender.is_closed())
+        std::iter::from_fn(|| idle.pop()).find(|connection| connection.leader == leader && !connection.sender.is_closed())
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<Link>> {
+    fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
         // A panic cannot leave the data inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-async fn connect(broker: &Broker, status: &ClusterStatus, leader: &Member) -> io::Result<Link> {
+async fn connect(broker: &Broker, status: &ClusterStatus, leader: &Member) -> io::Result<Connection> {
     let Hop { stream, pass, descriptor } = broker.hop(status, leader, NAME).await?;
     let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
     // It ends when the sender is dropped. So the leader ends a long poll when the client leaves this node.
@@ -161,11 +165,11 @@ async fn connect(broker: &Broker, status: &ClusterStatus, leader: &Member) -> io
         }
         drop(descriptor);
     });
-    Ok(Link { leader: leader.id, sender, pass, used_at: Instant::now() })
+    Ok(Connection { leader: leader.id, sender, pass, used_at: Instant::now() })
 }
 
 /// The client's request as the leader gets it.
-fn passed_on((head, body): (&Parts, &Bytes), pass: &Secret, client: SocketAddr, scheme: &'static str) -> Request<Body> {
+fn forwarded(Incoming { head, body, scheme }: Incoming<'_>, pass: &Secret, client: SocketAddr) -> Request<Body> {
     let mut request = Request::new(Body::from(body.clone()));
     *request.method_mut() = Method::POST;
     *request.uri_mut() = head.uri.path_and_query().cloned().map(Into::into).unwrap_or_default();
@@ -184,8 +188,8 @@ fn passed_on((head, body): (&Parts, &Bytes), pass: &Secret, client: SocketAddr, 
 /// that hands over still answers.
 async fn replaced(broker: &Broker, leader: u64) {
     let mut seen_at = Instant::now();
-    while seen_at.elapsed() < PATIENCE {
-        sleep(PATIENCE / 4).await;
+    while seen_at.elapsed() < LEADER_TIMEOUT {
+        sleep(LEADER_TIMEOUT / 4).await;
         if broker.cluster_status().is_some_and(|status| status.leader == Some(leader)) {
             seen_at = Instant::now();
         }

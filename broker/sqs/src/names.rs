@@ -68,14 +68,14 @@ pub(crate) fn queue_of_arn(arn: &str) -> Option<String> {
 
 /// Where a client believes the queues to be.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Place<'a> {
+pub(crate) struct Location<'a> {
     /// `http` or `https`.
     pub(crate) scheme: &'static str,
     pub(crate) host: &'a str,
     pub(crate) region: &'a str,
 }
 
-impl Place<'_> {
+impl Location<'_> {
     pub(crate) fn url(&self, name: &(impl fmt::Display + ?Sized)) -> String {
         format!("{}://{}/{ACCOUNT}/{name}", self.scheme, self.host)
     }

@@ -1,4 +1,4 @@
-//! The way of every request: who asks, the body, which node answers, the action, and the answer in the client's protocol.
+//! The steps of every request: authenticate, read the body, forward to the leader or run the action, and answer in the client's protocol.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,8 @@ use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
-use qwerq_broker::front_end::Phase;
+use bytes::Bytes;
+use qwerq_broker::front_end::{Caller, Phase};
 use qwerq_proto::ErrorCode;
 use qwerq_web::body;
 use qwerq_web::deadline::{Overdue, within};
@@ -18,13 +19,18 @@ use qwerq_web::server::{Peer, client_name};
 use crate::access::{self, Credential};
 use crate::actions::{self, Call};
 use crate::error::{Error, Kind};
-use crate::forward::{self, FORWARDED_PROTO};
-use crate::names::Place;
+use crate::forward::{self, FORWARDED_PROTO, Incoming};
+use crate::names::Location;
 use crate::protocol::Protocol;
 use crate::{Endpoint, NAME};
 
 /// How long a request may take, with its body and its wait for a message.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+const RECEIVE: &str = "ReceiveMessage";
+
+/// How long a receive takes at least while the broker is unavailable. Its client asks again at once.
+const EMPTY_ANSWER_DELAY: Duration = Duration::from_millis(100);
 
 /// SQS takes this header as the system attribute `AWSTraceHeader`.
 pub(crate) const TRACE_ID: &str = "x-amzn-trace-id";
@@ -32,7 +38,7 @@ pub(crate) const TRACE_ID: &str = "x-amzn-trace-id";
 /// Answers a request for any path.
 pub(crate) async fn answer(State(endpoint): State<Arc<Endpoint>>, Extension(peer): Extension<Peer>, request: Request) -> Response {
     let protocol = Protocol::of(request.headers());
-    match within(TIMEOUT, request, |request| carry_out(&endpoint, &peer, protocol, request)).await {
+    match within(TIMEOUT, request, |request| handle(&endpoint, &peer, protocol, request)).await {
         Ok(Ok(response)) => response,
         Ok(Err(error)) => protocol.refusal(&error),
         Err(Overdue::Unfinished(error)) => protocol.refusal(&error.into()),
@@ -44,30 +50,70 @@ pub(crate) async fn answer(State(endpoint): State<Arc<Endpoint>>, Extension(peer
     }
 }
 
-async fn carry_out(endpoint: &Arc<Endpoint>, peer: &Peer, protocol: Protocol, request: Request) -> Result<Response, Error> {
-    let broker = &endpoint.broker;
-    if request.method() != Method::POST {
-        return Err(Kind::MethodNotAllowed.with("The SQS port takes only POST. Probes and the dashboard are on the HTTP port."));
+async fn handle(endpoint: &Arc<Endpoint>, peer: &Peer, protocol: Protocol, request: Request) -> Result<Response, Error> {
+    let (head, body) = request.into_parts();
+    check_method(&head, protocol)?;
+    let caller = match authenticate(endpoint, peer, &head).await {
+        Err(error) if error.kind != Kind::ServiceUnavailable => return Err(error),
+        caller => caller,
+    };
+    let body = match head.method {
+        Method::GET => Bytes::new(),
+        _ => body::read(Request::from_parts(head.clone(), body), protocol.entries_memory()).await?,
+    };
+    let request = Incoming { head: &head, body: &body, scheme: location(&head, peer).scheme };
+    match async { run(endpoint, peer, protocol, caller?, request).await }.await {
+        // Some consumers end at the first 5xx of a poll, which every restart and every election would cause.
+        Err(error) if error.kind == Kind::ServiceUnavailable && protocol.read(&head, body).is_ok_and(|(action, _)| action == RECEIVE) => {
+            tracing::debug!(target: "qwerq_broker::sqs", error = error.message, "a receive gets an empty answer");
+            tokio::time::sleep(EMPTY_ANSWER_DELAY).await;
+            Ok(protocol.answer(RECEIVE, b"{}".to_vec()))
+        }
+        answered => answered,
     }
+}
+
+/// A link or an image of any web page causes a GET, so that method changes nothing.
+fn check_method(head: &Parts, protocol: Protocol) -> Result<(), Error> {
+    let only_reads = || protocol.read(head, Bytes::new()).is_ok_and(|(action, _)| actions::only_reads(&action));
+    let text = match head.method {
+        Method::POST => return Ok(()),
+        Method::GET if access::may_be_dns_rebinding(&head.headers) => "A browser can use GET only with an IP address or localhost.",
+        Method::GET if only_reads() => return Ok(()),
+        _ => "Use POST. GET works for actions that only read, such as /?Action=ListQueues. Probes and the dashboard are on the HTTP port.",
+    };
+    Err(Kind::MethodNotAllowed.with(text))
+}
+
+async fn authenticate(endpoint: &Endpoint, peer: &Peer, head: &Parts) -> Result<Arc<Caller>, Error> {
+    let broker = &endpoint.broker;
     if broker.phase() == Phase::Starting {
         return Err(ErrorCode::Starting.with("the broker is starting; try again in a moment").into());
     }
-    let address = forward::first_sender(broker, request.headers()).unwrap_or(peer.address);
-    let caller = access::admit(broker, request.headers(), address).await?;
-    let (head, body) = request.into_parts();
-    let body = body::read(Request::from_parts(head.clone(), body), protocol.entries_memory()).await?;
-    let place = place(&head, peer);
-    if let Some(response) = endpoint.forwarder.pass_on(broker, peer, (&head, &body), place.scheme).await? {
+    let address = forward::first_sender(broker, &head.headers).unwrap_or(peer.address);
+    Ok(access::admit(broker, &head.headers, address).await?)
+}
+
+/// Runs the action, here or at the leader.
+async fn run(
+    endpoint: &Arc<Endpoint>,
+    peer: &Peer,
+    protocol: Protocol,
+    caller: Arc<Caller>,
+    request: Incoming<'_>,
+) -> Result<Response, Error> {
+    let (broker, head) = (&endpoint.broker, request.head);
+    if let Some(response) = endpoint.forwarder.forward(broker, peer, request).await? {
         return Ok(response);
     }
-    let (action, parameters) = protocol.read(&head, body)?;
+    let (action, parameters) = protocol.read(head, request.body.clone())?;
     // The first word names the SDK and its version.
     let client = client_name(&head.headers, NAME);
     let mut call = Call {
         endpoint,
         session: broker.session(caller, client.split(' ').next().unwrap_or(NAME)),
         peer,
-        place,
+        location: location(head, peer),
         path: head.uri.path(),
         trace_id: text_of(&head.headers, TRACE_ID),
     };
@@ -76,12 +122,12 @@ async fn carry_out(endpoint: &Arc<Endpoint>, peer: &Peer, protocol: Protocol, re
 }
 
 /// URLs have the scheme and the host by which the client has come, also through a proxy.
-fn place<'a>(head: &'a Parts, peer: &Peer) -> Place<'a> {
+fn location<'a>(head: &'a Parts, peer: &Peer) -> Location<'a> {
     const HOST_BYTES_MAX: usize = 300;
     let host =
         text_of(&head.headers, header::HOST.as_str()).filter(|host| host.len() <= HOST_BYTES_MAX && host.parse::<Authority>().is_ok());
     let is_encrypted = text_of(&head.headers, FORWARDED_PROTO).map_or(peer.is_encrypted, |scheme| scheme.starts_with("https"));
-    Place {
+    Location {
         scheme: if is_encrypted { "https" } else { "http" },
         host: host.unwrap_or("localhost"),
         region: Credential::of(&head.headers).region,

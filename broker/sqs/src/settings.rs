@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use qwerq_broker::front_end::{QueueChange, QueueView};
-use qwerq_proto::{excerpt, queue_option, wire};
+use qwerq_proto::{excerpt, name, queue_option, wire};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::error::{Error, Kind};
-use crate::names::{FIFO, Place, queue_of_arn};
+use crate::names::{FIFO, Location, queue_of_arn};
 use crate::parameter::{DELAY_S_MAX, Integer, MESSAGE_BYTES_MAX, VISIBILITY_S_MAX, WAIT_S_MAX, invalid, ms};
 
 pub(crate) const CONTENT_BASED: &str = "ContentBasedDeduplication";
@@ -60,6 +60,11 @@ pub(crate) fn label(attribute: &str) -> String {
     format!("sqs.{attribute}")
 }
 
+/// Where the dead letters of a queue go unless it names a queue for them. The first dead letter creates it.
+pub(crate) fn own_dead_letter_queue(queue: &str) -> String {
+    format!("{queue}{}", name::DLQ_SUFFIX)
+}
+
 /// The attributes of one queue.
 #[derive(Clone, Copy)]
 pub(crate) struct Settings<'a>(pub(crate) &'a QueueView);
@@ -90,8 +95,15 @@ impl<'a> Settings<'a> {
         AllowPolicy::read(self.stored(ALLOW_POLICY)).is_none_or(|policy| policy.allows(source))
     }
 
+    /// The queue that gets its failed messages.
+    pub(crate) fn dead_letter_queue(self) -> Option<String> {
+        let QueueView { name, options, .. } = self.0;
+        let target = queue_option::dead_letter_queue(options).map_or_else(|| own_dead_letter_queue(name), str::to_owned);
+        (options.on_failure() == "dlq" && !name::is_dlq(name)).then_some(target)
+    }
+
     /// All attributes that can be set and that this queue has, and its times.
-    pub(crate) fn all(self, place: Place<'_>) -> Attributes {
+    pub(crate) fn all(self, location: Location<'_>) -> Attributes {
         let options = &self.0.options;
         let seconds = |ms: u64| ms.div_ceil(1_000).to_string();
         let created = (self.0.created_at_ms / 1_000).to_string();
@@ -101,7 +113,7 @@ impl<'a> Settings<'a> {
             (DELAY, seconds(options.delay_ms())),
             (SIZE, self.message_bytes_max().to_string()),
             (RETENTION, seconds(retention_ms)),
-            (REDRIVE_POLICY, self.redrive_policy(place).unwrap_or_default()),
+            (REDRIVE_POLICY, self.redrive_policy(location).unwrap_or_default()),
             (FIFO_QUEUE, "true".to_owned()),
             (MODIFIED, self.0.labels.get(&label(MODIFIED)).unwrap_or(&created).clone()),
             ("CreatedTimestamp", created),
@@ -114,18 +126,22 @@ impl<'a> Settings<'a> {
         all.filter(|(name, value)| !value.is_empty() && is_shown(name)).map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
-    /// The ARN is the one that the client has given, so that tools which compare the two see no change.
-    fn redrive_policy(self, place: Place<'_>) -> Option<String> {
+    /// The ARN is the one that the client has given, so that tools which compare the two see no change. A queue that drops failed messages
+    /// has a policy without a target.
+    fn redrive_policy(self, location: Location<'_>) -> Option<String> {
         let options = &self.0.options;
-        let target = queue_option::dead_letter_queue(options).filter(|_| options.on_failure() == "dlq")?;
+        if options.on_failure() == "drop" {
+            return Some(json!({"maxReceiveCount": options.max_deliveries()}).to_string());
+        }
+        let target = &self.dead_letter_queue()?;
         let given = self.stored(REDRIVE_POLICY);
-        let arn = if queue_of_arn(given).is_some_and(|queue| queue == target) { given.to_owned() } else { place.arn(target) };
+        let arn = if queue_of_arn(given).is_some_and(|queue| queue == *target) { given.to_owned() } else { location.arn(target) };
         Some(RedrivePolicy { arn, queue: target.to_owned(), receives_max: options.max_deliveries() }.write())
     }
 
     /// The first of the wanted attributes that the queue has with another value.
-    pub(crate) fn first_difference<'w>(self, wanted: &'w Wanted, place: Place<'_>) -> Option<&'w str> {
-        let all = self.all(place);
+    pub(crate) fn first_difference<'w>(self, wanted: &'w Wanted, location: Location<'_>) -> Option<&'w str> {
+        let all = self.all(location);
         let is_same = |name: &str, value: &str| {
             let own = all.get(name).map_or_else(|| if name == KMS_REUSE { self.stored(name) } else { "" }, String::as_str);
             let json = |text| serde_json::from_str::<Value>(text).ok();
@@ -212,7 +228,8 @@ impl Wanted {
                 REDRIVE_POLICY => {
                     let policy = self.redrive_policy();
                     options.on_failure = Some(if policy.is_some() { "dlq" } else { "retry-forever" }.to_owned());
-                    options.dead_letter_queue = Some(policy.as_ref().map_or("none", |policy| &policy.queue).to_owned());
+                    let named = policy.as_ref().filter(|policy| policy.queue != own_dead_letter_queue(&change.name));
+                    options.dead_letter_queue = Some(named.map_or("none", |policy| &policy.queue).to_owned());
                     options.max_deliveries = policy.as_ref().map(|policy| policy.receives_max);
                     labels.insert(REDRIVE_POLICY, policy.map(|policy| policy.arn));
                 }
@@ -310,20 +327,21 @@ impl RedrivePolicy {
 #[serde(rename_all = "camelCase")]
 struct AllowPolicy {
     redrive_permission: String,
-    #[serde(default)]
-    source_queue_arns: Vec<String>,
+    source_queue_arns: Option<Vec<String>>,
 }
 
 impl AllowPolicy {
     fn read(text: &str) -> Option<AllowPolicy> {
         let policy: AllowPolicy = serde_json::from_str(text).ok()?;
-        let is_valid =
-            matches!((&*policy.redrive_permission, policy.source_queue_arns.len()), ("allowAll" | "denyAll", 0) | ("byQueue", 1..=10));
+        let is_valid = matches!(
+            (&*policy.redrive_permission, policy.source_queue_arns.as_ref().map_or(0, Vec::len)),
+            ("allowAll" | "denyAll", 0) | ("byQueue", 1..=10)
+        );
         is_valid.then_some(policy)
     }
 
     fn allows(&self, source: &str) -> bool {
         self.redrive_permission == "allowAll"
-            || self.source_queue_arns.iter().filter_map(|arn| queue_of_arn(arn)).any(|queue| queue == source)
+            || self.source_queue_arns.iter().flatten().filter_map(|arn| queue_of_arn(arn)).any(|queue| queue == source)
     }
 }

@@ -260,6 +260,7 @@ fn what_it_adds(body: Body, state: &State) -> Option<Body> {
         | Body::FilteredOut(_)
         | Body::Rerouted(_)
         | Body::AttemptEnded(_)
+        | Body::Leased(_)
         | Body::Floor { .. }
         | Body::Removed { .. }
         | Body::Cancelled { which: Cancelled::At(_), .. }

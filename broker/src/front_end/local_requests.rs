@@ -91,7 +91,7 @@ impl LocalSession {
         self.request(Opcode::QueueCreate, LocalRequest::Create(Box::new(change))).await
     }
 
-    /// Changes options and labels of a queue, with the same rights.
+    /// Changes options and labels of a queue, with the same rights. A longer time to live also reaches the stored messages.
     ///
     /// # Errors
     /// Those of QUEUE_UPDATE.
@@ -104,12 +104,19 @@ impl LocalSession {
     /// An attachment stays with its message, and only [`LocalSession::receive`] and a dump give it out. It counts toward `max_bytes`, but not
     /// toward `max_message_bytes`. A redrive with another payload drops it.
     ///
+    /// `violations` names the items, by their index, that the front end could not convert by the contract. The queue treats them as
+    /// payloads that break it.
+    ///
     /// # Errors
     /// Those of PUBLISH. If the queue does not exist, the result of each item is `queue-not-found`, and so is the error.
-    pub async fn publish_existing(&mut self, publish: wire::Publish) -> Result<wire::PublishAck, wire::Error> {
+    pub async fn publish_existing(
+        &mut self,
+        publish: wire::Publish,
+        violations: Vec<(usize, wire::Error)>,
+    ) -> Result<wire::PublishAck, wire::Error> {
         let requester = self.permit(Opcode::Publish, local::claim(Right::Publish, &publish.queue))?;
         let (items, bytes) = (publish.items.len(), publish.encoded_len());
-        check_count("messages", items, MESSAGES_PER_ENTRY_MAX)?;
+        check_count("messages", items, qwerq_proto::PUBLISH_ITEMS_MAX)?;
         if bytes > MESSAGE_BYTES_MAX as usize || publish.items.iter().any(|item| item.attachment.len() > ATTACHMENT_BYTES_MAX) {
             let text = format!("the messages have {bytes} bytes with their attachments; send fewer or smaller ones");
             return Err(ErrorCode::MessageTooLarge.with(text));
@@ -119,7 +126,7 @@ impl LocalSession {
         // Whoever has read the request into memory has found room for it.
         place.keep(Room::none(&shared.budget.requests), bytes as u64 + items as u64 * ITEM_MEMORY_BYTES);
         let mut command = PublishCommand::new(requester, publish, Some(place), Instant::now());
-        command.may_create = false;
+        (command.may_create, command.violations) = (false, violations);
         requests::hand_over(shared, &self.client, command).await;
         let ack: wire::PublishAck = decode_answer(Opcode::Publish, self.answer(Opcode::Publish).await?.payload)?;
         let refusal = ack.results.first().and_then(|result| result.error.as_ref());

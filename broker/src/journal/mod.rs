@@ -77,6 +77,8 @@ pub struct Journal<F: Files> {
     number: u64,
     /// Number of the last write that is known to be synced.
     synced: u64,
+    /// Number of the last write whose sync was deferred in the mode `fsync`.
+    deferred: u64,
     /// Numbers of the batches that were written ahead and have not arrived, in order.
     ahead: VecDeque<u64>,
     /// Former segments with writes above `synced`, each with the number of its last one.
@@ -175,6 +177,7 @@ impl<F: Files> Journal<F> {
             last: recovered.last,
             number: recovered.number,
             synced: recovered.number,
+            deferred: 0,
             ahead: VecDeque::new(),
             unsynced: Vec::new(),
             handles: Handles::new(),
@@ -210,6 +213,30 @@ impl<F: Files> Journal<F> {
         let appended = self.poisoning(|journal| journal.write(batch, sync, &mut took))?;
         self.slow.note(took, bytes, &self.background);
         Ok(appended)
+    }
+
+    /// Writes a batch that survives the end of the process, but not yet a power loss. The sync of any later batch covers it, and so does
+    /// [`Journal::sync_deferred`].
+    ///
+    /// # Panics
+    /// As [`Journal::append`].
+    pub fn append_deferred(&mut self, batch: Batch) -> Result<Appended, JournalError> {
+        assert!(self.ahead.is_empty(), "what was written ahead arrives first");
+        let mut took = self.make_room(&batch)?;
+        let appended = self.poisoning(|journal| journal.write(batch, false, &mut took))?;
+        if self.options.durability == Durability::Fsync {
+            self.deferred = self.number;
+        }
+        Ok(appended)
+    }
+
+    /// Syncs what [`Journal::append_deferred`] has written, unless the sync of a later batch covers it.
+    pub fn sync_deferred(&mut self) -> Result<(), JournalError> {
+        if self.deferred > self.synced && self.ahead.is_empty() {
+            self.shared.healthy()?;
+            self.poisoning(Self::sync_current)?;
+        }
+        Ok(())
     }
 
     /// Writes a batch without waiting for the disk. Its sync is handed out and may run on any thread, beside those of other batches. The
@@ -254,6 +281,8 @@ impl<F: Files> Journal<F> {
         let mut took = Took::default();
         if self.end as usize + bytes > self.options.segment_bytes as usize {
             let (began, end) = (Instant::now(), self.last);
+            // The sync of a batch that is written ahead covers only its own segment.
+            self.sync_deferred()?;
             self.poisoning(|journal| journal.begin_segment(end, false))?;
             took.segment = began.elapsed();
         }

@@ -320,10 +320,16 @@ pub(crate) async fn hand_over(shared: &Shared, client: &Client, mut command: Box
         command.traced = traced(&command.publish.items);
     }
     let checking = (!command.traced.is_empty()).then(Instant::now);
+    let known = std::mem::take(&mut command.violations);
     if let Some(contract) = shared.registry.get(&command.publish.queue)
         && let Err(error) = check(shared, client, &contract, &mut command).await
     {
         command.violations = for_each_item(&error).take(command.publish.items.len()).enumerate().collect();
+    }
+    if !known.is_empty() {
+        // What a front end has found in JSON says more than what the check finds in the same bytes.
+        let merged: std::collections::BTreeMap<_, _> = std::mem::take(&mut command.violations).into_iter().chain(known).collect();
+        command.violations = merged.into_iter().collect();
     }
     if let (Some(began), true) = (checking, command.schema_version != 0) {
         let checked = Some((began, Instant::now()));

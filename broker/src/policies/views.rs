@@ -21,6 +21,14 @@ pub struct QueueView {
     pub labels: Labels,
 }
 
+impl QueueView {
+    /// Whether a message that breaks the contract becomes a dead letter.
+    #[must_use]
+    pub fn dead_letters_invalid(&self) -> bool {
+        self.options.on_invalid() == "dlq"
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Views(RwLock<HashMap<Arc<str>, Arc<QueueView>>>);
 

@@ -224,6 +224,7 @@ impl Shard {
         self.end_batch()?;
         self.serve_new_queues()?;
         self.deliver()?;
+        self.store_leases()?;
         self.payloads.begin_prefetch(self.clock.now());
         self.latencies.pour_into(&self.parts.metrics);
         self.hold_lease()?;

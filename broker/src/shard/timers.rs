@@ -49,7 +49,7 @@ enum Timer {
     Backup,
     /// The last turn has left messages that it could deliver.
     Deliveries,
-    /// The journal is to be synced, in the durability mode `interval`.
+    /// The journal is to be synced, in the durability mode `interval` or for a lease.
     Sync,
     /// A checkpoint is to begin.
     Checkpoint,

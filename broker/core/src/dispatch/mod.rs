@@ -1,7 +1,7 @@
 //! The volatile machine: subscriptions, credit, leases, key locks, timers. It belongs to whoever leads and is rebuilt from [`State`].
 //!
 //! It checks a lease, then proposes lease-free changes ([`Proposal`]); the lease is held as *settling* until [`Dispatch::applied`] says
-//! that the change is durable. A restart or failover ends all leases without counting an attempt. It never sees a socket: a delivery
+//! that the change is durable. A restart or failover ends all leases that are not stored, without counting an attempt. It never sees a socket: a delivery
 //! names a subscription, and the shell knows whose it is. `select/eligibility.rs` says which messages can go, `select/limits.rs` when, and
 //! `select/choice.rs` which one goes first. Read on there, and in `lease/lifecycle.rs`, `applied.rs` and `lease/isolation.rs`; `consumers/pull.rs` and `consumers/reader.rs` are the
 //! two other ways to get messages.
@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rustc_hash::FxHashMap;
 
-use crate::entry::{Cause, Ended, Rerouted};
+use crate::entry::{Cause, Ended, Leased, Rerouted};
 use crate::group::Group;
 use crate::ids::{GroupId, Millis, QueueId, Seq, SessionId, SubscriptionKey};
 use crate::queue::Queue;
@@ -123,6 +123,8 @@ pub enum Proposal {
         /// Which, and how.
         ended: Ended,
     },
+    /// Deliveries with receipts begin, or get other deadlines. If the shell does not write this, a restart ends those leases.
+    Leased(Box<Leased>),
     /// The message becomes a dead letter.
     DeadLetter(Box<DeadLetter>),
     /// Messages go for all groups.
@@ -221,7 +223,7 @@ impl Dispatch {
         Dispatch::beginning_at(state, secret, state.clock())
     }
 
-    /// A dispatch without leases over what is durable. `secret` makes lease ids unguessable. Each rate waits one interval from `now` on.
+    /// A dispatch over what is durable, with the stored leases. `secret` makes lease ids unguessable. Each rate waits one interval from `now` on.
     #[must_use]
     pub fn beginning_at(state: &State, secret: u64, now: Millis) -> Dispatch {
         let mut dispatch = Dispatch {
@@ -272,9 +274,12 @@ impl Dispatch {
                     live.keys.lock(facts.properties.key, *seq);
                 }
             }
-            live.backing_off.insert(*seq, attempt.not_before);
-            self.retries.insert((attempt.not_before, key, *seq));
+            if !group.leases.has(*seq) {
+                live.backing_off.insert(*seq, attempt.not_before);
+                self.retries.insert((attempt.not_before, key, *seq));
+            }
         }
+        self.leases.restore(context, &mut live);
         if queue.options.receipt_key.is_some() {
             live.restore_keys(context);
         }

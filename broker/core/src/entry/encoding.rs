@@ -2,13 +2,14 @@
 
 use super::item::items;
 use super::moved::{optional_group, put_optional_group};
-use super::{AttemptEnded, Body, Cancelled, Cause, Ended, Entry, EntryKind, Moved, Publish, Rerouted, Settle};
+use super::{AttemptEnded, Body, Cancelled, Cause, Ended, Entry, EntryKind, Leased, Moved, Publish, Rerouted, Settle};
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::controls::Control;
 use crate::format::OPTIONAL_ENTRIES;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::options::QueueOptions;
 use crate::schema::SchemaRecord;
+use crate::stored_leases::StoredLease;
 use crate::{audit, schedule, seen_clients};
 
 /// Newest format of an entry's payload.
@@ -80,6 +81,15 @@ impl Entry {
                         put_varint(out, ended.began_at);
                     }
                 }
+            }
+            Body::Leased(Leased { queue, group, leases }) => {
+                put_varint(out, u64::from(queue.0));
+                put_varint(out, u64::from(group.0));
+                StoredLease::encode_all(leases.iter().copied(), out);
+            }
+            Body::TtlExtended { queue, ttl_ms } => {
+                put_varint(out, u64::from(queue.0));
+                put_varint(out, *ttl_ms);
             }
             Body::Floor { queue, to } => {
                 put_varint(out, u64::from(queue.0));
@@ -192,6 +202,8 @@ impl Body {
             EntryKind::Publish => Body::Publish(Publish::decode(from)?),
             EntryKind::Settle => Body::of_settlement(Settle { queue: queue(from)?, group: group(from)?, seqs: seqs(from)? }),
             EntryKind::AttemptEnded => Body::AttemptEnded(AttemptEnded { queue: queue(from)?, group: group(from)?, ended: ended(from)? }),
+            EntryKind::Leased => Body::Leased(Leased { queue: queue(from)?, group: group(from)?, leases: StoredLease::decode_all(from)? }),
+            EntryKind::TtlExtended => Body::TtlExtended { queue: queue(from)?, ttl_ms: from.varint()? },
             EntryKind::Floor => Body::Floor { queue: queue(from)?, to: from.varint()? },
             EntryKind::QueueCreated => {
                 Body::QueueCreated { queue: queue(from)?, name: from.text()?.to_owned(), options: QueueOptions::decode(from)? }
@@ -305,6 +317,12 @@ mod tests {
     fn entries_round_trip() {
         let bodies = [
             Body::Epoch { epoch: 3 },
+            Body::Leased(Leased {
+                queue: QueueId(1),
+                group: GroupId(2),
+                leases: vec![(9, StoredLease { id: (3, 4), attempt: 2, granted_at: 50, deadline: 77 })],
+            }),
+            Body::TtlExtended { queue: QueueId(1), ttl_ms: 60_000 },
             Body::Settle(Settle { queue: QueueId(1), group: GroupId(2), seqs: vec![5, 6, 7, 3, u64::MAX, 0] }),
             Body::AttemptEnded(AttemptEnded {
                 queue: QueueId(1),

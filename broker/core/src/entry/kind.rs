@@ -34,6 +34,8 @@ stored_kinds! {
         FilterSet = 42, since VALUES;
         FilteredOut = 43, since VALUES;
         Rerouted = 44, since V0_1_1;
+        Leased = 45, since V0_1_1;
+        TtlExtended = 46, since V0_1_1;
     }
 }
 
@@ -76,6 +78,8 @@ impl Body {
             Body::FilterSet { .. } => EntryKind::FilterSet,
             Body::FilteredOut(_) => EntryKind::FilteredOut,
             Body::Rerouted(_) => EntryKind::Rerouted,
+            Body::Leased(_) => EntryKind::Leased,
+            Body::TtlExtended { .. } => EntryKind::TtlExtended,
             Body::Skipped { kind } => return *kind,
         };
         kind.byte()

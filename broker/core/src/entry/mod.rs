@@ -1,7 +1,7 @@
 //! The durable entries: what the journal (or the Raft log) holds and [`crate::State::apply`] takes.
 //!
 //! An entry is one journal record: the kind is the record's kind byte, the payload starts with a format version. Every entry is bounded;
-//! bulk work is a series of entries. Leases, credits, CALLs and metrics are never in here.
+//! bulk work is a series of entries. Credits, CALLs, metrics and leases without a receipt are never in here.
 
 mod cancelled;
 mod encoding;
@@ -18,6 +18,7 @@ use crate::options::QueueOptions;
 use crate::schedule;
 use crate::schema::SchemaRecord;
 use crate::seen_clients::ClientKey;
+use crate::stored_leases::StoredLease;
 
 pub use cancelled::Cancelled;
 pub use item::{Item, ItemHead, ItemKey, ItemWriter};
@@ -40,7 +41,7 @@ pub struct Entry {
 /// What changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Body {
-    /// A start or a new leadership: all leases of earlier epochs are void.
+    /// A start or a new leadership: the leases of earlier epochs are void, unless they are stored.
     Epoch {
         /// The new epoch.
         epoch: u64,
@@ -51,6 +52,15 @@ pub enum Body {
     Settle(Settle),
     /// Deliveries ended without being settled, and counted.
     AttemptEnded(AttemptEnded),
+    /// Deliveries with receipts begin, or get other deadlines.
+    Leased(Leased),
+    /// Each stored message that expires does so no sooner than this long after it fell due.
+    TtlExtended {
+        /// Which queue.
+        queue: QueueId,
+        /// How long.
+        ttl_ms: u64,
+    },
     /// Everything below a sequence goes, for all groups.
     Floor {
         /// Which queue.
@@ -271,6 +281,17 @@ pub struct Settle {
     pub group: GroupId,
     /// Which messages, in the order of their acks.
     pub seqs: Vec<Seq>,
+}
+
+/// Deliveries with receipts begin, or get other deadlines.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Leased {
+    /// Which queue.
+    pub queue: QueueId,
+    /// Which group.
+    pub group: GroupId,
+    /// Each lease, with the position of its message.
+    pub leases: Vec<(Seq, StoredLease)>,
 }
 
 /// Why a delivery ended unsettled.

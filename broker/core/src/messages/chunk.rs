@@ -87,6 +87,18 @@ impl Chunk {
         all.filter(|(at, expiry)| *expiry != 0 && self.present.has(*at)).map(|(at, expiry)| (at as u64, expiry))
     }
 
+    /// Returns whether an expiry has changed.
+    pub(super) fn change_expiries(&mut self, change: impl Fn(Millis, Millis) -> Millis) -> bool {
+        let mut has_changed = false;
+        self.expiry_span = None;
+        for slot in 0..self.expiries.len() {
+            let expiry = change(self.time(slot), self.expiries[slot]);
+            has_changed |= std::mem::replace(&mut self.expiries[slot], expiry) != expiry;
+            self.note_expiry(expiry);
+        }
+        has_changed
+    }
+
     /// Admission time of the newest message that the columns have. No stored message of the chunk came later.
     pub(super) fn last_time(&self) -> Millis {
         self.slots().checked_sub(1).map_or(self.base_time, |last| self.time(last))

@@ -19,6 +19,7 @@ impl State {
         if !self.can_arrive(&origin) {
             return Applied::Nothing;
         }
+        let last_leases = self.last_leases(&origin);
         let taken = self.take(&origin);
         if taken.is_empty() {
             return Applied::Nothing;
@@ -47,6 +48,7 @@ impl State {
             }
         }
         self.dirty.added(to, seqs);
+        self.note_dead_lettered(now, &origin, last_leases, &taken, to, first);
         Applied::Moved { origin, to, first, moved: taken, expiry }
     }
 

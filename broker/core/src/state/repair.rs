@@ -112,6 +112,7 @@ impl Queue {
             self.messages.gaps(group.floor, self.next_seq).into_iter().for_each(|gap| group.settled.insert(gap));
             group.raise_floor(group.next_unsettled(group.floor));
             group.attempts.retain(|seq, _| self.messages.get(*seq).is_some());
+            group.leases.running.retain(|seq, _| self.messages.has(*seq));
         }
         if self.schemas.active == 0 {
             self.schemas.active = self.schemas.versions.last().map_or(0, |record| record.version);

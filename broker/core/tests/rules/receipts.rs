@@ -85,7 +85,7 @@ fn a_run_takes_its_key_first_and_the_key_waits_until_the_run_ends() {
     check("publish a/k b/k; receive 5s x9", "deliver a #1");
     let run = "publish a/k b/k c/k; receive 5s x3 runs; publish d/k; lease 5s";
     check(&format!("{run}; redeem c; redeem a; mark; redeem b"), &format!("{ABC}; mark; deliver d #1"));
-    check(&format!("{run}; hide a 0s; redeem c; mark; redeem b"), &format!("{ABC}; mark; deliver a #2"));
+    check(&format!("{run}; hide a 0s; redeem c; mark; redeem b"), &format!("{ABC}; deliver a #2; mark"));
 }
 
 #[test]
@@ -93,10 +93,10 @@ fn a_run_comes_again_in_order() {
     let (run, again) = ("publish a/k b/k c/k d/k; receive 5s x3 runs", "deliver a #2; deliver b #2; deliver c #2; deliver d #1");
     check(&format!("{run}; +6s; receive 5s x9 runs"), &format!("{ABC}; {again}"));
     check(&format!("{run}; +6s; crash; receive 5s x9 runs"), &format!("{ABC}; {again}"));
-    for hidden in ["a", "b", "c"] {
+    for (hidden, before) in [("a", "deliver a #2"), ("b", "deliver b #2"), ("c", "deliver c #2")] {
         check(
-            &format!("{run}; hide {hidden} 9s; +6s; receive 5s x9 runs; mark; +4s; receive 5s x9 runs"),
-            &format!("{ABC}; mark; {again}"),
+            &format!("{run}; hide {hidden} 9s; +6s; receive 5s x9 runs; mark"),
+            &format!("{ABC}; {}mark", &again[..again.find(before).expect("it comes again")]),
         );
     }
     check(&format!("{run}; +6s; lease 5s; ack a; ack b"), &format!("{ABC}; deliver a #2; deliver b #2; deliver c #2"));

@@ -560,6 +560,7 @@ impl Scenario {
             Proposal::Remove { queue, seqs, .. } => Body::Removed { queue, seqs },
             Proposal::FilterOut { group, seqs, .. } => Body::FilteredOut(Settle { queue: group.queue, group: group.group, seqs }),
             Proposal::Reroute(rerouted) => Body::Rerouted(*rerouted),
+            Proposal::Leased(leased) => Body::Leased(*leased),
             Proposal::Floor { queue, to } => Body::Floor { queue, to },
             Proposal::DeleteGroup { group } => Body::GroupDeleted { queue: group.queue, group: group.group },
         });

@@ -18,7 +18,7 @@ use crate::extract::{BodyKind, OneOrMany, Path, Query, RawBody, Session, parse_e
 use crate::problem::{Problem, ProblemBody};
 
 use super::message::{self, Message, Wanted, id_text};
-use super::new_message::NewMessage;
+use super::new_message::{Converted, NewMessage};
 use super::peek::{Found, PeekFilter, peek};
 use super::refusals::note;
 use super::searched::{self, Searched};
@@ -153,20 +153,26 @@ pub(crate) async fn publish(
     if BodyKind::of(&headers) == Some(BodyKind::Raw) {
         let item = NewMessage::of_raw(&headers).and_then(|message| message.item_with(body.clone()));
         let item = item.inspect_err(|problem| refused(&session, problem, &body))?;
-        return publish_one(&mut session, queue, item, Bytes::new()).await.map(IntoResponse::into_response);
+        return publish_one(&mut session, queue, item.into(), Bytes::new()).await.map(IntoResponse::into_response);
     }
     let messages = parse_one_or_many::<NewMessage>(&body).inspect_err(|problem| refused(&session, problem, &body))?;
     let typed = state.contracts.active(&mut session, Opcode::Publish, &queue).await?;
     let contract = typed.as_ref().map(|typed| typed.fingerprint()).unwrap_or_default();
+    let keeps_invalid =
+        typed.is_some() && !query.atomic && state.broker.queue(&queue).await.is_some_and(|view| view.dead_letters_invalid());
+    let convert = |message: NewMessage| match keeps_invalid {
+        true => message.into_item_or_invalid(typed.as_ref()),
+        false => message.into_item(typed.as_ref()).map(Converted::from),
+    };
     match messages {
         OneOrMany::One(message) => {
-            let item = message.into_item(typed.as_ref()).inspect_err(|problem| refused(&session, problem, &body))?;
+            let item = convert(message).inspect_err(|problem| refused(&session, problem, &body))?;
             publish_one(&mut session, queue, item, contract).await.map(IntoResponse::into_response)
         }
         OneOrMany::Many(messages) => {
             let (mut items, mut unreadable) = (Vec::new(), 0);
             for message in &messages {
-                let item = parse_element::<NewMessage>(message).and_then(|message| message.into_item(typed.as_ref()));
+                let item = parse_element::<NewMessage>(message).and_then(convert);
                 unreadable += usize::from(item.is_err());
                 items.push(item);
                 if unreadable > UNREADABLE_MAX {
@@ -189,28 +195,37 @@ pub(crate) async fn publish(
 async fn publish_one(
     session: &mut LocalSession,
     queue: String,
-    item: wire::PublishItem,
+    Converted { item, violation }: Converted,
     contract: Bytes,
 ) -> Result<Json<Published>, Problem> {
     let publish = wire::Publish { queue, items: vec![item], atomic: false, contract };
-    let ack = session.ask(op::Publish, &publish).await?;
+    let ack = send(session, publish, violation.into_iter().map(|violation| (0, violation)).collect()).await?;
     let durability = durability_word(ack.durability());
     let result =
         ack.results.into_iter().next().ok_or_else(|| Problem::new(ErrorCode::Internal, "the broker said nothing of the message"))?;
     published(result, durability).map(Json)
 }
 
+async fn send(
+    session: &mut LocalSession,
+    publish: wire::Publish,
+    violations: Vec<(usize, wire::Error)>,
+) -> Result<wire::PublishAck, wire::Error> {
+    if violations.is_empty() { session.ask(op::Publish, &publish).await } else { session.publish_existing(publish, violations).await }
+}
+
 /// Publishes the items that are `Some`, and collects the results of all items.
 async fn publish_many(
     session: &mut LocalSession,
     mut publish: wire::Publish,
-    items: Vec<Result<wire::PublishItem, Problem>>,
+    items: Vec<Result<Converted, Problem>>,
 ) -> Result<PublishedMany, Problem> {
-    let atomic = publish.atomic;
+    let (atomic, mut violations) = (publish.atomic, Vec::new());
     let mut refused_before: Vec<Option<Problem>> = Vec::with_capacity(items.len());
     for (at, item) in items.into_iter().enumerate() {
         match item {
-            Ok(item) => {
+            Ok(Converted { item, violation }) => {
+                violations.extend(violation.map(|violation| (publish.items.len(), violation)));
                 publish.items.push(item);
                 refused_before.push(None);
             }
@@ -220,7 +235,7 @@ async fn publish_many(
     }
     let (mut results, mut durability) = (Vec::new().into_iter(), "");
     if !publish.items.is_empty() {
-        let ack = session.ask(op::Publish, &publish).await?;
+        let ack = send(session, publish, violations).await?;
         durability = durability_word(ack.durability());
         results = ack.results.into_iter();
     }

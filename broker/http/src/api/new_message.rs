@@ -59,6 +59,18 @@ pub(crate) struct NewMessage {
     id: Option<String>,
 }
 
+/// An item of a PUBLISH, and how its JSON breaks the contract, if it does.
+pub(crate) struct Converted {
+    pub(crate) item: wire::PublishItem,
+    pub(crate) violation: Option<wire::Error>,
+}
+
+impl From<wire::PublishItem> for Converted {
+    fn from(item: wire::PublishItem) -> Converted {
+        Converted { item, violation: None }
+    }
+}
+
 /// Reads a number. The broker checks its range.
 fn priority<'de, D: Deserializer<'de>>(value: D) -> Result<Option<u32>, D::Error> {
     Option::deserialize(value).map_err(|_| D::Error::custom("the priority is a whole number from 0 to 9, where 9 goes first"))
@@ -83,6 +95,18 @@ impl NewMessage {
         let payload = payload(self.body.as_deref(), self.payload_text.as_deref(), self.payload_base64.as_deref(), typed)?;
         let payload = payload.ok_or_else(no_payload)?;
         self.item_with(payload)
+    }
+
+    /// The same for a queue that keeps invalid messages as dead letters. A `body` that breaks the contract is the payload as it is, and
+    /// comes with its violation.
+    pub(crate) fn into_item_or_invalid(self, typed: Option<&Typed>) -> Result<Converted, Problem> {
+        match (payload(self.body.as_deref(), self.payload_text.as_deref(), self.payload_base64.as_deref(), typed), &self.body) {
+            (Err(problem), Some(body)) if problem.code() == ErrorCode::SchemaViolation.name() => {
+                let text = Bytes::copy_from_slice(body.get().as_bytes());
+                Ok(Converted { item: self.item_with(text)?, violation: Some(problem.to_wire()) })
+            }
+            (payload, _) => self.item_with(payload?.ok_or_else(no_payload)?).map(Converted::from),
+        }
     }
 
     /// Converts it into an item of a PUBLISH, with this payload.

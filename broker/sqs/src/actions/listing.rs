@@ -1,12 +1,13 @@
 //! ListQueues and ListDeadLetterSourceQueues. They list only queues for which the caller has a right, in the order of their names.
 
 use qwerq_broker::front_end::QueueNames;
-use qwerq_proto::name::NAME_BYTES_MAX;
+use qwerq_proto::name::{DLQ_SUFFIX, NAME_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 
 use super::Call;
 use crate::error::Error;
 use crate::parameter::{Integer, invalid, within};
+use crate::settings::Settings;
 
 const PAGE_MAX: u32 = 1_000;
 
@@ -46,7 +47,12 @@ pub(super) async fn queues(call: &mut Call<'_>, mut request: Request) -> Result<
 }
 
 pub(super) async fn sources(call: &mut Call<'_>, request: Request) -> Result<Sources, Error> {
-    let (name, _) = call.looked_at(request.queue_url.as_deref()).await?;
+    let (name, _) = call.to_read(request.queue_url.as_deref()).await?;
+    if let Some(source) = name.queue.strip_suffix(DLQ_SUFFIX) {
+        let view = call.find(source).await?.filter(|view| Settings(view).dead_letter_queue().as_ref() == Some(&name.queue));
+        let known = view.filter(|_| call.session.caller().who.knows(source));
+        return Ok(Sources { queue_urls: known.map(|_| call.location.url(source)).into_iter().collect(), next_token: None });
+    }
     let wanted = QueueNames { dead_letter_queue: Some(name.queue), ..QueueNames::default() };
     let Queues { queue_urls, next_token } = page(call, &request, wanted).await?;
     Ok(Sources { queue_urls, next_token })
@@ -68,5 +74,5 @@ async fn page(call: &Call<'_>, request: &Request, wanted: QueueNames) -> Result<
     let has_more = most.is_some() && names.len() > limit;
     names.truncate(limit);
     let next_token = names.last().filter(|_| has_more).map(|last| format!("{TOKEN_PREFIX}{last}"));
-    Ok(Queues { queue_urls: names.iter().map(|name| call.place.url(name)).collect(), next_token })
+    Ok(Queues { queue_urls: names.iter().map(|name| call.location.url(name)).collect(), next_token })
 }

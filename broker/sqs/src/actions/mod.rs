@@ -25,7 +25,7 @@ use serde::de::DeserializeOwned;
 
 use crate::Endpoint;
 use crate::error::{Error, Kind, does_not_exist};
-use crate::names::{Place, QueueName};
+use crate::names::{Location, QueueName};
 use crate::parameter::missing;
 pub(crate) use attempts::Attempts;
 pub(crate) use move_tasks::MoveTasks;
@@ -35,7 +35,7 @@ pub(crate) struct Call<'a> {
     pub(crate) endpoint: &'a Arc<Endpoint>,
     pub(crate) session: LocalSession,
     pub(crate) peer: &'a Peer,
-    pub(crate) place: Place<'a>,
+    pub(crate) location: Location<'a>,
     /// It names the queue if the parameters do not.
     pub(crate) path: &'a str,
     /// The header `X-Amzn-Trace-Id`.
@@ -81,6 +81,11 @@ pub(crate) async fn run(call: &mut Call<'_>, action: &str, parameters: &[u8]) ->
     Ok(result.expect("a result has only texts as keys"))
 }
 
+/// Whether an action changes nothing.
+pub(crate) fn only_reads(action: &str) -> bool {
+    action.starts_with("Get") || action.starts_with("List")
+}
+
 fn read<T: DeserializeOwned>(parameters: &[u8]) -> Result<T, Error> {
     serde_json::from_slice(parameters).map_err(|error| match error.is_data() {
         true => Kind::InvalidParameterValue.with(format!("A parameter has the wrong type: {error}.")),
@@ -118,7 +123,7 @@ impl Call<'_> {
     }
 
     /// The queue of a request that only reads about it.
-    async fn looked_at(&self, queue_url: Option<&str>) -> Result<(QueueName, Arc<QueueView>), Error> {
+    async fn to_read(&self, queue_url: Option<&str>) -> Result<(QueueName, Arc<QueueView>), Error> {
         let name = self.name(queue_url)?;
         self.session.demand(Opcode::QueueInfo, Right::Look, &name.queue)?;
         let view = self.existing(&name.queue).await?;

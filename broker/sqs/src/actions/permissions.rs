@@ -37,7 +37,7 @@ pub(super) async fn add(call: &mut Call<'_>, request: Request) -> Result<(), Err
     if statements.iter().any(|statement| statement["Sid"] == label) {
         return Err(invalid("Label", &label, "Already exists. Remove that permission first."));
     }
-    let arn = call.place.arn(&view.name);
+    let arn = call.location.arn(&view.name);
     statements.push(json!({
         "Sid": label,
         "Effect": "Allow",

@@ -32,15 +32,15 @@ pub(super) struct Found {
 }
 
 pub(super) async fn get(call: &mut Call<'_>, request: Request) -> Result<Found, Error> {
-    let (name, view) = call.looked_at(request.queue_url.as_deref()).await?;
+    let (name, view) = call.to_read(request.queue_url.as_deref()).await?;
     let wanted = request.attribute_names.unwrap_or_default();
     let is_known = |name: &str| matches!(name, ALL | ARN) || TIMES.contains(&name) || COUNTS.contains(&name) || settings::is_known(name);
     if let Some(unknown) = wanted.iter().find(|name| !is_known(name)) {
         return Err(settings::unknown(unknown));
     }
     let is_wanted = |name: &str| wanted.iter().any(|wanted| wanted == ALL || wanted == name);
-    let mut attributes = Settings(&view).all(call.place);
-    attributes.insert(ARN.to_owned(), call.place.arn(&name));
+    let mut attributes = Settings(&view).all(call.location);
+    attributes.insert(ARN.to_owned(), call.location.arn(&name));
     if COUNTS.into_iter().any(is_wanted) {
         let counts = counts(call, &name).await?;
         attributes.extend(COUNTS.into_iter().zip(counts).map(|(name, count)| (name.to_owned(), count.to_string())));
@@ -75,7 +75,9 @@ pub(super) async fn update(call: &mut Call<'_>, view: &QueueView, attributes: At
 
 /// Checks the rules that SQS has for the target of a redrive policy. The broker has more.
 pub(super) async fn check_dead_letter_queue(call: &Call<'_>, opcode: Opcode, source: &str, wanted: &Wanted) -> Result<(), Error> {
-    let Some(policy) = wanted.redrive_policy() else { return Ok(()) };
+    let Some(policy) = wanted.redrive_policy().filter(|policy| policy.queue != settings::own_dead_letter_queue(source)) else {
+        return Ok(());
+    };
     call.session.demand(opcode, Right::Publish, &policy.queue)?;
     let reason = match call.find(&policy.queue).await? {
         None => "Dead letter target does not exist. Create it first.",

@@ -28,7 +28,7 @@ pub(super) struct Url {
     queue_url: String,
 }
 
-/// A queue that exists stays as it is, and its name need not keep the rules of SQS.
+/// A queue that exists stays as it is, and its name need not keep the rules of SQS. `orders~billing` creates a group of such a queue.
 pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url, Error> {
     let text = required("QueueName", request.queue_name)?;
     let name = QueueName::parse(&text).ok_or_else(|| invalid("QueueName", &text, NAME_RULE))?;
@@ -43,7 +43,7 @@ pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url,
         return Err(invalid("QueueName", &text, "A FIFO queue has both the ending .fifo and the attribute FifoQueue=true."));
     }
     let wanted = Wanted::check(attributes, name.is_fifo())?;
-    let url = Url { queue_url: call.place.url(&name) };
+    let url = Url { queue_url: call.location.url(&name) };
     let existing = match existing {
         Some(existing) => existing,
         None if text.len() > 80 || !is_word(text.strip_suffix(FIFO).unwrap_or(&text)) => {
@@ -61,11 +61,15 @@ pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url,
             }
         }
     };
-    match Settings(&existing).first_difference(&wanted, call.place) {
-        Some(attribute) => Err(Kind::QueueNameExists.with(format!(
+    if let Some(attribute) = Settings(&existing).first_difference(&wanted, call.location) {
+        return Err(Kind::QueueNameExists.with(format!(
             "A queue already exists with the same name and a different value for attribute {attribute}. SetQueueAttributes changes it."
-        ))),
-        None => Ok(url),
+        )));
+    }
+    let QueueName { queue, group: Some(group) } = name else { return Ok(url) };
+    match call.session.ask(op::GroupCreate, &wire::GroupRequest { queue, group, start_at: None }).await {
+        Err(error) if error.known_code() != Some(ErrorCode::GroupExists) => Err(error.into()),
+        _ => Ok(url),
     }
 }
 
@@ -74,7 +78,7 @@ pub(super) async fn url(call: &mut Call<'_>, request: Request) -> Result<Url, Er
     let name = QueueName::parse(&text).ok_or_else(|| does_not_exist(&text))?;
     call.session.demand_any(Opcode::QueueInfo, &name.queue)?;
     call.existing(&name.queue).await?;
-    Ok(Url { queue_url: call.place.url(&name) })
+    Ok(Url { queue_url: call.location.url(&name) })
 }
 
 /// By the URL of a group, only that group skips its messages.

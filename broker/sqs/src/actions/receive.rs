@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use prost::Message as _;
 use qwerq_broker::front_end::{Receive, Received, Redeem, Redeemed, Redemption};
 use qwerq_contracts::json;
-use qwerq_proto::{ErrorCode, Opcode};
+use qwerq_proto::Opcode;
 use qwerq_web::server::Peer;
 use serde::{Deserialize, Serialize};
 
@@ -112,7 +112,7 @@ pub(super) async fn receive(call: &mut Call<'_>, request: Request) -> Result<Mes
     Ok(Messages { messages })
 }
 
-/// Waits for messages, until the client leaves, the broker stops or another node leads.
+/// Waits for messages, until the client leaves or the broker stops.
 async fn wait(call: &mut Call<'_>, receive: Receive) -> Result<Vec<Received>, Error> {
     if receive.wait_ms == 0 {
         return Ok(call.session.receive(receive).await?);
@@ -121,11 +121,7 @@ async fn wait(call: &mut Call<'_>, receive: Receive) -> Result<Vec<Received>, Er
     tokio::select! {
         biased;
         () = drains => Ok(Vec::new()),
-        received = Peer::while_there(Some(call.peer), call.session.receive(receive)) => match received? {
-            // The client asks again anyway, and then gets to the new leader.
-            Err(error) if error.known_code() == Some(ErrorCode::NotLeader) => Ok(Vec::new()),
-            received => Ok(received?),
-        },
+        received = Peer::while_there(Some(call.peer), call.session.receive(receive)) => Ok(received??),
     }
 }
 
@@ -181,16 +177,19 @@ fn system_attributes(call: &Call<'_>, name: &QueueName, received: &Received, att
     let message = &received.message;
     let group_id =
         [&attachment.group_id, &message.ordering_key, &message.lane].into_iter().find(|id| !id.is_empty() && is_text(id)).cloned();
-    let is_dead_in_fifo = name.is_fifo() && received.source_queue.is_some();
+    // Every message of a FIFO queue has both ids. One that another client has published without a key is a group of its own.
+    let own_id = name.is_fifo().then(|| uuid(number_of(&message.id)));
+    let deduplication_id =
+        Some(attachment.deduplication_id).filter(|id| !id.is_empty() && (own_id.is_none() || received.source_queue.is_none()));
     BTreeMap::from([
         ("SenderId", if attachment.sender.is_empty() { ACCOUNT.to_owned() } else { attachment.sender }),
         ("SentTimestamp", message.published_at_ms.to_string()),
         ("ApproximateReceiveCount", received.deliveries.to_string()),
         ("ApproximateFirstReceiveTimestamp", received.first_delivered_at_ms.to_string()),
-        ("MessageGroupId", group_id.unwrap_or_default()),
-        ("MessageDeduplicationId", if is_dead_in_fifo { uuid(number_of(&message.id)) } else { attachment.deduplication_id }),
+        ("MessageGroupId", group_id.or_else(|| own_id.clone()).unwrap_or_default()),
+        ("MessageDeduplicationId", deduplication_id.or(own_id).unwrap_or_default()),
         ("SequenceNumber", if name.is_fifo() { number_of(&message.id).to_string() } else { String::new() }),
         (TRACE_HEADER, attachment.trace_header),
-        ("DeadLetterQueueSourceArn", received.source_queue.as_ref().map(|source| call.place.arn(source)).unwrap_or_default()),
+        ("DeadLetterQueueSourceArn", received.source_queue.as_ref().map(|source| call.location.arn(source)).unwrap_or_default()),
     ])
 }

@@ -101,9 +101,10 @@ async fn publish(
 ) -> Result<Vec<Result<Sent, Error>>, Error> {
     let typed = call.endpoint.contracts.active(&mut call.session, Opcode::Publish, &name.queue).await?;
     let target = Target { call, name: &name, settings, typed: typed.as_ref() };
-    let (mut items, mut results) = (Vec::new(), Vec::new());
+    let (mut items, mut results, mut violations) = (Vec::new(), Vec::new(), Vec::new());
     for message in messages {
-        results.push(target.prepare(message).map(|(item, attachment, sent)| {
+        results.push(target.prepare(message).map(|Prepared { item, attachment, violation, sent }| {
+            violations.extend(violation.map(|violation| (items.len(), violation)));
             items.push(wire::PublishItem { attachment: Bytes::from(attachment.encode_to_vec()), ..item });
             sent
         }));
@@ -113,7 +114,7 @@ async fn publish(
     }
     let is_fifo = name.is_fifo();
     let contract = typed.as_ref().map(Typed::fingerprint).unwrap_or_default();
-    let ack = call.session.publish_existing(wire::Publish { queue: name.queue, items, atomic: false, contract }).await?;
+    let ack = call.session.publish_existing(wire::Publish { queue: name.queue, items, atomic: false, contract }, violations).await?;
     let mut stored = ack.results.into_iter();
     let complete = |sent: Sent, result: Option<wire::PublishResult>| match result.ok_or_else(batch::unanswered)? {
         wire::PublishResult { error: Some(error), dead_lettered: false, .. } => Err(error.into()),
@@ -137,6 +138,16 @@ fn check_fifo_ids(message: &NewMessage, settings: Settings<'_>) -> Result<(), Er
     Ok(())
 }
 
+/// A message that keeps the rules of SQS.
+struct Prepared {
+    item: wire::PublishItem,
+    attachment: Attachment,
+    /// How it breaks the contract, if the queue keeps such messages as dead letters.
+    violation: Option<wire::Error>,
+    /// Its result, without the id.
+    sent: Sent,
+}
+
 /// The queue that messages are sent to.
 struct Target<'a> {
     call: &'a Call<'a>,
@@ -146,8 +157,7 @@ struct Target<'a> {
 }
 
 impl Target<'_> {
-    /// Checks a message. Returns what the broker stores, and the result without the id.
-    fn prepare(&self, mut message: NewMessage) -> Result<(wire::PublishItem, Attachment, Sent), Error> {
+    fn prepare(&self, mut message: NewMessage) -> Result<Prepared, Error> {
         let (bytes, bytes_max) = (message.bytes(), self.settings.message_bytes_max());
         let body = required("MessageBody", message.message_body.take().map(|body| body.0))?;
         if bytes > bytes_max {
@@ -172,11 +182,16 @@ impl Target<'_> {
         if let who @ Who::Token(_) = &self.call.session.caller().who {
             attachment.sender = who.to_string();
         }
-        match self.typed {
-            Some(typed) => (item.payload, attachment.text) = (self.convert(typed, &body)?, body),
+        let mut violation = None;
+        match self.typed.map(|typed| typed.decode(body.as_bytes())) {
             None => item.payload = body.into(),
+            Some(Ok(payload)) => (item.payload, attachment.text) = (payload, body),
+            Some(Err(error)) if self.settings.0.dead_letters_invalid() => {
+                (item.payload, attachment.text, violation) = (body.clone().into(), body, Some(error));
+            }
+            Some(Err(error)) => return Err(self.refuse(error, &body)),
         }
-        Ok((item, attachment, sent))
+        Ok(Prepared { item, attachment, violation, sent })
     }
 
     /// What decides when a message is delivered: its delay, its group and its deduplication id.
@@ -221,11 +236,9 @@ impl Target<'_> {
     }
 
     /// A body that does not fit the contract never reaches the broker, so it is noted here among the queue's refusals.
-    fn convert(&self, typed: &Typed, body: &str) -> Result<Bytes, Error> {
-        typed.decode(body.as_bytes()).map_err(|error| {
-            let refusal = Refusal::of(metrics::Outcome::Refused, &error, body.as_bytes());
-            self.call.session.note_refusals(Right::Publish, &self.name.queue, [refusal]);
-            Error { kind: Kind::InvalidMessageContents, ..error.into() }
-        })
+    fn refuse(&self, error: wire::Error, body: &str) -> Error {
+        let refusal = Refusal::of(metrics::Outcome::Refused, &error, body.as_bytes());
+        self.call.session.note_refusals(Right::Publish, &self.name.queue, [refusal]);
+        Error { kind: Kind::InvalidMessageContents, ..error.into() }
     }
 }

@@ -84,7 +84,8 @@ async fn redeem(call: &mut Call<'_>, name: QueueName, action: Action, entries: &
     if name.is_fifo() {
         call.endpoint.attempts.forget(receipts.iter().map(|(receipt, _)| receipt));
     }
-    let refuse_late = name.is_fifo() && action == Action::Delete;
+    let is_fifo = name.is_fifo();
+    let refuse_late = is_fifo && action == Action::Delete;
     let redeem = Redeem { group: name.group().to_owned(), queue: name.queue, refuse_late, receipts };
     let mut redeemed = call.session.redeem(redeem).await?.into_iter();
     let result = |(entry, checked): (&Entry, Result<(), Error>)| {
@@ -96,6 +97,8 @@ async fn redeem(call: &mut Call<'_>, name: QueueName, action: Action, entries: &
                 Err(invalid("ReceiptHandle", handle, "The receipt handle has expired. Receive the message again."))
             }
             (Redeemed::Done, _) | (_, Action::Delete) => Ok(()),
+            // The later receive keeps its timeout.
+            (Redeemed::Superseded, _) if !is_fifo => Ok(()),
             (_, Action::ChangeVisibility(kind)) => Err(Error { kind, ..invalid("ReceiptHandle", handle, NOT_AVAILABLE) }),
         }
     };

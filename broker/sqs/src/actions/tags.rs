@@ -48,7 +48,7 @@ pub(super) async fn remove(call: &mut Call<'_>, request: Request) -> Result<(), 
 }
 
 pub(super) async fn list(call: &mut Call<'_>, request: OfQueue) -> Result<Found, Error> {
-    let (_, view) = call.looked_at(request.queue_url.as_deref()).await?;
+    let (_, view) = call.to_read(request.queue_url.as_deref()).await?;
     Ok(Found { tags: tags_of(&view) })
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use md5::{Digest, Md5};
+use qwerq_broker::front_end::HEADER_BYTES_MAX;
 use qwerq_proto::{excerpt, wire};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
@@ -21,6 +22,8 @@ const NAME_CHARS_MAX: usize = 256;
 
 /// The type of a header that has no other.
 const STRING: &str = "String";
+
+const BINARY: &str = "Binary";
 
 /// Only the broker writes headers whose names begin so.
 const BROKERS_PREFIX: &str = "qwerq-";
@@ -93,9 +96,11 @@ impl Attributes {
                 attributes.set_text(name, value);
             }
         }
-        for TypedAttribute { name, data_type, binary } in typed {
-            if let Some(bytes) = binary {
-                attributes.0.insert(name, Attribute { data_type, value: Value::Binary(bytes) });
+        for TypedAttribute { name, data_type, value } in typed {
+            if let Some(bytes) = value {
+                let value =
+                    if data_type.starts_with(BINARY) { Value::Binary(bytes) } else { Value::Text(String::from_utf8_lossy(&bytes).into()) };
+                attributes.0.insert(name, Attribute { data_type, value });
             } else if let Some(attribute) = attributes.0.get_mut(&name) {
                 attribute.data_type = data_type;
             }
@@ -106,12 +111,17 @@ impl Attributes {
     /// The headers, and what the attachment keeps.
     pub(crate) fn into_stored(self) -> (Vec<wire::Header>, Vec<TypedAttribute>) {
         let (mut headers, mut typed) = (Vec::new(), Vec::new());
+        let mut room = HEADER_BYTES_MAX;
         for (name, Attribute { data_type, value }) in self.0 {
             match value {
-                Value::Binary(bytes) => typed.push(TypedAttribute { name, data_type, binary: Some(bytes) }),
+                Value::Binary(bytes) => typed.push(TypedAttribute { name, data_type, value: Some(bytes) }),
+                Value::Text(text) if name.len() + text.len() > room => {
+                    typed.push(TypedAttribute { name, data_type, value: Some(text.into()) })
+                }
                 Value::Text(value) => {
+                    room -= name.len() + value.len();
                     if data_type != STRING {
-                        typed.push(TypedAttribute { name: name.clone(), data_type, binary: None });
+                        typed.push(TypedAttribute { name: name.clone(), data_type, value: None });
                     }
                     headers.push(wire::Header { name, value });
                 }
@@ -198,8 +208,8 @@ fn check_value(given: GivenAttribute) -> Result<Attribute, &'static str> {
         (STRING, ..) => return Err("must contain a non-empty value of type 'String'"),
         ("Number", Some(text), None) if is_number(&text) => Value::Text(text),
         ("Number", ..) => return Err("must contain a number of at most 38 digits, from 10^-128 to 10^126, as its StringValue"),
-        ("Binary", None, Some(base64)) => Value::Binary(BASE64.decode(base64).map_err(|_| "must have its BinaryValue in base64")?),
-        ("Binary", ..) => return Err("must contain a non-empty value of type 'Binary'"),
+        (BINARY, None, Some(base64)) => Value::Binary(BASE64.decode(base64).map_err(|_| "must have its BinaryValue in base64")?),
+        (BINARY, ..) => return Err("must contain a non-empty value of type 'Binary'"),
         _ => return Err("must have a type of at most 256 characters: String, Number or Binary, with or without '.LABEL'"),
     };
     Ok(Attribute { data_type, value })

@@ -13,7 +13,7 @@ pub(crate) struct Attachment {
     /// The body as it was sent, if a contract has turned it into protobuf.
     #[prost(string, tag = "1")]
     pub(crate) text: String,
-    /// The attributes whose type is not `String`.
+    /// The attributes that are no headers, or whose type is not `String`.
     #[prost(message, repeated, tag = "2")]
     pub(crate) attributes: Vec<TypedAttribute>,
     #[prost(string, tag = "3")]
@@ -28,7 +28,7 @@ pub(crate) struct Attachment {
     pub(crate) sender: String,
 }
 
-/// The type of an attribute. A binary one also has its value here, because a header is text.
+/// The type of an attribute. Its value is here too if it is binary, or a text for which the headers have no room.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct TypedAttribute {
     #[prost(string, tag = "1")]
@@ -36,7 +36,7 @@ pub(crate) struct TypedAttribute {
     #[prost(string, tag = "2")]
     data_type: String,
     #[prost(bytes = "vec", optional, tag = "3")]
-    binary: Option<Vec<u8>>,
+    value: Option<Vec<u8>>,
 }
 
 /// The 16 bytes of a message's id as a number. The broker's ids grow, so it is also the sequence number in a FIFO queue.

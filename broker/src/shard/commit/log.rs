@@ -236,6 +236,7 @@ impl Log {
             Proposal::FilterOut { group: GroupKey { queue, group }, seqs, .. } => {
                 self.push(now, Body::FilteredOut(Settle { queue, group, seqs }))
             }
+            Proposal::Leased(leased) => self.push(now, Body::Leased(*leased)),
             Proposal::Reroute(rerouted) => self.push(now, Body::Rerouted(*rerouted)),
             Proposal::DeadLetter(dead_letter) => self.dead_letters.push(*dead_letter),
             Proposal::Remove { queue, seqs, .. } => self.push(now, Body::Removed { queue, seqs }),
@@ -251,7 +252,7 @@ impl Log {
     }
 
     /// Whether the next batch may be collected before this one is applied. That is so if this one has only new and due messages, cancels by delay
-    /// key, settlements, ended attempts, and notes that admission does not read, and need not be split.
+    /// key, leases, settlements, ended attempts, and notes that admission does not read, and need not be split.
     pub(super) fn may_go_ahead(&self) -> bool {
         let is_simple = |logged: &Logged| {
             matches!(
@@ -260,6 +261,7 @@ impl Log {
                     | Body::Cancelled { which: Cancelled::ByDelayKey(_), .. }
                     | Body::Moved(Moved { origin: Origin::Due { .. }, .. })
                     | Body::Settle(_)
+                    | Body::Leased(_)
                     | Body::FilteredOut(_)
                     | Body::ClientSeen { .. }
                     | Body::WallClock { .. }
@@ -277,6 +279,12 @@ impl Log {
         let Some((batch, entries)) = self.take_records(now) else { return Ok(None) };
         let appended = self.own_journal().append(batch)?;
         Ok(Some(Committed { appended, entries }))
+    }
+
+    /// Writes the batch, which is not empty, and leaves its sync to a later batch.
+    pub(super) fn write_deferred(&mut self, now: Millis) -> Result<Committed, JournalError> {
+        let (batch, entries) = self.take_records(now).expect("the batch is not empty");
+        Ok(Committed { appended: self.own_journal().append_deferred(batch)?, entries })
     }
 
     /// Writes the batch, which is not empty, without waiting for the disk. It is committed once its sync has run, and those of all batches

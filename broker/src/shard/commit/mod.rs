@@ -101,8 +101,21 @@ impl Shard {
         Ok(())
     }
 
+    /// Writes and applies a batch of leases without a sync. The broker must run alone, and have no batch under way.
+    pub(super) fn write_deferred(&mut self) -> Result<(), Fault> {
+        let committed = self.log.write_deferred(self.clock.now())?;
+        self.checkpoints.grew(committed.appended.buffer.len());
+        self.space.grew(committed.appended.buffer.len());
+        self.syncs.deferred_at.get_or_insert_with(runtime::now);
+        self.apply(committed);
+        self.firsts.clear();
+        self.note_format();
+        Ok(())
+    }
+
     /// Applies a batch that is durable now, with so many new messages.
     pub(super) fn wrote(&mut self, started: Instant, committed: Committed, messages: u64) {
+        self.syncs.deferred_at = None;
         self.parts.metrics.journal_sync_us.observe_duration(runtime::since(started));
         self.parts.metrics.journal_batch_entries.observe(messages.max(committed.entries.len() as u64));
         self.parts.metrics.journal_batch_bytes.observe(committed.appended.buffer.len() as u64);

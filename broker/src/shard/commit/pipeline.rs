@@ -266,10 +266,10 @@ impl Reply {
     fn is_promise(&self) -> bool {
         match self {
             Reply::Publish(reply) => !reply.items.iter().all(|item| matches!(item, ItemReply::Refused(_) | ItemReply::Duplicate { .. })),
-            // The end of a subscription confirms the settlements before it.
-            Reply::Frames { bytes, .. } => {
-                [Opcode::Settled, Opcode::SubscriptionEnded, Opcode::DelayedCancelled].iter().any(|it| bytes.starts_with(&[*it as u8]))
-            }
+            // The end of a subscription confirms the settlements before it. A FETCHED with receipts confirms its leases.
+            Reply::Frames { bytes, .. } => [Opcode::Settled, Opcode::SubscriptionEnded, Opcode::DelayedCancelled, Opcode::Fetched]
+                .iter()
+                .any(|it| bytes.starts_with(&[*it as u8])),
             Reply::Fetch(_) | Reply::End(_) => false,
         }
     }

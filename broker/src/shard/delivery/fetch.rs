@@ -13,6 +13,7 @@ use crate::limits::ALLOWANCE_BYTES;
 use crate::session::Requester;
 
 use super::consume::{check_wishes, or_default};
+use super::receipts::LeasedAnswers;
 use super::{Deliveries, put_delivered};
 use crate::shard::admin::clients::seen::MadeFor;
 use crate::shard::connections::reply::{self, Reply};
@@ -73,6 +74,7 @@ pub(in crate::shard) struct Fetches {
     filled: Vec<SubscriptionKey>,
     /// For the next turn, since this one has answered much, or their group is sorting or filtering.
     postponed: Vec<Fetch>,
+    pub(super) leased: LeasedAnswers,
 }
 
 impl Fetches {
@@ -83,7 +85,7 @@ impl Fetches {
 
     /// Whether the next turn has something to answer at once.
     pub(in crate::shard) fn are_postponed(&self) -> bool {
-        !self.postponed.is_empty()
+        !self.postponed.is_empty() || !self.leased.is_empty()
     }
 
     /// What the last turn has left.
@@ -267,6 +269,9 @@ impl Shard {
 
     fn end_fetch(&mut self, now: Millis, key: SubscriptionKey, requester: Requester, fetched: &Deliveries) {
         self.dispatch.close_pull(key);
+        if self.fetches.leased.hold(requester, &fetched.bytes) {
+            return;
+        }
         self.send(requester.session, |out| encode_payload_frame(out, Opcode::Fetched, requester.request_id, &fetched.bytes));
         self.track(now, requester.session, fetched);
     }

@@ -2,13 +2,16 @@
 //!
 //! The key is an option of the queue, so it survives a restart, all nodes have it, and a later queue of that name has another one. The
 //! core decides what a receipt can still do (`dispatch/lease/receipts.rs`).
+//!
+//! The lease of such a delivery is written before its answer leaves. A cluster also waits for its quorum. A broker that runs alone does
+//! not wait for the sync, which would take a third of its rate (docs/adr/0060).
 
 use prost::Message;
 use qwerq_core::dispatch::{GroupKey, Receipt, Redeemed, Redemption, Standing};
 use qwerq_core::stored::{field_bytes, field_varint, varint};
-use qwerq_core::{Body, Delivery, Format, GroupId, Millis, Queue, QueueId, QueueOptions};
+use qwerq_core::{Body, Delivery, Format, GroupId, Millis, Proposal, Queue, QueueId, QueueOptions, SessionId};
 use qwerq_proto::name::DEFAULT_GROUP;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{Opcode, encode_payload_frame, wire};
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq;
 
@@ -17,7 +20,7 @@ use crate::session::Requester;
 use crate::session::local::{ReceivedFields, Redeem};
 
 use super::fetch::FETCHED_MESSAGES;
-use crate::shard::connections::reply;
+use crate::shard::connections::reply::{self, Reply};
 use crate::shard::lookup::queue_of;
 use crate::shard::{Fault, Shard, WithReceipts, format};
 
@@ -32,7 +35,92 @@ const CONTENT_BYTES: usize = 38;
 /// A guess costs a request, so 80 bits are plenty.
 const SIGNATURE_BYTES: usize = 10;
 
+/// The answers of fetches with receipts that wait until their leases are written.
+#[derive(Default)]
+pub(in crate::shard) struct LeasedAnswers {
+    /// The receipts of the answer that is being made.
+    receipts: Vec<Receipt>,
+    /// Answers whose leases are in no batch yet.
+    new: Vec<(Answer, Vec<Receipt>)>,
+    /// Answers whose leases the next turn writes.
+    in_batch: Vec<Answer>,
+}
+
+struct Answer {
+    session: SessionId,
+    frame: Vec<u8>,
+}
+
+impl LeasedAnswers {
+    pub(super) fn is_empty(&self) -> bool {
+        self.new.is_empty() && self.in_batch.is_empty()
+    }
+
+    /// Keeps the FETCHED that was just made, if it has receipts. Says whether it has.
+    pub(super) fn hold(&mut self, requester: Requester, fetched: &[u8]) -> bool {
+        if self.receipts.is_empty() {
+            return false;
+        }
+        let mut frame = Vec::with_capacity(fetched.len() + 16);
+        encode_payload_frame(&mut frame, Opcode::Fetched, requester.request_id, fetched);
+        self.new.push((Answer { session: requester.session, frame }, std::mem::take(&mut self.receipts)));
+        true
+    }
+}
+
 impl Shard {
+    /// Ends a turn: writes the leases of its fetches with receipts, or adds them to the next batch, and sends the answers that may leave.
+    pub(in crate::shard) fn store_leases(&mut self) -> Result<(), Fault> {
+        if self.fetches.leased.is_empty() {
+            return Ok(());
+        }
+        let mut written = std::mem::take(&mut self.fetches.leased.in_batch);
+        let (now, runs_alone) = (self.clock.now(), self.in_cluster.is_none());
+        let mut may_defer = runs_alone && self.log.is_empty() && self.pipeline.is_empty() && self.firsts.is_empty();
+        for (answer, receipts) in std::mem::take(&mut self.fetches.leased.new) {
+            let (mut is_stored, mut has_ended) = (false, false);
+            for proposal in self.dispatch.store_leases(&self.state, now, &receipts) {
+                if matches!(proposal, Proposal::Leased(_)) {
+                    is_stored = self.propose_leases(now, proposal, answer.session);
+                } else {
+                    has_ended = true;
+                    self.admin().note_failure(&proposal, "");
+                    self.propose(now, proposal);
+                }
+            }
+            may_defer &= !has_ended;
+            if has_ended || (is_stored && !runs_alone) {
+                self.replies.push(Reply::Frames { session: answer.session, bytes: answer.frame });
+            } else if is_stored {
+                self.fetches.leased.in_batch.push(answer);
+            } else {
+                written.push(answer);
+            }
+        }
+        if may_defer && !self.log.is_empty() {
+            self.write_deferred()?;
+            written.append(&mut self.fetches.leased.in_batch);
+        }
+        for Answer { session, frame } in written {
+            self.send(session, |out| out.extend_from_slice(&frame));
+        }
+        Ok(())
+    }
+
+    /// Adds leases to the batch, unless a node of the cluster cannot read them. Then a failover ends them. Says whether it has added them.
+    fn propose_leases(&mut self, now: Millis, leased: Proposal, session: SessionId) -> bool {
+        if self.state.format() < Format::V0_1_1 {
+            if format::check(&self.parts, &self.state, Format::V0_1_1, "a stored lease").is_err() {
+                return false;
+            }
+            if let Some(session) = self.sessions.get_mut(session) {
+                session.format = Format::V0_1_1;
+            }
+        }
+        self.log.propose(now, leased);
+        true
+    }
+
     /// Gives a queue its key, unless it has one, and then fetches.
     pub(in crate::shard) fn receive_with_receipts(
         &mut self,
@@ -65,9 +153,9 @@ impl Shard {
         let queue = self.state.queue(group.queue).expect("a delivery comes from a queue");
         let key = queue.options.receipt_key.expect("the queue got its key before the fetch");
         let first_at = queue.groups()[&group.group].attempts().get(&delivery.seq).map_or(now, |tried| tried.first_at);
-        let own = &mut self.scratch;
+        let (own, receipt) = (&mut self.scratch, Receipt::of(group, delivery));
         own.clear();
-        field_bytes(own, 1, &signed(&key, &Receipt::of(group, delivery)));
+        field_bytes(own, 1, &signed(&key, &receipt));
         field_varint(own, 2, delivery.seq);
         field_varint(own, 3, delivery.attempt.into());
         field_varint(own, 4, delivery.skipped);
@@ -80,7 +168,9 @@ impl Shard {
             out.extend_from_slice(own);
             out.extend_from_slice(stored);
         };
-        Ok(self.payloads.with(delivery.queue, delivery.seq, put)?.is_some())
+        let is_read = self.payloads.with(delivery.queue, delivery.seq, put)?.is_some();
+        self.fetches.leased.receipts.extend(is_read.then_some(receipt));
+        Ok(is_read)
     }
 
     pub(in crate::shard) fn redeem(&mut self, requester: Requester, redeem: &Redeem) -> Result<(), Fault> {
@@ -98,11 +188,11 @@ impl Shard {
                 Some(receipt) => {
                     // No lease keeps such a message from other consumers, so no delivery may come before the commit.
                     let standing = self.dispatch.standing(&self.state, &receipt);
-                    if standing == Standing::Failing || (standing == Standing::Ended && !is_alone) {
+                    if standing == Standing::Failing || (matches!(standing, Standing::Ended | Standing::DeadLettered) && !is_alone) {
                         self.commit()?;
                         is_alone = true;
                     }
-                    self.redeem_one(&receipt, redemption, redeem.refuse_late)
+                    self.redeem_one(requester.session, &receipt, redemption, redeem.refuse_late)
                 }
                 None => Redeemed::Invalid,
             };
@@ -112,7 +202,7 @@ impl Shard {
         if is_alone { self.commit() } else { Ok(()) }
     }
 
-    fn redeem_one(&mut self, receipt: &Receipt, redemption: Redemption, refuse_late: bool) -> Redeemed {
+    fn redeem_one(&mut self, session: SessionId, receipt: &Receipt, redemption: Redemption, refuse_late: bool) -> Redeemed {
         let redemption = match redemption {
             Redemption::Hide { for_ms } => Redemption::Hide { for_ms: for_ms.min(VISIBILITY_TIMEOUT_MS_MAX) },
             settle @ Redemption::Settle => settle,
@@ -121,6 +211,7 @@ impl Shard {
         let (outcome, proposal) = self.dispatch.redeem(&self.state, now, receipt, redemption, refuse_late);
         match (proposal, redemption) {
             (None, _) => {}
+            (Some(leased @ Proposal::Leased(_)), _) => _ = self.propose_leases(now, leased, session),
             (Some(proposal), Redemption::Settle) => {
                 self.parts.metrics.acked.add(1);
                 self.propose(now, proposal);

@@ -125,22 +125,28 @@ impl Checkpoints {
     }
 }
 
+/// How long the lease of a receive waits for a commit that syncs it. A power loss in this time ends the lease.
+const DEFERRED_SYNC: Duration = Duration::from_millis(50);
+
 /// Syncs of the journal beside the turns.
 pub(in crate::shard) struct Syncs {
     last: Instant,
     /// Whether the timer's sync runs.
     runs: bool,
+    /// Since when leases are written that no commit has synced.
+    pub(in crate::shard) deferred_at: Option<Instant>,
 }
 
 impl Syncs {
     pub(in crate::shard) fn new() -> Syncs {
-        Syncs { last: runtime::now(), runs: false }
+        Syncs { last: runtime::now(), runs: false, deferred_at: None }
     }
 
-    /// How long until the next one, in the durability mode that has them by the clock.
+    /// How long until the next one.
     pub(in crate::shard) fn until_due(&self, durability: Durability) -> Option<Duration> {
         match durability {
             Durability::Interval(interval) if !self.runs => Some(interval.saturating_sub(runtime::since(self.last))),
+            Durability::Fsync => self.deferred_at.map(|at| DEFERRED_SYNC.saturating_sub(runtime::since(at))),
             _ => None,
         }
     }
@@ -171,11 +177,11 @@ impl Shard {
         Ok(())
     }
 
-    /// Syncs the journal in the durability mode `interval`.
+    /// Syncs the journal in the durability mode `interval`, and deferred writes in the mode `fsync`.
     pub(in crate::shard) fn sync_if_due(&mut self) -> Result<(), Fault> {
         if self.syncs.until_due(self.parts.config.durability) == Some(Duration::ZERO) {
             self.syncs.last = runtime::now();
-            self.sync_then(None)?;
+            if self.parts.config.durability == Durability::Fsync { self.sync_deferred()? } else { self.sync_then(None)? }
         }
         Ok(())
     }
@@ -231,7 +237,13 @@ impl Shard {
         self.checkpoints.is_wanted = false;
         self.backup_checkpoint_begins();
         // The store must never be ahead of what is synced in the journal.
+        self.sync_deferred()?;
         self.sync_then(Some(Box::new(checkpoint)))
+    }
+
+    fn sync_deferred(&mut self) -> Result<(), Fault> {
+        self.syncs.deferred_at = None;
+        Ok(self.log.journal().map_or(Ok(()), Journal::sync_deferred)?)
     }
 
     /// Syncs the journal on a thread of its own, unless it is synced; then the checkpoint goes on.

@@ -8,5 +8,6 @@ pub(super) mod postponed;
 pub(super) mod progress;
 pub(super) mod receipts;
 pub(super) mod record;
+pub(super) mod restore;
 pub(super) mod seq_map;
 pub(super) mod table;

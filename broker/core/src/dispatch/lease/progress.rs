@@ -35,6 +35,10 @@ pub(crate) struct Progress {
 impl Progress {
     pub(crate) const WAITING: Progress = Progress { since: NEVER, report: Report::Nothing, is_in_front: false, is_unreported: false };
 
+    pub(crate) fn begun_at(since: Millis) -> Progress {
+        Progress { since, ..Progress::WAITING }
+    }
+
     /// Since when it counts as begun.
     pub(crate) fn since(self) -> Option<Millis> {
         (self.since != NEVER).then_some(self.since)

@@ -15,8 +15,8 @@ use crate::dispatch::select::choice::Picked;
 use crate::dispatch::select::eligibility::is_spent;
 use crate::dispatch::select::line::PlaceInLine;
 use crate::dispatch::{Delivery, Dispatch, Ending, GroupKey, IsReady, Proposal};
-use crate::entry::{Cause, Ended};
-use crate::ids::{Millis, Seq};
+use crate::entry::{Cause, Ended, Leased};
+use crate::ids::{Millis, QueueId, Seq};
 use crate::state::State;
 
 /// A round of retries begins anew at so many messages that are settled or have expired.
@@ -33,7 +33,7 @@ pub struct Receipt {
     pub arrived_at: Millis,
     /// 1 for the first delivery.
     pub attempt: u32,
-    /// The epoch and the number of its lease. A restart counts no attempt, so two deliveries may have the same one.
+    /// The epoch and the number of its lease. A lease that a crash loses counts no attempt, so two deliveries may have the same one.
     pub lease: (u64, u64),
 }
 
@@ -58,7 +58,7 @@ pub enum Redeemed {
     Gone,
     /// A later delivery exists, or the group has sought. Nothing has changed.
     Superseded,
-    /// The message can be delivered again, and late receipts were to be refused. Nothing has changed.
+    /// The lease has ended, and late receipts were to be refused; or a crash has lost it, so it cannot hide. Nothing has changed.
     Late,
     /// It is no receipt of this queue and group. Only the shell says so.
     Invalid,
@@ -73,6 +73,8 @@ pub enum Standing {
     Failing,
     /// It has ended, and was the last one of its message.
     Ended,
+    /// It has ended, and its message is a dead letter that no consumer holds.
+    DeadLettered,
     /// See [`Redeemed::Gone`].
     Gone,
     /// See [`Redeemed::Superseded`].
@@ -98,14 +100,15 @@ impl Dispatch {
         };
         let is_stored = queue.messages().get(receipt.seq).is_some_and(|facts| facts.at == receipt.arrived_at);
         if !is_stored || group.is_settled(receipt.seq) || live.leaving.contains(&receipt.seq) {
-            return Standing::Gone;
+            return if self.dead_letter_of(state, receipt).is_some() { Standing::DeadLettered } else { Standing::Gone };
         }
         let epoch = self.leases.ids.epoch;
         if receipt.lease <= live.sought_after {
             return Standing::Superseded;
         }
         if let Some(&counter) = live.leased.get(&receipt.seq) {
-            return match self.leases.get(counter).filter(|_| (epoch, counter) == receipt.lease) {
+            let is_stored = || group.leases.running.get(&receipt.seq).is_some_and(|stored| stored.id == receipt.lease);
+            return match self.leases.get(counter).filter(|_| (epoch, counter) == receipt.lease || is_stored()) {
                 None => Standing::Superseded,
                 Some(lease) if lease.is_acked => Standing::Gone,
                 Some(lease) if lease.settling => Standing::Failing,
@@ -120,9 +123,18 @@ impl Dispatch {
         }
     }
 
+    /// Where the message of a receipt is, if that delivery has made it a dead letter, and no consumer holds it there.
+    fn dead_letter_of(&self, state: &State, receipt: &Receipt) -> Option<(QueueId, Seq)> {
+        let moved = Context::of(state, receipt.group, 0)?.group.leases.dead_lettered.get(&receipt.seq)?;
+        let queue = state.queue(moved.queue).filter(|_| (moved.lease, moved.arrived_at) == (receipt.lease, receipt.arrived_at))?;
+        let is_there = queue.messages().get(moved.seq).is_some_and(|facts| facts.at == moved.moved_at);
+        let is_held = queue.groups().keys().any(|group| self.has_lease(GroupKey { queue: queue.id, group: *group }, moved.seq));
+        (is_there && !is_held).then_some((queue.id, moved.seq))
+    }
+
     /// Does what the holder of a receipt asks for.
     ///
-    /// If the delivery is [failing](Standing::Failing) or has [ended](Standing::Ended), the caller commits all earlier proposals first,
+    /// If the delivery is failing, has ended or has made a dead letter ([`Standing`]), the caller commits all earlier proposals first,
     /// and this one before the next tick or delivery.
     pub fn redeem(
         &mut self,
@@ -132,22 +144,29 @@ impl Dispatch {
         redemption: Redemption,
         refuse_late: bool,
     ) -> (Redeemed, Option<Proposal>) {
-        let (&Receipt { group, seq, lease: (_, counter), .. }, standing) = (receipt, self.standing(state, receipt));
+        let (&Receipt { group, seq, .. }, standing) = (receipt, self.standing(state, receipt));
+        let counter = self.groups.get(&group).and_then(|live| live.leased.get(&seq)).copied().unwrap_or(0);
         let settle = Proposal::Settle { group, seq, ending: Ending::Acked };
         let proposal = match (standing, redemption) {
-            (Standing::Gone, _) => return (Redeemed::Gone, None),
+            (Standing::Gone, _) | (Standing::DeadLettered, Redemption::Hide { .. }) => return (Redeemed::Gone, None),
+            (Standing::DeadLettered, Redemption::Settle) if refuse_late => return (Redeemed::Late, None),
+            (Standing::DeadLettered, Redemption::Settle) => {
+                self.dead_letter_of(state, receipt).map(|(queue, seq)| Proposal::Remove { queue, seqs: vec![seq], ending: Ending::Acked })
+            }
             (Standing::Superseded | Standing::Failing, _) => return (Redeemed::Superseded, None),
             (Standing::Leased, Redemption::Settle) => {
                 self.leases.hold(counter).expect("it runs").is_acked = true;
                 Some(settle)
             }
-            (Standing::Leased, Redemption::Hide { for_ms: 0 }) if self.keeps_batch_order(state, now, counter) => None,
+            (Standing::Leased, Redemption::Hide { for_ms: 0 }) if self.keeps_batch_order(state, now, counter) => {
+                Some(self.new_deadline(receipt, counter))
+            }
             (Standing::Leased, Redemption::Hide { for_ms: 0 }) => {
                 Some(self.end_attempt(state, counter, &Failure { cause: Cause::Nack, now, not_before: now, error: "" }))
             }
             (Standing::Leased, Redemption::Hide { for_ms }) => {
                 self.leases.restart(now, counter, for_ms);
-                None
+                Some(self.new_deadline(receipt, counter))
             }
             (Standing::Ended, _) => {
                 let context = Context::of(state, group, now).expect("it is not gone");
@@ -158,11 +177,17 @@ impl Dispatch {
                 match redemption {
                     Redemption::Settle => Some(settle),
                     // Without attempts the message is a new one since the restart, and goes in its turn.
+                    Redemption::Hide { for_ms: 1.. } if tried.is_none() => return (Redeemed::Late, None),
                     Redemption::Hide { for_ms } => tried.map(|tried| self.hide_again(context, group, seq, tried.ended, for_ms)),
                 }
             }
         };
         (Redeemed::Done, proposal)
+    }
+
+    fn new_deadline(&self, receipt: &Receipt, counter: u64) -> Proposal {
+        let GroupKey { queue, group } = receipt.group;
+        Proposal::Leased(Box::new(Leased { queue, group, leases: vec![self.stored_lease(receipt, counter)] }))
     }
 
     /// Proposes another time for the retry of a message, and takes it from where it waits for a consumer.

@@ -131,7 +131,8 @@ impl GroupDispatch {
             }
             let facts = queue.messages().get(seq).expect("what a group has not settled is stored");
             // After a rebuild the cursor passes messages that wait for their retry; they come by themselves.
-            let is_new = (group.attempts().is_empty() || !group.attempts().contains_key(&seq)) && !self.batches.has(seq);
+            let is_new =
+                (group.attempts().is_empty() || !group.attempts().contains_key(&seq)) && !group.leases.has(seq) && !self.batches.has(seq);
             let is_wanted = is_new && !facts.is_expired(now);
             if is_wanted && self.keys.holder(facts.properties.key).is_none() {
                 return Ok(Some((seq, facts)));

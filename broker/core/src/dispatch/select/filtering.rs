@@ -232,7 +232,8 @@ impl Dispatch {
         let filter = live.filter.get_or_insert_default();
         filter.leased.clear();
         // If a crash undid one of those settlements, the new filter might let that message come after a later one of its key.
-        let last_begun = group.attempts().keys().next_back().max(filter.leaving.keys().next_back());
+        let last_begun =
+            group.attempts().keys().next_back().max(group.leases.running.keys().next_back()).max(filter.leaving.keys().next_back());
         filter.begun_below = last_begun.map_or(0, |seq| seq + 1).max(live.cursor);
         filter.unsorted_below = queue.messages().plain_from().min(queue.next_seq());
         filter.next = if group.filter().is_some() { group.ack_floor() } else { Seq::MAX };

@@ -1,8 +1,10 @@
 //! Runs: one pull leases several messages of an ordering key, in order. The key waits until the run has ended.
 //!
 //! The first message holds the key. The others keep their places among those that wait for it (`keys.rs`), also while they are leased.
-//! One that comes back is *parked* until it holds the key and no other one of the run is *out*: leased, or waiting for its retry. So
-//! the same messages come again in order. A group without runs has nothing in here.
+//! One that comes back is *parked* until it holds the key, or until the pull that has got the one before it takes it. So the same messages
+//! come again in order. The holder of the key goes at once, also while later ones are leased.
+
+use std::collections::BTreeSet;
 
 use rustc_hash::FxHashMap;
 
@@ -61,10 +63,7 @@ impl GroupDispatch {
     /// Parks a message that has come back, if it must wait for its run. Says whether it must.
     pub(crate) fn park(&mut self, key: u64, seq: Seq) -> bool {
         self.batches.unpark(seq);
-        let Some(holder) = self.keys.holder(key) else { return false };
-        if holder != seq {
-            self.resume(holder);
-        } else if !self.keys.behind(key).take(KEY_BATCH_MAX - 1).any(|(seq, _)| self.is_out(seq)) {
+        if self.keys.holder(key).is_none_or(|holder| holder == seq) {
             return false;
         }
         self.ready.remove(&seq);
@@ -79,12 +78,10 @@ impl GroupDispatch {
         }
     }
 
-    /// A message is settled. The first one of its run may have waited for that.
+    /// A message is settled.
     pub(crate) fn leave_batch(&mut self, seq: Seq) {
         self.batches.unpark(seq);
-        if let Some(holder) = self.batches.members.remove(&seq).and_then(|key| self.keys.holder(key)) {
-            self.resume(holder);
-        }
+        self.batches.members.remove(&seq);
     }
 
     fn is_out(&self, seq: Seq) -> bool {
@@ -96,12 +93,13 @@ impl GroupDispatch {
         self.batches.members.iter().filter(|(seq, key)| self.is_out(**seq) && self.keys.holder(**key) != Some(**seq)).count() as u64
     }
 
-    /// Gives the keys of a rebuilt group to their first messages. A rebuild forgets leases, so a message with attempts may stand behind
+    /// Gives the keys of a rebuilt group to their first messages. A lease may be lost, so a message with attempts may stand behind
     /// others of its run that have none. Only a queue with a receipt key can have had runs, so no other one pays for this search.
     pub(crate) fn restore_keys(&mut self, context: Context<'_>) {
         let Context { queue, group, .. } = context;
         let properties = |seq: Seq| queue.messages().get(seq).map(|facts| facts.properties).filter(|properties| properties.key != 0);
-        let last_tried: FxHashMap<u64, Seq> = group.attempts().keys().filter_map(|seq| Some((properties(*seq)?.key, *seq))).collect();
+        let tried: BTreeSet<Seq> = group.attempts().keys().chain(group.leases.running.keys()).copied().collect();
+        let last_tried: FxHashMap<u64, Seq> = tried.iter().filter_map(|seq| Some((properties(*seq)?.key, *seq))).collect();
         let Some(&end) = last_tried.values().max() else { return };
         let unsettled = std::iter::successors(Some(group.ack_floor()), |seq| Some(group.next_unsettled(seq + 1)));
         for seq in unsettled.take_while(|seq| *seq <= end) {
@@ -119,7 +117,7 @@ impl GroupDispatch {
                 self.keys.wait(properties.key, PlaceInLine::new(properties.priority, seq), lane);
             }
             self.batches.join(properties.key, seq);
-            if !group.attempts().contains_key(&seq) {
+            if !tried.contains(&seq) {
                 self.bring_back(seq);
             }
         }

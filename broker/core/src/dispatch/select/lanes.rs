@@ -253,6 +253,12 @@ impl Lanes {
         self.arrange(slot);
     }
 
+    /// A lease of an earlier run counts against the limit of its lane, and not against the rate.
+    pub(crate) fn lease_restored(&mut self, slot: Slot) {
+        self.all[slot.index()].in_flight += 1;
+        self.arrange(slot);
+    }
+
     #[inline]
     pub(crate) fn lease_ended(&mut self, slot: Slot) {
         self.all[slot.index()].in_flight -= 1;

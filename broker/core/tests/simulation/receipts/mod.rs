@@ -1,5 +1,5 @@
 //! Seeded simulation of what front ends use: pulls with receipts beside ordinary ones, runs of ordering keys, receipts of any age, named
-//! dead letter queues and attachments, with crashes, seeks, purges and operators. `QWERQ_SIM_SEED` runs one seed.
+//! dead letter queues and attachments, with crashes, failovers, seeks, purges and operators. `QWERQ_SIM_SEED` runs one seed.
 //!
 //! This file plays the shell. The rules are in `model.rs`.
 
@@ -7,7 +7,7 @@ mod model;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use qwerq_core::dispatch::{Bounds, GroupKey, Intervention, Receipt, Redeemed, Redemption, Standing, Subscribe};
+use qwerq_core::dispatch::{Bounds, Ending, GroupKey, Intervention, Receipt, Redeemed, Redemption, Standing, Subscribe};
 use qwerq_core::entry::{AttemptEnded, ItemHead, ItemWriter, MOVED_KIND, Origin, PUBLISH_KIND, Settle};
 use qwerq_core::stored::{self, field_varint, split_attachment};
 use qwerq_core::{
@@ -84,7 +84,8 @@ impl World {
                 78..90 => world.commit(),
                 90..92 => world.checkpoint(),
                 92..94 => world.crash(),
-                94..96 => world.intervene(),
+                94 => world.fail_over(),
+                95..97 => world.intervene(),
                 _ => world.administer(),
             }
             world.dispatch.check_invariants(&world.state);
@@ -120,7 +121,7 @@ impl World {
             true => self.dispatch.open_pull_with_receipts(pull.key, &subscribe, pull.takes_runs),
             false => self.dispatch.open_pull(pull.key, &subscribe, true),
         }
-        let (waits, mut keys) = (self.dice.one_in(3), Vec::new());
+        let (waits, mut keys, given) = (self.dice.one_in(3), Vec::new(), self.receipts.len());
         while let Some(delivery) = match waits {
             true => self.dispatch.next_delivery(&self.state, self.now, &mut |_, _| true),
             false => self.dispatch.pull(&self.state, self.now, pull.key),
@@ -142,18 +143,38 @@ impl World {
             self.model.check_nothing_is_withheld(self.now, pull);
         }
         self.dispatch.close_pull(pull.key);
+        // A cluster with an older node stores no lease.
+        if !self.dice.one_in(8) {
+            for proposal in self.dispatch.store_leases(&self.state, self.now, &self.receipts[given..]) {
+                self.propose(proposal);
+            }
+        }
     }
 
     fn redeem(&mut self) {
         let from = self.receipts.len().saturating_sub(if self.dice.one_in(4) { 30 } else { 6 });
         let Some(&receipt) = self.dice.pick(&self.receipts[from..]) else { return };
         let redemption = if self.dice.one_in(2) { Redemption::Settle } else { Redemption::Hide { for_ms: self.dice.below(3) * 15 } };
-        let is_alone = matches!(self.dispatch.standing(&self.state, &receipt), Standing::Failing | Standing::Ended);
+        let is_alone =
+            matches!(self.dispatch.standing(&self.state, &receipt), Standing::Failing | Standing::Ended | Standing::DeadLettered);
         if is_alone {
             self.commit();
         }
         let refuse_late = self.dice.one_in(3);
+        let is_there = |(of, queue, seq): &&(Receipt, QueueId, Seq)| {
+            *of == receipt && self.state.queue(*queue).is_some_and(|queue| queue.messages().has(*seq))
+        };
+        if let Some(&(_, queue, seq)) = self.model.dead_lettered.iter().find(is_there).filter(|_| redemption == Redemption::Settle) {
+            let redeemed = self.dispatch.redeem(&self.state, self.now, &receipt, redemption, refuse_late);
+            let removal = Proposal::Remove { queue, seqs: vec![seq], ending: Ending::Acked };
+            assert_eq!(redeemed, if refuse_late { (Redeemed::Late, None) } else { (Redeemed::Done, Some(removal)) });
+            self.note("a late settlement removes a dead letter", !refuse_late);
+            return if refuse_late { self.commit() } else { self.commit_alone(Body::Removed { queue, seqs: vec![seq] }) };
+        }
+        let is_lost = self.model.messages.get(&receipt.seq).is_some_and(|message| message.lease.is_none() && message.ended == 0);
+        let cannot_hide = is_lost && matches!(redemption, Redemption::Hide { for_ms: 1.. });
         let expected = self.model.outcome(self.now, &receipt, refuse_late);
+        let expected = expected.map(|outcome| if outcome == Redeemed::Done && cannot_hide { Redeemed::Late } else { outcome });
         let (outcome, proposal) = self.dispatch.redeem(&self.state, self.now, &receipt, redemption, refuse_late);
         assert!(expected.is_none_or(|expected| expected == outcome), "{receipt:?} is {outcome:?}, not {expected:?}");
         assert!(outcome == Redeemed::Done || proposal.is_none(), "{outcome:?} changes nothing");
@@ -162,15 +183,22 @@ impl World {
         if outcome == Redeemed::Done {
             let waits = self.model.would_overtake(receipt.seq, false);
             let message = self.model.messages.get_mut(&receipt.seq).expect("it is not gone");
+            if let Redemption::Hide { for_ms } = redemption {
+                message.hidden_until = message.hidden_until.min(self.now + for_ms);
+            }
             match (redemption, &mut message.lease, &proposal) {
                 (Redemption::Settle, _, Some(Proposal::Settle { .. })) => {}
                 (Redemption::Hide { for_ms: 0 }, Some(_), Some(Proposal::AttemptEnded { .. } | Proposal::DeadLetter(_))) if !waits => {}
-                (Redemption::Hide { for_ms: 0 }, Some(lease), None) if waits => lease.deadline = self.now + ORDER_WAIT_MS,
-                (Redemption::Hide { for_ms: for_ms @ 1.. }, Some(lease), None) => lease.deadline = self.now + for_ms,
+                (Redemption::Hide { for_ms: 0 }, Some(lease), Some(Proposal::Leased(_))) if waits => {
+                    lease.deadline = self.now + ORDER_WAIT_MS
+                }
+                (Redemption::Hide { for_ms: for_ms @ 1.. }, Some(lease), Some(Proposal::Leased(_))) => lease.deadline = self.now + for_ms,
                 (Redemption::Hide { for_ms }, None, Some(Proposal::AttemptEnded { ended, .. })) => {
                     assert_eq!((ended.attempts, ended.not_before), (message.ended, self.now + for_ms), "hiding late counts no attempt");
                 }
-                (Redemption::Hide { .. }, None, None) => assert_eq!(message.ended, 0, "only a message without attempts is not hidden"),
+                (Redemption::Hide { for_ms: 0 }, None, None) => {
+                    assert_eq!(message.ended, 0, "only a message without attempts is not hidden")
+                }
                 other => panic!("{receipt:?} leads to {other:?}"),
             }
         }
@@ -221,8 +249,9 @@ impl World {
             *self.dice.pick(&[Intervention::Retry, Intervention::Drop, Intervention::Reject("no")]).expect("there are three");
         if let Ok(proposal) = self.dispatch.intervene(&self.state, self.now, GROUP, seq, intervention) {
             self.propose(proposal);
+            self.commit();
+            self.model.messages.entry(seq).and_modify(|message| message.hidden_until = 0);
         }
-        self.commit();
     }
 
     fn administer(&mut self) {
@@ -231,7 +260,8 @@ impl World {
         let body = match self.dice.below(10) {
             0 => Body::Sought { queue: QUEUE, group: GROUP.group, to: queue.first_seq() },
             1 => Body::Purged { queue: QUEUE, to: queue.first_seq() + self.dice.below(4), delayed_to: 0 },
-            2..6 => {
+            2 => Body::TtlExtended { queue: QUEUE, ttl_ms: self.dice.within(1, 120) },
+            3..6 => {
                 self.model.names_target ^= true;
                 let dead_letter_queue = if self.model.names_target { "failed" } else { "" }.to_owned();
                 Body::QueueUpdated { queue: QUEUE, options: QueueOptions { dead_letter_queue, ..queue.options.clone() } }
@@ -247,6 +277,16 @@ impl World {
 
     fn propose(&mut self, proposal: Proposal) {
         let (seq, body) = match &proposal {
+            Proposal::Leased(leased) => {
+                for (seq, stored) in &leased.leases {
+                    let would_overtake = self.model.would_overtake(*seq, false);
+                    let lease = self.model.messages.get_mut(seq).and_then(|message| message.lease.as_mut()).expect("a lease is stored");
+                    let waits = would_overtake && stored.deadline == self.now + ORDER_WAIT_MS;
+                    assert!(stored.deadline == lease.deadline || waits, "{seq} is stored with its deadline");
+                    lease.deadline = stored.deadline;
+                }
+                return self.enter(Body::Leased((**leased).clone()));
+            }
             Proposal::Settle { seq, .. } => (*seq, Some(Body::Settle(Settle { queue: QUEUE, group: GROUP.group, seqs: vec![*seq] }))),
             Proposal::AttemptEnded { ended, .. } => {
                 (ended.seq, Some(Body::AttemptEnded(AttemptEnded { queue: QUEUE, group: GROUP.group, ended: vec![*ended] })))
@@ -310,16 +350,39 @@ impl World {
                 messages.get_mut(&ended[0].seq).into_iter().for_each(|message| message.attempt_ended(&ended[0]));
             }
             (Body::Moved(moved), Applied::Moved { origin: Origin::Failed { seqs, .. }, to, first, .. }) => {
-                assert!(messages.remove(&seqs[0]).is_some(), "a message becomes a dead letter once");
+                let message = messages.remove(&seqs[0]).expect("a message becomes a dead letter once");
+                if message.stored.is_some() && message.ended + 1 >= self.model.max_deliveries {
+                    self.model.dead_lettered.extend(message.last.map(|receipt| (receipt, *to, *first)));
+                }
                 assert_eq!(stored_form(&moved.items[0].stored), self.stored[&seqs[0]], "a dead letter keeps its attachment");
                 let (target, name) = (self.state.queue(*to).expect("it has got the message"), self.model.dead_letter_queue());
                 assert_eq!((&*target.name, target.messages().get(*first).is_some()), (name, true));
                 self.note(name, true);
                 self.note("the named queue is missing", self.model.names_target && !self.model.has_target);
             }
+            (Body::Leased(leased), _) => {
+                for (seq, stored) in &leased.leases {
+                    let Some(message) = messages.get_mut(seq) else { continue };
+                    message.stored = message.lease.map(|lease| Lease { deadline: stored.deadline, ..lease });
+                    // A later request may have shortened it already.
+                    message.hidden_until =
+                        message.lease.filter(|lease| !lease.is_ending).map_or(0, |lease| lease.deadline.min(stored.deadline));
+                }
+            }
+            (Body::TtlExtended { ttl_ms, .. }, _) => {
+                let queue = self.state.queue(QUEUE).expect("created first");
+                for (seq, Message { properties, .. }) in messages {
+                    let facts = queue.messages().get(*seq).expect("it is not settled");
+                    if properties.expires_at > entry.now {
+                        properties.expires_at = properties.expires_at.max(facts.at + ttl_ms);
+                    }
+                    assert_eq!(facts.properties, *properties, "only a message that is still to expire gets a later expiry");
+                }
+            }
             (Body::Purged { to, .. }, _) => *messages = messages.split_off(to),
             (Body::Sought { .. }, _) => {
                 messages.values_mut().for_each(|message| *message = Message::new(message.properties));
+                self.model.dead_lettered.clear();
                 self.model.void.clone_from(&self.receipts);
             }
             _ => {}
@@ -339,8 +402,21 @@ impl World {
         for (kind, payload) in &self.journal {
             self.state.apply(Entry::decode(*kind, payload).expect("it was written"));
         }
-        self.model.crash();
-        self.now += 1;
+        self.begin_epoch();
+    }
+
+    /// Another node leads. It has applied the same entries, and the first ones of those that the former leader has proposed last.
+    fn fail_over(&mut self) {
+        let committed = self.dice.below(self.batch.len() as u64 + 1);
+        self.batch.truncate(usize::try_from(committed).expect("a batch is small"));
+        self.commit();
+        self.begin_epoch();
+    }
+
+    fn begin_epoch(&mut self) {
+        self.now += self.dice.within(1, 10);
+        self.model.restart(self.now);
+        self.note("a lease outlives its epoch", self.model.messages.values().any(|message| message.hidden_until > self.now));
         self.commit_alone(Body::Epoch { epoch: self.state.epoch() + 1 });
         self.dispatch = Dispatch::beginning_at(&self.state, 1, self.now);
     }
@@ -377,5 +453,5 @@ fn receipts_settle_only_their_own_deliveries_and_runs_keep_their_order() {
             .unwrap_or_else(|_| panic!("seed {seed} breaks a rule of receipts; replay it with QWERQ_SIM_SEED={seed}"))
     };
     let happened: BTreeSet<_> = (0..super::variable("QWERQ_SIM_SEEDS").unwrap_or(0).max(SEEDS)).flat_map(run).collect();
-    assert_eq!(happened.len(), 11, "each rare case happens: {happened:?}");
+    assert_eq!(happened.len(), 13, "each rare case happens: {happened:?}");
 }

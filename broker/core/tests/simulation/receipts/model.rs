@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use qwerq_core::dispatch::{Receipt, Redeemed};
 use qwerq_core::entry::Ended;
-use qwerq_core::{Millis, Properties, Seq, SubscriptionKey};
+use qwerq_core::{Millis, Properties, QueueId, Seq, SubscriptionKey};
 
 /// A message that the group has not settled.
 #[derive(Debug, Clone)]
@@ -17,6 +17,10 @@ pub(super) struct Message {
     /// When its first delivery that has ended began, if that had a receipt.
     pub(super) first_at: Option<Millis>,
     pub(super) lease: Option<Lease>,
+    /// Its lease as far as that is durable.
+    pub(super) stored: Option<Lease>,
+    /// What the holder of its last receipt was promised: nobody gets the message before then.
+    pub(super) hidden_until: Millis,
     /// Its last delivery, unless the group has sought since.
     pub(super) last: Option<Receipt>,
     /// Its settlement or its expiry is being written.
@@ -42,6 +46,8 @@ pub(super) struct Pull {
 pub(super) struct Model {
     pub(super) messages: BTreeMap<Seq, Message>,
     pub(super) max_deliveries: u32,
+    /// The receipts whose stored leases have ended in dead letters, and where those are.
+    pub(super) dead_lettered: Vec<(Receipt, QueueId, Seq)>,
     /// Receipts from before a seek of this epoch.
     pub(super) void: Vec<Receipt>,
     /// The queue names a dead letter queue, and that exists.
@@ -51,7 +57,17 @@ pub(super) struct Model {
 
 impl Message {
     pub(super) fn new(properties: Properties) -> Message {
-        Message { properties, ended: 0, not_before: 0, first_at: None, lease: None, last: None, is_leaving: false }
+        Message {
+            properties,
+            ended: 0,
+            not_before: 0,
+            first_at: None,
+            lease: None,
+            stored: None,
+            hidden_until: 0,
+            last: None,
+            is_leaving: false,
+        }
     }
 
     fn is_expired(&self, now: Millis) -> bool {
@@ -66,7 +82,7 @@ impl Message {
         if let Some(lease) = self.lease.take().filter(|lease| self.ended == 0 && lease.pull.has_receipts && ended.began_at != 0) {
             self.first_at = Some(lease.began_at);
         }
-        (self.ended, self.not_before) = (ended.attempts, ended.not_before);
+        (self.ended, self.not_before, self.stored) = (ended.attempts, ended.not_before, None);
     }
 }
 
@@ -78,13 +94,15 @@ impl Model {
         all.filter(move |(other, message)| key != 0 && *other != seq && message.properties.key == key)
     }
 
-    /// A message goes only when it is free. Of its key only the same pull has messages, and only if it takes runs: all earlier ones.
+    /// A message goes only when it is free. The same pull has all earlier ones of its key.
     pub(super) fn check_delivery(&self, now: Millis, pull: Pull, receipt: &Receipt) {
         let (seq, message) = (receipt.seq, &self.messages[&receipt.seq]);
+        assert!(message.hidden_until <= now, "{seq} is delivered at {now}, before its deadline: {message:?}");
         assert!(message.is_free(now), "{seq} is delivered, and is {message:?}");
         assert_eq!(receipt.attempt, message.ended + 1, "each delivery of {seq} that has ended counts");
         for (other, message) in self.others_of_key(seq) {
             match message.lease {
+                Some(_) if other > seq => assert!(self.messages[&seq].last.is_some(), "{seq} is new, and {other} is leased"),
                 Some(lease) => assert!(lease.pull == pull && pull.takes_runs && other < seq, "{seq} goes while {other} is leased"),
                 None => assert!(other > seq || message.is_expired(now), "{seq} passes {other}"),
             }
@@ -102,7 +120,7 @@ impl Model {
     pub(super) fn check_nothing_is_withheld(&self, now: Millis, pull: Pull) {
         for (&seq, _) in self.messages.iter().filter(|(_, message)| message.is_free(now)) {
             let is_own = |message: &Message| pull.takes_runs && message.lease.is_some_and(|lease| lease.pull == pull);
-            let waits = self.others_of_key(seq).any(|(other, message)| if other < seq { !is_own(message) } else { !message.is_free(now) });
+            let waits = self.others_of_key(seq).any(|(other, message)| other < seq && !is_own(message));
             assert!(waits, "{seq} is withheld from {pull:?}: {:?}", self.messages);
         }
     }
@@ -126,8 +144,12 @@ impl Model {
         if self.names_target && self.has_target { "failed" } else { "q.dlq" }
     }
 
-    pub(super) fn crash(&mut self) {
+    /// Only stored leases go on.
+    pub(super) fn restart(&mut self, now: Millis) {
         self.void.clear();
-        self.messages.values_mut().for_each(|message| (message.lease, message.is_leaving) = (None, false));
+        for message in self.messages.values_mut() {
+            message.lease = message.stored.map(|stored| Lease { deadline: stored.deadline.max(now + 1), is_ending: false, ..stored });
+            message.is_leaving = false;
+        }
     }
 }

@@ -186,6 +186,7 @@ impl World {
             }
             (Proposal::Remove { queue, seqs, .. }, _) => self.enter(Body::Removed { queue, seqs }),
             (Proposal::FilterOut { .. } | Proposal::Reroute(_), _) => unreachable!("`rules/filters.rs` simulates filters"),
+            (Proposal::Leased(_), _) => unreachable!("`receipts/` simulates receipts"),
             (Proposal::Floor { queue, to }, _) => self.enter(Body::Floor { queue, to }),
             (Proposal::DeleteGroup { group }, _) => self.enter(Body::GroupDeleted { queue: group.queue, group: group.group }),
             (Proposal::DeadLetter(dead_letter), _) => self.dead_letter(vec![*dead_letter]),

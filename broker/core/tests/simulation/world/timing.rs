@@ -42,7 +42,11 @@ impl World {
                 Proposal::Settle { .. } => self.covered.dropped += 1,
                 Proposal::Remove { seqs, .. } => self.covered.expired_without_group += count(seqs.len()),
                 Proposal::DeleteGroup { .. } => self.covered.groups_expired += 1,
-                Proposal::DeadLetter(_) | Proposal::Floor { .. } | Proposal::FilterOut { .. } | Proposal::Reroute(_) => {}
+                Proposal::DeadLetter(_)
+                | Proposal::Leased(_)
+                | Proposal::Floor { .. }
+                | Proposal::FilterOut { .. }
+                | Proposal::Reroute(_) => {}
             }
         }
         for proposal in &retention {

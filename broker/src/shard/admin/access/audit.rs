@@ -243,6 +243,8 @@ impl Admin<'_> {
             | Body::Cancelled { .. }
             | Body::SettledThrough { .. }
             | Body::KeysForgotten { .. }
+            | Body::Leased(_)
+            | Body::TtlExtended { .. }
             | Body::WallClock { .. }
             | Body::ClientSeen { .. }
             | Body::ClientsWatched

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use qwerq_core::options::Labels;
-use qwerq_core::{Body, Queue, QueueOptions};
-use qwerq_proto::{ErrorCode, excerpt, wire};
+use qwerq_core::{Body, Format, Queue, QueueOptions};
+use qwerq_proto::{ErrorCode, Opcode, excerpt, wire};
 
 use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX};
 use crate::policies::QueueView;
@@ -16,7 +16,8 @@ use crate::session::local::{QueueChange, QueueNames};
 
 use crate::shard::Fault;
 use crate::shard::admin::Admin;
-use crate::shard::format::check_options;
+use crate::shard::connections::reply;
+use crate::shard::format::{check, check_options};
 use crate::shard::lookup::{check_new_queue, queue_of};
 
 /// Names that one turn lists.
@@ -43,13 +44,34 @@ impl Admin<'_> {
     }
 
     pub(in crate::shard) fn update_with_labels(&mut self, requester: Requester, change: &QueueChange) -> Result<(), Fault> {
+        // Messages that were sent before it are to get a longer time to live, too.
+        self.commit()?;
         let planned = queue_of(self.state(), &change.name).and_then(|queue| {
             let options = self.with_labels(self.plan_update(queue, &change.options)?, &change.labels)?;
-            Ok(Body::QueueUpdated { queue: queue.id, options })
+            Ok((Body::QueueUpdated { queue: queue.id, options }, self.plan_ttl_extension(queue, change)?))
         });
-        self.commit_and_answer(requester, planned)?;
+        match planned {
+            Ok((updated, extended)) => {
+                extended.into_iter().for_each(|body| self.push(body));
+                self.commit_change(updated)?;
+                self.reply(reply::frame(requester, Opcode::Done, &wire::Done::default()));
+            }
+            Err(error) => self.reply(reply::error(requester, &error)),
+        }
         self.follow_policy(&change.name);
         Ok(())
+    }
+
+    /// A time to live that a front end sets also reaches the stored messages, unless it is shorter than before.
+    fn plan_ttl_extension(&self, queue: &Queue, change: &QueueChange) -> Result<Option<Body>, wire::Error> {
+        let Some(ttl_ms) = change.options.message_ttl_ms.filter(|ttl_ms| *ttl_ms >= queue.options.message_ttl_ms.max(1)) else {
+            return Ok(None);
+        };
+        if queue.stored_messages() == 0 {
+            return Ok(None);
+        }
+        check(self.parts(), self.state(), Format::V0_1_1, "a longer time to live for stored messages")?;
+        Ok(Some(Body::TtlExtended { queue: queue.id, ttl_ms }))
     }
 
     /// `options` with each of these labels set or removed.

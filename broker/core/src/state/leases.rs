@@ -1,0 +1,64 @@
+//! Stores the leases that have receipts, and notes where a message goes when its last such lease ends.
+//!
+//! A settlement or an ended attempt removes a lease. `stored_leases.rs` has the data.
+
+use super::State;
+use crate::entry::{Applied, Leased, Origin};
+use crate::format::Format;
+use crate::ids::{Millis, QueueId, Seq};
+use crate::stored_leases::{DeadLettered, StoredLease};
+
+/// The lease of a message that is about to become a dead letter.
+pub(super) struct LastLease {
+    /// The index of the message in its entry.
+    index: usize,
+    lease: StoredLease,
+    arrived_at: Millis,
+}
+
+impl State {
+    pub(super) fn leased(&mut self, now: Millis, Leased { queue, group: id, leases }: Leased) -> Applied {
+        self.uses(Format::V0_1_1);
+        let Some(group) = self.queues.get_mut(&queue).and_then(|queue| queue.groups.get_mut(&id)) else { return Applied::Nothing };
+        for (seq, lease) in leases {
+            if !group.is_settled(seq) {
+                group.leases.running.insert(seq, lease);
+            }
+        }
+        group.leases.prune(now);
+        self.dirty.groups.insert((queue, id));
+        Applied::Nothing
+    }
+
+    /// The stored leases of those messages of an entry that have used up their deliveries.
+    pub(super) fn last_leases(&self, origin: &Origin) -> Vec<LastLease> {
+        let Origin::Failed { queue, group: Some(group), seqs } = origin else { return Vec::new() };
+        let Some((queue, group)) = self.queue(*queue).and_then(|queue| Some((queue, queue.groups.get(group)?))) else { return Vec::new() };
+        let last = |(index, seq): (usize, &Seq)| {
+            let lease = *group.leases.running.get(seq).filter(|lease| lease.attempt >= queue.rules(group).max_deliveries())?;
+            Some(LastLease { index, lease, arrived_at: queue.messages.get(*seq)?.at })
+        };
+        seqs.iter().enumerate().filter_map(last).collect()
+    }
+
+    /// Notes where those messages are now: the items `taken` have the positions from `first` on.
+    pub(super) fn note_dead_lettered(
+        &mut self,
+        now: Millis,
+        origin: &Origin,
+        last: Vec<LastLease>,
+        taken: &[usize],
+        to: QueueId,
+        first: Seq,
+    ) {
+        let Origin::Failed { queue, group: Some(group), seqs } = origin else { return };
+        let Some(group) = self.queues.get_mut(queue).and_then(|queue| queue.groups.get_mut(group)) else { return };
+        for LastLease { index, lease, arrived_at } in last {
+            if let Ok(offset) = taken.binary_search(&index) {
+                let moved = DeadLettered { lease: lease.id, arrived_at, moved_at: now, queue: to, seq: first + offset as u64 };
+                group.leases.dead_lettered.insert(seqs[index], moved);
+            }
+        }
+        group.leases.prune(now);
+    }
+}

@@ -1,0 +1,19 @@
+//! Lets the stored messages of a queue live longer. No message expires sooner by this, and none comes back that has expired.
+
+use super::State;
+use crate::entry::Applied;
+use crate::format::Format;
+use crate::ids::{Millis, QueueId};
+
+impl State {
+    /// Dispatch need not hear of it: a sweep that finds nothing looks for the next expiry.
+    pub(super) fn ttl_extended(&mut self, now: Millis, id: QueueId, ttl_ms: u64) -> Applied {
+        self.uses(Format::V0_1_1);
+        let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
+        let extended =
+            |due: Millis, expires_at: Millis| if expires_at > now { expires_at.max(due.saturating_add(ttl_ms)) } else { expires_at };
+        self.dirty.chunks.extend(queue.messages.change_expiries(extended).into_iter().map(|chunk| (id, chunk)));
+        self.dirty.delayed.extend(queue.delayed.change_expiries(extended).into_iter().map(|key| (id, key)));
+        Applied::Nothing
+    }
+}
