@@ -22,7 +22,7 @@ use crate::config::Config;
 use crate::metrics::{GroupsOf, Metrics, QueueStats, Stats};
 use crate::net::{ConnectionInfo, Phase, Shared, cluster, connection, stopped};
 use crate::session::{Caller, Way, action_of_change};
-use crate::shard::{Command, ConsumerInfo};
+use crate::shard::ConsumerInfo;
 use crate::token::{Right, Tokens};
 use crate::troubles::Checked;
 
@@ -225,17 +225,18 @@ impl Broker {
     pub async fn backlog_trends(&self, caller: &Caller, mut queues: Vec<String>) -> Vec<Vec<u64>> {
         queues.iter_mut().filter(|queue| !caller.who.may(Right::Look, queue)).for_each(String::clear);
         let count = queues.len();
-        self.shared.ask(|reply| Command::BacklogTrends(queues, reply)).await.unwrap_or_else(|| vec![Vec::new(); count])
+        self.shared.query(move |shard| Ok(shard.backlog_trends(&queues))).await.unwrap_or_else(|| vec![Vec::new(); count])
     }
 
     /// The queue of each lease, or `None` for a stale lease.
     pub async fn leased_from(&self, leases: Vec<Bytes>) -> Vec<Option<Arc<str>>> {
-        self.shared.ask(|reply| Command::LeasedFrom(leases, reply)).await.unwrap_or_default()
+        self.shared.query(move |shard| Ok(leases.iter().map(|lease| shard.leased_from(lease)).collect())).await.unwrap_or_default()
     }
 
     /// The consumers of `queue`, or of all queues, that `caller` may see. `None`: the shard has ended.
     pub async fn consumers(&self, caller: &Caller, queue: Option<&str>) -> Option<Vec<ConsumerInfo>> {
-        let mut consumers = self.shared.ask(|reply| Command::Consumers(queue.map(str::to_owned), reply)).await?;
+        let queue = queue.map(str::to_owned);
+        let mut consumers = self.shared.query(move |shard| Ok(shard.consumers(queue.as_deref()))).await?;
         consumers.retain(|consumer| caller.who.may(Right::Look, &consumer.queue));
         Some(consumers)
     }

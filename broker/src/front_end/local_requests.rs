@@ -192,10 +192,11 @@ fn check_count(what: &str, count: usize, max: usize) -> Result<(), wire::Error> 
 impl Broker {
     /// The options and labels of a queue. After the first call it does not ask the shard until the queue changes. It checks no right.
     pub async fn queue(&self, name: &str) -> Option<Arc<QueueView>> {
-        match self.shared.policies.views.get(name) {
-            Some(view) => Some(view),
-            None => self.shared.ask(|reply| Command::ViewOf(name.to_owned(), reply)).await.flatten(),
+        if let Some(view) = self.shared.policies.views.get(name) {
+            return Some(view);
         }
+        let name = name.to_owned();
+        self.shared.query(move |shard| Ok(shard.view_of(&name))).await.flatten()
     }
 
     /// The names of the queues for which `caller` has any right, in order.
@@ -203,7 +204,8 @@ impl Broker {
         let limit = if wanted.limit == 0 { usize::MAX } else { wanted.limit };
         let mut names = Vec::new();
         while names.len() < limit {
-            let page = self.shared.ask(|reply| Command::Names(Box::new(wanted.clone()), reply)).await.unwrap_or_default();
+            let next = wanted.clone();
+            let page = self.shared.query(move |shard| Ok(shard.queue_names(&next))).await.unwrap_or_default();
             let Some(last) = page.last() else { break };
             wanted.after = last.to_string();
             names.extend(page.into_iter().filter(|name| caller.who.knows(name)));

@@ -19,9 +19,9 @@ impl StandIn {
         let (commands, inbox) = std::sync::mpsc::channel();
         std::thread::spawn(move || {
             for command in inbox {
-                if let Command::Stats(_, _, reply) = command {
+                if let Command::Query(query) = command {
                     let in_flight = queues.iter().map(|queue| queue.in_flight).sum();
-                    let _ = reply.send(Stats { queues: queues.clone(), in_flight, ..Stats::default() });
+                    query.answer_with(Stats { queues: queues.clone(), in_flight, ..Stats::default() });
                 }
             }
         });

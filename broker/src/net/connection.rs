@@ -411,7 +411,7 @@ impl Reader<'_> {
     async fn let_shard_catch_up(&mut self) -> Result<(), Ending> {
         let (passed, mark) = oneshot::channel();
         let last = std::mem::replace(&mut self.ahead, Ahead { mark: Some(mark), ..Ahead::default() }).mark;
-        self.shared.send(Command::Mark(passed));
+        self.shared.send(Command::Mark(Some(self.client.session), passed));
         if let Some(last) = last {
             // The shard drops the other end when it comes to it, and when it ends.
             let _ = self.patiently(last).await?;

@@ -45,17 +45,17 @@ pub(super) async fn compile(shared: &Shared, queue: &str, expression: &str) {
 /// expression. If a connection could send many at once, the commands of other clients would wait behind all of them.
 pub(super) async fn send_and_wait(shared: &Shared, command: Command) {
     let (mark, passed) = oneshot::channel();
+    let session = command.session();
     shared.send(command);
-    shared.send(Command::Mark(mark));
+    shared.send(Command::Mark(session, mark));
     // The shard drops the sender when it comes to it, and when it ends.
     let _ = passed.await;
 }
 
 /// Compiles the filters of a queue's groups under a contract that is to become its active one.
 pub(super) async fn errors_under(shared: &Shared, queue: &str, contract: &Contract) -> Arc<FilterErrors> {
-    let (reply, answer) = oneshot::channel();
-    shared.send(Command::FiltersOf(queue.to_owned(), reply));
-    let expressions = answer.await.unwrap_or_default();
+    let name = queue.to_owned();
+    let expressions = shared.query(move |shard| Ok(shard.filters_of(&name))).await.unwrap_or_default();
     if expressions.is_empty() {
         return Arc::default();
     }

@@ -104,7 +104,7 @@ impl Shared {
     ) -> Shared {
         let budget = Arc::new(Budget::new(config.memory_budget));
         let to_shard = shard.clone();
-        metrics.denials.wake_by(move || drop(to_shard.send(Command::Mark(oneshot::channel().0))));
+        metrics.denials.wake_by(move || drop(to_shard.send(Command::Mark(None, oneshot::channel().0))));
         metrics.denials.hide(config.auth_token.clone().unwrap_or_default());
         Shared {
             config,
@@ -170,7 +170,7 @@ impl Shared {
         }
         // The shard may still be applying the last entry that it has taken. It drops the mark afterwards.
         let (mark, passed) = oneshot::channel();
-        self.send(Command::Mark(mark));
+        self.send(Command::Mark(None, mark));
         timeout(CATCH_UP_TIMEOUT, passed).await.map(drop).map_err(|_| cluster.status().not_leader())
     }
 

@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use tokio::sync::oneshot;
-
 use super::Shared;
 use crate::metrics::{GroupsOf, QueueStats, Stats};
 use crate::session::Caller;
-use crate::shard::Command;
+use crate::shard::{Fault, Query, Shard};
 use crate::token::Right;
 
 impl Shared {
@@ -33,17 +31,18 @@ impl Shared {
         if !caller.who.may(Right::Look, queue) {
             return None;
         }
-        self.ask(|reply| Command::StatsOf(queue.to_owned(), reply)).await.flatten()
+        let queue = queue.to_owned();
+        self.query(move |shard| Ok(shard.stats_of(&queue))).await.flatten()
     }
 
     pub(super) async fn stats_after(&self, groups_of: GroupsOf, after: Arc<str>) -> Stats {
-        self.ask(|reply| Command::Stats(groups_of, after, reply)).await.unwrap_or_default()
+        self.query(move |shard| Ok(shard.stats(groups_of, &after))).await.unwrap_or_default()
     }
 
-    /// `None`: the shard has ended, and has dropped the command.
-    pub(crate) async fn ask<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Option<T> {
-        let (reply, answer) = oneshot::channel();
-        self.send(command(reply));
+    /// Runs `read` on the shard's thread. `None`: the shard has ended.
+    pub(crate) async fn query<T: Send + 'static>(&self, read: impl FnOnce(&mut Shard) -> Result<T, Fault> + Send + 'static) -> Option<T> {
+        let (command, answer) = Query::of(read);
+        self.send(command);
         answer.await.ok()
     }
 }

@@ -11,7 +11,7 @@ use super::Shared;
 use crate::cluster::{Cluster, Role};
 use crate::metrics::{GroupsOf, QueueStats, Stats};
 use crate::session::{Caller, action_of};
-use crate::shard::{Command, queue_not_found};
+use crate::shard::queue_not_found;
 use crate::token::Right;
 use crate::troubles::{self, Checked, Surroundings, Trouble};
 
@@ -117,8 +117,8 @@ impl Shared {
         found.sort_by_key(order);
         let mut described = of_broker;
         for step in found.chunks(CAUSES_AT_ONCE) {
-            let step = step.iter().map(|(index, trouble)| (Arc::clone(&stats.queues[*index].name), **trouble)).collect();
-            described.extend(self.ask(|reply| Command::Causes(step, reply)).await.ok_or_else(draining)?);
+            let step: Vec<_> = step.iter().map(|(index, trouble)| (Arc::clone(&stats.queues[*index].name), **trouble)).collect();
+            described.extend(self.query(move |shard| shard.causes(&step)).await.ok_or_else(draining)?);
         }
         described.sort_by_key(|trouble| trouble.severity != "bad");
         described.truncate(limit);

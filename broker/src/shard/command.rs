@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::Bytes;
 use qwerq_core::SessionId;
 use qwerq_core::options::Rules;
 use qwerq_proto::{ErrorCode, Excerpt, Opcode, wire};
@@ -11,17 +10,15 @@ use tokio::sync::oneshot;
 
 use crate::files::{DiskFiles, Files};
 use crate::journal::{JournalError, Spare, Synced};
-use crate::metrics::{GroupsOf, QueueStats, Stats};
-use crate::policies::QueueView;
-use crate::session::local::{LocalRequest, QueueNames};
+use crate::session::local::LocalRequest;
 use crate::session::{Caller, Operation, Outbox, Place, Requester};
 use crate::store::{Checkpoint, Checkpointed, StoreError};
-use crate::troubles::Trouble;
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict};
 use qwerq_contracts::registry::ContractVersion;
 use qwerq_contracts::{Contract, FilterConflict};
 
 use super::monitoring::traces::Traced;
+use super::queries::Query;
 
 /// A publish whose payloads were checked by the connection that brought it.
 #[derive(Debug)]
@@ -215,8 +212,9 @@ pub enum Command {
     Unheard(SessionId),
     /// The broker reads from it again.
     Listening(SessionId),
-    /// The shard drops the sender when it reaches this command. So a connection learns that its earlier commands are handled.
-    Mark(oneshot::Sender<()>),
+    /// The shard drops the sender when it reaches this command. So a connection learns that its earlier commands are handled. The mark of
+    /// a session waits behind that session's commands.
+    Mark(Option<SessionId>, oneshot::Sender<()>),
     /// A request whose answer may be large. It waits until there is room for the answer; when the answer is made, the sender is dropped.
     LargeReply(Requester, Box<Operation>, oneshot::Sender<()>),
     /// A frame that the connection has made itself and that must keep its place among the replies.
@@ -252,24 +250,8 @@ pub enum Command {
     Register(Box<RegisterCommand>),
     /// SCHEMA_ACTIVATE.
     SchemaActivate(Box<ActivateCommand>),
-    /// Asks for the figures of the shard, and of one page of queues: those after the given name.
-    Stats(GroupsOf, Arc<str>, oneshot::Sender<Stats>),
-    /// Asks for the figures of one queue.
-    StatsOf(String, oneshot::Sender<Option<QueueStats>>),
-    /// Asks for the options and labels of one queue.
-    ViewOf(String, oneshot::Sender<Option<Arc<QueueView>>>),
-    /// Asks for one page of names of queues.
-    Names(Box<QueueNames>, oneshot::Sender<Vec<Arc<str>>>),
-    /// Asks for the causes and remedies of troubles, each with the name of its queue.
-    Causes(Vec<(Arc<str>, Trouble)>, oneshot::Sender<Vec<wire::Trouble>>),
-    /// Who consumes; of one queue if named.
-    Consumers(Option<String>, oneshot::Sender<Vec<ConsumerInfo>>),
-    /// Asks for the backlog of each of these queues in the last hour.
-    BacklogTrends(Vec<String>, oneshot::Sender<Vec<Vec<u64>>>),
-    /// Asks for the filters of groups that use the contract of a queue.
-    FiltersOf(String, oneshot::Sender<Vec<Arc<str>>>),
-    /// Asks for the queue of each lease. A stale lease has none.
-    LeasedFrom(Vec<Bytes>, oneshot::Sender<Vec<Option<Arc<str>>>>),
+    /// A read that belongs to no session.
+    Query(Query),
     /// A spare segment was written.
     Spare(Result<Spare<<DiskFiles as Files>::File>, JournalError>),
     /// What was appended so far is on the disk; then the checkpoint may be written.
@@ -313,20 +295,12 @@ impl Command {
             | Command::Heartbeat(_)
             | Command::Unheard(_)
             | Command::Listening(_)
-            | Command::Mark(_)
+            | Command::Mark(..)
             | Command::Reply { .. }
             | Command::Cancel(..)
             | Command::Credit(..)
-            | Command::Stats(..)
-            | Command::StatsOf(..)
-            | Command::ViewOf(..)
-            | Command::Names(..)
-            | Command::Causes(..)
             | Command::Audited(..)
-            | Command::Consumers(..)
-            | Command::BacklogTrends(..)
-            | Command::FiltersOf(..)
-            | Command::LeasedFrom(..)
+            | Command::Query(_)
             | Command::Spare(_)
             | Command::Synced(..)
             | Command::FormatNoted(_)
@@ -348,6 +322,7 @@ impl Command {
             | Command::Unheard(session)
             | Command::Listening(session)
             | Command::Reply { session, .. }
+            | Command::Mark(Some(session), _)
             | Command::Cancel(session, _)
             | Command::Credit(session, _)
             | Command::Settle(Requester { session, .. }, ..) => Some(*session),

@@ -53,7 +53,7 @@ impl Shard {
         let format = Format(self.parts.checked_format.load(Ordering::Relaxed));
         if format > Format::FIRST {
             self.parts.checked_format.store(0, Ordering::Relaxed);
-            if let Some(session) = self.admin.asking.and_then(|session| self.sessions.get_mut(session)) {
+            if let Some(session) = self.leader.admin.asking.and_then(|session| self.sessions.get_mut(session)) {
                 session.format = session.format.max(format);
             }
         }

@@ -5,7 +5,8 @@
 //! turn does not wait for the commit (`commit/pipeline.rs`). Nothing leaves the shard before the commit of what it depends on. It
 //! never waits for a socket: frames go into outboxes.
 //!
-//! Read on in `turn` below. A message then passes through `publish/`, `commit/` and `delivery/`. docs/architecture.md lists all folders.
+//! Read on in `turn` below. A message then passes through `publish/`, `commit/` and `delivery/`. A command that cannot run yet waits in
+//! `waiting.rs`, and a long request becomes a job (`jobs/`). docs/architecture.md lists all folders.
 
 mod admin;
 mod clock;
@@ -18,11 +19,14 @@ mod fault;
 mod filters;
 mod format;
 mod history;
+mod jobs;
+mod leader;
 mod listing;
 mod lookup;
 mod monitoring;
 mod operations;
 mod publish;
+mod queries;
 mod replication;
 mod schedules;
 mod start;
@@ -30,14 +34,13 @@ mod storage;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod waiting;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-use qwerq_core::schedule::Agenda;
-use qwerq_core::{Dispatch, MessageIds, Pending, State};
+use qwerq_core::{MessageIds, State};
 
 use crate::limits::BATCH_BYTES_SOFT_MAX;
 use crate::runtime;
@@ -61,6 +64,7 @@ pub(crate) use filters::matcher::version_for;
 pub(crate) use history::Unsaved;
 pub(crate) use lookup::queue_not_found;
 pub use monitoring::traces::Traced;
+pub use queries::Query;
 #[cfg(test)]
 pub(crate) use replication::simulated::Member;
 pub(crate) use schedules::times_of;
@@ -70,34 +74,24 @@ pub(crate) use storage::checkpoint::{JournalPayloads, checkpoint_of};
 pub(crate) use storage::payloads::Locations;
 pub(crate) use storage::token_mark::{HOW_TO_GET_IN, LOCK_TOKEN, TokenMark};
 
-use admin::AdminState;
 use admin::access::audit;
 use clock::Clock;
 use commit::log::Log;
 use commit::pipeline::Pipeline;
-use connections::large_replies::LargeReplies;
-use connections::reply::{self, Reply};
+use connections::reply::Reply;
 use connections::sessions::Sessions;
-use dead_letters::postponed::Postponed;
-use delivery::DeliverFrames;
-use delivery::fetch::Fetches;
-use delivery::transit::Transits;
-use filters::Filters;
 use history::Recorder;
-use listing::dump::Dumps;
+use jobs::pages;
+use leader::Leader;
 use monitoring::activity::Activities;
 use monitoring::latencies::Latencies;
 use monitoring::traces::Traces;
-use publish::cancel::Searches;
-use publish::new_queues::NewQueues;
-use publish::rules::RuleTime;
 use replication::InCluster;
-use storage::backup::Backups;
 use storage::checkpoint::{Checkpoints, Syncs};
-use storage::cold_reads::ColdReads;
 use storage::free_space::FreeSpace;
 use storage::payloads::Payloads;
 use timers::{Stage, Timeout};
+use waiting::Reason;
 
 /// Commands taken in one turn at most, so that replies and deliveries are not put off for long.
 const COMMANDS_PER_TURN: usize = 4_096;
@@ -114,44 +108,21 @@ pub struct Shard {
     clock: Clock,
     ids: MessageIds,
     state: State,
-    dispatch: Dispatch,
-    agenda: Agenda,
-    pending: Pending,
+    /// All that ends with a leadership.
+    leader: Leader,
     log: Log,
-    pipeline: Pipeline,
     payloads: Payloads,
     checkpoints: Checkpoints,
-    backups: Backups,
+    syncs: Syncs,
+    space: FreeSpace,
     sessions: Sessions,
-    replies: Vec<Reply>,
-    admin: AdminState,
-    frames: DeliverFrames,
-    transits: Transits,
-    fetches: Fetches,
-    filters: Filters,
-    large_replies: LargeReplies,
-    /// For each entry that is applied but not answered yet: the sequence of its first message, or 0 if it is no Publish.
-    firsts: Vec<u64>,
     scratch: Vec<u8>,
     latencies: Latencies,
     activities: Activities,
     history: Recorder,
     traces: Traces,
-    space: FreeSpace,
     token_mark: TokenMark,
-    postponed: Postponed,
     format_note: format::Note,
-    /// Publishes that wait for a checkpoint, and what their connections sent after them.
-    held: VecDeque<Command>,
-    new_queues: NewQueues,
-    cold_reads: ColdReads,
-    rule_time: RuleTime,
-    /// More delayed messages are due than the last turn moved.
-    more_due: bool,
-    /// Cancels that still search for their message.
-    cancels: Searches,
-    dumps: Dumps,
-    syncs: Syncs,
     stopping: bool,
     /// In a cluster: whether and how this shard serves.
     in_cluster: Option<Box<InCluster>>,
@@ -208,18 +179,18 @@ impl Shard {
         if self.follows() {
             return self.follow(may_wait);
         }
-        let has_arrived = self.begin_turn()?;
+        // Entries that a job adds, and replies that are ready, do not wait for the next command.
+        let has_work = self.begin_turn()? || !self.leader.jobs.is_empty();
         self.run_timers(Stage::Start)?;
-        // Replies that are ready do not wait for the next command.
-        let first = self.receive(may_wait && !has_arrived && self.replies.is_empty());
+        let first = self.receive(may_wait && !has_work && self.leader.replies.is_empty());
         self.take_synced()?;
         if let Some(first) = first {
             self.follow_wall_clock();
             self.handle(first)?;
-            self.pipeline.has_left_some = self.collect()?;
+            self.leader.pipeline.has_left_some = self.collect()?;
         }
         // From here on the broker acts by itself.
-        self.admin.asking = None;
+        self.leader.admin.asking = None;
         self.run_timers(Stage::Batch(self.clock.now()))?;
         self.end_batch()?;
         self.serve_new_queues()?;
@@ -250,8 +221,8 @@ impl Shard {
         let mut worked = Duration::ZERO;
         for _ in 1..COMMANDS_PER_TURN {
             let is_time = match self.in_cluster {
-                Some(_) => Pipeline::has_half_a_window(self.pending.messages, patience),
-                None => self.pipeline.is_time(worked, self.pending.messages, patience),
+                Some(_) => Pipeline::has_half_a_window(self.leader.pending.messages, patience),
+                None => self.leader.pipeline.is_time(worked, self.leader.pending.messages, patience),
             };
             if self.stopping || self.log.bytes() >= BATCH_BYTES_SOFT_MAX || worked >= TURN_TIME || is_time {
                 return Ok(true);
@@ -260,7 +231,7 @@ impl Shard {
                 Ok(command) => Some(command),
                 Err(_) => {
                     let left = until.map_or(Duration::ZERO, |until| until.saturating_duration_since(began));
-                    let left = left.max(self.pipeline.until_next());
+                    let left = left.max(self.leader.pipeline.until_next());
                     let next = if left.is_zero() || self.log.is_empty() { None } else { runtime::receive(&self.commands, Some(left)) };
                     // Waiting does not count as work.
                     began = runtime::now();
@@ -280,24 +251,25 @@ impl Shard {
     }
 
     fn handle(&mut self, command: Command) -> Result<(), Fault> {
-        self.admin.asking = command.session();
-        if let Some(session) = self.admin.asking {
+        self.leader.admin.asking = command.session();
+        if let Some(session) = self.leader.admin.asking {
             if self.in_cluster.is_some() && !self.is_served(session, &command) {
                 return Ok(());
             }
             self.heard(session);
         }
-        if self.must_hold(&command) {
-            self.held.push_back(command);
+        if let Some(reason) = self.reason_to_wait(&command) {
+            self.leader.waiting.push(reason, command);
             return Ok(());
         }
-        let Some(command) = self.cold_reads.wait_behind(command) else { return Ok(()) };
-        let Some(command) = self.wait_behind(command)? else { return Ok(()) };
-        let Some(command) = self.wait_for_disk(command) else { return Ok(()) };
+        let meter = pages::is_page(&command).then(|| self.leader.jobs.budget.meter());
         let (audit_action, replies) = (audit::audit_action(&command), self.admin().replies_made());
         match self.refusal_for_room(&command) {
-            Some(refusal) => self.replies.push(refusal),
+            Some(refusal) => self.leader.replies.push(refusal),
             None => self.carry_out(command)?,
+        }
+        if let Some(meter) = meter {
+            self.leader.jobs.budget.charge(&meter);
         }
         self.note_first_use();
         if let Some(audit_action) = audit_action {
@@ -311,15 +283,15 @@ impl Shard {
             Command::Opened { session, outbox, caller, client, client_version, schema_events, any_node: _ } => {
                 // The audit trail and the known clients store the name.
                 let client = qwerq_proto::excerpt(&qwerq_proto::secret::hidden(&client));
-                self.admin.clients.opened(session, &client, &client_version);
+                self.leader.admin.clients.opened(session, &client, &client_version);
                 self.sessions.open(session, outbox, caller, client, schema_events);
             }
             Command::Closed { session, graceful } => self.closed(session, graceful),
-            Command::Heartbeat(_) | Command::Mark(_) => {}
-            Command::Unheard(session) => self.dispatch.stop_listening(session),
-            Command::Listening(session) => self.dispatch.listen(self.clock.now(), session),
+            Command::Heartbeat(_) | Command::Mark(..) => {}
+            Command::Unheard(session) => self.leader.dispatch.stop_listening(session),
+            Command::Listening(session) => self.leader.dispatch.listen(self.clock.now(), session),
             Command::LargeReply(requester, operation, taken) => self.reply_when_room(requester, operation, taken)?,
-            Command::Reply { session, frames } => self.replies.push(Reply::Frames { session, bytes: frames }),
+            Command::Reply { session, frames } => self.leader.replies.push(Reply::Frames { session, bytes: frames }),
             Command::Publish(command) => self.publish(*command)?,
             Command::Consume(requester, consume) => self.consume(requester, &consume)?,
             Command::Fetch(requester, fetch) => self.fetch(requester, &fetch, None),
@@ -333,36 +305,7 @@ impl Shard {
             Command::Audited(caller, record) => self.admin().record_outside_change(&caller, *record),
             Command::Register(command) => self.admin().register(*command)?,
             Command::SchemaActivate(command) => self.admin().schema_activate(*command)?,
-            Command::Consumers(queue, reply) => {
-                let _ = reply.send(self.consumers(queue.as_deref()));
-            }
-            Command::Stats(groups_of, after, reply) => {
-                // The receiver may be gone; then nobody needs the answer.
-                let _ = reply.send(self.stats(groups_of, &after));
-            }
-            Command::StatsOf(queue, reply) => {
-                let _ = reply.send(self.state.queue_named(&queue).map(|queue| self.figures(queue, false)));
-            }
-            Command::ViewOf(queue, reply) => {
-                let leads = !self.follows();
-                let _ = reply.send(self.admin().view_of(&queue, leads));
-            }
-            Command::Names(wanted, reply) => {
-                let _ = reply.send(self.admin().names(&wanted));
-            }
-            Command::Causes(troubles, reply) => {
-                let _ = reply.send(self.admin().causes(&troubles)?);
-            }
-            Command::BacklogTrends(queues, reply) => {
-                let _ = reply.send(self.backlog_trends(&queues));
-            }
-            Command::FiltersOf(queue, reply) => {
-                let _ = reply.send(self.admin().filters_of(&queue));
-            }
-            Command::LeasedFrom(leases, reply) => {
-                let queue = |id| self.dispatch.queue_of(id).and_then(|id| self.state.queue(id)).map(|queue| queue.name.clone());
-                let _ = reply.send(leases.iter().map(|bytes| reply::lease_id(bytes).ok().and_then(queue)).collect());
-            }
+            Command::Query(query) => query.answer(self)?,
             Command::Spare(outcome) => {
                 if let Some(journal) = self.log.journal()
                     && let Err(error) = journal.add_spare(outcome)
@@ -371,13 +314,13 @@ impl Shard {
                 }
             }
             Command::Synced(outcome, checkpoint) => self.synced(outcome?, checkpoint),
-            Command::Judged(queue) => self.dispatch.payloads_ready(queue),
+            Command::Judged(queue) => self.leader.dispatch.payloads_ready(queue),
             Command::FormatNoted(format) => self.format_noted(format),
             Command::Checkpointed(outcome) => self.checkpointed(outcome?)?,
             Command::Prefetched(queue, done) => {
                 self.payloads.prefetched(queue, done);
-                self.dispatch.payloads_ready(queue);
-                self.resume_cold_reads(queue)?;
+                self.leader.dispatch.payloads_ready(queue);
+                self.resume(Reason::Disk(queue))?;
             }
             // It only wakes the shard. The turn takes committed batches by itself.
             Command::Committed => {}

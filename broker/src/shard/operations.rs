@@ -21,12 +21,12 @@ impl Shard {
             Operation::QueuePurge(queue) => self.admin().queue_purge(requester, &queue.name)?,
             Operation::QueueList(list) => self.admin().queue_list(requester, list),
             Operation::GroupCreate(group) => {
-                let is_made = self.new_queues.has_made_group;
+                let is_made = self.leader.waiting.has_made_group;
                 self.admin().group_create(requester, group, is_made);
             }
             Operation::Control(control) => self.admin().control(requester, control)?,
             Operation::ControlsGet(queue) => self.admin().controls_get(requester, &queue.name),
-            Operation::LaneList(list) => self.admin().lane_list(requester, list),
+            Operation::LaneList(list) => self.admin().lane_list(requester, list)?,
             Operation::GroupDelete(group) => self.admin().group_delete(requester, group)?,
             Operation::Seek(group) => self.admin().seek(requester, group)?,
             Operation::GroupPreview(group) => self.admin().group_preview(requester, group)?,

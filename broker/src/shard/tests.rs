@@ -172,8 +172,8 @@ impl Scene {
     }
 
     async fn stats(&self) -> Stats {
-        let (reply, stats) = oneshot::channel();
-        self.send(Command::Stats(GroupsOf::None, "".into(), reply));
+        let (query, stats) = Query::of(|shard| Ok(shard.stats(GroupsOf::None, "")));
+        self.send(query);
         stats.await.expect("the shard runs")
     }
 

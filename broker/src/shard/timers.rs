@@ -19,6 +19,8 @@ use super::{Fault, Shard};
 enum Timer {
     /// A request waits until its large reply fits.
     LargeReplies,
+    /// A job has steps left.
+    Jobs,
     /// The last turn has postponed fetches.
     PostponedFetches,
     /// The filter of a group has messages to judge.
@@ -37,12 +39,6 @@ enum Timer {
     Denials,
     /// A delayed message is due.
     Delayed,
-    /// A cancel by id has not found its message yet.
-    Cancels,
-    /// An EXPLAIN request has not found its message yet.
-    Searches,
-    /// A LANE_LIST request has more to count.
-    LaneLists,
     /// A schedule is due, or tries its queue again.
     Schedules,
     /// A backup may send its next part, or has to end.
@@ -122,6 +118,7 @@ impl Timer {
     const ALL: &[Timer] = &[
         Timer::Filters,
         Timer::LargeReplies,
+        Timer::Jobs,
         Timer::PostponedFetches,
         Timer::Transits,
         Timer::Dispatch,
@@ -129,10 +126,7 @@ impl Timer {
         Timer::Fetches,
         Timer::KnownClients,
         Timer::Denials,
-        Timer::Cancels,
         Timer::Delayed,
-        Timer::Searches,
-        Timer::LaneLists,
         Timer::Schedules,
         Timer::Backup,
         Timer::Deliveries,
@@ -150,36 +144,38 @@ impl Timer {
     const fn row(self) -> Row {
         match self {
             Timer::LargeReplies => Row {
-                due: |shard| {
-                    shard.large_replies.has_next().then_some(Due::Now).or_else(|| shard.large_replies.until_next_try().map(Due::In))
-                },
-                action: Action::Start(Shard::resume_large_replies),
-            },
-            Timer::PostponedFetches => Row {
-                due: |shard| shard.fetches.are_postponed().then_some(Due::Now),
+                due: |shard| shard.leader.large_replies.until_next_try().map(Due::In),
                 action: Action::Start(|shard| {
-                    shard.replies.extend(shard.fetches.take_postponed());
+                    shard.retry_large_replies();
+                    Ok(())
+                }),
+            },
+            Timer::Jobs => Row { due: |shard| (!shard.leader.jobs.is_empty()).then_some(Due::Now), action: Action::Start(Shard::run_jobs) },
+            Timer::PostponedFetches => Row {
+                due: |shard| shard.leader.fetches.are_postponed().then_some(Due::Now),
+                action: Action::Start(|shard| {
+                    shard.leader.replies.extend(shard.leader.fetches.take_postponed());
                     Ok(())
                 }),
             },
             Timer::Filters => Row {
-                due: |shard| shard.dispatch.has_to_filter().then_some(Due::Now),
+                due: |shard| shard.leader.dispatch.has_to_filter().then_some(Due::Now),
                 action: Action::Start(|shard| {
-                    shard.filters.begin_turn();
+                    shard.leader.filters.begin_turn();
                     Ok(())
                 }),
             },
             Timer::Transits => Row {
-                due: |shard| shard.transits.next_check.map(Due::At),
+                due: |shard| shard.leader.transits.next_check.map(Due::At),
                 action: Action::Batch(|shard, now| {
                     shard.check_transits(now);
                     Ok(())
                 }),
             },
             Timer::Dispatch => Row {
-                due: |shard| shard.dispatch.next_deadline().map(Due::At),
+                due: |shard| shard.leader.dispatch.next_deadline().map(Due::At),
                 action: Action::Batch(|shard, now| {
-                    for proposal in shard.dispatch.tick(&shard.state, now) {
+                    for proposal in shard.leader.dispatch.tick(&shard.state, now) {
                         shard.admin().note_failure(&proposal, "");
                         shard.propose(now, proposal);
                     }
@@ -194,14 +190,14 @@ impl Timer {
                 }),
             },
             Timer::Fetches => Row {
-                due: |shard| shard.fetches.next_deadline().map(Due::At),
+                due: |shard| shard.leader.fetches.next_deadline().map(Due::At),
                 action: Action::Batch(|shard, now| {
                     shard.expire_fetches(now);
                     Ok(())
                 }),
             },
             Timer::KnownClients => Row {
-                due: |shard| shard.admin.clients.noted.until_due().map(Due::In),
+                due: |shard| shard.leader.admin.clients.noted.until_due().map(Due::In),
                 action: Action::Batch(|shard, now| {
                     shard.admin().note_clients(now);
                     Ok(())
@@ -217,22 +213,10 @@ impl Timer {
             Timer::Delayed => Row {
                 // While a batch moves due messages, its commit wakes the shard.
                 due: |shard| {
-                    let due = shard.more_due.then_some(Due::Now).or_else(|| shard.state.next_due().map(Due::At));
-                    due.filter(|_| !shard.pipeline.moves_due() && shard.has_room_for(Write::Move))
+                    let due = shard.leader.more_due.then_some(Due::Now).or_else(|| shard.state.next_due().map(Due::At));
+                    due.filter(|_| !shard.leader.pipeline.moves_due() && shard.has_room_for(Write::Move))
                 },
                 action: Action::Batch(Shard::fall_due),
-            },
-            Timer::Cancels => Row {
-                due: |shard| (!shard.cancels.is_empty()).then_some(Due::Now),
-                action: Action::Batch(|shard, _| shard.search_to_cancel()),
-            },
-            Timer::Searches => Row {
-                due: |shard| shard.admin.is_searching().then_some(Due::Now),
-                action: Action::Batch(|shard, _| shard.admin().search_further()),
-            },
-            Timer::LaneLists => Row {
-                due: |shard| shard.admin.lane_lists.are_waiting().then_some(Due::Now),
-                action: Action::Batch(|shard, _| shard.admin().list_lanes_further()),
             },
             Timer::Schedules => Row {
                 due: |shard| shard.next_schedule().map(Due::At),
@@ -242,13 +226,13 @@ impl Timer {
                 }),
             },
             Timer::Backup => Row {
-                due: |shard| shard.backups.until_due().map(Due::In),
+                due: |shard| shard.leader.backups.until_due().map(Due::In),
                 action: Action::Batch(|shard, _| {
                     shard.serve_backup();
                     Ok(())
                 }),
             },
-            Timer::Deliveries => Row { due: |shard| shard.frames.has_more.then_some(Due::Now), action: Action::Wake },
+            Timer::Deliveries => Row { due: |shard| shard.leader.frames.has_more.then_some(Due::Now), action: Action::Wake },
             Timer::Sync => Row {
                 due: |shard| shard.syncs.until_due(shard.parts.config.durability).map(Due::In),
                 action: Action::End(Shard::sync_if_due),
@@ -278,7 +262,9 @@ impl Timer {
                     Ok(())
                 }),
             },
-            Timer::Quorum => Row { due: |shard| shard.pipeline.oldest_proposal().map(|_| Due::In(LEADER_HEARTBEAT)), action: Action::Wake },
+            Timer::Quorum => {
+                Row { due: |shard| shard.leader.pipeline.oldest_proposal().map(|_| Due::In(LEADER_HEARTBEAT)), action: Action::Wake }
+            }
             Timer::CommittedEntries => Row { due: |shard| shard.has_entries_left().then_some(Due::Now), action: Action::Wake },
             Timer::Leadership => {
                 Row { due: |shard| shard.is_elected_but_follows().then_some(Due::In(LEASE_POLL_INTERVAL)), action: Action::Wake }
@@ -350,7 +336,7 @@ mod tests {
         while stepped.turn() {}
         assert!(waits(&stepped) <= Duration::from_secs(1), "the shard reads the logical clock each second while a message is delayed");
 
-        stepped.shard.more_due = true;
+        stepped.shard.leader.more_due = true;
         assert_eq!(stepped.shard.next_timeout(), Timeout::Busy);
     }
 }

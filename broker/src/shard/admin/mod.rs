@@ -15,8 +15,6 @@ pub(super) mod queues;
 pub(super) mod schedules;
 mod view;
 
-use std::collections::VecDeque;
-
 use qwerq_core::{Body, SessionId};
 use qwerq_proto::{Opcode, wire};
 
@@ -28,7 +26,6 @@ use access::backups::LastBackup;
 use clients::holders::Holders;
 use clients::seen::Clients;
 use dead_letters::redrive_cursors::RedriveCursors;
-use diagnosis::explain::Explaining;
 use messages::failed_attempts::FailedAttempts;
 use queues::lanes::LaneLists;
 use view::Admin;
@@ -42,25 +39,16 @@ pub(super) struct AdminState {
     pub(super) asking: Option<SessionId>,
     /// How many replies the shard has sent.
     pub(super) answered: usize,
-    /// LANE_LIST requests that are not answered yet.
-    pub(super) lane_lists: LaneLists,
+    /// The order of the LANE_LIST jobs.
+    lane_lists: LaneLists,
     /// When the last whole backup was.
     pub(super) last_backup: LastBackup,
     /// Why the messages that are not settled have failed.
     pub(super) failed_attempts: FailedAttempts,
     /// The names of closed sessions that may hold messages.
     holders: Holders,
-    /// EXPLAIN requests that still search for their message.
-    searches: VecDeque<Explaining>,
     /// Redrives and purges of dead letters that need further requests.
     redrive_cursors: RedriveCursors,
-}
-
-impl AdminState {
-    /// Whether an EXPLAIN request needs another turn.
-    pub(super) fn is_searching(&self) -> bool {
-        !self.searches.is_empty()
-    }
 }
 
 impl Admin<'_> {

@@ -14,9 +14,13 @@ use crate::shard::commit::log::MovedMessage;
 use crate::shard::connections::reply::Reply;
 use crate::shard::connections::sessions::Sessions;
 use crate::shard::filters::search::Search;
+use crate::shard::jobs::budget::Meter;
+use crate::shard::jobs::{Job, Rest};
 use crate::shard::{Command, Fault, Parts, Shard};
 
 use super::AdminState;
+use super::diagnosis::explain::ExplainJob;
+use super::queues::lanes::LaneListJob;
 
 /// The shard as administration sees it.
 pub(in crate::shard) struct Admin<'a> {
@@ -30,14 +34,26 @@ impl Shard {
     }
 }
 
+impl Job for ExplainJob {
+    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault> {
+        shard.admin().explain_step(self, meter)
+    }
+}
+
+impl Job for LaneListJob {
+    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault> {
+        shard.admin().lane_list_step(self, meter)
+    }
+}
+
 /// Administration's own state.
 impl Admin<'_> {
     pub(super) fn own(&self) -> &AdminState {
-        &self.shard.admin
+        &self.shard.leader.admin
     }
 
     pub(super) fn own_mut(&mut self) -> &mut AdminState {
-        &mut self.shard.admin
+        &mut self.shard.leader.admin
     }
 }
 
@@ -48,11 +64,11 @@ impl Admin<'_> {
     }
 
     pub(super) fn dispatch(&self) -> &Dispatch {
-        &self.shard.dispatch
+        &self.shard.leader.dispatch
     }
 
     pub(super) fn agenda(&self) -> &Agenda {
-        &self.shard.agenda
+        &self.shard.leader.agenda
     }
 
     pub(super) fn clock(&self) -> &Clock {
@@ -89,7 +105,7 @@ impl Admin<'_> {
 
     /// How many messages the filter of a group could not evaluate, and why it does not compile, if it does not.
     pub(super) fn filter_trouble(&self, group: qwerq_core::dispatch::GroupKey) -> (u64, Option<&wire::Error>) {
-        self.shard.filters.groups.trouble(group)
+        self.shard.leader.filters.groups.trouble(group)
     }
 
     /// Begins one step of a request with a filter.
@@ -127,8 +143,8 @@ impl Admin<'_> {
     /// Checks a message against the limits of a queue that exists, and counts it there until the commit.
     pub(super) fn admit(&mut self, to: QueueId, message: &NewMessage<'_>, id: MessageId) -> Result<(), wire::Error> {
         let (queue, now) = (self.shard.state.queue(to).expect("the caller has just found it"), self.clock().now());
-        queue.admit(&self.shard.pending, now, message).map_err(|rejection| self.shard.refused(queue, now, &rejection))?;
-        self.shard.pending.add(queue, message, id);
+        queue.admit(&self.shard.leader.pending, now, message).map_err(|rejection| self.shard.refused(queue, now, &rejection))?;
+        self.shard.leader.pending.add(queue, message, id);
         Ok(())
     }
 
@@ -145,7 +161,7 @@ impl Admin<'_> {
         intervention: Intervention<'_>,
     ) -> Result<Result<(), Inapplicable>, Fault> {
         let now = self.clock().now();
-        let proposed = self.shard.dispatch.intervene(&self.shard.state, now, key, seq, intervention);
+        let proposed = self.shard.leader.dispatch.intervene(&self.shard.state, now, key, seq, intervention);
         let outcome = proposed.map(|proposal| self.shard.propose(now, proposal));
         // A dead letter must stand before its audit record, or a full batch could part them.
         self.shard.write_dead_letters()?;
@@ -189,11 +205,16 @@ impl Admin<'_> {
 impl Admin<'_> {
     /// Queues a reply. It leaves in order, after the next commit.
     pub(super) fn reply(&mut self, reply: Reply) {
-        self.shard.replies.push(reply);
+        self.shard.leader.replies.push(reply);
+    }
+
+    /// Starts a job, which replies when it is done.
+    pub(super) fn start_job(&mut self, session: SessionId, job: impl Job + 'static) -> Result<(), Fault> {
+        self.shard.start_job(session, Box::new(job))
     }
 
     pub(super) fn waiting_replies(&self) -> &[Reply] {
-        &self.shard.replies
+        &self.shard.leader.replies
     }
 
     /// Sends a connection an event about a change that is committed.

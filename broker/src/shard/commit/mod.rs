@@ -59,9 +59,9 @@ impl Shard {
         self.dead_letter_damaged()?;
         self.write_dead_letters()?;
         self.write()?;
-        self.pending.clear();
+        self.leader.pending.clear();
         self.answer()?;
-        self.firsts.clear();
+        self.leader.firsts.clear();
         Ok(())
     }
 
@@ -69,7 +69,7 @@ impl Shard {
     pub(super) fn make_room(&mut self, bytes: usize) -> Result<(), Fault> {
         if !self.log.has_room(bytes) {
             self.write()?;
-            self.pending.clear();
+            self.leader.pending.clear();
         }
         Ok(())
     }
@@ -94,9 +94,9 @@ impl Shard {
         let now = self.clock.now();
         let started = runtime::now();
         if let Some(committed) = self.log.commit(now)? {
-            self.pipeline.took(runtime::since(started));
+            self.leader.pipeline.took(runtime::since(started));
             self.traces.committed(started);
-            self.wrote(started, committed, self.pending.messages);
+            self.wrote(started, committed, self.leader.pending.messages);
         }
         Ok(())
     }
@@ -108,7 +108,7 @@ impl Shard {
         self.space.grew(committed.appended.buffer.len());
         self.syncs.deferred_at.get_or_insert_with(runtime::now);
         self.apply(committed);
-        self.firsts.clear();
+        self.leader.firsts.clear();
         self.note_format();
         Ok(())
     }
@@ -151,16 +151,16 @@ impl Shard {
                 }
                 Applied::Moved { origin, first, moved, .. } => {
                     self.count_moved(origin, moved.len() as u64);
-                    self.dumps.moved(origin, *first, moved);
+                    self.leader.dumps.moved(origin, *first, moved);
                     0
                 }
                 _ => 0,
             };
-            self.firsts.push(first);
-            self.dispatch.applied(&self.state, now, &applied);
-            self.agenda.applied(&self.state, &applied);
-            self.admin.failed_attempts.applied(&self.state, &applied);
-            self.filters.groups.applied(&self.state, &applied);
+            self.leader.firsts.push(first);
+            self.leader.dispatch.applied(&self.state, now, &applied);
+            self.leader.agenda.applied(&self.state, &applied);
+            self.leader.admin.failed_attempts.applied(&self.state, &applied);
+            self.leader.filters.groups.applied(&self.state, &applied);
         }
         if let Some(buffer) = self.payloads.keep(appended) {
             self.log.reuse(buffer);

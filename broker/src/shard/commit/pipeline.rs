@@ -26,6 +26,7 @@ use super::log::{AheadOnDisk, Committed, Logged};
 use crate::shard::command::Command;
 use crate::shard::connections::reply::{ItemReply, Reply};
 use crate::shard::replication::JournalPlace;
+use crate::shard::waiting::Reason;
 use crate::shard::{Fault, Shard};
 
 /// Batches under way at once.
@@ -225,11 +226,6 @@ impl Pipeline {
         })
     }
 
-    /// Forgets the batches under way. Their replies are never sent.
-    pub(in crate::shard) fn abandon(&mut self) {
-        self.under_way.clear();
-    }
-
     /// Takes note of how a sync ended; they end in any order.
     fn note(&mut self, (number, outcome): (u64, Result<PipelinedSyncDone, JournalError>)) -> Result<(), JournalError> {
         let at = usize::try_from(number - self.arrived).expect("few are under way");
@@ -283,12 +279,12 @@ impl Shard {
         }
         self.answer_what_may_go()?;
         if self.log.is_empty() {
-            if let Some(last) = self.pipeline.under_way.back_mut() {
-                last.batch.replies.append(&mut self.replies);
+            if let Some(last) = self.leader.pipeline.under_way.back_mut() {
+                last.batch.replies.append(&mut self.leader.replies);
             }
             return Ok(());
         }
-        if self.pipeline.is_full() {
+        if self.leader.pipeline.is_full() {
             self.await_oldest()?;
         }
         self.depart()
@@ -296,13 +292,13 @@ impl Shard {
 
     /// Whether the next batch may be admitted before this one is applied.
     fn may_go_ahead(&self) -> bool {
-        let work = self.pending.messages + self.log.settlements() + (self.log.bytes() / WORK_BYTES) as u64;
-        (self.pipeline.is_slow || self.in_cluster.is_none() && self.pipeline.is_worth_a_thread(work))
+        let work = self.leader.pending.messages + self.log.settlements() + (self.log.bytes() / WORK_BYTES) as u64;
+        (self.leader.pipeline.is_slow || self.in_cluster.is_none() && self.leader.pipeline.is_worth_a_thread(work))
             && (self.in_cluster.is_some() || self.parts.config.durability == Durability::Fsync)
-            && !(self.log.is_empty() && self.pipeline.is_empty())
+            && !(self.log.is_empty() && self.leader.pipeline.is_empty())
             && !self.stopping
-            && self.firsts.is_empty()
-            && self.new_queues.are_none()
+            && self.leader.firsts.is_empty()
+            && !self.leader.waiting.has(Reason::Creation)
             && self.payloads.damages.is_empty()
             // A checkpoint holds all that is written.
             && !self.checkpoints.is_due()
@@ -311,9 +307,9 @@ impl Shard {
 
     /// Sends the replies that depend on no batch. The others keep their order.
     fn answer_what_may_go(&mut self) -> Result<(), Fault> {
-        let mut waiting = Vec::with_capacity(self.replies.len());
+        let mut waiting = Vec::with_capacity(self.leader.replies.len());
         let mut free = Vec::new();
-        for reply in self.replies.drain(..) {
+        for reply in self.leader.replies.drain(..) {
             let session = self.sessions.get_mut(reply.session());
             if reply.is_promise() || session.as_ref().is_some_and(|session| session.awaited > 0) {
                 if let Some(session) = session {
@@ -324,9 +320,9 @@ impl Shard {
                 free.push(reply);
             }
         }
-        self.replies = free;
+        self.leader.replies = free;
         self.answer()?;
-        self.replies = waiting;
+        self.leader.replies = waiting;
         Ok(())
     }
 
@@ -341,22 +337,22 @@ impl Shard {
             self.sync_beside(sync)?;
             (Way::Disk { appended, synced: None }, entries)
         };
-        let (messages, replies, acks) = (self.pending.depart(), std::mem::take(&mut self.replies), self.traces.take_acks());
+        let (messages, replies, acks) = (self.leader.pending.depart(), std::mem::take(&mut self.leader.replies), self.traces.take_acks());
         let moves_due = entries.iter().any(Logged::moves_due);
-        self.pipeline.under_way.push_back(UnderWay { way, batch: Batch { entries, messages, moves_due, replies, acks, started } });
+        self.leader.pipeline.under_way.push_back(UnderWay { way, batch: Batch { entries, messages, moves_due, replies, acks, started } });
         Ok(())
     }
 
     /// Has the next batch's sync run on another thread.
     fn sync_beside(&mut self, sync: AheadOnDisk) -> Result<(), Fault> {
-        let syncers = match &mut self.pipeline.syncers {
+        let syncers = match &mut self.leader.pipeline.syncers {
             Some(syncers) => syncers,
             none => {
                 let started = Syncers::start(&self.parts.back);
                 none.insert(started.map_err(|source| Fault::Io { action: "starting the threads `journal sync`".to_owned(), source })?)
             }
         };
-        let number = self.pipeline.arrived + self.pipeline.under_way.len() as u64;
+        let number = self.leader.pipeline.arrived + self.leader.pipeline.under_way.len() as u64;
         let thread = usize::try_from(number % syncers.jobs.len() as u64).expect("there are few threads");
         syncers.jobs[thread].send((number, sync)).expect("the threads live as long as the pipeline");
         Ok(())
@@ -364,11 +360,11 @@ impl Shard {
 
     /// Applies and answers the batches that have arrived on the disk.
     pub(in crate::shard) fn take_synced(&mut self) -> Result<(), Fault> {
-        if self.pipeline.is_empty() || self.in_cluster.is_some() {
+        if self.leader.pipeline.is_empty() || self.in_cluster.is_some() {
             return Ok(());
         }
-        self.pipeline.look(false)?;
-        while self.pipeline.under_way.front().is_some_and(UnderWay::is_synced) {
+        self.leader.pipeline.look(false)?;
+        while self.leader.pipeline.under_way.front().is_some_and(UnderWay::is_synced) {
             self.arrived_on_disk()?;
             // Its clients prepare their next messages while the turn goes on.
             self.sessions.flush();
@@ -378,23 +374,23 @@ impl Shard {
 
     /// Waits until all batches have arrived.
     pub(in crate::shard) fn await_all(&mut self) -> Result<(), Fault> {
-        while !self.pipeline.is_empty() {
+        while !self.leader.pipeline.is_empty() {
             self.await_oldest()?;
         }
         Ok(())
     }
 
     fn await_oldest(&mut self) -> Result<(), Fault> {
-        if let Some((serial, since)) = self.pipeline.oldest_proposal() {
+        if let Some((serial, since)) = self.leader.pipeline.oldest_proposal() {
             let place = self.await_proposal(serial, since)?;
             return self.arrived_at_quorum(place);
         }
-        self.pipeline.look(true)?;
+        self.leader.pipeline.look(true)?;
         self.arrived_on_disk()
     }
 
     fn arrived_on_disk(&mut self) -> Result<(), Fault> {
-        let UnderWay { way, batch } = self.pipeline.under_way.pop_front().expect("one has arrived");
+        let UnderWay { way, batch } = self.leader.pipeline.under_way.pop_front().expect("one has arrived");
         let Way::Disk { appended, synced: Some(arrived) } = way else { unreachable!("its sync has ended") };
         self.log.journal().expect("a broker that runs alone has its journal").arrived(arrived);
         self.arrive(appended, batch)
@@ -402,29 +398,29 @@ impl Shard {
 
     /// The oldest proposal has come back from the cluster.
     pub(in crate::shard) fn arrived_at_quorum(&mut self, place: JournalPlace) -> Result<(), Fault> {
-        let UnderWay { way, batch } = self.pipeline.under_way.pop_front().expect("one has come back");
+        let UnderWay { way, batch } = self.leader.pipeline.under_way.pop_front().expect("one has come back");
         let Way::Quorum { proposal, .. } = way else { unreachable!("it was proposed") };
         self.arrive(place.of(proposal), batch)
     }
 
     /// Applies a batch that is committed, and answers what waited for it.
     fn arrive(&mut self, appended: Appended, batch: Batch) -> Result<(), Fault> {
-        assert!(self.firsts.is_empty(), "what is applied and not answered is of no later batch");
+        assert!(self.leader.firsts.is_empty(), "what is applied and not answered is of no later batch");
         let Batch { entries, messages, replies, acks, started, moves_due: _ } = batch;
-        self.pipeline.arrived += 1;
-        self.pipeline.took(runtime::since(started));
+        self.leader.pipeline.arrived += 1;
+        self.leader.pipeline.took(runtime::since(started));
         self.traces.arrived(started, acks);
-        self.pending.arrived();
+        self.leader.pending.arrived();
         self.wrote(started, Committed { appended, entries }, messages);
         for reply in &replies {
             if let Some(session) = self.sessions.get_mut(reply.session()) {
                 session.awaited -= 1;
             }
         }
-        let later = std::mem::replace(&mut self.replies, replies);
+        let later = std::mem::replace(&mut self.leader.replies, replies);
         self.answer()?;
-        self.replies = later;
-        self.firsts.clear();
+        self.leader.replies = later;
+        self.leader.firsts.clear();
         Ok(())
     }
 }

@@ -2,7 +2,6 @@
 //! wait long. A request also waits while its reply does not fit: its client has not read earlier replies, or other clients have left much
 //! unread. The broker does not read from the connection meanwhile, so no later request overtakes it.
 
-use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use qwerq_proto::wire;
@@ -13,6 +12,8 @@ use crate::runtime;
 use crate::session::{Operation, Requester};
 
 use super::reply::Reply;
+use crate::shard::jobs::budget::Meter;
+use crate::shard::jobs::{Job, Rest};
 use crate::shard::lookup::start_of;
 use crate::shard::{Fault, Shard};
 
@@ -37,8 +38,6 @@ struct Request {
 /// The requests that wait.
 #[derive(Default)]
 pub(in crate::shard) struct LargeReplies {
-    /// They wait for a turn that has bytes left.
-    next: VecDeque<Request>,
     /// They wait until their reply fits.
     blocked: Vec<Request>,
     last_try: Option<Instant>,
@@ -51,11 +50,6 @@ pub(in crate::shard) struct LargeReplies {
 }
 
 impl LargeReplies {
-    /// Whether one can be tried at once.
-    pub(in crate::shard) fn has_next(&self) -> bool {
-        !self.next.is_empty()
-    }
-
     /// How long until the blocked requests are tried again.
     pub(in crate::shard) fn until_next_try(&self) -> Option<Duration> {
         let since = self.last_try.map_or(AGAIN, runtime::since);
@@ -73,6 +67,12 @@ impl LargeReplies {
     }
 }
 
+impl Job for Request {
+    fn step(self: Box<Self>, shard: &mut Shard, _: &mut Meter) -> Result<Rest, Fault> {
+        shard.make(*self).map(|()| None)
+    }
+}
+
 impl Shard {
     /// Answers such a request, or lets it wait.
     pub(in crate::shard) fn reply_when_room(
@@ -81,51 +81,44 @@ impl Shard {
         operation: Box<Operation>,
         taken: oneshot::Sender<()>,
     ) -> Result<(), Fault> {
-        let mut request = Request { requester, operation, taken, bytes: ANSWER_BYTES_MAX, number: self.large_replies.count };
-        self.large_replies.count += 1;
+        let mut request = Request { requester, operation, taken, bytes: ANSWER_BYTES_MAX, number: self.leader.large_replies.count };
+        self.leader.large_replies.count += 1;
         // Usually there is room for the largest possible reply, and its size need not be estimated.
-        if !self.large_replies.are_enough() && self.has_room(&request) {
+        if !self.leader.large_replies.are_enough() && self.has_room(&request) {
             return self.make(request);
         }
         request.bytes = if let Operation::Peek(peek) = &*request.operation { self.peeked_bytes(peek) } else { 0 };
         if !self.has_room(&request) {
-            self.large_replies.blocked.push(request);
-        } else if self.large_replies.are_enough() && request.bytes > ALLOWANCE_BYTES {
-            self.large_replies.next.push_back(request);
+            self.leader.large_replies.blocked.push(request);
+        } else if self.leader.large_replies.are_enough() && request.bytes > ALLOWANCE_BYTES {
+            self.leader.jobs.push(requester.session, Box::new(request));
         } else {
             self.make(request)?;
         }
         Ok(())
     }
 
-    /// Begins a turn: answers what the last ones have left, as far as there is room.
-    pub(in crate::shard) fn resume_large_replies(&mut self) -> Result<(), Fault> {
-        self.large_replies.made = 0;
-        if self.large_replies.until_next_try() == Some(Duration::ZERO) {
-            self.large_replies.last_try = Some(runtime::now());
+    /// Begins a turn: turns a blocked request whose reply fits now into a job.
+    pub(in crate::shard) fn retry_large_replies(&mut self) {
+        self.leader.large_replies.made = 0;
+        if self.leader.large_replies.until_next_try() == Some(Duration::ZERO) {
+            self.leader.large_replies.last_try = Some(runtime::now());
             // Drop the requests of closed connections.
-            let mut blocked = std::mem::take(&mut self.large_replies.blocked);
+            let mut blocked = std::mem::take(&mut self.leader.large_replies.blocked);
             blocked.retain(|request| !request.taken.is_closed());
             blocked.sort_by_key(|request| request.number);
             // Search from both ends alternately, because the oldest requests may belong to clients that do not read.
-            let found = match self.large_replies.from_the_end {
+            let found = match self.leader.large_replies.from_the_end {
                 true => blocked.iter().rposition(|request| self.has_room(request)),
                 false => blocked.iter().position(|request| self.has_room(request)),
             };
             if let Some(at) = found {
-                self.large_replies.from_the_end = !self.large_replies.from_the_end;
-                self.large_replies.next.push_back(blocked.remove(at));
+                self.leader.large_replies.from_the_end = !self.leader.large_replies.from_the_end;
+                let request = blocked.remove(at);
+                self.leader.jobs.push(request.requester.session, Box::new(request));
             }
-            self.large_replies.blocked = blocked;
+            self.leader.large_replies.blocked = blocked;
         }
-        while !self.large_replies.are_enough()
-            && let Some(request) = self.large_replies.next.pop_front()
-        {
-            if !request.taken.is_closed() {
-                self.make(request)?;
-            }
-        }
-        Ok(())
     }
 
     fn has_room(&self, request: &Request) -> bool {
@@ -134,14 +127,14 @@ impl Shard {
 
     /// Makes an answer. If it turns out that there is no room for it, it is made again when there is.
     fn make(&mut self, mut request: Request) -> Result<(), Fault> {
-        let before = self.replies.len();
+        let before = self.leader.replies.len();
         self.operate(request.requester, &request.operation)?;
-        let bytes = self.replies[before..].iter().map(Reply::bytes).sum();
-        self.large_replies.made(bytes);
+        let bytes = self.leader.replies[before..].iter().map(Reply::bytes).sum();
+        self.leader.large_replies.made(bytes);
         request.bytes = bytes as u64;
         if !self.has_room(&request) {
-            self.replies.truncate(before);
-            self.large_replies.blocked.push(request);
+            self.leader.replies.truncate(before);
+            self.leader.large_replies.blocked.push(request);
         }
         Ok(())
     }

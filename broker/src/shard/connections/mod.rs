@@ -20,8 +20,8 @@ impl Shard {
     /// Sends the replies that waited for the commit.
     pub(super) fn answer(&mut self) -> Result<(), Fault> {
         self.note_format();
-        let mut replies = std::mem::take(&mut self.replies);
-        self.admin.answered += replies.len();
+        let mut replies = std::mem::take(&mut self.leader.replies);
+        self.leader.admin.answered += replies.len();
         let now = runtime::now();
         for reply in replies.drain(..) {
             match reply {
@@ -44,7 +44,7 @@ impl Shard {
                 }
             }
         }
-        self.replies = replies;
+        self.leader.replies = replies;
         Ok(())
     }
 
@@ -62,7 +62,7 @@ impl Shard {
         for item in reply.items {
             match item {
                 ItemReply::Stored { id, entry, at, replaced } => {
-                    let seq = self.firsts[entry] + u64::from(at);
+                    let seq = self.leader.firsts[entry] + u64::from(at);
                     reply::put_stored_result(&mut results, id, Some(seq), reply.schema_version, replaced.then_some(Mark::Replaced));
                 }
                 ItemReply::Delayed { id, replaced } => {
@@ -110,31 +110,32 @@ impl Shard {
         let now = self.clock.now();
         self.admin().client_gone(session, now);
         self.forget_fetches(session);
-        self.backups.closed(session);
-        self.dumps.closed(session);
+        self.leader.jobs.end(session);
+        self.leader.backups.closed(session);
+        self.leader.dumps.closed(session);
         if !graceful {
             self.mark_lost_consumers(session);
         }
-        self.filters.tails.closed(session);
-        for proposal in self.dispatch.disconnect(&self.state, now, session, graceful) {
+        self.leader.filters.tails.closed(session);
+        for proposal in self.leader.dispatch.disconnect(&self.state, now, session, graceful) {
             self.admin().note_failure(&proposal, "");
             self.propose(now, proposal);
         }
         // The outbox is closed behind the replies that still wait for the commit.
-        self.replies.push(Reply::End(session));
+        self.leader.replies.push(Reply::End(session));
     }
 
     /// Pauses deliveries to a connection that has much left to read, until it catches up.
     pub(super) fn hold_back(&mut self, session: SessionId) {
         if self.sessions.get(session).is_some_and(|session| session.outbox.falls_behind()) {
-            self.dispatch.throttle(session);
+            self.leader.dispatch.throttle(session);
         }
     }
 
     /// Notes a sign of life. It does not count while the client has unread frames, because the client would only get more of them.
     pub(super) fn heard(&mut self, session: SessionId) {
-        if self.dispatch.is_throttled(session) && self.sessions.get(session).is_none_or(|session| session.outbox.has_read()) {
-            self.dispatch.heard(session);
+        if self.leader.dispatch.is_throttled(session) && self.sessions.get(session).is_none_or(|session| session.outbox.has_read()) {
+            self.leader.dispatch.heard(session);
         }
     }
 }

@@ -22,8 +22,6 @@ pub(in crate::shard) struct Session {
     pub(in crate::shard) schema_events: bool,
     /// Something was appended this turn.
     touched: bool,
-    /// Its commands wait, in order, for a checkpoint to make room.
-    pub(in crate::shard) holding: bool,
     /// Answers to it that wait for batches under way.
     pub(in crate::shard) awaited: usize,
     pub(in crate::shard) transit: Transit,
@@ -60,7 +58,6 @@ impl Sessions {
                 client,
                 schema_events,
                 touched: false,
-                holding: false,
                 awaited: 0,
                 transit,
                 format: Format::FIRST,

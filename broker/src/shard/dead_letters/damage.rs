@@ -53,7 +53,7 @@ impl Shard {
             if space == Space::Delayed {
                 // The position that it gets must be known.
                 self.write()?;
-                self.pending.clear();
+                self.leader.pending.clear();
             }
             self.make_room(2 * DEAD_LETTER_OVERHEAD_BYTES)?;
             self.dead_letter_one(queue, space, number, &damage);

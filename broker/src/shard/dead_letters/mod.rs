@@ -94,7 +94,7 @@ impl Shard {
     /// earlier entry of the same batch removes one, the state skips its dead letter.
     pub(super) fn write_dead_letters(&mut self) -> Result<(), Fault> {
         let mut by_group: BTreeMap<(QueueId, Option<GroupId>), Vec<DeadLetter>> = BTreeMap::new();
-        self.postponed.admitted_bytes = 0;
+        self.leader.postponed.admitted_bytes = 0;
         for dead_letter in self.log.take_dead_letters() {
             by_group.entry((dead_letter.queue, dead_letter.group)).or_default().push(dead_letter);
         }

@@ -51,46 +51,46 @@ impl Shard {
     pub(in crate::shard) fn propose_dead_letter(&mut self, now: Millis, dead_letter: DeadLetter) {
         // A consumer may wait for the commit. Nobody waits for what the broker has found by itself.
         let is_awaited = matches!(dead_letter.reason, Reason::Rejected | Reason::MaxDeliveries);
-        let is_its_turn = is_awaited || self.postponed.line.is_empty() && self.postponed.admitted_bytes < MOVED_BYTES;
+        let is_its_turn = is_awaited || self.leader.postponed.line.is_empty() && self.leader.postponed.admitted_bytes < MOVED_BYTES;
         if is_its_turn && self.has_room_for(Write::DeadLetter) {
             return self.admit_to_batch(now, dead_letter);
         }
-        self.postponed.memory_bytes += memory_bytes(&dead_letter);
-        self.dispatch.postpone(&dead_letter, self.postponed.memory_bytes <= MEMORY_BYTES_MAX);
-        self.postponed.line.push_back(dead_letter);
+        self.leader.postponed.memory_bytes += memory_bytes(&dead_letter);
+        self.leader.dispatch.postpone(&dead_letter, self.leader.postponed.memory_bytes <= MEMORY_BYTES_MAX);
+        self.leader.postponed.line.push_back(dead_letter);
     }
 
     fn admit_to_batch(&mut self, now: Millis, dead_letter: DeadLetter) {
         let facts = self.state.queue(dead_letter.queue).and_then(|queue| queue.messages().get(dead_letter.seq));
-        self.postponed.admitted_bytes += facts.map_or(0, |facts| facts.size as usize) + dead_letter.error.len() + HEADER_BYTES;
+        self.leader.postponed.admitted_bytes += facts.map_or(0, |facts| facts.size as usize) + dead_letter.error.len() + HEADER_BYTES;
         self.log.propose(now, Proposal::DeadLetter(Box::new(dead_letter)));
     }
 
     /// Whether dead letters wait and have room.
     pub(in crate::shard) fn may_resume_dead_letters(&self) -> bool {
-        !self.postponed.line.is_empty() && self.has_room_for(Write::DeadLetter)
+        !self.leader.postponed.line.is_empty() && self.has_room_for(Write::DeadLetter)
     }
 
     /// Adds dead letters that wait to the batch, as many as one turn takes.
     pub(in crate::shard) fn resume_dead_letters(&mut self, now: Millis) {
         for _ in 0..MESSAGES_PER_ENTRY_MAX {
-            if !self.may_resume_dead_letters() || self.postponed.admitted_bytes >= MOVED_BYTES {
+            if !self.may_resume_dead_letters() || self.leader.postponed.admitted_bytes >= MOVED_BYTES {
                 return;
             }
-            let Some(dead_letter) = self.postponed.line.pop_front() else { return };
-            self.postponed.memory_bytes -= memory_bytes(&dead_letter);
+            let Some(dead_letter) = self.leader.postponed.line.pop_front() else { return };
+            self.leader.postponed.memory_bytes -= memory_bytes(&dead_letter);
             if self.is_still_due(&dead_letter) {
                 self.admit_to_batch(now, dead_letter);
             }
-            if self.postponed.line.is_empty() {
-                self.postponed.line = VecDeque::new();
-                self.dispatch.resume_expiry(now);
+            if self.leader.postponed.line.is_empty() {
+                self.leader.postponed.line = VecDeque::new();
+                self.leader.dispatch.resume_expiry(now);
             }
         }
     }
 
     fn is_still_due(&self, dead_letter: &DeadLetter) -> bool {
-        self.dispatch.is_postponed(dead_letter)
+        self.leader.dispatch.is_postponed(dead_letter)
             && self.state.queue(dead_letter.queue).is_some_and(|queue| queue.messages().has(dead_letter.seq))
     }
 
@@ -99,6 +99,6 @@ impl Shard {
         if self.has_room_for(Write::DeadLetter) {
             return 0;
         }
-        self.postponed.line.iter().filter(|dead_letter| self.is_still_due(dead_letter)).count() as u64
+        self.leader.postponed.line.iter().filter(|dead_letter| self.is_still_due(dead_letter)).count() as u64
     }
 }

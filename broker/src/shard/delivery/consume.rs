@@ -30,18 +30,18 @@ impl Shard {
         }
         match self.open_subscription(requester, consume)? {
             Ok(ack) => {
-                self.frames.subscribed.extend(self.state.queue_named(&consume.queue).map(|queue| queue.id));
+                self.leader.frames.subscribed.extend(self.state.queue_named(&consume.queue).map(|queue| queue.id));
                 let key = SubscriptionKey { session: requester.session, number: consume.subscription.into() };
                 let end = self.state.queue_named(&consume.queue).map_or(0, Queue::next_seq);
                 if requester.request_id.is_some() && self.is_preparing(self.clock.now(), key, end) {
-                    self.frames.unanswered.insert(key, (requester, self.completed(consume, ack), end));
+                    self.leader.frames.unanswered.insert(key, (requester, self.completed(consume, ack), end));
                 } else {
                     self.agree(requester, consume, ack);
                 }
             }
             Err(error) => {
                 let error = wire::Error { subscription: Some(consume.subscription), ..error };
-                self.replies.push(reply::error(requester, &error));
+                self.leader.replies.push(reply::error(requester, &error));
             }
         }
         Ok(())
@@ -49,7 +49,7 @@ impl Shard {
 
     /// Answers a CONSUME of any role.
     pub(super) fn agree(&mut self, requester: Requester, consume: &wire::Consume, ack: wire::ConsumeAck) {
-        self.replies.push(reply::frame(requester, Opcode::ConsumeAck, &self.completed(consume, ack)));
+        self.leader.replies.push(reply::frame(requester, Opcode::ConsumeAck, &self.completed(consume, ack)));
     }
 
     fn completed(&self, consume: &wire::Consume, ack: wire::ConsumeAck) -> wire::ConsumeAck {
@@ -59,7 +59,7 @@ impl Shard {
 
     /// Sends the CONSUME_ACK of a subscription that has waited for its group to sort. No other frame of it may leave before.
     pub(super) fn agree_late(&mut self, key: SubscriptionKey) {
-        if let Some((requester, ack, _)) = self.frames.unanswered.remove(&key) {
+        if let Some((requester, ack, _)) = self.leader.frames.unanswered.remove(&key) {
             self.send(key.session, |out| encode_frame(out, Opcode::ConsumeAck, requester.request_id, &ack));
         }
     }
@@ -96,16 +96,16 @@ impl Shard {
             Subscribe { group, bounds: bounds(consume), concurrency: or_default(consume.concurrency, 1), visibility_timeout_ms };
         let group = queue.groups()[&group.group].name.clone();
         let made_for = MadeFor { contract: &consume.contract, reads: consume.reads.as_ref() };
-        self.admin.clients.consumed(requester.session, queue.id, &group, made_for, self.clock.now());
-        let group_existed = !self.new_queues.has_made_group;
+        self.leader.admin.clients.consumed(requester.session, queue.id, &group, made_for, self.clock.now());
+        let group_existed = !self.leader.waiting.has_made_group;
         let ack =
             wire::ConsumeAck { subscription: consume.subscription, group, group_existed, visibility_timeout_ms, contract_unknown: false };
-        let opened = self.dispatch.subscribe(key, &subscribe);
+        let opened = self.leader.dispatch.subscribe(key, &subscribe);
         if opened.is_ok() && consume.adaptive {
-            self.dispatch.adapt(key);
+            self.leader.dispatch.adapt(key);
         }
         if opened.is_ok() && consume.follows_controls {
-            self.dispatch.follow_controls(&self.state, self.clock.now(), key);
+            self.leader.dispatch.follow_controls(&self.state, self.clock.now(), key);
         }
         Ok(opened.map(|()| ack).map_err(|rejection| reply::refusal(&rejection)))
     }
@@ -154,7 +154,7 @@ impl Shard {
         let bounds =
             Bounds { messages: credit.prefetch.min(PREFETCH_MAX), bytes: or_default(credit.prefetch_bytes, PREFETCH_BYTES_DEFAULT) };
         // Credit may arrive for a subscription that has just ended. That is no error.
-        let _ = self.dispatch.credit(key, bounds) || self.parts.calls.credit(key, bounds);
+        let _ = self.leader.dispatch.credit(key, bounds) || self.parts.calls.credit(key, bounds);
     }
 
     pub(in crate::shard) fn unsubscribe(&mut self, requester: Requester, unsubscribe: &wire::Unsubscribe) {
@@ -162,8 +162,8 @@ impl Shard {
         let keep = unsubscribe.keep_leases;
         self.agree_late(key);
         self.mark_leaving_consumer(key);
-        self.filters.tails.ended(key);
-        self.replies.push(if self.dispatch.unsubscribe(key, keep) || self.parts.calls.unsubscribe(key, keep) {
+        self.leader.filters.tails.ended(key);
+        self.leader.replies.push(if self.leader.dispatch.unsubscribe(key, keep) || self.parts.calls.unsubscribe(key, keep) {
             let ended = wire::SubscriptionEnded { subscription: unsubscribe.subscription, reason: None };
             reply::frame(requester, Opcode::SubscriptionEnded, &ended)
         } else {
@@ -188,29 +188,29 @@ impl Shard {
                 }
                 if is_snooze {
                     check_snooze(settle.delay_ms)?;
-                    let snoozed = self.dispatch.snooze(&self.state, now, requester.session, id, settle.delay_ms);
+                    let snoozed = self.leader.dispatch.snooze(&self.state, now, requester.session, id, settle.delay_ms);
                     // It goes straight into the batch, because nothing counts it as a failure.
                     return snoozed.map(|proposal| self.log.propose(now, proposal)).map_err(|rejection| reply::refusal(&rejection));
                 }
                 let outcome = match opcode {
-                    Opcode::Ack => self.dispatch.ack(requester.session, id).map(Some).inspect(|_| self.traces.acking(id)),
-                    Opcode::Nack => self.dispatch.nack(&self.state, now, requester.session, id, settle.delay_ms, reason).map(Some),
-                    Opcode::Reject => self.dispatch.reject(&self.state, now, requester.session, id, reason).map(Some),
-                    Opcode::Release => self.dispatch.release(requester.session, id).map(|()| None),
+                    Opcode::Ack => self.leader.dispatch.ack(requester.session, id).map(Some).inspect(|_| self.traces.acking(id)),
+                    Opcode::Nack => self.leader.dispatch.nack(&self.state, now, requester.session, id, settle.delay_ms, reason).map(Some),
+                    Opcode::Reject => self.leader.dispatch.reject(&self.state, now, requester.session, id, reason).map(Some),
+                    Opcode::Release => self.leader.dispatch.release(requester.session, id).map(|()| None),
                     _ => {
                         let length = settle.visibility_timeout_ms.min(VISIBILITY_TIMEOUT_MS_MAX);
-                        self.dispatch.note_progress(now, requester.session, id, settle.waiting);
-                        self.dispatch.extend(now, requester.session, id, length).map(|()| None)
+                        self.leader.dispatch.note_progress(now, requester.session, id, settle.waiting);
+                        self.leader.dispatch.extend(now, requester.session, id, length).map(|()| None)
                     }
                 };
                 let Some(mut proposal) = outcome.map_err(|rejection| reply::refusal(&rejection))? else { return Ok(()) };
                 if let Proposal::DeadLetter(dead_letter) = &mut proposal {
                     stack.clone_into(&mut dead_letter.stack);
                 }
-                let waiting = self.postponed.len();
+                let waiting = self.leader.postponed.len();
                 self.admin().note_failure(&proposal, reason);
                 self.propose(now, proposal);
-                if self.postponed.len() > waiting { Err(crate::shard::dead_letters::postponed::not_written_yet()) } else { Ok(()) }
+                if self.leader.postponed.len() > waiting { Err(crate::shard::dead_letters::postponed::not_written_yet()) } else { Ok(()) }
             });
             match outcome {
                 Ok(()) => settled += 1,
@@ -233,24 +233,24 @@ impl Shard {
         }
         if settle.confirm {
             let opcode = if opcode == Opcode::ExtendVisibility { Opcode::ExtendVisibilityAck } else { Opcode::Settled };
-            self.replies.push(reply::frame(requester, opcode, &wire::Settled { settled, refused }));
+            self.leader.replies.push(reply::frame(requester, opcode, &wire::Settled { settled, refused }));
         }
     }
 
     /// Tells consumers, waiting fetches and readers whose group or queue is gone.
     pub(in crate::shard) fn end_subscriptions(&mut self) {
-        for key in self.dispatch.take_ended() {
+        for key in self.leader.dispatch.take_ended() {
             let reason = ErrorCode::GroupNotFound.with("the group or its queue was deleted");
             if key.is_pull() { self.fail_fetch(key, &reason) } else { self.end_subscription(key, reason) }
         }
-        for key in self.dispatch.take_ended_readers() {
+        for key in self.leader.dispatch.take_ended_readers() {
             self.end_subscription(key, ErrorCode::QueueNotFound.with("the queue was deleted"));
         }
     }
 
     fn end_subscription(&mut self, key: SubscriptionKey, reason: wire::Error) {
         self.agree_late(key);
-        self.filters.tails.ended(key);
+        self.leader.filters.tails.ended(key);
         let ended = wire::SubscriptionEnded { subscription: wire_number(key), reason: Some(reason) };
         self.send(key.session, |out| encode_frame(out, Opcode::SubscriptionEnded, None, &ended));
     }

@@ -154,7 +154,7 @@ impl Shard {
             Ok(fetch) => Reply::Fetch(fetch),
             Err(error) => reply::error(requester, &error),
         };
-        self.replies.push(reply);
+        self.leader.replies.push(reply);
     }
 
     fn plan_fetch(&mut self, requester: Requester, fetch: &wire::Fetch, receipts: Option<WithReceipts>) -> Result<Fetch, wire::Error> {
@@ -168,7 +168,7 @@ impl Shard {
         let group = self.consumer_group(requester.session, queue, &fetch.group)?;
         let found = self.state.queue(queue).expect("just found or created");
         let made_for = MadeFor { contract: &fetch.contract, reads: fetch.reads.as_ref() };
-        self.admin.clients.consumed(requester.session, queue, &found.groups()[&group.group].name, made_for, self.clock.now());
+        self.leader.admin.clients.consumed(requester.session, queue, &found.groups()[&group.group].name, made_for, self.clock.now());
         let rules = found.rules(&found.groups()[&group.group]);
         let bounds = Bounds { messages: fetch.max.max(1), bytes: u64::from(MAX_FRAME_BYTES) };
         let visibility_timeout_ms = match receipts {
@@ -185,7 +185,7 @@ impl Shard {
         if fetch.max > FETCH_MAX {
             return Err(ErrorCode::InvalidArgument.with(format!("max is {}, at most {FETCH_MAX} is possible", fetch.max)));
         }
-        if fetch.wait_ms > 0 && self.fetches.of(requester.session).count() >= WAITING_MAX {
+        if fetch.wait_ms > 0 && self.leader.fetches.of(requester.session).count() >= WAITING_MAX {
             let text = format!("{WAITING_MAX} fetches of this connection wait already; wait for one of them, or send CANCEL");
             return Err(ErrorCode::Overloaded.with(text).retry_after_ms(1_000));
         }
@@ -195,8 +195,8 @@ impl Shard {
     /// Answers a fetch in its place among the replies, or lets it wait.
     pub(in crate::shard) fn begin_fetch(&mut self, mut fetch: Fetch) -> Result<(), Fault> {
         let can_wait = fetch.requester.request_id.is_some();
-        if self.large_replies.are_enough() && can_wait {
-            self.fetches.postponed.push(fetch);
+        if self.leader.large_replies.are_enough() && can_wait {
+            self.leader.fetches.postponed.push(fetch);
             return Ok(());
         }
         let outbox = self.sessions.get(fetch.requester.session).map(|session| &session.outbox);
@@ -211,46 +211,46 @@ impl Shard {
             self.send(requester.session, |out| encode_frame(out, Opcode::Error, None, &error));
             return Ok(());
         }
-        let key = self.fetches.begin(requester.session);
+        let key = self.leader.fetches.begin(requester.session);
         if self.state.queue(subscribe.group.queue).is_none_or(|queue| !queue.groups().contains_key(&subscribe.group.group)) {
             let error = ErrorCode::GroupNotFound.with("the group or its queue was deleted");
             self.send(requester.session, |out| encode_frame(out, Opcode::Error, requester.request_id, &error));
             return Ok(());
         }
         match fetch.receipts {
-            None => self.dispatch.open_pull(key, subscribe, *detached),
-            Some(with) => self.dispatch.open_pull_with_receipts(key, subscribe, with.runs),
+            None => self.leader.dispatch.open_pull(key, subscribe, *detached),
+            Some(with) => self.leader.dispatch.open_pull_with_receipts(key, subscribe, with.runs),
         }
         let now = self.clock.now();
         if is_behind {
             // It gets something when its client has caught up.
-            self.dispatch.throttle(requester.session);
-            self.fetches.wait(key, &fetch, until.unwrap_or(now + BEHIND_WAIT_MS));
+            self.leader.dispatch.throttle(requester.session);
+            self.leader.fetches.wait(key, &fetch, until.unwrap_or(now + BEHIND_WAIT_MS));
             return Ok(());
         }
         self.run_group_filters()?;
-        while self.dispatch.is_sorting(&self.state, now, key) {
+        while self.leader.dispatch.is_sorting(&self.state, now, key) {
             if can_wait {
-                self.dispatch.close_pull(key);
-                self.fetches.postponed.push(fetch);
+                self.leader.dispatch.close_pull(key);
+                self.leader.fetches.postponed.push(fetch);
                 return Ok(());
             }
             // Without a request id the answer must keep its place among the replies.
-            self.dispatch.next_step();
+            self.leader.dispatch.next_step();
         }
         let mut fetched = Deliveries::default();
         let mut messages = 0;
-        while let Some(delivery) = self.dispatch.pull(&self.state, now, key) {
+        while let Some(delivery) = self.leader.dispatch.pull(&self.state, now, key) {
             messages += u64::from(if fetch.receipts.is_some() {
                 self.put_with_receipt(now, subscribe.group, &delivery, &mut fetched.bytes)?
             } else {
                 self.payloads.with(delivery.queue, delivery.seq, |stored| put_fetched(&mut fetched, &delivery, stored))?.is_some()
             });
         }
-        if messages == 0 && self.dispatch.is_filtering(&self.state, now, key, end) {
-            self.dispatch.close_pull(key);
+        if messages == 0 && self.leader.dispatch.is_filtering(&self.state, now, key, end) {
+            self.leader.dispatch.close_pull(key);
             if can_wait {
-                self.fetches.postponed.push(fetch);
+                self.leader.fetches.postponed.push(fetch);
             } else {
                 let text = "the filter of the group is still reading its messages; try again, or give the fetch a request id";
                 let error = ErrorCode::Overloaded.with(text).retry_after_ms(BEHIND_RETRY_MS);
@@ -259,17 +259,17 @@ impl Shard {
             return Ok(());
         }
         self.parts.metrics.consumed.add(messages);
-        self.large_replies.made(fetched.bytes.len());
+        self.leader.large_replies.made(fetched.bytes.len());
         match until {
-            Some(until) if messages == 0 => self.fetches.wait(key, &fetch, *until),
+            Some(until) if messages == 0 => self.leader.fetches.wait(key, &fetch, *until),
             _ => self.end_fetch(now, key, *requester, &fetched),
         }
         Ok(())
     }
 
     fn end_fetch(&mut self, now: Millis, key: SubscriptionKey, requester: Requester, fetched: &Deliveries) {
-        self.dispatch.close_pull(key);
-        if self.fetches.leased.hold(requester, &fetched.bytes) {
+        self.leader.dispatch.close_pull(key);
+        if self.leader.fetches.leased.hold(requester, &fetched.bytes) {
             return;
         }
         self.send(requester.session, |out| encode_payload_frame(out, Opcode::Fetched, requester.request_id, &fetched.bytes));
@@ -278,12 +278,12 @@ impl Shard {
 
     /// Answers the fetches that this turn's deliveries have brought something.
     pub(super) fn answer_fetches(&mut self, now: Millis) -> Result<(), Fault> {
-        for key in std::mem::take(&mut self.fetches.filled) {
-            let Some(mut waiting) = self.fetches.take(key) else { continue };
+        for key in std::mem::take(&mut self.leader.fetches.filled) {
+            let Some(mut waiting) = self.leader.fetches.take(key) else { continue };
             if let Some((group, mut deliveries)) = waiting.for_receipts {
                 // While other fetches wait too, it was not asked again for the rest of its run.
                 let given = deliveries.len();
-                deliveries.extend(std::iter::from_fn(|| self.dispatch.pull(&self.state, now, key)));
+                deliveries.extend(std::iter::from_fn(|| self.leader.dispatch.pull(&self.state, now, key)));
                 self.parts.metrics.consumed.add((deliveries.len() - given) as u64);
                 for delivery in &deliveries {
                     self.put_with_receipt(now, group, delivery, &mut waiting.fetched.bytes)?;
@@ -296,11 +296,11 @@ impl Shard {
 
     /// Answers the fetches whose time is up.
     pub(in crate::shard) fn expire_fetches(&mut self, now: Millis) {
-        while let Some(&(_, key)) = self.fetches.deadlines.first().filter(|(until, _)| *until <= now) {
-            let waiting = self.fetches.take(key).expect("a deadline is a waiting fetch's");
-            if self.dispatch.is_sorting(&self.state, now, key) {
+        while let Some(&(_, key)) = self.leader.fetches.deadlines.first().filter(|(until, _)| *until <= now) {
+            let waiting = self.leader.fetches.take(key).expect("a deadline is a waiting fetch's");
+            if self.leader.dispatch.is_sorting(&self.state, now, key) {
                 // Nobody knows yet whether there is a message.
-                self.fetches.put_back(key, Waiting { until: now + 1, ..waiting });
+                self.leader.fetches.put_back(key, Waiting { until: now + 1, ..waiting });
             } else {
                 self.end_fetch(now, key, waiting.requester, &Deliveries::default());
             }
@@ -309,8 +309,8 @@ impl Shard {
 
     /// Ends a fetch that waits with an error; its pull is gone, or goes now.
     pub(super) fn fail_fetch(&mut self, key: SubscriptionKey, error: &wire::Error) {
-        if let Some(Waiting { requester, .. }) = self.fetches.take(key) {
-            self.dispatch.close_pull(key);
+        if let Some(Waiting { requester, .. }) = self.leader.fetches.take(key) {
+            self.leader.dispatch.close_pull(key);
             self.send(requester.session, |out| encode_frame(out, Opcode::Error, requester.request_id, error));
         }
     }
@@ -319,7 +319,7 @@ impl Shard {
     pub(in crate::shard) fn cancel(&mut self, session: SessionId, cancel: wire::Cancel) {
         let is_meant = |requester: &Requester| requester.session == session && requester.request_id == Some(cancel.request_id);
         let cancelled = ErrorCode::Cancelled.with("the client sent CANCEL");
-        for reply in self.pipeline.replies().chain([&mut self.replies]).flatten() {
+        for reply in self.leader.pipeline.replies().chain([&mut self.leader.replies]).flatten() {
             if let Reply::Fetch(fetch) = reply
                 && is_meant(&fetch.requester)
             {
@@ -327,12 +327,12 @@ impl Shard {
                 return;
             }
         }
-        if let Some(at) = self.fetches.postponed.iter().position(|fetch| is_meant(&fetch.requester)) {
-            let fetch = self.fetches.postponed.remove(at);
-            self.replies.push(reply::error(fetch.requester, &cancelled));
+        if let Some(at) = self.leader.fetches.postponed.iter().position(|fetch| is_meant(&fetch.requester)) {
+            let fetch = self.leader.fetches.postponed.remove(at);
+            self.leader.replies.push(reply::error(fetch.requester, &cancelled));
             return;
         }
-        let meant = self.fetches.of(session).find(|(_, waiting)| is_meant(&waiting.requester)).map(|(key, _)| key);
+        let meant = self.leader.fetches.of(session).find(|(_, waiting)| is_meant(&waiting.requester)).map(|(key, _)| key);
         if let Some(key) = meant {
             self.fail_fetch(key, &cancelled);
         }
@@ -340,13 +340,13 @@ impl Shard {
 
     /// Drops the fetches of a closed connection. Dispatch ends their pulls.
     pub(in crate::shard) fn forget_fetches(&mut self, session: SessionId) {
-        for replies in self.pipeline.replies().chain([&mut self.replies]) {
+        for replies in self.leader.pipeline.replies().chain([&mut self.leader.replies]) {
             replies.retain(|reply| !matches!(reply, Reply::Fetch(fetch) if fetch.requester.session == session));
         }
-        self.fetches.postponed.retain(|fetch| fetch.requester.session != session);
-        let keys: Vec<_> = self.fetches.of(session).map(|(key, _)| key).collect();
+        self.leader.fetches.postponed.retain(|fetch| fetch.requester.session != session);
+        let keys: Vec<_> = self.leader.fetches.of(session).map(|(key, _)| key).collect();
         for key in keys {
-            self.fetches.take(key);
+            self.leader.fetches.take(key);
         }
     }
 }

@@ -18,7 +18,7 @@ impl Shard {
 
     /// Refuses a detached lease of a group for which the token may not consume. Other leases belong to their connection.
     pub(super) fn check_lease(&self, session: SessionId, opcode: Opcode, id: LeaseId) -> Result<(), wire::Error> {
-        let (Some(key), Some(who)) = (self.dispatch.group_of_detached(id), self.limited_token(session)) else { return Ok(()) };
+        let (Some(key), Some(who)) = (self.leader.dispatch.group_of_detached(id), self.limited_token(session)) else { return Ok(()) };
         let Some((queue, group)) = self.state.queue(key.queue).and_then(|queue| Some((queue, queue.groups().get(&key.group)?))) else {
             return Ok(());
         };

@@ -81,17 +81,17 @@ impl Shard {
         self.run_group_filters()?;
         self.send_notices();
         let now = self.clock.now();
-        for (key, end) in self.frames.unanswered.iter().map(|(key, (_, _, end))| (*key, *end)).collect::<Vec<_>>() {
+        for (key, end) in self.leader.frames.unanswered.iter().map(|(key, (_, _, end))| (*key, *end)).collect::<Vec<_>>() {
             if !self.is_preparing(now, key, end) {
                 self.agree_late(key);
-                self.frames.subscribed.extend(self.dispatch.queue_of_subscription(key));
+                self.leader.frames.subscribed.extend(self.leader.dispatch.queue_of_subscription(key));
             }
         }
-        let subscribed = std::mem::take(&mut self.frames.subscribed);
+        let subscribed = std::mem::take(&mut self.leader.frames.subscribed);
         let (mut delivered, mut delivered_bytes, mut scattered) = (0, 0, Vec::new());
         while delivered < DELIVERIES_PER_TURN && delivered_bytes < BYTES_PER_TURN {
             let is_ready = &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
-            let Some(delivery) = self.dispatch.next_delivery(&self.state, now, is_ready) else { break };
+            let Some(delivery) = self.leader.dispatch.next_delivery(&self.state, now, is_ready) else { break };
             delivered += 1;
             self.latencies.delivered(&delivery, now);
             self.activities.of(delivery.queue).delivered += 1;
@@ -112,7 +112,7 @@ impl Shard {
         let (mut read, mut read_bytes) = (0, 0);
         while read < READINGS_PER_TURN && read_bytes < BYTES_PER_TURN && !self.tails_have_enough() {
             let is_ready = &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
-            let Some(reading) = self.dispatch.next_reading(&self.state, is_ready) else { break };
+            let Some(reading) = self.leader.dispatch.next_reading(&self.state, is_ready) else { break };
             if !self.reader_takes(&reading)? {
                 continue;
             }
@@ -122,26 +122,26 @@ impl Shard {
             read_bytes += self.put_message(now, reading.subscription, (reading.queue, reading.seq), None, put)?;
         }
         self.parts.metrics.consumed.add((delivered + read) as u64);
-        let order = std::mem::take(&mut self.frames.order);
+        let order = std::mem::take(&mut self.leader.frames.order);
         for key in &order {
-            if let Some(frame) = self.frames.frames.remove(key) {
+            if let Some(frame) = self.leader.frames.frames.remove(key) {
                 self.send_frame(now, *key, frame);
             }
         }
-        self.frames.order = order;
-        self.frames.order.clear();
+        self.leader.frames.order = order;
+        self.leader.frames.order.clear();
         // These may name messages of this turn.
         self.send_notices();
         self.report_to_tails();
         let has_found_damage = !self.payloads.damages.is_empty();
         let are_many = delivered == DELIVERIES_PER_TURN || read == READINGS_PER_TURN || self.tails_have_enough();
-        self.frames.has_more = are_many || delivered_bytes.max(read_bytes) >= BYTES_PER_TURN || has_found_damage;
+        self.leader.frames.has_more = are_many || delivered_bytes.max(read_bytes) >= BYTES_PER_TURN || has_found_damage;
         Ok(())
     }
 
     /// Whether a consumer's group needs further steps to know if there is a message for it below `end`.
     fn is_preparing(&mut self, now: Millis, key: SubscriptionKey, end: Seq) -> bool {
-        self.dispatch.is_sorting(&self.state, now, key) || self.dispatch.is_filtering(&self.state, now, key, end)
+        self.leader.dispatch.is_sorting(&self.state, now, key) || self.leader.dispatch.is_filtering(&self.state, now, key, end)
     }
 
     /// Takes deliveries whose messages are far from each other in the store, as with many lanes, and reads them together. Returns their bytes.
@@ -158,7 +158,7 @@ impl Shard {
             self.payloads.with(delivery.queue, delivery.seq, |stored| traces.delivering(queue, delivery, stored))?;
         }
         if delivery.subscription.is_pull() {
-            let fetches = &mut self.fetches;
+            let fetches = &mut self.leader.fetches;
             if !fetches.keep_for_receipt(delivery) {
                 self.payloads.with(delivery.queue, delivery.seq, |stored| fetches.put(delivery, stored))?;
             }
@@ -177,7 +177,7 @@ impl Shard {
         lease: Option<u64>,
         put: impl FnOnce(&mut Vec<u8>, &[u8]),
     ) -> Result<usize, Fault> {
-        let frames = &mut self.frames;
+        let frames = &mut self.leader.frames;
         let frame = frames.frames.entry(key).or_insert_with(|| {
             frames.order.push(key);
             let mut frame = frames.spare.pop().unwrap_or_default();
@@ -194,11 +194,11 @@ impl Shard {
             let is_alone = frame.bytes.len() + REPORT_BEGUN_BYTES > MAX_FRAME_BYTES as usize;
             let (alone, its_lease) = if is_alone { (frame.bytes.split_off(before), frame.leases.pop()) } else { (Vec::new(), None) };
             self.send_frame(now, key, frame);
-            let mut next = self.frames.spare.pop().unwrap_or_default();
+            let mut next = self.leader.frames.spare.pop().unwrap_or_default();
             begin_frame(&mut next.bytes, key);
             next.bytes.extend_from_slice(&alone);
             next.leases.extend(its_lease);
-            self.frames.frames.insert(key, next);
+            self.leader.frames.frames.insert(key, next);
         }
         Ok(bytes)
     }
@@ -207,7 +207,7 @@ impl Shard {
         // A frame that was just begun names the subscription only.
         if frame.bytes.len() > 1 + varint_len(key.number) {
             self.agree_late(key);
-            if self.dispatch.wants_reports(key) {
+            if self.leader.dispatch.wants_reports(key) {
                 field_varint(&mut frame.bytes, DELIVER_REPORT_BEGUN, 1);
             }
             let unread = self.send(key.session, |out| encode_payload_frame(out, Opcode::Message, None, &frame.bytes));
@@ -216,10 +216,10 @@ impl Shard {
                 self.hold_back(key.session);
             }
         }
-        if frame.bytes.capacity() <= 2 * DELIVER_BYTES && self.frames.spare.len() < SPARE_FRAMES_MAX {
+        if frame.bytes.capacity() <= 2 * DELIVER_BYTES && self.leader.frames.spare.len() < SPARE_FRAMES_MAX {
             frame.bytes.clear();
             frame.leases.clear();
-            self.frames.spare.push(frame);
+            self.leader.frames.spare.push(frame);
         }
     }
 
@@ -240,7 +240,7 @@ impl Shard {
                 (queue.id, seqs.take_while(fits).collect::<Vec<_>>())
             }
             Err(error) => {
-                self.replies.push(reply::error(requester, &error));
+                self.leader.replies.push(reply::error(requester, &error));
                 return Ok(());
             }
         };
@@ -250,7 +250,7 @@ impl Shard {
         }
         let mut bytes = Vec::with_capacity(fetched.len() + 16);
         encode_payload_frame(&mut bytes, Opcode::Fetched, requester.request_id, &fetched);
-        self.replies.push(reply::Reply::Frames { session: requester.session, bytes });
+        self.leader.replies.push(reply::Reply::Frames { session: requester.session, bytes });
         Ok(())
     }
 }

@@ -12,6 +12,7 @@ use rustc_hash::FxHashSet;
 use super::consume::check_consume;
 use crate::session::Operation;
 use crate::shard::lookup::{check_name, start_of};
+use crate::shard::waiting::Queued;
 use crate::shard::{Command, Fault, Shard};
 
 /// What a request names.
@@ -74,28 +75,32 @@ impl Shard {
         (is_valid && self.sessions.get(command.session()?).is_some()).then_some(missing)
     }
 
-    /// Creates the groups of the first of these commands, as long as they cannot affect each other. Says for each of them whether it has
-    /// created its group. The list is empty if the first command needs no new group.
-    pub(in crate::shard) fn create_groups(&mut self, commands: &[Command]) -> Result<Vec<bool>, Fault> {
-        if commands.first().is_none_or(|first| !matches!(self.missing(first), Some(Missing::Group(..)))) {
-            return Ok(Vec::new());
+    /// Creates the groups of the first of these commands, as long as they cannot affect each other. Returns how many commands
+    /// can run now: 0 if the first one needs no new group.
+    pub(in crate::shard) fn create_groups(&mut self, commands: &mut [Queued]) -> Result<usize, Fault> {
+        let is_next = |command| self.leader.waiting.ahead_of(command).is_none();
+        if !commands
+            .first()
+            .is_some_and(|first| is_next(&first.command) && matches!(self.missing(&first.command), Some(Missing::Group(..))))
+        {
+            return Ok(0);
         }
         // A group that starts at the end starts behind what was published before it.
         self.commit()?;
-        let (mut creators, mut made) = (Vec::new(), 0);
+        let (mut prepared, mut made) = (0, 0);
         let (mut queues, mut groups, mut subscriptions) = (FxHashSet::default(), FxHashSet::default(), FxHashSet::default());
-        for command in commands {
+        for Queued { command, has_made_group, .. } in commands {
+            let command = &*command;
             let Some(session) = command.session() else { break };
-            let is_held = command.is_in_order() && self.sessions.get(session).is_some_and(|session| session.holding);
             let is_repeated = matches!(command, Command::Consume(_, consume) if !subscriptions.insert((session, consume.subscription)));
-            if is_held || is_repeated || self.new_queues.has(session) {
+            if is_repeated || self.leader.waiting.ahead_of(command).is_some() {
                 break;
             }
             let Some(Named { queue: queue_name, group: given, .. }) = named(command) else {
-                if !matches!(command, Command::Credit(..) | Command::Heartbeat(_)) {
+                if !matches!(command, Command::Credit(..) | Command::Heartbeat(_) | Command::Mark(..)) {
                     break;
                 }
-                creators.push(false);
+                prepared += 1;
                 continue;
             };
             let Some(Missing::Group(queue, name, start_at)) = self.missing(command) else {
@@ -103,7 +108,7 @@ impl Shard {
                 if self.state.queue_named(queue_name).is_none_or(|queue| queue.group(name).is_none()) {
                     break;
                 }
-                creators.push(false);
+                prepared += 1;
                 continue;
             };
             // Only the first group of a queue can be created without a name.
@@ -116,11 +121,12 @@ impl Shard {
                 group.0 += made;
             }
             made += 1;
-            self.admin.asking = Some(session);
+            self.leader.admin.asking = Some(session);
             self.admin().push_change(body);
-            creators.push(true);
+            *has_made_group = true;
+            prepared += 1;
         }
         self.commit()?;
-        Ok(creators)
+        Ok(prepared)
     }
 }

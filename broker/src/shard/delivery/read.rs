@@ -44,7 +44,7 @@ impl Shard {
         let end = wire::StartAt { at: Some(At::End(true)) };
         let start = start_of(queue, &self.clock, Some(consume.start_at.as_ref().unwrap_or(&end))).max(queue.first_seq());
         let made_for = MadeFor { contract: &consume.contract, reads: consume.reads.as_ref() };
-        self.admin.clients.consumed(key.session, id, "", made_for, self.clock.now());
+        self.leader.admin.clients.consumed(key.session, id, "", made_for, self.clock.now());
         Ok(self.begin_reading(key, id, start, consume))
     }
 
@@ -55,7 +55,7 @@ impl Shard {
         from: Seq,
         consume: &wire::Consume,
     ) -> Result<wire::ConsumeAck, wire::Error> {
-        self.dispatch.read(key, queue, from, bounds(consume)).map_err(|rejection| reply::refusal(&rejection))?;
+        self.leader.dispatch.read(key, queue, from, bounds(consume)).map_err(|rejection| reply::refusal(&rejection))?;
         Ok(wire::ConsumeAck { subscription: consume.subscription, ..wire::ConsumeAck::default() })
     }
 }

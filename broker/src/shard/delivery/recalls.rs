@@ -16,13 +16,13 @@ impl Shard {
     /// Asks a client for messages that wait in it, if another consumer is idle.
     pub(super) fn recall(&mut self, now: Millis, session: SessionId, waiting: &[Bytes]) {
         let waiting: Vec<_> = waiting.iter().filter_map(|bytes| LeaseId::from_bytes(bytes)).collect();
-        let recalled = self.dispatch.recall(now, session, &waiting);
+        let recalled = self.leader.dispatch.recall(now, session, &waiting);
         self.send_recall(session, NoticeKind::Wanted, &recalled);
     }
 
     /// Sends the notices of dispatch. A client must have them before the next message of the same ordering key.
     pub(super) fn send_notices(&mut self) {
-        let mut notices = self.dispatch.take_notices();
+        let mut notices = self.leader.dispatch.take_notices();
         notices.sort_by_key(|notice| (notice.session, notice.kind));
         for alike in notices.chunk_by(|one, next| (one.session, one.kind) == (next.session, next.kind)) {
             let leases: Vec<_> = alike.iter().map(|notice| notice.lease_id).collect();

@@ -71,15 +71,15 @@ impl LeasedAnswers {
 impl Shard {
     /// Ends a turn: writes the leases of its fetches with receipts, or adds them to the next batch, and sends the answers that may leave.
     pub(in crate::shard) fn store_leases(&mut self) -> Result<(), Fault> {
-        if self.fetches.leased.is_empty() {
+        if self.leader.fetches.leased.is_empty() {
             return Ok(());
         }
-        let mut written = std::mem::take(&mut self.fetches.leased.in_batch);
+        let mut written = std::mem::take(&mut self.leader.fetches.leased.in_batch);
         let (now, runs_alone) = (self.clock.now(), self.in_cluster.is_none());
-        let mut may_defer = runs_alone && self.log.is_empty() && self.pipeline.is_empty() && self.firsts.is_empty();
-        for (answer, receipts) in std::mem::take(&mut self.fetches.leased.new) {
+        let mut may_defer = runs_alone && self.log.is_empty() && self.leader.pipeline.is_empty() && self.leader.firsts.is_empty();
+        for (answer, receipts) in std::mem::take(&mut self.leader.fetches.leased.new) {
             let (mut is_stored, mut has_ended) = (false, false);
-            for proposal in self.dispatch.store_leases(&self.state, now, &receipts) {
+            for proposal in self.leader.dispatch.store_leases(&self.state, now, &receipts) {
                 if matches!(proposal, Proposal::Leased(_)) {
                     is_stored = self.propose_leases(now, proposal, answer.session);
                 } else {
@@ -90,16 +90,16 @@ impl Shard {
             }
             may_defer &= !has_ended;
             if has_ended || (is_stored && !runs_alone) {
-                self.replies.push(Reply::Frames { session: answer.session, bytes: answer.frame });
+                self.leader.replies.push(Reply::Frames { session: answer.session, bytes: answer.frame });
             } else if is_stored {
-                self.fetches.leased.in_batch.push(answer);
+                self.leader.fetches.leased.in_batch.push(answer);
             } else {
                 written.push(answer);
             }
         }
         if may_defer && !self.log.is_empty() {
             self.write_deferred()?;
-            written.append(&mut self.fetches.leased.in_batch);
+            written.append(&mut self.leader.fetches.leased.in_batch);
         }
         for Answer { session, frame } in written {
             self.send(session, |out| out.extend_from_slice(&frame));
@@ -140,7 +140,7 @@ impl Shard {
             Ok(Some(body)) => self.admin().commit_alone(body)?,
             Ok(None) => {}
             Err(error) => {
-                self.replies.push(reply::error(requester, &error));
+                self.leader.replies.push(reply::error(requester, &error));
                 return Ok(());
             }
         }
@@ -169,7 +169,7 @@ impl Shard {
             out.extend_from_slice(stored);
         };
         let is_read = self.payloads.with(delivery.queue, delivery.seq, put)?.is_some();
-        self.fetches.leased.receipts.extend(is_read.then_some(receipt));
+        self.leader.fetches.leased.receipts.extend(is_read.then_some(receipt));
         Ok(is_read)
     }
 
@@ -178,7 +178,7 @@ impl Shard {
         let receipts: Vec<_> = match queue_of(&self.state, &redeem.queue) {
             Ok(queue) => redeem.receipts.iter().map(|(bytes, redemption)| (read(queue, group, bytes), *redemption)).collect(),
             Err(error) => {
-                self.replies.push(reply::error(requester, &error));
+                self.leader.replies.push(reply::error(requester, &error));
                 return Ok(());
             }
         };
@@ -187,7 +187,7 @@ impl Shard {
             let outcome = match receipt {
                 Some(receipt) => {
                     // No lease keeps such a message from other consumers, so no delivery may come before the commit.
-                    let standing = self.dispatch.standing(&self.state, &receipt);
+                    let standing = self.leader.dispatch.standing(&self.state, &receipt);
                     if standing == Standing::Failing || (matches!(standing, Standing::Ended | Standing::DeadLettered) && !is_alone) {
                         self.commit()?;
                         is_alone = true;
@@ -198,7 +198,7 @@ impl Shard {
             };
             outcomes.extend((0..).zip(REDEEMED).find_map(|(number, known)| (known == outcome).then_some::<u8>(number)));
         }
-        self.replies.push(reply::frame(requester, Opcode::Settled, &outcomes));
+        self.leader.replies.push(reply::frame(requester, Opcode::Settled, &outcomes));
         if is_alone { self.commit() } else { Ok(()) }
     }
 
@@ -207,8 +207,8 @@ impl Shard {
             Redemption::Hide { for_ms } => Redemption::Hide { for_ms: for_ms.min(VISIBILITY_TIMEOUT_MS_MAX) },
             settle @ Redemption::Settle => settle,
         };
-        let (now, was_leased) = (self.clock.now(), self.dispatch.standing(&self.state, receipt) == Standing::Leased);
-        let (outcome, proposal) = self.dispatch.redeem(&self.state, now, receipt, redemption, refuse_late);
+        let (now, was_leased) = (self.clock.now(), self.leader.dispatch.standing(&self.state, receipt) == Standing::Leased);
+        let (outcome, proposal) = self.leader.dispatch.redeem(&self.state, now, receipt, redemption, refuse_late);
         match (proposal, redemption) {
             (None, _) => {}
             (Some(leased @ Proposal::Leased(_)), _) => _ = self.propose_leases(now, leased, session),

@@ -22,7 +22,7 @@ impl Shard {
         };
         if let Err(error) = granted {
             let error = wire::Error { subscription: Some(consume.subscription), ..error };
-            self.replies.push(reply::error(requester, &error));
+            self.leader.replies.push(reply::error(requester, &error));
             return Ok(());
         }
         let bounds = Bounds {
@@ -39,6 +39,6 @@ impl Shard {
 
     /// Whether the connection has a subscription of that number, in any role.
     pub(super) fn has_subscription(&self, key: SubscriptionKey) -> bool {
-        self.dispatch.has_subscription(key) || self.parts.calls.has_responder(key)
+        self.leader.dispatch.has_subscription(key) || self.parts.calls.has_responder(key)
     }
 }

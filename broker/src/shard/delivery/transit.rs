@@ -110,7 +110,7 @@ impl Shard {
         }
         transit.untracked_bytes = 0;
         transit.frames.push_back(Frame { end: session.outbox.appended(), leases: leases.clone(), last, begun: now });
-        self.transits.list(now, id, transit);
+        self.leader.transits.list(now, id, transit);
     }
 
     /// Takes note that a client has named these leases. Call it before they are extended, so that the client's own length holds.
@@ -121,22 +121,24 @@ impl Shard {
         };
         let Some(newest) = lease_ids.iter().filter_map(|bytes| LeaseId::from_bytes(bytes)).max_by_key(|id| id.counter) else { return };
         // A lease of an earlier run of the broker says nothing about this connection.
-        if self.dispatch.queue_of(newest).is_some() {
-            transit.arrived(&mut self.dispatch, now, newest.counter);
+        if self.leader.dispatch.queue_of(newest).is_some() {
+            transit.arrived(&mut self.leader.dispatch, now, newest.counter);
         }
         if transit.has_advanced {
-            self.transits.list(now, id, transit);
+            self.leader.transits.list(now, id, transit);
         }
     }
 
     /// Checks the progress of the connections, if that is due.
     pub(in crate::shard) fn check_transits(&mut self, now: Millis) {
-        if self.transits.next_check.is_none_or(|at| now < at) {
+        if self.leader.transits.next_check.is_none_or(|at| now < at) {
             return;
         }
-        self.transits.sessions.retain(|id| {
-            self.sessions.get_mut(*id).is_some_and(|session| session.transit.check(&mut self.dispatch, now, session.outbox.received()))
+        self.leader.transits.sessions.retain(|id| {
+            self.sessions
+                .get_mut(*id)
+                .is_some_and(|session| session.transit.check(&mut self.leader.dispatch, now, session.outbox.received()))
         });
-        self.transits.next_check = (!self.transits.sessions.is_empty()).then_some(now + CHECK_MS);
+        self.leader.transits.next_check = (!self.leader.transits.sessions.is_empty()).then_some(now + CHECK_MS);
     }
 }

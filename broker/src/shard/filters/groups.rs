@@ -78,24 +78,26 @@ impl Shard {
     /// Lets the filters of groups judge the messages that they have not seen, as far as this turn has time.
     #[inline]
     pub(in crate::shard) fn run_group_filters(&mut self) -> Result<(), Fault> {
-        if self.dispatch.has_to_filter() { self.judge_for_groups() } else { Ok(()) }
+        if self.leader.dispatch.has_to_filter() { self.judge_for_groups() } else { Ok(()) }
     }
 
     fn judge_for_groups(&mut self) -> Result<(), Fault> {
-        let (now, mut step) = (self.clock.now(), self.filters.of_groups.resume());
-        self.dispatch.allow_rerouting(format::check(&self.parts, &self.state, Format::V0_1_1, "a handover").is_ok());
-        while !step.work().is_enough()
-            && let Some(key) = self.dispatch.next_to_filter(&self.state)
+        let (now, mut meter) = (self.clock.now(), self.leader.filters.of_groups.meter());
+        self.leader.dispatch.allow_rerouting(format::check(&self.parts, &self.state, Format::V0_1_1, "a handover").is_ok());
+        while !meter.is_spent()
+            && let Some(key) = self.leader.dispatch.next_to_filter(&self.state)
         {
             let queue = self.state.queue(key.queue).expect("dispatch has just found it");
-            let Some(compiled) = self.filters.groups.current(&self.parts, &self.state, queue, &queue.groups()[&key.group]) else { break };
+            let Some(compiled) = self.leader.filters.groups.current(&self.parts, &self.state, queue, &queue.groups()[&key.group]) else {
+                break;
+            };
             let (payloads, mut fault, mut unevaluated, mut is_first) = (&mut self.payloads, None, 0, true);
-            self.dispatch.filter(&self.state, now, key, &mut |seq| {
-                if !std::mem::take(&mut is_first) && step.work().is_enough() {
+            self.leader.dispatch.filter(&self.state, now, key, &mut |seq| {
+                if !std::mem::take(&mut is_first) && meter.is_spent() {
                     return Verdict::Later;
                 }
                 let Ok(matcher) = &compiled.matcher else {
-                    step.count(0);
+                    meter.count(0);
                     unevaluated += 1;
                     return Verdict::Deliver;
                 };
@@ -104,12 +106,15 @@ impl Shard {
                 }
                 // A group's filter may not use `now`.
                 let judge = |stored: &[u8]| {
-                    (stored.len(), self.filters.aside.matches(&self.parts.back, (matcher, &mut compiled.cost), (key.queue, seq), stored, 0))
+                    (
+                        stored.len(),
+                        self.leader.filters.aside.matches(&self.parts.back, (matcher, &mut compiled.cost), (key.queue, seq), stored, 0),
+                    )
                 };
                 match payloads.with(key.queue, seq, judge) {
                     Ok(Some((_, None))) => Verdict::NotReady,
                     Ok(Some((bytes, Some(matches)))) => {
-                        step.count(bytes);
+                        meter.count(bytes);
                         unevaluated += u64::from(matches.is_err());
                         if matches == Ok(false) { Verdict::Settle } else { Verdict::Deliver }
                     }
@@ -128,7 +133,7 @@ impl Shard {
                 self.activities.of(key.queue).unevaluated.add(unevaluated, now);
             }
         }
-        self.filters.of_groups = step.work();
+        self.leader.filters.of_groups.charge(&meter);
         Ok(())
     }
 }

@@ -97,7 +97,7 @@ impl Shard {
             Ok(effect) => reply::frame(requester, Opcode::ChangeEffect, &effect),
             Err(error) => reply::error(requester, &error),
         };
-        self.replies.push(reply);
+        self.leader.replies.push(reply);
         Ok(())
     }
 
@@ -121,7 +121,7 @@ impl Shard {
         let has_filters = !groups.changed.is_empty() || groups.new.iter().any(|(_, filter)| !filter.is_empty());
         let mut effect = wire::ChangeEffect { notes: if request.after.is_empty() { notes } else { Vec::new() }, ..Default::default() };
         let mut losses = BTreeMap::<&str, wire::GroupLoss>::new();
-        let (now, mut step) = (self.clock.now(), self.filters.of_searches.resume());
+        let (now, mut meter) = (self.clock.now(), self.leader.jobs.budget.meter());
         while let Some(seq) = queue.messages().next_at(cursor.next).filter(|seq| *seq < cursor.end) {
             let facts = queue.messages().get(seq).expect("a stored message has facts");
             if options.as_ref().is_some_and(|options| cursor.held.lets_go(options, facts, now)) {
@@ -129,24 +129,24 @@ impl Shard {
                 for group in queue.groups().values().filter(|group| !group.is_settled(seq)) {
                     losses.entry(&group.name).or_default().removed += 1;
                 }
-                step.count(0);
+                meter.count(0);
             } else if has_filters {
                 let (losers, is_unmatched) =
-                    self.payloads.with(queue.id, seq, |stored| groups.judge(&self.dispatch, seq, stored))?.unwrap_or_default();
+                    self.payloads.with(queue.id, seq, |stored| groups.judge(&self.leader.dispatch, seq, stored))?.unwrap_or_default();
                 losers.into_iter().for_each(|group| losses.entry(&group.name).or_default().filtered += 1);
                 effect.unmatched += u64::from(is_unmatched);
-                step.count(facts.size as usize);
+                meter.count(facts.size as usize);
             } else {
                 break;
             }
             cursor.held.lose(facts);
             cursor.next = seq + 1;
-            if step.work().is_enough() {
+            if meter.is_spent() {
                 effect.next = cursor.write();
                 break;
             }
         }
-        self.filters.of_searches = step.work();
+        self.leader.jobs.budget.charge(&meter);
         effect.losses = losses.into_iter().map(|(group, loss)| wire::GroupLoss { group: group.to_owned(), ..loss }).collect();
         Ok(Ok(effect))
     }

@@ -7,11 +7,11 @@ use qwerq_core::Seq;
 use qwerq_proto::{Opcode, encode_payload_frame, wire};
 
 use super::matcher::Matcher;
-use super::step::Step;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::session::Requester;
 use crate::shard::connections::reply::{self, Reply};
 use crate::shard::delivery::put_peeked;
+use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::{queue_of, start_of};
 use crate::shard::{Fault, Shard};
 
@@ -19,14 +19,14 @@ use crate::shard::{Fault, Shard};
 pub(in crate::shard) struct Search {
     matcher: Matcher,
     now_ms: u64,
-    step: Step,
+    meter: Meter,
     searched: wire::Searched,
 }
 
 impl Search {
     /// Counts a stored message as read, and says whether it matches. One that the request leaves out for another reason is not evaluated.
     pub(in crate::shard) fn takes(&mut self, stored: &[u8], is_wanted: bool) -> bool {
-        self.step.count(stored.len());
+        self.meter.count(stored.len());
         self.searched.read += 1;
         is_wanted
             && self.matcher.matches(stored, self.now_ms).unwrap_or_else(|reason| {
@@ -40,7 +40,7 @@ impl Search {
 
     /// Whether the step must end. All searches of a turn share one bound, but each reads a message, so that it comes to an end.
     pub(in crate::shard) fn is_enough(&self) -> bool {
-        self.searched.read > 0 && self.step.work().is_enough()
+        self.searched.read > 0 && self.meter.is_spent()
     }
 }
 
@@ -48,12 +48,12 @@ impl Shard {
     /// Begins a step among the messages of a queue, or among its dead letters.
     pub(in crate::shard) fn begin_search(&self, queue: &str, expression: &str) -> Result<Search, wire::Error> {
         let matcher = Matcher::new(&self.parts.registry, queue, expression)?;
-        Ok(Search { matcher, now_ms: self.clock.wall(), step: self.filters.of_searches.resume(), searched: wire::Searched::default() })
+        Ok(Search { matcher, now_ms: self.clock.wall(), meter: self.leader.jobs.budget.meter(), searched: wire::Searched::default() })
     }
 
     /// Ends a step that has left at most `left` messages.
     pub(in crate::shard) fn end_search(&mut self, search: Search, left: u64) -> wire::Searched {
-        self.filters.of_searches = search.step.work();
+        self.leader.jobs.budget.charge(&search.meter);
         wire::Searched { left, ..search.searched }
     }
 
@@ -63,7 +63,7 @@ impl Shard {
         let (id, mut search) = match begun {
             Ok(begun) => begun,
             Err(error) => {
-                self.replies.push(reply::error(requester, &error));
+                self.leader.replies.push(reply::error(requester, &error));
                 return Ok(());
             }
         };
@@ -93,7 +93,7 @@ impl Shard {
         fetched.extend(wire::Fetched { messages: Vec::new(), next_seq: next, searched }.encode_to_vec());
         let mut bytes = Vec::with_capacity(fetched.len() + 16);
         encode_payload_frame(&mut bytes, Opcode::Fetched, requester.request_id, &fetched);
-        self.replies.push(Reply::Frames { session: requester.session, bytes });
+        self.leader.replies.push(Reply::Frames { session: requester.session, bytes });
         Ok(())
     }
 }

@@ -45,43 +45,43 @@ impl Shard {
         if consume.filter.is_empty() {
             return Ok(());
         }
-        if self.filters.tails.of(key.session).count() >= OF_SESSION_MAX {
+        if self.leader.filters.tails.of(key.session).count() >= OF_SESSION_MAX {
             let text = format!("this connection has {OF_SESSION_MAX} tails with a filter; end one, or open another connection");
             return Err(ErrorCode::InvalidArgument.with(text).detail("limit", OF_SESSION_MAX));
         }
-        self.filters.tails.open.insert(key, Matcher::new(&self.parts.registry, &consume.queue, &consume.filter)?);
+        self.leader.filters.tails.open.insert(key, Matcher::new(&self.parts.registry, &consume.queue, &consume.filter)?);
         Ok(())
     }
 
     /// Whether the filters of tails have done enough for this turn.
     pub(in crate::shard) fn tails_have_enough(&self) -> bool {
-        self.filters.of_tails.is_enough()
+        self.leader.filters.of_tails.is_spent()
     }
 
     /// Whether a reader is to get the message that dispatch has just given it. If not, the reader goes on as if there had been none.
     pub(in crate::shard) fn reader_takes(&mut self, reading: &Reading) -> Result<bool, Fault> {
-        let Some(matcher) = self.filters.tails.open.get(&reading.subscription) else { return Ok(true) };
-        let mut step = self.filters.of_tails.resume();
+        let Some(matcher) = self.leader.filters.tails.open.get(&reading.subscription) else { return Ok(true) };
+        let mut meter = self.leader.filters.of_tails.meter();
         let verdict = self.payloads.with(reading.queue, reading.seq, |stored| {
-            step.count(stored.len());
+            meter.count(stored.len());
             matcher.matches(stored, self.clock.wall())
         })?;
-        self.filters.of_tails = step.work();
+        self.leader.filters.of_tails.charge(&meter);
         match verdict {
             Some(Ok(true)) => return Ok(true),
             Some(Ok(false)) | None => {}
             Some(Err(reason)) => {
                 let first = || wire::Searched { reason: reason.into(), ..wire::Searched::default() };
-                self.filters.tails.unevaluated.entry(reading.subscription).or_insert_with(first).unevaluated += 1;
+                self.leader.filters.tails.unevaluated.entry(reading.subscription).or_insert_with(first).unevaluated += 1;
             }
         }
-        self.dispatch.pass_over(reading);
+        self.leader.dispatch.pass_over(reading);
         Ok(false)
     }
 
     /// Tells the tails how many messages their filters could not evaluate in this turn.
     pub(in crate::shard) fn report_to_tails(&mut self) {
-        while let Some((key, searched)) = self.filters.tails.unevaluated.pop_first() {
+        while let Some((key, searched)) = self.leader.filters.tails.unevaluated.pop_first() {
             let report =
                 wire::Deliver { subscription: wire_number(key), messages: Vec::new(), searched: Some(searched), report_begun: false };
             if self.send(key.session, |out| encode_frame(out, Opcode::Message, None, &report)) > ALLOWANCE_BYTES {

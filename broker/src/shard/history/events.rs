@@ -19,13 +19,15 @@ impl Shard {
 
     /// A connection is gone, and has not ended its subscriptions. Call it before dispatch closes them.
     pub(in crate::shard) fn mark_lost_consumers(&mut self, session: SessionId) {
-        let groups: Vec<GroupKey> = self.dispatch.groups_of(session).take(SUBSCRIPTIONS_MAX).collect();
+        let groups: Vec<GroupKey> = self.leader.dispatch.groups_of(session).take(SUBSCRIPTIONS_MAX).collect();
         groups.into_iter().for_each(|group| self.mark_consumer(session, group, "lost its consumer"));
     }
 
     /// A consumer unsubscribes. That needs a mark only if it is the last one of its group. Call it before dispatch closes the subscription.
     pub(in crate::shard) fn mark_leaving_consumer(&mut self, key: SubscriptionKey) {
-        if let Some(group) = self.dispatch.group_of_subscription(key).filter(|group| self.dispatch.group_stats(*group).consumers == 1) {
+        if let Some(group) =
+            self.leader.dispatch.group_of_subscription(key).filter(|group| self.leader.dispatch.group_stats(*group).consumers == 1)
+        {
             self.mark_consumer(key.session, group, "was left by its last consumer");
         }
     }

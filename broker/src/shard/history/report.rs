@@ -20,7 +20,7 @@ impl Shard {
         let Some(who) = self.sessions.get(requester.session).map(|session| session.caller.who.clone()) else { return };
         let now = self.clock.now();
         self.history.catch_up(now);
-        self.replies.push(match self.history_for(&who, request, now) {
+        self.leader.replies.push(match self.history_for(&who, request, now) {
             Ok(history) => reply::frame(requester, Opcode::HistoryResponse, &history),
             Err(error) => reply::error(requester, &error),
         });
@@ -62,7 +62,7 @@ impl Shard {
     }
 
     /// For each name the backlog of that queue in the last hour, the oldest value first.
-    pub(in crate::shard) fn backlog_trends(&mut self, names: &[String]) -> Vec<Vec<u64>> {
+    pub(crate) fn backlog_trends(&mut self, names: &[String]) -> Vec<Vec<u64>> {
         let now = self.clock.now();
         self.history.catch_up(now);
         let trend = |queue: &Queue| {

@@ -162,7 +162,7 @@ impl Shard {
     }
 
     fn deliveries(&self) -> (u64, u64) {
-        (self.parts.metrics.consumed.get(), self.dispatch.in_flight())
+        (self.parts.metrics.consumed.get(), self.leader.dispatch.in_flight())
     }
 
     fn begin_pass(&mut self, number: u64) {

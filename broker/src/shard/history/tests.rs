@@ -15,7 +15,7 @@ use crate::shard::tests::{CLIENT, Stepped};
 /// Takes turns until the shard has done all that it was sent.
 fn work(stepped: &mut Stepped) {
     let (mark, mut passed) = oneshot::channel();
-    stepped.send(Command::Mark(mark));
+    stepped.send(Command::Mark(None, mark));
     while stepped.turn() || passed.try_recv() == Err(TryRecvError::Empty) {}
 }
 

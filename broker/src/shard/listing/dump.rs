@@ -51,10 +51,6 @@ impl Dumps {
         self.0.retain(|dump| dump.session != session);
     }
 
-    pub(in crate::shard) fn clear(&mut self) {
-        self.0.clear();
-    }
-
     /// The dump of a connection. Without a cursor it begins anew.
     fn open(&mut self, session: SessionId, queue: &Queue, after: Option<Cursor>) -> Result<&Dump, wire::Error> {
         let former = self.0.iter().position(|dump| dump.session == session).and_then(|at| self.0.remove(at));
@@ -126,6 +122,6 @@ impl Shard {
             group => Some(&queue.groups()[&group_of(&self.state, &request.queue, group)?.1]),
         };
         let after = Cursor::parse(&request.after)?;
-        Ok(self.dumps.open(session, queue, after)?.page(queue, group, after))
+        Ok(self.leader.dumps.open(session, queue, after)?.page(queue, group, after))
     }
 }

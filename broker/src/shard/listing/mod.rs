@@ -123,7 +123,7 @@ impl Shard {
         let page = match page {
             Ok(page) => page,
             Err(error) => {
-                self.replies.push(reply::error(requester, &error));
+                self.leader.replies.push(reply::error(requester, &error));
                 return Ok(());
             }
         };
@@ -142,7 +142,7 @@ impl Shard {
             messages.push(wire::StoredMessage { message: Some(wire::Delivered { seq, ..message }), due_at_ms, expires_at_ms, attachment });
         }
         let next = page.next.map(|cursor| cursor.to_string()).unwrap_or_default();
-        self.replies.push(reply::frame(requester, Opcode::StoredPage, &wire::StoredPage { messages, next, later: page.later }));
+        self.leader.replies.push(reply::frame(requester, Opcode::StoredPage, &wire::StoredPage { messages, next, later: page.later }));
         Ok(())
     }
 }

@@ -5,10 +5,10 @@ use crate::shard::command::ConsumerInfo;
 
 impl Shard {
     /// Every consumer, or those of one queue.
-    pub(in crate::shard) fn consumers(&self, of: Option<&str>) -> Vec<ConsumerInfo> {
+    pub(crate) fn consumers(&self, of: Option<&str>) -> Vec<ConsumerInfo> {
         let wanted = of.map(|name| self.state.queue_named(name).map(|queue| queue.id));
         let mut consumers = Vec::new();
-        for consumer in self.dispatch.consumers() {
+        for consumer in self.leader.dispatch.consumers() {
             if wanted.is_some_and(|wanted| wanted != Some(consumer.queue)) {
                 continue;
             }

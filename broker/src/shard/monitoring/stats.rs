@@ -15,19 +15,19 @@ const QUEUES_AT_ONCE: usize = 1_000;
 
 impl Shard {
     /// The figures of the shard, and of one page of queues: those after the name `after`.
-    pub(in crate::shard) fn stats(&self, groups_of: GroupsOf, after: &str) -> Stats {
+    pub(crate) fn stats(&self, groups_of: GroupsOf, after: &str) -> Stats {
         let count = self.state.queue_count();
         let mut stats = Stats {
             queues: Vec::with_capacity(count.min(QUEUES_AT_ONCE)),
-            in_flight: self.dispatch.in_flight(),
-            credit: self.dispatch.free_credit(),
+            in_flight: self.leader.dispatch.in_flight(),
+            credit: self.leader.dispatch.free_credit(),
             outbox_bytes: self.sessions.iter().map(|(_, session)| session.outbox.waiting_bytes()).sum(),
             tail_bytes: self.payloads.tail_bytes(),
             journal_bytes: self.journal_bytes(),
             store_bytes: self.space.room.map_used,
             store_bytes_max: self.space.room.map_bytes,
             disk_free_bytes: self.space.room.disk_free,
-            last_backup_ms: self.admin.last_backup.at_ms(&self.state),
+            last_backup_ms: self.leader.admin.last_backup.at_ms(&self.state),
             storage_full: self.space.is_low(),
             dead_letters_without_room: self.dead_letters_without_room(),
             has_delayed_without_room: self.has_delayed_without_room(),
@@ -62,7 +62,7 @@ impl Shard {
     /// What a queue holds; with `groups`, each group too.
     pub(in crate::shard) fn figures(&self, queue: &Queue, groups: bool) -> QueueStats {
         let (is_stream, now) = (queue.options.mode == Mode::Stream, self.clock.now());
-        let (schedules, schedules_waiting) = self.agenda.count(queue.id);
+        let (schedules, schedules_waiting) = self.leader.agenda.count(queue.id);
         let mut figures = QueueStats {
             name: queue.name.clone(),
             takes_dead_letters: !is_stream && self.state.dead_letter_sources(&queue.name).next().is_some(),
@@ -96,11 +96,11 @@ impl Shard {
             figures.consumers += of_group.consumers;
             figures.settlements += of_group.settlements;
             figures.settlement_ms += of_group.settlement_ms;
-            figures.symptoms.extend(self.dispatch.symptoms(queue, group, now).into_iter().map(|symptom| (group.id, symptom)));
+            figures.symptoms.extend(self.leader.dispatch.symptoms(queue, group, now).into_iter().map(|symptom| (group.id, symptom)));
             figures.behind_ms = figures.behind_ms.max(of_group.behind_ms());
             figures.paused_groups += u64::from(of_group.is_paused);
             figures.limited_groups += u64::from(of_group.is_at_limit);
-            let busy = of_group.in_flight + of_group.backing_off + self.dispatch.waiting_for_keys(queue, group);
+            let busy = of_group.in_flight + of_group.backing_off + self.leader.dispatch.waiting_for_keys(queue, group);
             // With several groups: what the one has that is furthest behind.
             figures.ready = figures.ready.max(of_group.lag.saturating_sub(busy));
             largest_lag = largest_lag.max(of_group.lag);
@@ -120,16 +120,16 @@ impl Shard {
             figures.arrived_lately = first.map_or(0, |first| queue.next_seq() - first).min(figures.depth);
         }
         if figures.schema_version != 0 && figures.has_no_messages() {
-            let left = self.admin.clients.last_responder(queue.id);
-            figures.awaits_responder = left.is_some_and(|(_, at)| now < at.max(self.dispatch.began_at()) + GRACE_MS);
+            let left = self.leader.admin.clients.last_responder(queue.id);
+            figures.awaits_responder = left.is_some_and(|(_, at)| now < at.max(self.leader.dispatch.began_at()) + GRACE_MS);
         }
         if schedules_waiting > 0 {
-            let due = overdue_schedule(&self.state, &self.agenda, queue.id);
+            let due = overdue_schedule(&self.state, &self.leader.agenda, queue.id);
             figures.schedule_overdue_ms = due.map_or(0, |(due, ..)| self.clock.wall_at(now).saturating_sub(due));
         }
         for (ahead_ms, key) in schedules_ahead(&self.state, queue.id, self.clock.wall_at(now)) {
             figures.schedule_ahead_ms = figures.schedule_ahead_ms.max(ahead_ms);
-            figures.schedules_waiting += u64::from(self.agenda.waiting(key).is_none());
+            figures.schedules_waiting += u64::from(self.leader.agenda.waiting(key).is_none());
         }
         figures
     }
@@ -139,7 +139,7 @@ impl Shard {
     pub(in crate::shard) fn oldest_wait_ms(&self, queue: &Queue, now: Millis) -> Option<u64> {
         let since = match queue.groups().is_empty() && queue.options.mode != Mode::Stream {
             true => queue.messages().get(queue.first_seq()).map(|facts| facts.at),
-            false => queue.groups().values().filter_map(|group| self.dispatch.waiting_since(queue, group)).min(),
+            false => queue.groups().values().filter_map(|group| self.leader.dispatch.waiting_since(queue, group)).min(),
         };
         since.map(|since| now.saturating_sub(since))
     }
@@ -147,8 +147,8 @@ impl Shard {
     /// A group's figures, without its name.
     fn group_figures(&self, queue: &Queue, group: &Group, now: Millis) -> GroupFigures {
         let is_paused = queue.rules(group).pause().holds(now);
-        let stats = self.dispatch.group_stats(GroupKey { queue: queue.id, group: group.id });
-        let waiting_since = self.dispatch.waiting_since(queue, group);
+        let stats = self.leader.dispatch.group_stats(GroupKey { queue: queue.id, group: group.id });
+        let waiting_since = self.leader.dispatch.waiting_since(queue, group);
         GroupFigures {
             name: String::new(),
             ack_floor: group.ack_floor(),
@@ -159,7 +159,7 @@ impl Shard {
             consumers: stats.consumers.into(),
             waiting_ms: waiting_since.map_or(0, |since| now.saturating_sub(since)),
             is_paused,
-            is_at_limit: !is_paused && self.dispatch.is_at_limit(queue, group, now),
+            is_at_limit: !is_paused && self.leader.dispatch.is_at_limit(queue, group, now),
             limits: queue.rules(group).limits(),
             settlements: stats.settlements,
             settlement_ms: stats.settlement_ms,

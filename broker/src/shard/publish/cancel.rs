@@ -1,27 +1,23 @@
 //! CANCEL_DELAYED: removes a message that is not due yet.
 //!
-//! A cancel by delay key joins the batch like a publish, so many of them share a sync. A cancel by id must read stored messages. It reads
-//! a bounded number in each turn. The reply waits for the commit, so `removed` is durable.
-
-use std::collections::VecDeque;
+//! A cancel by delay key joins the batch like a publish, so many of them share a sync. A cancel by id must read stored messages. It is
+//! a job. The reply waits for the commit, so `removed` is durable.
 
 use qwerq_core::entry::Cancelled;
 use qwerq_core::stored::Fields;
 use qwerq_core::{Body, DelayedKey, QueueId, Space};
 use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
 
-use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::session::Requester;
 use crate::shard::connections::reply;
 use crate::shard::format::check_flow_control;
+use crate::shard::jobs::budget::Meter;
+use crate::shard::jobs::{Job, Rest};
 use crate::shard::lookup::queue_of;
 use crate::shard::{Fault, Shard};
 
-/// The cancels that still search. They take turns.
-pub(in crate::shard) type Searches = VecDeque<Search>;
-
-/// A cancel by id.
-pub(in crate::shard) struct Search {
+/// The search for a delayed message by its id.
+struct CancelById {
     requester: Requester,
     queue: QueueId,
     id: [u8; MESSAGE_ID_BYTES],
@@ -31,18 +27,38 @@ pub(in crate::shard) struct Search {
     after: Option<DelayedKey>,
 }
 
+impl Job for CancelById {
+    fn step(mut self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault> {
+        while let Some(key) = shard.state.queue(self.queue).and_then(|queue| queue.delayed().after(self.after)) {
+            self.after = Some(key);
+            let read = |stored: &[u8]| (stored.len(), Fields::of(stored).id());
+            let found = if key.number < self.end { shard.payloads.with_in((self.queue, Space::Delayed), key.number, read)? } else { None };
+            let (bytes, id) = found.unwrap_or_default();
+            if id == Some(self.id) && shard.cancel_at(&self, key)? {
+                return Ok(None);
+            }
+            meter.count(bytes);
+            if meter.is_spent() {
+                return Ok(Some(self));
+            }
+        }
+        shard.answer_cancel(self.requester, false);
+        Ok(None)
+    }
+}
+
 impl Shard {
     pub(in crate::shard) fn cancel_delayed(&mut self, requester: Requester, cancel: &wire::CancelDelayed) -> Result<(), Fault> {
         let found = check(cancel).and_then(|()| Ok(queue_of(&self.state, &cancel.queue)?.id));
         match (found, <[u8; MESSAGE_ID_BYTES]>::try_from(cancel.id.as_ref())) {
-            (Err(error), _) => self.replies.push(reply::error(requester, &error)),
+            (Err(error), _) => self.leader.replies.push(reply::error(requester, &error)),
             (Ok(queue), Err(_)) => self.cancel_by_key(requester, queue, &cancel.delay_key),
             (Ok(queue), Ok(id)) => {
                 // The message may be in a batch that is not applied yet.
                 self.commit()?;
                 let found = self.state.queue(queue).expect("no batch deletes a queue beside other entries");
-
-                self.cancels.push_back(Search { requester, queue, id, end: found.next_delayed(), after: None });
+                let job = CancelById { requester, queue, id, end: found.next_delayed(), after: None };
+                self.start_job(requester.session, Box::new(job))?;
             }
         }
         Ok(())
@@ -51,45 +67,16 @@ impl Shard {
     fn cancel_by_key(&mut self, requester: Requester, queue: QueueId, delay_key: &str) {
         let now = self.clock.now();
         // A message has a delay key only if all nodes read format 4, so nobody needs to be asked.
-        let gone = self.state.queue(queue).expect("just found").holder_of(&self.pending, now, delay_key);
+        let gone = self.state.queue(queue).expect("just found").holder_of(&self.leader.pending, now, delay_key);
         if gone.is_some() {
-            self.pending.pass_delay_key(queue, delay_key, gone, None);
+            self.leader.pending.pass_delay_key(queue, delay_key, gone, None);
             self.log.push(now, Body::Cancelled { queue, which: Cancelled::ByDelayKey(delay_key.to_owned()) });
         }
         self.answer_cancel(requester, gone.is_some());
     }
 
-    /// Goes on with one of the searches: one step a turn, however many there are.
-    pub(in crate::shard) fn search_to_cancel(&mut self) -> Result<(), Fault> {
-        let Some(mut search) = self.cancels.pop_front() else { return Ok(()) };
-        let delayed = self.state.queue(search.queue).into_iter().flat_map(|queue| queue.delayed().behind(search.after));
-        let next: Vec<_> = delayed.take(LISTED_MAX).collect();
-        let is_last = next.len() < LISTED_MAX;
-        let mut bytes = 0;
-        for (key, message) in next {
-            if bytes >= LISTED_BYTES_MAX {
-                self.cancels.push_back(search);
-                return Ok(());
-            }
-            search.after = Some(key);
-            if key.number < search.end {
-                bytes += message.size as usize;
-                let id = self.payloads.with_in((search.queue, Space::Delayed), key.number, |stored| Fields::of(stored).id())?;
-                if id.flatten() == Some(search.id) && self.cancel_at(&search, key)? {
-                    return Ok(());
-                }
-            }
-        }
-        if is_last {
-            self.answer_cancel(search.requester, false);
-        } else {
-            self.cancels.push_back(search);
-        }
-        Ok(())
-    }
-
     /// Removes a message that has the id, unless it is due or gone by now. Says whether the cancel is answered.
-    fn cancel_at(&mut self, search: &Search, key: DelayedKey) -> Result<bool, Fault> {
+    fn cancel_at(&mut self, search: &CancelById, key: DelayedKey) -> Result<bool, Fault> {
         // A pending entry may remove it.
         self.commit()?;
         let now = self.clock.now();
@@ -97,7 +84,7 @@ impl Shard {
             return Ok(false);
         }
         if let Err(error) = check_flow_control(&self.parts, &self.state, "a cancel") {
-            self.replies.push(reply::error(search.requester, &error));
+            self.leader.replies.push(reply::error(search.requester, &error));
             return Ok(true);
         }
         // Admission does not know of this entry, so it is committed at once.
@@ -108,7 +95,7 @@ impl Shard {
     }
 
     fn answer_cancel(&mut self, requester: Requester, removed: bool) {
-        self.replies.push(reply::frame(requester, Opcode::DelayedCancelled, &wire::DelayedCancelled { removed }));
+        self.leader.replies.push(reply::frame(requester, Opcode::DelayedCancelled, &wire::DelayedCancelled { removed }));
     }
 }
 

@@ -13,10 +13,10 @@ use crate::store::Write;
 impl Shard {
     /// Moves what is due, as much as one turn takes.
     pub(in crate::shard) fn fall_due(&mut self, now: Millis) -> Result<(), Fault> {
-        if self.pipeline.moves_due() {
+        if self.leader.pipeline.moves_due() {
             return Ok(());
         }
-        self.more_due = false;
+        self.leader.more_due = false;
         if self.state.next_due().is_none_or(|at| at > now) || !self.has_room_for(Write::Move) {
             return Ok(());
         }
@@ -26,9 +26,9 @@ impl Shard {
             if !self.has_room_for(Write::Move) {
                 return Ok(());
             }
-            self.more_due |= messages.len() == MESSAGES_PER_ENTRY_MAX;
+            self.leader.more_due |= messages.len() == MESSAGES_PER_ENTRY_MAX;
             if !self.log.has_room(MOVED_BYTES + self.largest_message(queue)) {
-                self.more_due = true;
+                self.leader.more_due = true;
                 return Ok(());
             }
             self.move_due(now, queue, &messages)?;
@@ -46,7 +46,7 @@ impl Shard {
         let (mut keys, mut bytes) = (Vec::with_capacity(messages.len()), 0);
         for (key, message) in messages {
             if bytes >= MOVED_BYTES {
-                self.more_due = true;
+                self.leader.more_due = true;
                 break;
             }
             let Some(stored) = self.payloads.with_in((queue, Space::Delayed), key.number, <[u8]>::to_vec)? else { continue };

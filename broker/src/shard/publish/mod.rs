@@ -1,9 +1,9 @@
 //! Publishing: from a decoded, validated request to an entry in the batch. The payload is copied once, into the batch's buffer.
 
-pub(super) mod cancel;
+mod cancel;
 mod delayed;
 pub(super) mod lane;
-pub(super) mod new_queues;
+mod new_queues;
 mod refusals;
 pub(super) mod rules;
 pub(super) mod scheduled;
@@ -50,10 +50,11 @@ impl Shard {
                 return Ok(());
             }
         };
-        self.admin.clients.published(command.requester.session, queue, &command.publish.contract, self.clock.now());
+        self.leader.admin.clients.published(command.requester.session, queue, &command.publish.contract, self.clock.now());
         let target = self.state.queue(queue).expect("just found or created");
-        let checked =
-            self.check_again(queue, &mut command).and_then(|()| enforce_rules(&self.parts, &mut self.rule_time, target, &mut command));
+        let checked = self
+            .check_again(queue, &mut command)
+            .and_then(|()| enforce_rules(&self.parts, &mut self.leader.rule_time, target, &mut command));
         if let Err(error) = checked.and_then(|()| give_lanes(&self.parts, target, &mut command)) {
             self.refuse_publish(&mut command, &error);
             return Ok(());
@@ -81,15 +82,15 @@ impl Shard {
                 self.make_room(batch_bytes(chunk))?;
             }
             let now = checked_at.unwrap_or_else(|| self.clock.now());
-            let entry = self.firsts.len() + self.log.len();
+            let entry = self.leader.firsts.len() + self.log.len();
             let (mut writer, payload_at) = self.log.begin_publish(now, queue, chunk.len());
             for item in chunk {
                 let violation = violations.next_if(|(at, _)| *at == position).map(|(_, error)| error);
-                let outcome = match violation.filter(|error| !self.is_repeat(&self.pending, queue, item, now, error)) {
-                    None => self.admit(&self.pending, queue, item, now),
+                let outcome = match violation.filter(|error| !self.is_repeat(&self.leader.pending, queue, item, now, error)) {
+                    None => self.admit(&self.leader.pending, queue, item, now),
                     Some(error) if self.is_dead_letter(queue, item, &error) => {
                         let id = self.message_id(queue, item, now);
-                        self.pending.messages += 1;
+                        self.leader.pending.messages += 1;
                         invalid.push((position, id, error.clone()));
                         items.push(ItemReply::DeadLettered { id, error: Box::new(error) });
                         position += 1;
@@ -108,7 +109,7 @@ impl Shard {
                         let at = writer.positioned();
                         let id = self.message_id(queue, item, now);
                         let target = self.state.queue(queue).expect("just found or created");
-                        let (mut head, replaced) = accept(&mut self.pending, target, &self.clock, now, item, id);
+                        let (mut head, replaced) = accept(&mut self.leader.pending, target, &self.clock, now, item, id);
                         let (due, attachment) = (head.due, &item.attachment);
                         head.size += u32::try_from(attachment.len()).expect("an attachment is bounded");
                         let content = content(item, id, self.clock.wall_at(now), command.schema_version);
@@ -126,7 +127,7 @@ impl Shard {
             // There is nothing else in the batch.
             let error = too_long(&command.publish, self.log.bytes());
             self.log.discard();
-            self.pending.clear();
+            self.leader.pending.clear();
             self.refuse_publish(&mut command, &error);
             return Ok(());
         }
@@ -212,7 +213,7 @@ impl Shard {
     /// Whether an atomic publish can be stored as a whole; if not, `items` says why.
     fn admits_all(&mut self, queue: QueueId, command: &PublishCommand, now: Millis, items: &mut Vec<ItemReply>) -> bool {
         let mut violations = command.violations.iter().peekable();
-        let mut pending = self.pending.clone();
+        let mut pending = self.leader.pending.clone();
         let mut refused = 0;
         let mut verdicts: Vec<Option<wire::Error>> = Vec::with_capacity(command.publish.items.len());
         for (at, item) in command.publish.items.iter().enumerate() {
@@ -254,7 +255,7 @@ impl Shard {
         let error = reply::refusal(rejection);
         let Rejection::QueueFull { obstacle: Obstacle::Group(holder), .. } = rejection else { return error };
         let group = queue.group(holder).map(|group| GroupKey { queue: queue.id, group: group.id });
-        let Some(idle_ms) = group.and_then(|key| self.dispatch.idle_ms(key, now)) else { return error };
+        let Some(idle_ms) = group.and_then(|key| self.leader.dispatch.idle_ms(key, now)) else { return error };
         let message = format!("{}, and has had no consumer for {}", error.message, seconds(idle_ms));
         wire::Error { message, ..error }.detail("idle_ms", idle_ms)
     }
@@ -284,7 +285,7 @@ impl Shard {
         }
         let traced = std::mem::take(&mut command.traced);
         let traced = (!traced.is_empty()).then(|| ((*excerpt(&command.publish.queue)).into(), traced));
-        self.replies.push(Reply::Publish(PublishReply {
+        self.leader.replies.push(Reply::Publish(PublishReply {
             requester: command.requester,
             place: command.place.take(),
             schema_version: command.schema_version,

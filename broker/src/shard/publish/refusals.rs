@@ -15,7 +15,7 @@ impl Shard {
     /// REFUSALS_GET. A name that is no queue can have refusals too, such as `queue-not-found`.
     pub(in crate::shard) fn refusals_get(&mut self, requester: Requester, queue: &str) {
         let refusals = self.parts.metrics.refusals_of(queue);
-        self.replies.push(match queue_of(&self.state, queue) {
+        self.leader.replies.push(match queue_of(&self.state, queue) {
             Err(error) if refusals.is_empty() => reply::error(requester, &error),
             _ => reply::frame(requester, Opcode::Refusals, &wire::Refusals { refusals }),
         });

@@ -126,7 +126,7 @@ impl Shard {
         item.headers.push(header(SCHEDULED_FOR, rfc3339(run.time)));
         item.headers.extend((run.missed > 0).then(|| header(MISSED, run.missed.to_string())));
         let (now, message) = (self.clock.now(), new_message(&item, message_size(&item)));
-        queue.admit(&self.pending, now, &message).map_err(|rejection| self.refused(queue, now, &rejection))?;
+        queue.admit(&self.leader.pending, now, &message).map_err(|rejection| self.refused(queue, now, &rejection))?;
         Ok(Accepted { item, version, warning })
     }
 
@@ -139,7 +139,7 @@ impl Shard {
         let queue = self.state.queue(run.key.0).expect("a schedule has its queue");
         let (now, size) = (self.clock.now(), message_size(&item));
         let id = self.ids.next(now, queue.id);
-        self.pending.add(queue, &new_message(&item, size), id);
+        self.leader.pending.add(queue, &new_message(&item, size), id);
         let expires_at = match item.ttl_ms.unwrap_or(queue.options.message_ttl_ms) {
             0 => 0,
             ttl => self.clock.when(run.time).saturating_add(ttl),

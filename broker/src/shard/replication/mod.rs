@@ -5,16 +5,15 @@
 //! `not-leader` and is closed, and all leases end. Open proposals may still be committed later; they are applied like the entries of
 //! another leader.
 
+pub(super) mod bootstrap;
 mod observers;
 #[cfg(test)]
 pub(super) mod simulated;
-pub(super) mod waiting;
 
 use std::time::Instant;
 
 use bytes::Bytes;
-use qwerq_core::schedule::Agenda;
-use qwerq_core::{Body, Dispatch, Entry, Pending, SessionId, State};
+use qwerq_core::{Body, Dispatch, Entry, SessionId};
 
 use crate::cluster::turn::Turn;
 use crate::cluster::{CommittedEntry, Interruption, Leadership, LeadershipChange, Link};
@@ -23,20 +22,15 @@ use crate::limits::LEADER_HEARTBEAT;
 use crate::runtime;
 use crate::store::Location;
 
-use super::admin::AdminState;
-use super::admin::clients::seen::Clients;
 use super::clock::Clock;
 use super::command::Command;
 use super::commit::log::{Committed, Logged};
-use super::connections::large_replies::LargeReplies;
-use super::delivery::fetch::Fetches;
 use super::fault::Fault;
-use super::publish::new_queues::NewQueues;
-use super::storage::backup::Backups;
+use super::leader::Leader;
 use super::timers::Stage;
 use super::{Shard, apply_entry};
+use bootstrap::not_leader;
 use observers::{Observers, turn_away};
-use waiting::not_leader;
 
 /// Commands and committed entries that a shard takes at once while another node leads.
 const AT_ONCE: usize = 1_024;
@@ -99,7 +93,7 @@ impl Shard {
         self.hold_lease()?;
         let mut has_arrived = false;
         while let Some(entry) = self.link().take() {
-            match self.pipeline.oldest_proposal().and_then(|(serial, _)| self.own(&entry, serial)) {
+            match self.leader.pipeline.oldest_proposal().and_then(|(serial, _)| self.own(&entry, serial)) {
                 Some(place) => {
                     self.checkpoints.grew(ENTRY_BYTES);
                     self.arrived_at_quorum(place)?;
@@ -109,7 +103,7 @@ impl Shard {
             }
         }
         self.interruption()?;
-        if let Some((_, since)) = self.pipeline.oldest_proposal() {
+        if let Some((_, since)) = self.leader.pipeline.oldest_proposal() {
             self.wait_on(since)?;
         }
         Ok(has_arrived)
@@ -137,7 +131,7 @@ impl Shard {
         self.interruption()?;
         self.note_format();
         // These replies are for connections that were closed when the leadership ended.
-        self.replies.clear();
+        self.leader.replies.clear();
         self.seek_leadership();
         self.in_cluster.as_mut().expect("only a shard of a cluster comes here").has_entries_left = taken == AT_ONCE;
         self.run_timers(Stage::End)
@@ -256,10 +250,7 @@ impl Shard {
         self.parts.registry.clear();
         self.parts.policies.clear();
         self.admin().restore_contracts()?;
-        self.agenda = Agenda::new(&self.state);
-        self.dispatch = Dispatch::beginning_at(&self.state, runtime::random(), self.clock.now());
-        self.pending = Pending::default();
-        self.admin.clients = Clients::known(&self.state);
+        self.leader.begin(&self.state, Dispatch::beginning_at(&self.state, runtime::random(), self.clock.now()));
         let created_at = |name: &str| self.state.queue_named(name).map(|queue| self.clock.wall_at(queue.created_at));
         self.parts.metrics.forget_refusals_of_deleted(created_at);
         self.begin_history("this node began to lead");
@@ -283,28 +274,11 @@ impl Shard {
             session.outbox.forget_held();
             turn_away(&session.outbox, &error);
         }
-        self.replies.clear();
-        self.held.clear();
-        self.cold_reads.clear();
-        self.parts.policies.views.clear();
-        self.new_queues = NewQueues::default();
-        self.firsts.clear();
-        self.admin = AdminState::default();
-        self.history.pause(self.clock.now());
-        self.backups = Backups::default();
-        self.fetches = Fetches::default();
-        self.filters = super::Filters::default();
-        self.large_replies = LargeReplies::default();
-        self.dispatch = Dispatch::new(&State::default(), 0);
-        self.agenda = Agenda::default();
-        self.pending = Pending::default();
+        self.leader = Leader::empty(self.parts.config.commits);
+        // These three outlive a leadership, but hold something of it.
         self.log.discard();
-        self.postponed = super::Postponed::default();
-        self.more_due = false;
-        self.cancels.clear();
-        self.dumps.clear();
-        self.frames.has_more = false;
-        self.pipeline.abandon();
+        self.history.pause(self.clock.now());
+        self.parts.policies.views.clear();
     }
 
     /// Proposes what is in the batch, and applies it once it is committed; nobody is answered yet.
@@ -314,9 +288,9 @@ impl Shard {
         let started = runtime::now();
         let Some((serial, proposal, entries)) = self.propose_batch()? else { return Ok(()) };
         let place = self.await_proposal(serial, started)?;
-        self.pipeline.took(runtime::since(started));
+        self.leader.pipeline.took(runtime::since(started));
         self.traces.committed(started);
-        self.wrote(started, Committed { appended: place.of(proposal), entries }, self.pending.messages);
+        self.wrote(started, Committed { appended: place.of(proposal), entries }, self.leader.pending.messages);
         Ok(())
     }
 

@@ -39,12 +39,12 @@ pub(crate) fn times_of(schedule: &qwerq_core::schedule::Schedule) -> Option<impl
 impl Shard {
     /// The logical time at which a schedule needs a turn.
     pub(super) fn next_schedule(&self) -> Option<Millis> {
-        self.agenda.next_time().map(|wall| self.clock.when(wall)).into_iter().chain(self.agenda.next_retry()).min()
+        self.leader.agenda.next_time().map(|wall| self.clock.when(wall)).into_iter().chain(self.leader.agenda.next_retry()).min()
     }
 
     /// Publishes what is due, as much as one turn takes.
     pub(super) fn run_schedules(&mut self) {
-        if self.agenda.is_empty() {
+        if self.leader.agenda.is_empty() {
             return;
         }
         // An idle broker gets no command that would make it look at the wall clock.
@@ -52,27 +52,27 @@ impl Shard {
         let now = self.clock.now();
         let (wall, began, bytes_max) = (self.clock.wall_at(now), runtime::now(), self.log.bytes() + MOVED_BYTES);
         // Only a schedule whose queue has room again needs its calendar.
-        for key in self.agenda.retries(now) {
+        for key in self.leader.agenda.retries(now) {
             // Value rules can make each try slow. The loop below keeps to the time of a turn.
             if runtime::since(began) >= TURN_TIME {
-                self.agenda.look_at(&key);
+                self.leader.agenda.look_at(&key);
                 continue;
             }
             match self.admit_run(&Run::by_hand(key.clone(), wall)) {
-                Ok(_) => self.agenda.look_at(&key),
+                Ok(_) => self.leader.agenda.look_at(&key),
                 Err(error) => self.refuse_run(&key, &error),
             }
         }
         let mut left = RUNS_PER_TURN;
         while left > 0
-            && let Some(key) = self.agenda.take_due(wall)
+            && let Some(key) = self.leader.agenda.take_due(wall)
         {
             let runs = self.plan_runs(&key, wall, left);
             left -= runs.len().max(1);
             for (done, run) in runs.into_iter().enumerate() {
                 let is_late = done > 0 && runtime::since(began) >= TURN_TIME;
                 if is_late || self.log.bytes() >= bytes_max || !self.log.has_room(SCHEDULED_BYTES_MAX) {
-                    return self.agenda.look_at(&key);
+                    return self.leader.agenda.look_at(&key);
                 }
                 if let Err(error) = self.publish_run(run) {
                     self.refuse_run(&key, &error);
@@ -90,8 +90,8 @@ impl Shard {
         match Calendar::of(&schedule.definition, schedule.start) {
             Ok(calendar) => {
                 let (queue, payload) = (self.state.queue(key.0).expect("a schedule has its queue"), &schedule.definition.message.payload);
-                let takes = |group: &_| self.filters.groups.takes(&self.parts, &self.state, queue, group, payload);
-                self.agenda.plan(&self.state, key, &calendar, wall, max, takes)
+                let takes = |group: &_| self.leader.filters.groups.takes(&self.parts, &self.state, queue, group, payload);
+                self.leader.agenda.plan(&self.state, key, &calendar, wall, max, takes)
             }
             Err(why) => {
                 self.warn_of_schedule(key, &why);
@@ -103,11 +103,11 @@ impl Shard {
     fn refuse_run(&mut self, key: &Key, error: &wire::Error) {
         let why = &*Excerpt::<512>::from(error.message.as_str());
         // Further tries are about the same message.
-        if self.agenda.waiting(key).is_none() {
+        if self.leader.agenda.waiting(key).is_none() {
             self.note_run(key, Outcome::Refused, error);
             self.warn_of_schedule(key, why);
         }
-        self.agenda.refuse(key, why);
+        self.leader.agenda.refuse(key, why);
     }
 
     fn warn_of_schedule(&self, (queue, name): &Key, why: &str) {

@@ -3,14 +3,12 @@
 
 mod last_run;
 
-use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU8;
 use std::sync::mpsc::{Receiver, Sender};
 
-use qwerq_core::schedule::Agenda;
-use qwerq_core::{Body, Dispatch, Entry, MessageIds, Pending, State};
+use qwerq_core::{Body, Dispatch, Entry, MessageIds, State};
 
 use crate::calls::Calls;
 use crate::cluster::{self, AppliedState, Cluster, HardState, Link, MemberError, Node, Opened};
@@ -27,28 +25,19 @@ use crate::token::Tokens;
 use crate::traces::Tracer;
 use qwerq_contracts::registry::Registry;
 
-use super::admin::AdminState;
-use super::admin::clients::seen::Clients;
 use super::clock::Clock;
 use super::command::Command;
 use super::commit::log::Log;
-use super::commit::pipeline::Pipeline;
-use super::connections::large_replies::LargeReplies;
 use super::connections::sessions::Sessions;
-use super::delivery::DeliverFrames;
-use super::delivery::fetch::Fetches;
-use super::delivery::transit::Transits;
 use super::fault::Fault;
 use super::history::Recorder;
+use super::leader::Leader;
 use super::monitoring::activity::Activities;
 use super::monitoring::latencies::Latencies;
 use super::monitoring::traces::Traces;
-use super::publish::new_queues::NewQueues;
 use super::replication::InCluster;
-use super::replication::waiting::Waiting;
-use super::storage::backup::Backups;
+use super::replication::bootstrap::Bootstrap;
 use super::storage::checkpoint::{Checkpoints, JournalPayloads, Syncs, checkpoint_of, generation_bytes_max};
-use super::storage::cold_reads::ColdReads;
 use super::storage::free_space::FreeSpace;
 use super::storage::payloads::{Locations, Payloads};
 use super::storage::token_mark::TokenMark;
@@ -141,7 +130,7 @@ pub(crate) enum Started {
     /// A shard.
     Shard(Box<Shard>),
     /// A node that has to ask the others first.
-    Waiting(Waiting),
+    Bootstrap(Bootstrap),
 }
 
 impl Started {
@@ -153,7 +142,7 @@ impl Started {
         parts.reserve.make_room_to_start();
         store::Replacement::settle(&parts.config.data_dir)?;
         match parts.node.clone() {
-            Some(node) if node.must_ask()? => Ok(Started::Waiting(Waiting { parts, commands, node })),
+            Some(node) if node.must_ask()? => Ok(Started::Bootstrap(Bootstrap { parts, commands, node })),
             _ => Shard::start(parts, commands).map(|shard| Started::Shard(Box::new(shard))),
         }
     }
@@ -165,7 +154,7 @@ impl Started {
     pub(crate) fn run(self) -> Result<Ended, Fault> {
         match self {
             Started::Shard(shard) => shard.run(),
-            Started::Waiting(waiting) => waiting.run(),
+            Started::Bootstrap(bootstrap) => bootstrap.run(),
         }
     }
 }
@@ -190,9 +179,7 @@ impl Shard {
         shard.log.push(shard.clock.now(), Body::Epoch { epoch });
         shard.log.push(shard.clock.now(), Body::ClientsWatched);
         shard.commit()?;
-        shard.admin.clients = Clients::known(&shard.state);
-        shard.dispatch = Dispatch::new(&shard.state, runtime::random());
-        shard.agenda = Agenda::new(&shard.state);
+        shard.leader.begin(&shard.state, Dispatch::new(&shard.state, runtime::random()));
         shard.begin_history("the broker started");
         Ok(shard)
     }
@@ -246,43 +233,23 @@ impl Shard {
         Ok(Shard {
             clock: Clock::after(&state),
             token_mark: TokenMark::at_start(&parts.config.data_dir, &state),
-            postponed: super::Postponed::default(),
             format_note: super::format::Note::default(),
             // There is one shard.
             ids: MessageIds::of_shard(0),
-            dispatch: Dispatch::new(&State::default(), 0),
-            agenda: Agenda::default(),
+            leader: Leader::empty(parts.config.commits),
             store,
             commands,
             state,
-            pending: Pending::default(),
             log,
-            pipeline: Pipeline::new(parts.config.commits),
             payloads,
             checkpoints,
-            backups: Backups::default(),
             sessions: Sessions::new(in_cluster.is_some()),
-            replies: Vec::new(),
-            admin: AdminState::default(),
-            frames: DeliverFrames::default(),
-            transits: Transits::default(),
-            fetches: Fetches::default(),
-            filters: super::Filters::default(),
-            large_replies: LargeReplies::default(),
-            firsts: Vec::new(),
             scratch: Vec::new(),
             latencies,
             activities: Activities::default(),
             history: Recorder::default(),
             traces: Traces::new(parts.tracer.clone()),
             space: FreeSpace::new(room, coming),
-            held: VecDeque::new(),
-            new_queues: NewQueues::default(),
-            cold_reads: ColdReads::default(),
-            rule_time: super::publish::rules::RuleTime::default(),
-            more_due: false,
-            cancels: super::Searches::default(),
-            dumps: super::Dumps::default(),
             syncs: Syncs::new(),
             stopping: false,
             in_cluster: in_cluster.map(Box::new),

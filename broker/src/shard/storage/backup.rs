@@ -99,9 +99,9 @@ impl Backups {
 impl Shard {
     /// BACKUP.
     pub(in crate::shard) fn backup(&mut self, requester: Requester, request: &wire::Backup) -> Result<(), Fault> {
-        let failed = self.backups.failed.take_if(|(session, _)| *session == requester.session);
+        let failed = self.leader.backups.failed.take_if(|(session, _)| *session == requester.session);
         let is_begin = request.offset == 0 && !request.stored;
-        let refusal = match &mut self.backups.running {
+        let refusal = match &mut self.leader.backups.running {
             Some(_) if is_begin => ErrorCode::Overloaded.with("another backup is running, and only one runs at a time"),
             None if is_begin && self.space.is_low() => disk_is_low(),
             None if is_begin => return self.begin_backup(requester),
@@ -119,7 +119,7 @@ impl Shard {
             }
             _ => failed.map_or_else(|| ErrorCode::InvalidArgument.with("this connection has no backup; begin at offset 0"), |(_, why)| why),
         };
-        self.replies.push(reply::error(requester, &refusal));
+        self.leader.replies.push(reply::error(requester, &refusal));
         Ok(())
     }
 
@@ -127,7 +127,7 @@ impl Shard {
         // The record also gives the checkpoint something to write.
         self.admin().record_backup_begin()?;
         self.checkpoints.is_wanted = true;
-        self.backups.running = Some(Running {
+        self.leader.backups.running = Some(Running {
             session: requester.session,
             stage: Stage::Asked,
             requester: Some(requester),
@@ -141,16 +141,16 @@ impl Shard {
     }
 
     fn end_backup(&mut self, requester: Requester, bytes: u64) -> Result<(), Fault> {
-        self.backups.running = None;
+        self.leader.backups.running = None;
         self.admin().record_backup_end(bytes)?;
-        self.replies.push(reply::frame(requester, Opcode::BackupPart, &wire::BackupPart { data: Bytes::new(), last: true }));
+        self.leader.replies.push(reply::frame(requester, Opcode::BackupPart, &wire::BackupPart { data: Bytes::new(), last: true }));
         tracing::info!(bytes, "the backup is whole");
         Ok(())
     }
 
     /// A checkpoint begins, with the state as it is now.
     pub(super) fn backup_checkpoint_begins(&mut self) {
-        let Some(Running { stage: stage @ Stage::Asked, .. }) = &mut self.backups.running else { return };
+        let Some(Running { stage: stage @ Stage::Asked, .. }) = &mut self.leader.backups.running else { return };
         *stage = Stage::Checkpointing(Manifest {
             format: backup::FORMAT,
             created_at_ms: self.clock.wall(),
@@ -164,7 +164,7 @@ impl Shard {
 
     /// A checkpoint has ended, and has left messages in these segments of the journal.
     pub(super) fn backup_checkpoint_ended(&mut self, kept: &BTreeSet<u32>) {
-        let Some(running) = &mut self.backups.running else { return };
+        let Some(running) = &mut self.leader.backups.running else { return };
         let Stage::Checkpointing(manifest) = &running.stage else { return };
         let snapshot = self.store.snapshot().map(|snapshot| snapshot.beside(self.payloads.journal())).map_err(|error| error.to_string());
         match snapshot.and_then(|snapshot| Reading::begin(manifest.clone(), snapshot, kept.clone(), self.parts.back.clone())) {
@@ -175,7 +175,7 @@ impl Shard {
 
     /// Sends the next part if it is wanted and ready, or ends a backup that must not go on.
     pub(in crate::shard) fn serve_backup(&mut self) {
-        let Some(running) = &mut self.backups.running else { return };
+        let Some(running) = &mut self.leader.backups.running else { return };
         let waited = runtime::since(running.sent_at);
         if self.space.is_low() && !matches!(running.stage, Stage::Sent) {
             return self.fail_backup(disk_is_low());
@@ -206,16 +206,16 @@ impl Shard {
         if last {
             running.stage = Stage::Sent;
         }
-        self.replies.push(reply::frame(requester, Opcode::BackupPart, &wire::BackupPart { data, last }));
+        self.leader.replies.push(reply::frame(requester, Opcode::BackupPart, &wire::BackupPart { data, last }));
     }
 
     /// Ends the backup. Its client learns why now, or with its next request.
     fn fail_backup(&mut self, error: wire::Error) {
-        let Some(running) = self.backups.running.take() else { return };
+        let Some(running) = self.leader.backups.running.take() else { return };
         tracing::warn!(why = error.message, "a backup has failed");
         match running.requester {
-            Some(requester) => self.replies.push(reply::error(requester, &error)),
-            None => self.backups.failed = Some((running.session, error)),
+            Some(requester) => self.leader.replies.push(reply::error(requester, &error)),
+            None => self.leader.backups.failed = Some((running.session, error)),
         }
     }
 }
@@ -236,7 +236,7 @@ impl Reading {
             // An error of `None` means that the backup has ended.
             let send = |part| {
                 sender.send(part).map_err(|_| None)?;
-                shard.send(Command::Mark(oneshot::channel().0)).map_err(|_| None)
+                shard.send(Command::Mark(None, oneshot::channel().0)).map_err(|_| None)
             };
             let written = backup::write(&manifest, &snapshot, |record| {
                 let record = Bytes::from(record);
@@ -304,7 +304,7 @@ mod tests {
         let mut stepped = Stepped::start(data.path());
         stepped.fill(1).await;
         let mut file = stepped.ask_backup(0, false).await.unwrap().data.to_vec();
-        assert!(stepped.shard.backups.kept().count() > 0, "the messages stay in the journal");
+        assert!(stepped.shard.leader.backups.kept().count() > 0, "the messages stay in the journal");
         stepped.send(Command::operation(CLIENT, Operation::QueuePurge(wire::QueueName { name: "orders".to_owned() })));
         stepped.turn();
         stepped.checkpoint();
@@ -327,7 +327,7 @@ mod tests {
     #[tokio::test]
     async fn a_backup_ends_with_the_reason_when_its_reader_stalls_or_the_disk_gets_low() {
         type Trouble = fn(&mut Shard);
-        let stalls: Trouble = |shard| shard.backups.running.as_mut().unwrap().sent_at -= STALL_TIMEOUT;
+        let stalls: Trouble = |shard| shard.leader.backups.running.as_mut().unwrap().sent_at -= STALL_TIMEOUT;
         let fills: Trouble =
             |shard| (shard.space.shortage, shard.space.looked) = (crate::store::Shortage(1), runtime::now() + Duration::from_secs(3_600));
         let data = tempfile::tempdir().unwrap();
@@ -338,7 +338,7 @@ mod tests {
             assert_eq!(stepped.ask_backup(offset, true).await.unwrap_err().name, "invalid-argument", "it is not whole");
             trouble(&mut stepped.shard);
             stepped.turn();
-            assert!(stepped.shard.backups.running.is_none(), "{code}: the snapshot is released");
+            assert!(stepped.shard.leader.backups.running.is_none(), "{code}: the snapshot is released");
             assert_eq!(stepped.ask_backup(offset, false).await.unwrap_err().name, code);
         }
         assert_eq!(stepped.ask_backup(0, false).await.unwrap_err().name, "storage-full");

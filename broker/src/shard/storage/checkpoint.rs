@@ -18,6 +18,7 @@ use crate::store::{self, Capacity, Checkpoint, Checkpointed, Checkpointer, Remov
 
 use super::payloads::{Locations, store_space};
 use crate::shard::command::Command;
+use crate::shard::waiting::Reason;
 use crate::shard::{Fault, Shard};
 
 /// How long a generation goes on that does not fill.
@@ -153,17 +154,12 @@ impl Syncs {
 }
 
 impl Shard {
-    /// Whether a command must wait for the checkpoint: publishes do, and so does what their connection sent after one.
-    pub(in crate::shard) fn must_hold(&mut self, command: &Command) -> bool {
-        let Some(session) = command.session().filter(|_| command.is_in_order()) else { return false };
-        let is_little = |place: &Option<Place>| place.as_ref().is_some_and(Place::is_little);
-        let behind =
-            !self.space.is_low() && matches!(command, Command::Publish(publish) if self.checkpoints.is_behind(is_little(&publish.place)));
-        // A connection that waits for a new queue or for the disk keeps its order there, and is held afterwards.
-        let behind = behind && !self.new_queues.has(session) && !self.cold_reads.has(session);
-        let Some(session) = self.sessions.get_mut(session) else { return false };
-        session.holding |= behind;
-        session.holding
+    /// Whether a command is a publish that must wait for the running checkpoint. On a full disk it is refused instead.
+    #[inline]
+    pub(in crate::shard) fn needs_checkpoint(&self, command: &Command) -> bool {
+        let Command::Publish(publish) = command else { return false };
+        let is_little = publish.place.as_ref().is_some_and(Place::is_little);
+        self.checkpoints.is_behind(is_little) && !self.space.is_low() && self.sessions.get(publish.requester.session).is_some()
     }
 
     /// Has another thread write the journal's next segment, if it has no spare one.
@@ -189,7 +185,7 @@ impl Shard {
     pub(in crate::shard) fn checkpoint_if_due(&mut self) -> Result<(), Fault> {
         self.checkpoints.delayed = self.state.unsaved_delayed();
         // A checkpoint must include all that is written. If batches are under way, the next turn waits for them.
-        if self.checkpoints.is_due() && self.pipeline.is_empty() {
+        if self.checkpoints.is_due() && self.leader.pipeline.is_empty() {
             self.begin_checkpoint()?;
         }
         Ok(())
@@ -198,7 +194,7 @@ impl Shard {
     /// How long until the free space is checked, if somebody waits for space. Held publishes wait for a checkpoint, which may wait for
     /// space. Dead letters, delayed messages and the other nodes of a cluster wait for it, too.
     pub(in crate::shard) fn until_space_check(&self) -> Option<Duration> {
-        (!self.held.is_empty() || !self.has_room_for(Write::Publish)).then(|| self.space.until_look())
+        (self.leader.waiting.has(Reason::Checkpoint) || !self.has_room_for(Write::Publish)).then(|| self.space.until_look())
     }
 
     pub(in crate::shard) fn check_space_if_due(&mut self) -> Result<(), Fault> {
@@ -215,7 +211,7 @@ impl Shard {
             self.space.note(room, shortage);
             if low {
                 // The checkpoint will not end soon, so the held publishes are refused and clients can retry.
-                self.let_go_on()?;
+                self.resume(Reason::Checkpoint)?;
             }
         }
         Ok(())
@@ -286,28 +282,13 @@ impl Shard {
         self.checkpoints.writing = 0;
         self.payloads.locations.thaw();
         self.backup_checkpoint_ended(&done.kept);
-        done.kept.extend(self.backups.kept());
+        done.kept.extend(self.leader.backups.kept());
         match (self.log.journal(), &self.in_cluster) {
             (Some(journal), _) => journal.recycle_through(done.applied.index, &done.kept),
             (None, Some(in_cluster)) => in_cluster.link.checkpointed(done.applied.index, done.kept),
             (None, None) => unreachable!("a broker that runs alone has its journal"),
         }
-        self.let_go_on()
-    }
-
-    /// Goes on with what waited for a checkpoint.
-    fn let_go_on(&mut self) -> Result<(), Fault> {
-        // Release all sessions first. One that still counted as held would queue its commands again.
-        let held = std::mem::take(&mut self.held);
-        for session in held.iter().filter_map(Command::session) {
-            if let Some(session) = self.sessions.get_mut(session) {
-                session.holding = false;
-            }
-        }
-        for command in held {
-            self.handle(command)?;
-        }
-        Ok(())
+        self.resume(Reason::Checkpoint)
     }
 
     fn helper(&self, name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Fault> {
@@ -372,14 +353,14 @@ mod tests {
         let settle = wire::Settle { lease_ids: vec![delivered.messages[0].lease_id.clone()], confirm: true, ..wire::Settle::default() };
         stepped.send(Command::Settle(CLIENT, Opcode::Ack, settle));
         stepped.turn();
-        assert!(stepped.shard.held.len() == 2 && stepped.is_silent(), "both wait for the checkpoint");
+        assert!(stepped.shard.leader.waiting.has(Reason::Checkpoint) && stepped.is_silent(), "both wait for the checkpoint");
 
         // More is on its way to the store than any disk has room for.
         stepped.shard.checkpoints.writing = usize::MAX / 2;
         stepped.shard.space.looked =
             runtime::now().checked_sub(crate::shard::storage::free_space::INTERVAL).expect("the machine has run for a second");
         stepped.turn();
-        assert!(!stepped.shard.replies.is_empty(), "the next turn comes at once");
+        assert!(!stepped.shard.leader.replies.is_empty(), "the next turn comes at once");
         stepped.turn();
         let answers = stepped.frames().await;
         let [refused, settled] = &answers[..] else { panic!("two answers, not {answers:?}") };
@@ -447,7 +428,7 @@ mod tests {
         let queues = ["orders", "new", "orders", "newer", "new", "orders", "newest", "orders"];
         (1..).zip(queues).for_each(|(number, queue)| stepped.publish(number, queue, message()));
         stepped.turn();
-        assert!(!stepped.shard.held.is_empty(), "some wait for the checkpoint");
+        assert!(stepped.shard.leader.waiting.has(Reason::Checkpoint), "some wait for the checkpoint");
         stepped.send(Command::Checkpointed(Ok(Checkpointed::default())));
         while stepped.turn() {}
         let answers = stepped.frames().await;

@@ -77,7 +77,7 @@ impl Shard {
     pub(in crate::shard) fn has_room_for(&self, write: Write) -> bool {
         let FreeSpace { room, shortage, coming, grown, .. } = &self.space;
         // What came after the last look takes room in the journal, and again in the store.
-        let since = grown + (self.log.bytes() + self.postponed.admitted_bytes) as u64;
+        let since = grown + (self.log.bytes() + self.leader.postponed.admitted_bytes) as u64;
         !shortage.stops(write) && room.takes(write, coming.saturating_add(2 * since))
     }
 

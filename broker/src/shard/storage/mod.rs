@@ -6,7 +6,7 @@
 
 pub(super) mod backup;
 pub(super) mod checkpoint;
-pub(super) mod cold_reads;
+mod cold_reads;
 pub(super) mod free_space;
 pub(super) mod payloads;
 pub(super) mod prefetch;

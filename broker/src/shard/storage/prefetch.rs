@@ -288,8 +288,8 @@ mod tests {
         credit(&stepped, 10);
         handle_all(&mut stepped);
         assert_eq!(delivered(&stepped).await, [(3, 0)]);
-        assert_eq!(stepped.shard.dispatch.in_flight(), 1, "no lease runs while the disk is read");
-        stepped.shard.dispatch.check_invariants(&stepped.shard.state);
+        assert_eq!(stepped.shard.leader.dispatch.in_flight(), 1, "no lease runs while the disk is read");
+        stepped.shard.leader.dispatch.check_invariants(&stepped.shard.state);
         await_prefetch(&mut stepped);
         assert_eq!(delivered(&stepped).await, [(1, 0), (1, 1), (2, 0), (2, 1)]);
     }
@@ -316,11 +316,12 @@ mod tests {
             stepped.shard.payloads.answer_prefetches_to(back);
             stepped.send(request);
             stepped.send(Command::operation(CLIENT, Operation::QueueInfo(wire::QueueName { name: queue() })));
-            let (stats, mut figures) = tokio::sync::oneshot::channel();
-            stepped.send(Command::StatsOf(queue(), stats));
+            let (query, mut found) = crate::shard::Query::of(|shard| Ok(shard.state.queue_named("old").map(|queue| queue.id)));
+            stepped.send(query);
             handle_all(&mut stepped);
-            assert!(stepped.is_silent() && figures.try_recv().is_ok(), "only the connection waits");
-            while stepped.shard.cold_reads.has(CLIENT.session) {
+            let id = found.try_recv().expect("only the connection waits").expect("the queue exists");
+            assert!(stepped.is_silent());
+            while stepped.shard.leader.waiting.has(crate::shard::Reason::Disk(id)) {
                 stepped.shard.handle(answers.recv().expect("the thread answers")).expect("no fault");
             }
             stepped.turn();

@@ -294,22 +294,23 @@ mod tests {
         // More than one turn writes.
         for number in 0..=ROWS_AT_ONCE {
             let who = Who { name: format!("client {number}").into(), version: "1.4".into() };
-            shard.admin.clients.remember(what.clone(), who, now);
+            shard.leader.admin.clients.remember(what.clone(), who, now);
         }
-        shard.admin.clients.noted.looked = 0;
+        shard.leader.admin.clients.noted.looked = 0;
         stepped.turn();
-        assert!(stepped.shard.admin.clients.noted.has_more);
+        assert!(stepped.shard.leader.admin.clients.noted.has_more);
         stepped.turn();
         drop(stepped);
 
         let mut shard = Stepped::start(data.path()).shard;
-        let known = shard.admin.clients.all(now).filter(|(known, who, last)| (*known, &*who.version, *last) == (&what, "1.4", now)).count();
+        let known =
+            shard.leader.admin.clients.all(now).filter(|(known, who, last)| (*known, &*who.version, *last) == (&what, "1.4", now)).count();
         assert_eq!(known, ROWS_AT_ONCE + 1);
         let because = |shard: &mut Shard, at| shard.admin().why_unknown(at).unwrap_or_default();
         assert!(because(&mut shard, now).contains("less than a minute, and relies on them after 30d"), "{}", because(&mut shard, now));
         let later = shard.clock.now() + REMEMBERED_MS;
         assert_eq!(because(&mut shard, later), "");
-        shard.admin.clients.noted.forgot(later);
+        shard.leader.admin.clients.noted.forgot(later);
         assert!(because(&mut shard, later).contains("had to forget some"));
         assert_eq!(because(&mut shard, later + REMEMBERED_MS), "");
     }

@@ -1,5 +1,5 @@
 //! EXPLAIN: why a message, a key or a group does not move. The core knows the obstacle. To find a message by its id, or its dead letters,
-//! the shard must read stored messages. It reads a bounded number in each turn, so that a long search does not block it.
+//! the shard must read stored messages. That search is a job.
 //!
 //! The sentences are in `explanation.rs`. `causes/next_step.rs` adds the troubles and the next step.
 
@@ -20,29 +20,25 @@ use crate::shard::Fault;
 use crate::shard::admin::Admin;
 use crate::shard::connections::reply;
 use crate::shard::dead_letters::{ERROR, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ};
-
-/// Messages that one turn looks at, at most.
-const LOOKED_AT_MAX: usize = 1_000;
-
-/// Bytes of messages after which a turn looks no further.
-const LOOKED_AT_BYTES: usize = 8 << 20;
+use crate::shard::jobs::Rest;
+use crate::shard::jobs::budget::Meter;
 
 /// An EXPLAIN whose message is being looked for.
 #[derive(Debug)]
-pub(in crate::shard) struct Explaining {
+pub(in crate::shard) struct ExplainJob {
     requester: Requester,
     request: wire::Explain,
-    place: Place,
+    cursor: Cursor,
     delayed: Option<DelayedKey>,
     seq: Option<Seq>,
     dead_letters: Vec<DeadLetter>,
-    /// What this turn has looked at.
+    /// Bytes read that the budget has not counted yet.
     bytes: usize,
 }
 
 /// Where the search goes on.
 #[derive(Debug, Clone, Copy)]
-enum Place {
+enum Cursor {
     /// Behind this delayed message.
     Delayed(Option<DelayedKey>),
     /// At this message of the queue.
@@ -53,7 +49,7 @@ enum Place {
     Done,
 }
 
-impl Explaining {
+impl ExplainJob {
     /// Looks at a stored message: whether it has the id that is asked for.
     fn is_meant(&mut self, stored: &[u8]) -> bool {
         self.bytes += stored.len();
@@ -67,12 +63,13 @@ impl Admin<'_> {
             self.reply(reply::error(requester, &error));
             return Ok(());
         }
-        let place = match (request.seq, request.id.is_empty()) {
-            (None, false) => Place::Delayed(None),
+        let cursor = match (request.seq, request.id.is_empty()) {
+            (None, false) => Cursor::Delayed(None),
             (Some(seq), _) => self.after_message(&request, seq),
-            (None, true) => Place::Done,
+            (None, true) => Cursor::Done,
         };
-        self.search(Explaining { requester, seq: request.seq, request, place, delayed: None, dead_letters: Vec::new(), bytes: 0 })
+        let job = ExplainJob { requester, seq: request.seq, request, cursor, delayed: None, dead_letters: Vec::new(), bytes: 0 };
+        self.start_job(requester.session, job)
     }
 
     fn check_explain(&self, request: &wire::Explain) -> Result<(), wire::Error> {
@@ -99,78 +96,69 @@ impl Admin<'_> {
         Ok(())
     }
 
-    /// Goes on looking; answers once everything is found.
-    pub(in crate::shard::admin) fn search(&mut self, mut search: Explaining) -> Result<(), Fault> {
+    /// One step of the job. It replies when the search has ended.
+    pub(in crate::shard::admin) fn explain_step(&mut self, mut search: Box<ExplainJob>, meter: &mut Meter) -> Result<Rest, Fault> {
         let id = match queue_of(self.state(), &search.request.queue) {
             Ok(queue) => queue.id,
             Err(error) => {
                 self.reply(reply::error(search.requester, &error));
-                return Ok(());
+                return Ok(None);
             }
         };
-        search.bytes = 0;
-        for _ in 0..LOOKED_AT_MAX {
-            if search.bytes >= LOOKED_AT_BYTES {
-                break;
-            }
-            search.place = match search.place {
-                Place::Delayed(after) => self.look_at_delayed(id, after, &mut search)?,
-                Place::Live(seq) => self.look_at_message(id, seq, &mut search)?,
-                Place::DeadLetters(seq) => self.look_at_dead_letter(id, seq, &mut search)?,
-                Place::Done => {
-                    let heads = self.heads(id, &search);
-                    let lanes = self.lanes_of(id, &heads)?;
-                    let mut explanations = self.explanations(id, &search, &heads, &lanes);
-                    let is_about_groups = search.seq.is_none() && search.request.id.is_empty() && search.request.ordering_key.is_empty();
-                    self.add_next_steps(id, &mut explanations, (&heads, &lanes), is_about_groups)?;
-                    let explained = wire::Explained { explanations };
-                    self.reply(reply::frame(search.requester, Opcode::Explained, &explained));
-                    return Ok(());
-                }
+        loop {
+            search.cursor = match search.cursor {
+                Cursor::Delayed(after) => self.look_at_delayed(id, after, &mut search)?,
+                Cursor::Live(seq) => self.look_at_message(id, seq, &mut search)?,
+                Cursor::DeadLetters(seq) => self.look_at_dead_letter(id, seq, &mut search)?,
+                Cursor::Done => break,
             };
+            meter.count(std::mem::take(&mut search.bytes));
+            if meter.is_spent() {
+                return Ok(Some(search));
+            }
         }
-        self.own_mut().searches.push_back(search);
-        Ok(())
+        let heads = self.heads(id, &search);
+        let lanes = self.lanes_of(id, &heads)?;
+        let mut explanations = self.explanations(id, &search, &heads, &lanes);
+        let is_about_groups = search.seq.is_none() && search.request.id.is_empty() && search.request.ordering_key.is_empty();
+        self.add_next_steps(id, &mut explanations, (&heads, &lanes), is_about_groups)?;
+        self.reply(reply::frame(search.requester, Opcode::Explained, &wire::Explained { explanations }));
+        Ok(None)
     }
 
-    /// Goes on with one of the searches: one step a turn, however many there are.
-    pub(in crate::shard) fn search_further(&mut self) -> Result<(), Fault> {
-        self.own_mut().searches.pop_front().map_or(Ok(()), |search| self.search(search))
-    }
-
-    fn look_at_delayed(&mut self, id: QueueId, after: Option<DelayedKey>, search: &mut Explaining) -> Result<Place, Fault> {
+    fn look_at_delayed(&mut self, id: QueueId, after: Option<DelayedKey>, search: &mut ExplainJob) -> Result<Cursor, Fault> {
         let queue = self.state().queue(id).expect("just looked up");
-        let Some(key) = queue.delayed().after(after) else { return Ok(Place::Live(0)) };
+        let Some(key) = queue.delayed().after(after) else { return Ok(Cursor::Live(0)) };
         if self.read_message((id, Space::Delayed), key.number, |stored| search.is_meant(stored))? != Some(true) {
-            return Ok(Place::Delayed(Some(key)));
+            return Ok(Cursor::Delayed(Some(key)));
         }
         search.delayed = Some(key);
-        Ok(Place::Done)
+        Ok(Cursor::Done)
     }
 
-    fn look_at_message(&mut self, id: QueueId, from: Seq, search: &mut Explaining) -> Result<Place, Fault> {
-        let Some(seq) = self.state().queue(id).expect("just looked up").messages().next_at(from) else { return Ok(Place::DeadLetters(0)) };
+    fn look_at_message(&mut self, id: QueueId, from: Seq, search: &mut ExplainJob) -> Result<Cursor, Fault> {
+        let Some(seq) = self.state().queue(id).expect("just looked up").messages().next_at(from) else { return Ok(Cursor::DeadLetters(0)) };
         if self.read_message((id, Space::Live), seq, |stored| search.is_meant(stored))? != Some(true) {
-            return Ok(Place::Live(seq + 1));
+            return Ok(Cursor::Live(seq + 1));
         }
         search.seq = Some(seq);
         Ok(self.after_message(&search.request, seq))
     }
 
     /// Only a settled message can have a dead letter.
-    fn after_message(&self, request: &wire::Explain, seq: Seq) -> Place {
-        let Ok(queue) = queue_of(self.state(), &request.queue) else { return Place::Done };
+    fn after_message(&self, request: &wire::Explain, seq: Seq) -> Cursor {
+        let Ok(queue) = queue_of(self.state(), &request.queue) else { return Cursor::Done };
         let mut groups = queue.groups().values().filter(|group| request.group.is_empty() || request.group == group.name);
         let is_gone = queue.messages().get(seq).is_none() || groups.any(|group| group.is_settled(seq));
-        if is_gone && seq < queue.next_seq() { Place::DeadLetters(0) } else { Place::Done }
+        if is_gone && seq < queue.next_seq() { Cursor::DeadLetters(0) } else { Cursor::Done }
     }
 
-    fn look_at_dead_letter(&mut self, source: QueueId, from: Seq, search: &mut Explaining) -> Result<Place, Fault> {
+    fn look_at_dead_letter(&mut self, source: QueueId, from: Seq, search: &mut ExplainJob) -> Result<Cursor, Fault> {
         let source = self.state().queue(source).expect("just looked up");
-        let Some((dlq, base)) = self.holder(&source.name, from).filter(|_| !source.is_dlq()) else { return Ok(Place::Done) };
+        let Some((dlq, base)) = self.holder(&source.name, from).filter(|_| !source.is_dlq()) else { return Ok(Cursor::Done) };
         let (source, queue) = (source.name.to_string(), dlq.name.to_string());
         let Some(seq) = dlq.messages().next_at(from - base) else {
-            return Ok(self.next_holder_at(&source, from).map_or(Place::Done, Place::DeadLetters));
+            return Ok(self.next_holder_at(&source, from).map_or(Cursor::Done, Cursor::DeadLetters));
         };
         let decode = |stored: &[u8]| {
             let may_be_meant = search.is_meant(stored) || search.seq.is_some();
@@ -184,11 +172,11 @@ impl Admin<'_> {
                 search.dead_letters.push(DeadLetter { queue, seq, source_seq, group, reason, error: header(ERROR).unwrap_or_default() });
             }
         }
-        Ok(Place::DeadLetters(base + seq + 1))
+        Ok(Cursor::DeadLetters(base + seq + 1))
     }
 
     /// What is in the way in each group that is asked about, by the group's name.
-    fn heads(&self, id: QueueId, search: &Explaining) -> BTreeMap<String, Head> {
+    fn heads(&self, id: QueueId, search: &ExplainJob) -> BTreeMap<String, Head> {
         let (now, state, dispatch, request) = (self.clock().now(), self.state(), self.dispatch(), &search.request);
         let head = |key| match search.seq {
             Some(seq) => Head { seq: Some(seq), obstacle: dispatch.explain_message(state, now, key, seq) },
@@ -217,7 +205,7 @@ impl Admin<'_> {
     fn explanations(
         &self,
         id: QueueId,
-        search: &Explaining,
+        search: &ExplainJob,
         heads: &BTreeMap<String, Head>,
         lanes: &BTreeMap<Seq, String>,
     ) -> Vec<wire::Explanation> {
@@ -260,7 +248,7 @@ impl Admin<'_> {
         heads.iter().map(explain).collect()
     }
 
-    fn explain_without_group(&self, teller: &Teller<'_>, queue: &Queue, search: &Explaining) -> wire::Explanation {
+    fn explain_without_group(&self, teller: &Teller<'_>, queue: &Queue, search: &ExplainJob) -> wire::Explanation {
         match (search.seq, search.dead_letters.first()) {
             (Some(_), Some(dead_letter)) => teller.dead_lettered(dead_letter),
             (Some(seq), None) if queue.messages().get(seq).is_none() => teller.unknown("", &format!("at position {seq}")),

@@ -1,9 +1,10 @@
 //! LANE_LIST: the largest lanes of a queue, and those with an exception. The core counts them, and the shard reads their names from stored
-//! messages. Both happen in bounded steps, one in each turn.
+//! messages. Each request is a job.
 //!
 //! Requests are served one after the other, so only one count takes memory. `control.rs` sets the exceptions.
 
 use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
 
 use qwerq_core::controls::{Controls, GroupOptions, LaneException, OwnLimits};
 use qwerq_core::options::Mode;
@@ -18,6 +19,8 @@ use crate::session::Requester;
 use crate::shard::Fault;
 use crate::shard::admin::Admin;
 use crate::shard::connections::reply;
+use crate::shard::jobs::Rest;
+use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::{group_of, queue_of};
 
 /// The largest lanes that a reply has if the request does not say.
@@ -26,24 +29,23 @@ const LISTED_DEFAULT: usize = 20;
 /// Look-ups of the count in one turn: about a millisecond.
 const LOOK_UPS_PER_TURN: usize = 10_000;
 
-/// Messages, and bytes of them, after which a turn reads no further names.
-const READ_PER_TURN: (usize, usize) = (100, 4 << 20);
-
 /// Requests that may wait.
 const WAITING_MAX: usize = 256;
 
-/// The requests that are not answered yet. The shard works on the first one.
+/// The tickets of the jobs, the oldest first. Only the first job counts. A ticket expires when its job is dropped.
 #[derive(Default)]
-pub(in crate::shard) struct LaneLists(VecDeque<Listing>);
+pub(in crate::shard) struct LaneLists(VecDeque<Weak<()>>);
 
 impl LaneLists {
-    /// Whether a request needs another turn.
-    pub(in crate::shard) fn are_waiting(&self) -> bool {
-        !self.0.is_empty()
+    fn open(&mut self) -> &mut VecDeque<Weak<()>> {
+        self.0.retain(|ticket| ticket.strong_count() > 0);
+        &mut self.0
     }
 }
 
-struct Listing {
+/// A LANE_LIST request that is not answered yet.
+pub(in crate::shard) struct LaneListJob {
+    ticket: Arc<()>,
     requester: Requester,
     queue: QueueId,
     /// `None`: all groups.
@@ -80,55 +82,52 @@ fn scopes<'a>(queue: &'a Queue, group: Option<&'a Group>) -> impl Iterator<Item 
 
 impl Admin<'_> {
     /// LANE_LIST.
-    pub(in crate::shard) fn lane_list(&mut self, requester: Requester, request: &wire::LaneList) {
+    pub(in crate::shard) fn lane_list(&mut self, requester: Requester, request: &wire::LaneList) -> Result<(), Fault> {
         match self.listing(requester, request) {
-            Ok(listing) => self.own_mut().lane_lists.0.push_back(listing),
+            Ok(listing) => self.start_job(requester.session, listing)?,
             Err(error) => self.reply(reply::error(requester, &error)),
         }
+        Ok(())
     }
 
-    fn listing(&self, requester: Requester, request: &wire::LaneList) -> Result<Listing, wire::Error> {
+    fn listing(&mut self, requester: Requester, request: &wire::LaneList) -> Result<LaneListJob, wire::Error> {
         let queue = queue_of(self.state(), &request.queue)?;
         check_has_lanes(queue)?;
         let group = match request.group.as_str() {
             "" => queue.groups().keys().next().copied().filter(|_| queue.groups().len() == 1),
             name => Some(group_of(self.state(), &request.queue, name)?.1),
         };
-        if self.own().lane_lists.0.len() >= WAITING_MAX {
+        let (queue, tickets, ticket) = (queue.id, self.own_mut().lane_lists.open(), Arc::new(()));
+        if tickets.len() >= WAITING_MAX {
             return Err(ErrorCode::Overloaded.with(format!("{WAITING_MAX} lists of lanes are being counted; try again later")));
         }
+        tickets.push_back(Arc::downgrade(&ticket));
         let limit = if request.limit == 0 { LISTED_DEFAULT } else { LISTED_MAX.min(request.limit as usize) };
-        Ok(Listing { requester, queue: queue.id, group, limit, stage: Stage::Waiting })
+        Ok(LaneListJob { ticket, requester, queue, group, limit, stage: Stage::Waiting })
     }
 
-    /// Takes one step for the first request, and answers it if it is complete.
-    pub(in crate::shard) fn list_lanes_further(&mut self) -> Result<(), Fault> {
-        let Some(mut listing) = self.own_mut().lane_lists.0.pop_front() else { return Ok(()) };
-        if self.sessions().get(listing.requester.session).is_none() {
-            return Ok(());
+    /// One step of the job. It replies when the list is complete.
+    pub(in crate::shard::admin) fn lane_list_step(&mut self, mut listing: Box<LaneListJob>, meter: &mut Meter) -> Result<Rest, Fault> {
+        if !self.own_mut().lane_lists.open()[0].ptr_eq(&Arc::downgrade(&listing.ticket)) {
+            return Ok(Some(listing));
         }
         if let Err(error) = self.count_lanes(&mut listing) {
             self.reply(reply::error(listing.requester, &error));
-            return Ok(());
+            return Ok(None);
         }
-        if let Stage::Naming(counts, lanes) = &mut listing.stage {
-            let (mut messages, mut bytes) = (0, 0);
-            while (messages < READ_PER_TURN.0 && bytes < READ_PER_TURN.1)
-                && let Some(count) = counts.next()
-            {
-                messages += 1;
-                match self.name_of_lane((listing.queue, listing.group), &count, &mut bytes)? {
-                    Some(name) => lanes.lanes.push(self.lane_on_wire((listing.queue, listing.group), name, &count)),
-                    None => lanes.total -= 1,
-                }
+        let (requester, scope) = (listing.requester, (listing.queue, listing.group));
+        let Stage::Naming(counts, lanes) = &mut listing.stage else { return Ok(Some(listing)) };
+        for count in counts {
+            match self.name_of_lane(scope, &count, meter)? {
+                Some(name) => lanes.lanes.push(self.lane_on_wire(scope, name, &count)),
+                None => lanes.total -= 1,
             }
-            if counts.as_slice().is_empty() {
-                self.reply(reply::frame(listing.requester, Opcode::Lanes, &*lanes));
-                return Ok(());
+            if meter.is_spent() {
+                return Ok(Some(listing));
             }
         }
-        self.own_mut().lane_lists.0.push_front(listing);
-        Ok(())
+        self.reply(reply::frame(requester, Opcode::Lanes, &*lanes));
+        Ok(None)
     }
 
     /// The queue and the group of a request, which may have been deleted since its last step.
@@ -139,7 +138,7 @@ impl Admin<'_> {
         Ok((queue, group.transpose()?))
     }
 
-    fn count_lanes(&self, listing: &mut Listing) -> Result<(), wire::Error> {
+    fn count_lanes(&self, listing: &mut LaneListJob) -> Result<(), wire::Error> {
         let ((queue, group), now) = (self.listed_scope((listing.queue, listing.group))?, self.clock().now());
         if matches!(listing.stage, Stage::Waiting) {
             let exceptions = scopes(queue, group).flat_map(|(_, controls)| &controls.lanes);
@@ -176,7 +175,7 @@ impl Admin<'_> {
     }
 
     /// `None`: the messages that had the name have left since the count, or are damaged.
-    fn name_of_lane(&mut self, scope: (QueueId, Option<GroupId>), count: &LaneCount, bytes: &mut usize) -> Result<Option<String>, Fault> {
+    fn name_of_lane(&mut self, scope: (QueueId, Option<GroupId>), count: &LaneCount, meter: &mut Meter) -> Result<Option<String>, Fault> {
         let (queue, group) = self.listed_scope(scope).expect("this step has found them");
         let exception = scopes(queue, group).find_map(|(_, controls)| controls.lanes.get(&count.lane));
         if exception.is_some() || count.lane == 0 {
@@ -185,7 +184,7 @@ impl Admin<'_> {
         let is_there = |seq: &u64| queue.messages().get(*seq).is_some_and(|facts| facts.properties.lane == count.lane);
         for seq in count.samples.into_iter().filter(is_there).collect::<Vec<_>>() {
             let read = |stored: &[u8]| {
-                *bytes += stored.len();
+                meter.count(stored.len());
                 Fields::of(stored).lane().to_owned()
             };
             if let Some(name) = self.read_message((scope.0, Space::Live), seq, read)? {

@@ -30,7 +30,7 @@ impl Syncs {
     fn of(shard: &mut Shard) -> Syncs {
         let (jobs, inbox) = channel();
         let (done, outcomes) = channel();
-        shard.pipeline.syncers = Some(Syncers { jobs: vec![jobs], outcomes });
+        shard.leader.pipeline.syncers = Some(Syncers { jobs: vec![jobs], outcomes });
         shard.checkpoints.hurry(LONG);
         slow_down(shard);
         Syncs { jobs: inbox, done, waiting: Vec::new() }
@@ -46,8 +46,8 @@ impl Syncs {
 
 /// Has a shard take its disk for a slow one.
 fn slow_down(shard: &mut Shard) {
-    shard.pipeline.usual = LONG;
-    shard.pipeline.is_slow = true;
+    shard.leader.pipeline.usual = LONG;
+    shard.leader.pipeline.is_slow = true;
 }
 
 fn item(payload: &str) -> wire::PublishItem {
@@ -201,7 +201,7 @@ async fn a_fast_disk_syncs_a_small_batch_in_its_turn_and_a_large_one_beside_the_
     let mut stepped = start(data.path()).await;
     let mut syncs = Syncs::of(&mut stepped.shard);
     let turn = |stepped: &mut Stepped, number, payload: &str| {
-        (stepped.shard.pipeline.usual, stepped.shard.pipeline.is_slow) = (Duration::ZERO, false);
+        (stepped.shard.leader.pipeline.usual, stepped.shard.leader.pipeline.is_slow) = (Duration::ZERO, false);
         stepped.publish(number, "orders", item(payload));
         stepped.turn();
     };
@@ -209,7 +209,7 @@ async fn a_fast_disk_syncs_a_small_batch_in_its_turn_and_a_large_one_beside_the_
     assert_eq!(requests(&heard(&stepped).await), [Some(1)]);
     turn(&mut stepped, 2, &"large".repeat(100_000));
     turn(&mut stepped, 3, "small");
-    assert!(stepped.is_silent() && stepped.shard.pipeline.under_way.len() == 2);
+    assert!(stepped.is_silent() && stepped.shard.leader.pipeline.under_way.len() == 2);
     syncs.run(0);
     syncs.run(0);
     stepped.turn();
@@ -262,7 +262,7 @@ async fn nacks_and_due_messages_are_written_beside_other_batches_and_count_once(
     for _ in 0..3 {
         stepped.turn();
     }
-    assert!(stepped.is_silent() && stepped.shard.pipeline.under_way.len() == 2);
+    assert!(stepped.is_silent() && stepped.shard.leader.pipeline.under_way.len() == 2);
     assert_ne!(stepped.shard.next_timeout(), crate::shard::Timeout::Idle(Some(Duration::ZERO)), "the shard rests meanwhile");
     syncs.run(0);
     syncs.run(0);
@@ -314,7 +314,7 @@ async fn what_was_said_is_true_after_a_crash_at_any_moment() {
             let how = if rng.percent(20) { Failure::Sync } else { Failure::Crash };
             disk.arm(rng.next() % 60, how);
             work(&mut stepped, &mut rng, &mut known, life).await;
-            under_way += stepped.shard.pipeline.under_way.len();
+            under_way += stepped.shard.leader.pipeline.under_way.len();
             drop(stepped);
             disk.power_loss();
         }
@@ -329,7 +329,7 @@ async fn work(stepped: &mut Stepped, rng: &mut Rng, known: &mut Known, life: u32
     let mut leases = Vec::new();
     loop {
         // Its syncs are quick, so that batches leave one after the other.
-        stepped.shard.pipeline.is_slow = true;
+        stepped.shard.leader.pipeline.is_slow = true;
         for _ in 0..rng.below(4) {
             let payload = format!("{life}/{}", asked.len());
             // The first request of `start` is number 0.

@@ -14,16 +14,16 @@ use crate::shard::fault::Fault;
 use crate::shard::{Ended, Parts};
 
 /// A node that does not know yet whether it is to begin a cluster.
-pub(crate) struct Waiting {
+pub(crate) struct Bootstrap {
     pub(in crate::shard) parts: Parts,
     pub(in crate::shard) commands: Receiver<Command>,
     pub(in crate::shard) node: Arc<Node>,
 }
 
-impl Waiting {
+impl Bootstrap {
     /// Waits until that is clear, or until told to stop.
     pub(in crate::shard) fn run(self) -> Result<Ended, Fault> {
-        let Waiting { parts, commands, node } = self;
+        let Bootstrap { parts, commands, node } = self;
         // It has no stored tokens, and no queues that they would protect.
         parts.tokens.load(std::iter::empty());
         let back = parts.back.clone();

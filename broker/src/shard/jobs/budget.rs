@@ -1,0 +1,58 @@
+//! The bound of background work in one turn: messages read, their bytes, and time. Time counts because one evaluation of a filter may cost
+//! a thousand times more than another.
+
+use std::time::{Duration, Instant};
+
+use crate::runtime;
+
+const TIME_MAX: Duration = Duration::from_millis(4);
+const MESSAGES_MAX: usize = 16_384;
+const BYTES_MAX: usize = 8 << 20;
+
+/// What was used in this turn.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::shard) struct Budget {
+    time: Duration,
+    messages: usize,
+    bytes: usize,
+}
+
+/// Measures a step that is running.
+#[derive(Debug)]
+pub(in crate::shard) struct Meter {
+    used: Budget,
+    began: Instant,
+}
+
+impl Budget {
+    /// Begins a step with what is left.
+    pub(in crate::shard) fn meter(self) -> Meter {
+        Meter { used: self, began: runtime::now() }
+    }
+
+    /// Ends a step. A step that ran inside of it is not counted twice.
+    pub(in crate::shard) fn charge(&mut self, meter: &Meter) {
+        let Budget { time, messages, bytes } = meter.total();
+        *self = Budget { time: time.max(self.time), messages: messages.max(self.messages), bytes: bytes.max(self.bytes) };
+    }
+
+    pub(in crate::shard) fn is_spent(self) -> bool {
+        self.messages >= MESSAGES_MAX || self.bytes >= BYTES_MAX || self.time >= TIME_MAX
+    }
+}
+
+impl Meter {
+    /// Counts a message that was read.
+    pub(in crate::shard) fn count(&mut self, bytes: usize) {
+        self.used.messages += 1;
+        self.used.bytes += bytes;
+    }
+
+    pub(in crate::shard) fn is_spent(&self) -> bool {
+        self.total().is_spent()
+    }
+
+    fn total(&self) -> Budget {
+        Budget { time: self.used.time + runtime::since(self.began), ..self.used }
+    }
+}

@@ -1,0 +1,97 @@
+//! Jobs: requests that are too long for one turn. They run in steps, and all steps of a turn share one [`Budget`].
+//!
+//! Sessions take turns, so one with many jobs does not delay the others. A job ends with its session. To add a job, implement [`Job`] and
+//! call [`Shard::start_job`]. `pages.rs` has the requests whose client asks for each step.
+
+pub(super) mod budget;
+pub(super) mod pages;
+
+use std::collections::VecDeque;
+
+use qwerq_core::SessionId;
+
+use super::{Fault, Shard};
+use budget::{Budget, Meter};
+
+/// What is left of a job after a step. `None`: it is done, and has replied.
+pub(super) type Rest = Option<Box<dyn Job>>;
+
+/// Work in bounded steps.
+pub(super) trait Job: Send {
+    /// Makes some progress, and goes on at most until `meter` is spent. Other commands may have changed the state since the last step.
+    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault>;
+}
+
+/// The unfinished jobs.
+#[derive(Default)]
+pub(super) struct Jobs {
+    /// The jobs of each session that has some. The first session runs next.
+    queue: VecDeque<(SessionId, VecDeque<Box<dyn Job>>)>,
+    pub(super) budget: Budget,
+}
+
+impl Jobs {
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    /// Queues a job for a later turn.
+    pub(super) fn push(&mut self, session: SessionId, job: Box<dyn Job>) {
+        match self.queue.iter_mut().rfind(|(owner, _)| *owner == session) {
+            Some((_, jobs)) => jobs.push_back(job),
+            None => self.queue.push_back((session, VecDeque::from([job]))),
+        }
+    }
+
+    /// Takes the first job of the first session, and moves that session to the back.
+    fn pop(&mut self) -> Option<(SessionId, Box<dyn Job>)> {
+        let (session, mut jobs) = self.queue.pop_front()?;
+        let job = jobs.pop_front()?;
+        if !jobs.is_empty() {
+            self.queue.push_back((session, jobs));
+        }
+        Some((session, job))
+    }
+
+    /// Drops the jobs of a session that has closed.
+    pub(super) fn end(&mut self, session: SessionId) {
+        self.queue.retain(|(owner, _)| *owner != session);
+    }
+}
+
+impl Shard {
+    /// Starts a job. Its first step runs at once if the turn has budget left, so a short request needs no further turn.
+    pub(super) fn start_job(&mut self, session: SessionId, job: Box<dyn Job>) -> Result<(), Fault> {
+        if self.leader.jobs.budget.is_spent() {
+            self.leader.jobs.push(session, job);
+            return Ok(());
+        }
+        self.step_job(session, job)
+    }
+
+    /// Begins a turn: gives each session one step, as far as the budget lasts.
+    pub(super) fn run_jobs(&mut self) -> Result<(), Fault> {
+        self.leader.jobs.budget = Budget::default();
+        for _ in 0..self.leader.jobs.queue.len() {
+            if self.leader.jobs.budget.is_spent() || self.leader.large_replies.are_enough() {
+                break;
+            }
+            let Some((session, job)) = self.leader.jobs.pop() else { break };
+            self.leader.admin.asking = Some(session);
+            self.step_job(session, job)?;
+            self.note_first_use();
+        }
+        // The requests of this turn get a budget of their own, so that old and new jobs cannot starve each other.
+        self.leader.jobs.budget = Budget::default();
+        Ok(())
+    }
+
+    fn step_job(&mut self, session: SessionId, job: Box<dyn Job>) -> Result<(), Fault> {
+        let mut meter = self.leader.jobs.budget.meter();
+        if let Some(rest) = job.step(self, &mut meter)? {
+            self.leader.jobs.push(session, rest);
+        }
+        self.leader.jobs.budget.charge(&meter);
+        Ok(())
+    }
+}

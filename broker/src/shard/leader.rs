@@ -1,0 +1,82 @@
+//! All that ends with a leadership: leases, replies that were not sent, and requests in progress. `Shard::depose` drops it as a whole.
+//!
+//! Nothing here is durable. A follower has an empty one, and a single broker leads until it stops. Read on in `replication/mod.rs`.
+
+use qwerq_core::schedule::Agenda;
+use qwerq_core::{Dispatch, Pending, State};
+
+use super::admin::AdminState;
+use super::admin::clients::seen::Clients;
+use super::commit::pipeline::Pipeline;
+use super::connections::large_replies::LargeReplies;
+use super::connections::reply::Reply;
+use super::dead_letters::postponed::Postponed;
+use super::delivery::DeliverFrames;
+use super::delivery::fetch::Fetches;
+use super::delivery::transit::Transits;
+use super::filters::Filters;
+use super::jobs::Jobs;
+use super::listing::dump::Dumps;
+use super::publish::rules::RuleTime;
+use super::storage::backup::Backups;
+use super::waiting::Waiting;
+use crate::config::Commits;
+
+/// The volatile state of a leader.
+pub(super) struct Leader {
+    pub(super) dispatch: Dispatch,
+    pub(super) agenda: Agenda,
+    pub(super) pending: Pending,
+    pub(super) pipeline: Pipeline,
+    pub(super) replies: Vec<Reply>,
+    /// For each entry that is applied but not answered yet: the sequence of its first message, or 0 if it is no Publish.
+    pub(super) firsts: Vec<u64>,
+    pub(super) waiting: Waiting,
+    pub(super) jobs: Jobs,
+    pub(super) large_replies: LargeReplies,
+    pub(super) frames: DeliverFrames,
+    pub(super) transits: Transits,
+    pub(super) fetches: Fetches,
+    pub(super) filters: Filters,
+    pub(super) postponed: Postponed,
+    /// More delayed messages are due than the last turn moved.
+    pub(super) more_due: bool,
+    pub(super) rule_time: RuleTime,
+    pub(super) dumps: Dumps,
+    pub(super) backups: Backups,
+    pub(super) admin: AdminState,
+}
+
+impl Leader {
+    /// The state of a shard that does not serve.
+    pub(super) fn empty(commits: Commits) -> Leader {
+        Leader {
+            dispatch: Dispatch::new(&State::default(), 0),
+            agenda: Agenda::default(),
+            pending: Pending::default(),
+            pipeline: Pipeline::new(commits),
+            replies: Vec::new(),
+            firsts: Vec::new(),
+            waiting: Waiting::default(),
+            jobs: Jobs::default(),
+            large_replies: LargeReplies::default(),
+            frames: DeliverFrames::default(),
+            transits: Transits::default(),
+            fetches: Fetches::default(),
+            filters: Filters::default(),
+            postponed: Postponed::default(),
+            more_due: false,
+            rule_time: RuleTime::default(),
+            dumps: Dumps::default(),
+            backups: Backups::default(),
+            admin: AdminState::default(),
+        }
+    }
+
+    /// Begins to serve `state`, which has all committed entries.
+    pub(super) fn begin(&mut self, state: &State, dispatch: Dispatch) {
+        self.dispatch = dispatch;
+        self.agenda = Agenda::new(state);
+        self.admin.clients = Clients::known(state);
+    }
+}

@@ -1,0 +1,93 @@
+//! Queries: what metrics, STATUS and front ends read from the shard. A query belongs to no session, changes no durable state, and is answered
+//! at once, also by a follower. The caller checks rights.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use qwerq_proto::wire;
+use tokio::sync::oneshot;
+
+use super::connections::reply::lease_id;
+use super::{Command, Fault, Shard};
+use crate::metrics::QueueStats;
+use crate::policies::QueueView;
+use crate::session::local::QueueNames;
+use crate::troubles::Trouble;
+
+/// A function that the shard runs, and the channel for its result.
+pub struct Query(Box<dyn Answer>);
+
+trait Answer: Any + Send {
+    fn answer(self: Box<Self>, shard: &mut Shard) -> Result<(), Fault>;
+}
+
+type Read<T> = Box<dyn FnOnce(&mut Shard) -> Result<T, Fault> + Send>;
+
+struct Typed<T>(Read<T>, oneshot::Sender<T>);
+
+impl<T: Send + 'static> Answer for Typed<T> {
+    fn answer(self: Box<Self>, shard: &mut Shard) -> Result<(), Fault> {
+        let Typed(read, reply) = *self;
+        if !reply.is_closed() {
+            drop(reply.send(read(shard)?));
+        }
+        Ok(())
+    }
+}
+
+impl Query {
+    /// The command that runs `read` on the shard's thread, and the receiver of its result.
+    pub(crate) fn of<T: Send + 'static>(
+        read: impl FnOnce(&mut Shard) -> Result<T, Fault> + Send + 'static,
+    ) -> (Command, oneshot::Receiver<T>) {
+        let (reply, result) = oneshot::channel();
+        (Command::Query(Query(Box::new(Typed(Box::new(read), reply)))), result)
+    }
+
+    pub(super) fn answer(self, shard: &mut Shard) -> Result<(), Fault> {
+        self.0.answer(shard)
+    }
+
+    /// Answers without a shard, if the query's result has this type.
+    pub(crate) fn answer_with<T: 'static>(self, result: T) {
+        if let Ok(typed) = (self.0 as Box<dyn Any>).downcast::<Typed<T>>() {
+            drop(typed.1.send(result));
+        }
+    }
+}
+
+/// What a query may call, besides [`Shard::stats`], [`Shard::consumers`] and [`Shard::backlog_trends`].
+impl Shard {
+    /// The figures of one queue.
+    pub(crate) fn stats_of(&self, queue: &str) -> Option<QueueStats> {
+        self.state.queue_named(queue).map(|queue| self.figures(queue, false))
+    }
+
+    /// The options and labels of one queue.
+    pub(crate) fn view_of(&mut self, queue: &str) -> Option<Arc<QueueView>> {
+        let leads = !self.follows();
+        self.admin().view_of(queue, leads)
+    }
+
+    /// One page of names of queues.
+    pub(crate) fn queue_names(&mut self, wanted: &QueueNames) -> Vec<Arc<str>> {
+        self.admin().names(wanted)
+    }
+
+    /// The causes and remedies of troubles. Each trouble comes with the name of its queue.
+    pub(crate) fn causes(&mut self, troubles: &[(Arc<str>, Trouble)]) -> Result<Vec<wire::Trouble>, Fault> {
+        self.admin().causes(troubles)
+    }
+
+    /// The filters of the groups that use the contract of a queue.
+    pub(crate) fn filters_of(&mut self, queue: &str) -> Vec<Arc<str>> {
+        self.admin().filters_of(queue)
+    }
+
+    /// The name of the queue of a lease. `None`: the lease is stale.
+    pub(crate) fn leased_from(&self, lease: &Bytes) -> Option<Arc<str>> {
+        let queue = self.leader.dispatch.queue_of(lease_id(lease).ok()?)?;
+        self.state.queue(queue).map(|queue| Arc::clone(&queue.name))
+    }
+}
