@@ -30,7 +30,7 @@ fn folder() -> TempDir {
 fn a_broker_with_tokens_and_tls_has_the_queues_and_contracts_when_it_is_ready() {
     let (folder, certificates) = (folder(), Certificates::new());
     std::fs::write(folder.path().join("order.proto"), "syntax = \"proto3\"; message Order { string id = 1; }").expect("it is written");
-    let file = write(&folder, &format!("\u{feff}from = \".\"\n{ORDERS}message = \"Order\"\n").replace('\n', "\r\n"));
+    let file = write(&folder, &format!("\u{feff}{ORDERS}message = \"Order\"\n").replace('\n', "\r\n"));
     let tls = certificates.flags();
     let flags: Vec<&str> = tls.iter().map(String::as_str).chain(["--sqs-port", "0", "--auth-token", "admin"]).collect();
     let broker = Broker::start_with(&flags, &[("QWERQ_APPLY", &file)]);

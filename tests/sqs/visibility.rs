@@ -114,9 +114,9 @@ fn a_message_stays_hidden_through_a_kill_and_a_stop_and_its_handle_works() {
 fn a_change_of_the_visibility_works_after_a_restart_and_outlives_the_next_one() {
     let (mut broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({"VisibilityTimeout": "3600"}));
-    queue.send("longer");
     queue.send("shorter");
-    let (longer, shorter) = (queue.one_with(json!({"VisibilityTimeout": 1})), queue.one());
+    queue.send("longer");
+    let (shorter, longer) = (queue.one(), queue.one_with(json!({"VisibilityTimeout": 1})));
     broker.kill();
     broker.restart();
     let queue = Sqs::of(&broker).queue("orders");

@@ -193,7 +193,8 @@ impl Run {
                 53..57 => self.hold(journal, &mut held),
                 57..61 => self.compare(journal, &held),
                 operation => self.arrive_all(journal, &mut ahead).and_then(|()| match operation {
-                    61..84 => self.append(journal),
+                    61..69 => self.append_deferred(journal),
+                    69..84 => self.append(journal),
                     84..92 => self.checkpoint(journal),
                     92..96 => self.sync(journal),
                     _ => self.truncate(journal),
@@ -218,6 +219,18 @@ impl Run {
         self.model.done(appended.synced);
         assert_eq!(appended.synced, self.options.durability == Durability::Fsync);
         assert_eq!(appended.last_index, self.model.last_index());
+        self.note_places(&appended, &offsets);
+        Ok(())
+    }
+
+    /// Nobody is told that it is durable, but the next acknowledged batch must find it there.
+    fn append_deferred(&mut self, journal: &mut Journal<SimFiles>) -> Result<(), JournalError> {
+        let (batch, entries, offsets) = self.batch(journal);
+        let mut log = self.model.log().clone();
+        log.extend(entries);
+        self.model.attempt(log);
+        let appended = journal.append_deferred(batch)?;
+        self.model.done(false);
         self.note_places(&appended, &offsets);
         Ok(())
     }

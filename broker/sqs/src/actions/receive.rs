@@ -9,6 +9,7 @@ use qwerq_broker::front_end::{Receive, Received, Redeem, Redeemed, Redemption};
 use qwerq_contracts::json;
 use qwerq_proto::Opcode;
 use qwerq_web::server::Peer;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::Call;
@@ -160,14 +161,19 @@ async fn message(call: &mut Call<'_>, name: &QueueName, wanted: &Wanted, mut rec
 /// A payload as JSON if it has a contract, or else as it is. `None`: SQS cannot carry it as text.
 async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) -> Option<String> {
     let message = &received.message;
+    let plain = || std::str::from_utf8(&message.payload).ok().filter(|text| is_text(text)).map(str::to_owned);
     if message.schema_version == 0 {
-        return std::str::from_utf8(&message.payload).ok().filter(|text| is_text(text)).map(str::to_owned);
+        return plain();
     }
     // In a queue without a contract, a message that has moved has a version of another queue's contract.
     let has_contract = call.endpoint.broker.contracts().get(queue).is_some_and(|contract| contract.active().is_some());
     let owner = received.contract_queue.as_deref().filter(|_| !has_contract).unwrap_or(queue);
     let typed = call.endpoint.contracts.version(&mut call.session, owner, message.schema_version).await;
-    let text = serde_json::to_string(&json::encode(&typed?.types.message, &message.payload).ok()?).ok()?;
+    let Some(json) = typed.and_then(|typed| json::encode(&typed.types.message, &message.payload).ok()) else {
+        // A dead letter that REST has refused for its contract has the JSON that was sent.
+        return plain().filter(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
+    };
+    let text = serde_json::to_string(&json).ok()?;
     // JSON escapes all other characters that SQS forbids.
     Some(if is_text(&text) { text } else { text.replace('\u{fffe}', "\\ufffe").replace('\u{ffff}', "\\uffff") })
 }
