@@ -187,7 +187,7 @@ impl Queue {
         if options.lane_max_messages != 0 {
             let lane = key_hash(message.lane);
             let coming: u64 = pending.of(self.id).map(|pending| pending.lanes.of(lane, pending.messages)).sum();
-            let messages = (self.stored_in_lane(lane).unwrap_or(0) + coming).saturating_sub(pending.freed_in_lane(self.id, lane));
+            let messages = (self.stored_in_lane(lane) + coming).saturating_sub(pending.freed_in_lane(self.id, lane));
             if messages >= options.lane_max_messages && replaced.is_none_or(|replaced| replaced.properties.lane != lane) {
                 return Err(Rejection::LaneFull {
                     queue: self.name.to_string(),

@@ -24,6 +24,7 @@ mod lane_census;
 mod lane_counts;
 mod messages;
 pub mod options;
+mod partitioned_map;
 mod presence;
 mod properties;
 mod queue;

@@ -150,6 +150,13 @@ impl Messages {
         })
     }
 
+    /// The lane of each stored message in `seqs` that has one.
+    pub(crate) fn lanes(&self, seqs: Range<Seq>) -> impl Iterator<Item = u64> {
+        let (first, end) = (self.index(seqs.start / CHUNK).unwrap_or_else(|next| next), seqs.end);
+        let chunks = self.chunks.range(first..).take_while(move |chunk| chunk.number * CHUNK < end);
+        chunks.flat_map(Chunk::live_lanes).filter(move |(seq, _)| seqs.contains(seq)).map(|(_, lane)| lane)
+    }
+
     /// The earliest expiry after a time; may name one whose message is gone.
     #[must_use]
     pub fn next_expiry(&self, after: Millis) -> Option<Millis> {

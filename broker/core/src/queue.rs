@@ -11,7 +11,7 @@ use crate::controls::Controls;
 use crate::delayed::Delayed;
 use crate::group::Group;
 use crate::ids::{GroupId, MessageId, Millis, QueueId, Seq};
-use crate::lane_counts::StoredLanes;
+use crate::lane_counts::LaneCounts;
 use crate::messages::Messages;
 use crate::options::{OnFailure, QueueOptions};
 use crate::retries::{Retries, RetryKey};
@@ -154,7 +154,7 @@ pub struct Queue {
     pub(crate) next_delayed: u64,
     pub(crate) delayed: Delayed,
     /// Whoever adds or removes a message, delayed or not, tells it.
-    pub(crate) stored_lanes: StoredLanes,
+    pub(crate) stored_lanes: LaneCounts,
     pub(crate) groups: BTreeMap<GroupId, Group>,
     pub(crate) group_names: BTreeMap<String, GroupId>,
     pub(crate) dedup: Dedup,
@@ -165,7 +165,7 @@ pub struct Queue {
 
 impl Queue {
     pub(crate) fn new(id: QueueId, name: Arc<str>, options: QueueOptions, created_at: Millis) -> Queue {
-        let mut queue = Queue {
+        Queue {
             id,
             name,
             options,
@@ -174,16 +174,14 @@ impl Queue {
             messages: Messages::default(),
             next_delayed: 0,
             delayed: Delayed::default(),
-            stored_lanes: StoredLanes::default(),
+            stored_lanes: LaneCounts::default(),
             groups: BTreeMap::new(),
             group_names: BTreeMap::new(),
             dedup: Dedup::default(),
             retries: Retries::default(),
             schemas: Schemas::default(),
             controls: Controls::default(),
-        };
-        queue.follow_lane_limit();
-        queue
+        }
     }
 
     /// The position that the next message gets.
@@ -354,7 +352,7 @@ impl Queue {
             group.check_invariants(self.next_seq);
         }
         assert_eq!(self.groups.len(), self.group_names.len(), "queue `{}`: groups and their names differ", self.name);
-        assert!(self.stored_lanes == self.count_lanes(), "queue `{}`: the counts of its lanes differ from its messages", self.name);
+        assert!(self.stored_lanes == self.count_lanes(0), "queue `{}`: the counts of its lanes differ from its messages", self.name);
         assert!(self.first_seq() <= self.next_seq, "queue `{}`: a message lies beyond next_seq", self.name);
     }
 }

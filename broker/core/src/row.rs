@@ -373,7 +373,7 @@ impl State {
     pub fn loaded(&mut self) {
         self.list_dead_letter_sources();
         for id in self.names.values() {
-            self.queues.entry(*id).and_modify(|queue| queue.stored_lanes = queue.count_lanes());
+            self.queues.entry(*id).and_modify(|queue| queue.stored_lanes = queue.count_lanes(0));
         }
         self.dues = self.queues().filter_map(|queue| queue.delayed.first().map(|first| (first.due, queue.id))).collect();
         self.check_invariants();

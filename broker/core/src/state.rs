@@ -448,7 +448,7 @@ impl State {
             self.dirty.groups.insert((id, group.id));
         }
         let before = queue.messages.count();
-        queue.stored_lanes.remove_below(&queue.messages, to);
+        queue.uncount_lanes_below(to);
         queue.messages.remove_below(to, |run| self.dirty.gone.insert(id, run));
         Applied::Floored { queue: id, to, delayed_to: 0, messages: before - queue.messages.count(), skipped }
     }
@@ -473,7 +473,6 @@ impl State {
         self.unlist_dead_letter_source(id);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         queue.options = options;
-        queue.follow_lane_limit();
         self.list_dead_letter_source(id);
         self.dirty.queues.insert(id);
         Applied::Queue(id)

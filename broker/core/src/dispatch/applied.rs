@@ -149,6 +149,7 @@ impl Dispatch {
                 self.retries.remove(&(at, key, seq));
             }
         }
+        self.steps.watch_stale_keys(key, live);
         self.make_runnable(key);
     }
 
@@ -218,6 +219,7 @@ impl Dispatch {
         for (seq, at) in live.forget_below(to, group) {
             self.retries.remove(&(at, key, seq));
         }
+        self.steps.watch_stale_keys(key, live);
         self.make_runnable(key);
     }
 

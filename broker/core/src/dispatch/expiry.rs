@@ -1,6 +1,6 @@
 //! Messages whose time to live has passed. A sweep finds those that nobody holds; one that is leased is looked at when it comes back.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -11,8 +11,12 @@ use crate::options::OnExpiry;
 use crate::queue::Queue;
 use crate::state::State;
 
-/// Messages that one sweep of a queue proposes to remove at most.
+/// One tick proposes at most this many expiries for a queue.
 const PER_SWEEP_MAX: usize = 1_000;
+
+/// The sweeps of one tick examine about this many messages, in all queues together. A message counts once for each group, whether or not
+/// it leads to a proposal.
+const PER_TICK_MAX: usize = 8_192;
 
 /// When which queue is swept.
 #[derive(Debug, Default)]
@@ -24,7 +28,7 @@ pub(crate) struct Sweeps {
     next: FxHashMap<QueueId, Millis>,
     by_time: BTreeSet<(Millis, QueueId)>,
     /// Messages that came back to their group and may have expired meanwhile.
-    returned: Vec<(GroupKey, Seq)>,
+    returned: VecDeque<(GroupKey, Seq)>,
     /// Messages of queues without groups whose end is proposed and not durable yet.
     leaving: FxHashSet<(QueueId, Seq)>,
     /// While dead letters are postponed: the queues whose sweeps wait, because they would make more.
@@ -89,7 +93,7 @@ impl Sweeps {
     /// A message is nobody's any more, and may have expired while it was somebody's.
     pub(crate) fn returned(&mut self, key: GroupKey, seq: Seq) {
         if self.swept.contains_key(&key.queue) {
-            self.returned.push((key, seq));
+            self.returned.push_back((key, seq));
         }
     }
 
@@ -97,47 +101,48 @@ impl Sweeps {
         if self.returned.is_empty() { self.by_time.first().map(|(at, _)| *at) } else { Some(0) }
     }
 
-    /// The queues to sweep at `now`; one that is scheduled again waits for the next tick.
-    fn take_due(&mut self, now: Millis) -> Vec<QueueId> {
-        let mut due = Vec::new();
-        while let Some((_, queue)) = self.by_time.first().copied().filter(|(at, _)| *at <= now) {
-            self.by_time.pop_first();
-            self.next.remove(&queue);
-            due.push(queue);
-        }
-        due
+    /// The queues to sweep at `now`, those that have waited longest first. Each costs a message at least.
+    fn due(&self, now: Millis) -> Vec<(Millis, QueueId)> {
+        self.by_time.iter().copied().take_while(|(at, _)| *at <= now).take(PER_TICK_MAX).collect()
     }
 }
 
 impl Dispatch {
     /// Proposes the end of what has expired and is not leased.
     pub(crate) fn expire(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
-        for (key, seq) in std::mem::take(&mut self.sweeps.returned) {
+        let count = self.sweeps.returned.len().min(PER_TICK_MAX);
+        for (key, seq) in self.sweeps.returned.drain(..count).collect::<Vec<_>>() {
             let Some(queue) = state.queue(key.queue) else { continue };
             if queue.messages().get(seq).is_some_and(|facts| facts.is_expired(now)) {
                 self.expire_in_group(queue, key, seq, now, proposals);
             }
         }
-        for id in self.sweeps.take_due(now) {
+        let mut budget = PER_TICK_MAX;
+        for (at, id) in self.sweeps.due(now) {
+            let Some(left) = budget.checked_sub(1) else { break };
+            budget = left;
+            self.sweeps.by_time.remove(&(at, id));
+            self.sweeps.next.remove(&id);
             let Some(queue) = state.queue(id) else { continue };
             match &mut self.sweeps.held {
                 Some(held) if queue.options.on_expiry == OnExpiry::Dlq && !queue.is_dlq() => _ = held.insert(id),
-                _ => self.sweep(queue, now, proposals),
+                _ => self.sweep(queue, now, &mut budget, proposals),
             }
         }
     }
 
-    fn sweep(&mut self, queue: &Queue, now: Millis, proposals: &mut Vec<Proposal>) {
+    fn sweep(&mut self, queue: &Queue, now: Millis, budget: &mut usize, proposals: &mut Vec<Proposal>) {
         let swept = self.sweeps.swept.get(&queue.id).copied().unwrap_or(0);
         let (from, until) = self.sweeps.parts.remove(&queue.id).unwrap_or((0, now));
         let before = proposals.len();
         for seq in queue.messages().expired(from, swept, until) {
-            if proposals.len() - before >= PER_SWEEP_MAX {
+            if proposals.len() - before >= PER_SWEEP_MAX || *budget == 0 {
                 // The next tick goes on with the rest.
                 self.sweeps.parts.insert(queue.id, (seq, until));
                 self.sweeps.schedule(queue.id, now);
                 return;
             }
+            *budget = budget.saturating_sub(queue.groups().len().max(1));
             if queue.groups().is_empty() && self.sweeps.leaving.insert((queue.id, seq)) {
                 proposals.push(expiry_of(queue, None, seq, now));
             }

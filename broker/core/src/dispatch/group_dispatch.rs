@@ -23,6 +23,12 @@ use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
 use crate::properties::Priority;
 
+/// A key is passed over at most this many settled messages at once.
+const WAITERS_SKIPPED_MAX: u64 = 256;
+
+/// A purge releases this many keys at once. The next steps release the others.
+const RELEASED_AT_ONCE: u64 = 4_096;
+
 #[derive(Debug, Default)]
 pub(crate) struct GroupDispatch {
     /// No message from here on was looked at.
@@ -188,9 +194,10 @@ impl GroupDispatch {
         if self.backing_off.is_empty() { None } else { self.backing_off.remove(&seq) }
     }
 
-    /// The next message of its key joins its lane. Those that were settled while they waited are passed over.
-    fn unlock_key_of(&mut self, mut seq: Seq, group: &Group) {
-        while let Some((next, lane)) = self.keys.pass_on(seq) {
+    /// Passes the key of a settled message to the next unsettled one, which joins its lane. Returns how many messages it has examined.
+    fn unlock_key_of(&mut self, mut seq: Seq, group: &Group) -> u64 {
+        for examined in 1..=WAITERS_SKIPPED_MAX {
+            let Some((next, lane)) = self.keys.pass_on(seq) else { return examined };
             seq = next.seq();
             if !group.is_settled(seq) {
                 if self.batches.has(seq) {
@@ -198,10 +205,23 @@ impl GroupDispatch {
                 } else {
                     self.lanes.add_new(lane, next);
                 }
-                return self.lanes.unpin(lane);
+                self.lanes.unpin(lane);
+                return examined;
             }
             self.lanes.unpin(lane);
         }
+        self.keys.mark_stale(seq);
+        WAITERS_SKIPPED_MAX
+    }
+
+    /// Releases the keys of settled messages until it has examined `budget` messages. Returns what is left of the budget.
+    pub(crate) fn release_stale_keys(&mut self, group: &Group, mut budget: u64) -> u64 {
+        while budget > 0
+            && let Some(seq) = self.keys.next_stale()
+        {
+            budget = budget.saturating_sub(self.unlock_key_of(seq, group));
+        }
+        budget
     }
 
     /// Everything below `to` is settled; `group` has that already. Gives the retries that are void.
@@ -219,9 +239,8 @@ impl GroupDispatch {
         let mut tried: Vec<_> = self.tried.extract_if(|seq, _| *seq < to).collect();
         tried.sort_unstable();
         tried.into_iter().for_each(|(_, lane)| self.lanes.unpin(lane));
-        for seq in self.keys.holders_below(to) {
-            self.unlock_key_of(seq, group);
-        }
+        self.keys.mark_stale_below(to);
+        self.release_stale_keys(group, RELEASED_AT_ONCE);
         void
     }
 

@@ -379,6 +379,7 @@ impl Dispatch {
             }
         }
         self.next_step();
+        self.release_stale_keys(state, now);
         self.end_waits_for_limits(now);
         self.end_waits_for_idle(now);
         self.end_skips(now);

@@ -27,6 +27,8 @@ pub(crate) struct StepScheduler {
     number: u64,
     looks: u64,
     interrupted: BTreeSet<GroupKey>,
+    /// Groups in which settled messages still hold keys. Each tick releases some, also in a group without consumers.
+    releasing: BTreeSet<GroupKey>,
     /// How many the last step interrupted.
     resumed: usize,
     /// When a rate or a pause may let a group go on.
@@ -35,13 +37,20 @@ pub(crate) struct StepScheduler {
 
 impl Default for StepScheduler {
     fn default() -> StepScheduler {
-        StepScheduler { number: 1, looks: LOOKS_PER_STEP, interrupted: BTreeSet::new(), resumed: 0, wakes: BTreeSet::new() }
+        StepScheduler {
+            number: 1,
+            looks: LOOKS_PER_STEP,
+            interrupted: BTreeSet::new(),
+            releasing: BTreeSet::new(),
+            resumed: 0,
+            wakes: BTreeSet::new(),
+        }
     }
 }
 
 impl StepScheduler {
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
-        if self.interrupted.is_empty() { self.wakes.first().map(|(at, _)| *at) } else { Some(0) }
+        if self.interrupted.is_empty() && self.releasing.is_empty() { self.wakes.first().map(|(at, _)| *at) } else { Some(0) }
     }
 
     /// Sorts a group, and says whether it may deliver now. Otherwise it is run again when that may have changed.
@@ -63,6 +72,14 @@ impl StepScheduler {
         }
         live.sort(context).inspect_err(|Interrupted| self.interrupt(key, live, context))?;
         Ok(true)
+    }
+
+    /// Lets the next ticks release the stale keys of a group, if it has any.
+    #[inline]
+    pub(crate) fn watch_stale_keys(&mut self, key: GroupKey, live: &GroupDispatch) {
+        if live.keys.has_stale() {
+            self.releasing.insert(key);
+        }
     }
 
     pub(crate) fn interrupt(&mut self, key: GroupKey, live: &mut GroupDispatch, context: Context<'_>) {
@@ -102,6 +119,18 @@ impl Dispatch {
         }
     }
 
+    /// Releases as many stale keys as one step allows.
+    pub(crate) fn release_stale_keys(&mut self, state: &State, now: Millis) {
+        let mut budget = self.steps.looks;
+        while budget > 0
+            && let Some(key) = self.steps.releasing.pop_first()
+        {
+            let (Some(context), Some(live)) = (Context::of(state, key, now), self.groups.get_mut(&key)) else { continue };
+            budget = live.release_stale_keys(context.group, budget);
+            self.steps.watch_stale_keys(key, live);
+        }
+    }
+
     /// Whether a group waits for the next step.
     #[must_use]
     pub fn is_interrupted(&self) -> bool {
@@ -110,7 +139,12 @@ impl Dispatch {
 
     /// Whether a consumer or pull has credit, and its group needs further steps to know whether there is a message for it.
     pub fn is_sorting(&mut self, state: &State, now: Millis, key: SubscriptionKey) -> bool {
-        let Some(key) = self.subscriptions.get(&key).filter(|open| open.has_credit()).map(|open| open.group) else { return false };
+        let group = self.subscriptions.get(&key).filter(|open| open.has_credit()).map(|open| open.group);
+        group.is_some_and(|group| self.sort_group(state, now, group))
+    }
+
+    /// Sorts a group as far as this step allows, whether or not it has a consumer. Returns whether it needs further steps.
+    pub fn sort_group(&mut self, state: &State, now: Millis, key: GroupKey) -> bool {
         let (Some(context), Some(live)) = (Context::of(state, key, now), self.groups.get_mut(&key)) else { return false };
         match self.steps.prepare(key, live, context) {
             Ok(true) => live.pick(context, &mut |_, _| true).inspect_err(|Interrupted| self.steps.interrupt(key, live, context)).is_err(),

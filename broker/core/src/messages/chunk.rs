@@ -99,6 +99,12 @@ impl Chunk {
         has_changed
     }
 
+    /// Sequence and lane of each stored message that has a lane.
+    pub(super) fn live_lanes(&self) -> impl Iterator<Item = (Seq, u64)> {
+        let all = self.lanes.iter().enumerate().map(|(slot, lane)| (self.position(slot), *lane));
+        all.filter(|(at, lane)| *lane != 0 && self.present.has(*at)).map(|(at, lane)| (self.number * CHUNK + at as u64, lane))
+    }
+
     /// Admission time of the newest message that the columns have. No stored message of the chunk came later.
     pub(super) fn last_time(&self) -> Millis {
         self.slots().checked_sub(1).map_or(self.base_time, |last| self.time(last))

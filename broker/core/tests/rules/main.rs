@@ -35,6 +35,7 @@ mod receipts;
 #[path = "../support/rows.rs"]
 mod rows;
 mod scenario;
+mod steps;
 mod symptoms;
 mod unmatched;
 

@@ -38,7 +38,7 @@ impl GroupDispatch {
     /// them, and only while a message waits for its retry: else a consumer comes by soon, and puts them aside.
     pub(crate) fn waiting_for_keys(&self, queue: &Queue, group: &Group) -> u64 {
         const LOOKED_AT_MAX: usize = 1_000;
-        let aside = self.keys.waiting() - self.out_in_batches();
+        let aside = (self.keys.waiting() - self.out_in_batches()).min(queue.lag(group));
         if self.keys.is_empty() || self.backing_off.is_empty() {
             return aside;
         }

@@ -44,7 +44,7 @@ impl Dispatch {
             let attempts = group.attempts().get(&seq).map_or(0, |attempt| attempt.ended);
             return Obstacle::BackingOff { attempts, remaining_ms: until.saturating_sub(now) };
         }
-        if let Some(holder) = live.keys.holder(facts.properties.key).filter(|holder| *holder != seq) {
+        if let Some(holder) = live.keys.holder(facts.properties.key).filter(|holder| *holder != seq && !group.is_settled(*holder)) {
             return Obstacle::KeyBlocked { by: holder, because: Box::new(self.explain_message(state, now, key, holder)) };
         }
         if let Some(obstacle) = live.explain_limits(context, facts.properties.lane) {
@@ -79,7 +79,7 @@ impl Dispatch {
             let mut fresh = live.fresh(queue, group).take(LOOKED_AT_MAX);
             fresh.find(|seq| queue.messages().get(*seq).is_some_and(|facts| facts.properties.key == hash))
         };
-        let Some(seq) = live.keys.holder(hash).or_else(fresh) else { return nothing };
+        let Some(seq) = live.keys.holder(hash).filter(|holder| !group.is_settled(*holder)).or_else(fresh) else { return nothing };
         Head { seq: Some(seq), obstacle: self.explain_message(state, now, key, seq) }
     }
 

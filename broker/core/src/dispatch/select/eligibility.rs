@@ -31,6 +31,10 @@ impl GroupDispatch {
     #[inline]
     pub(crate) fn sort(&mut self, context: Context<'_>) -> Result<(), Interrupted> {
         let messages = context.queue.messages();
+        while self.keys.has_stale() {
+            self.step.look()?;
+            self.step.looks = self.release_stale_keys(context.group, self.step.looks + 1);
+        }
         self.lanes.follow(horizon(context), messages.count());
         while self.lanes.need_review(context.now) {
             self.step.look()?;

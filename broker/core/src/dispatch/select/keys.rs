@@ -1,25 +1,29 @@
 //! Ordering keys: which message of a group holds a key, and which ones wait for it.
 //!
 //! A message takes its key when the cursor passes it, and holds it until it is settled. `eligibility.rs` moves the cursor.
+//! A purge may settle more holders than one step can release. They are *stale* until then, and the group delivers nothing.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::select::line::PlaceInLine;
 use crate::ids::Seq;
+use crate::partitioned_map::PartitionedMap;
 
 /// The keys that are held. Messages without a key have the key 0, which nobody holds.
 #[derive(Debug, Default)]
 pub(crate) struct Keys {
-    locks: FxHashMap<u64, KeyLock>,
+    locks: PartitionedMap<KeyLock>,
     /// The key that a message holds.
-    held: FxHashMap<Seq, u64>,
+    held: BTreeMap<Seq, u64>,
     /// Messages that wait, of all keys.
     waiting: u64,
-    /// No message below holds a key.
-    floor: Seq,
+    /// All holders below are settled. 0: there is no such holder.
+    stale_below: Seq,
+    /// Other holders that are settled.
+    stale: Vec<Seq>,
 }
 
 /// One ordering key: who holds it, and who comes after, in order.
@@ -46,35 +50,47 @@ impl Keys {
     /// The message of a key that is in flight or next.
     #[inline]
     pub(crate) fn holder(&self, key: u64) -> Option<Seq> {
-        if key == 0 { None } else { self.locks.get(&key).map(|lock| lock.holder) }
+        if key == 0 { None } else { self.locks.get(key).map(|lock| lock.holder) }
     }
 
     /// How many messages that the cursor has passed wait for a key.
     pub(crate) fn waiting_for(&self, key: u64) -> u64 {
-        self.locks.get(&key).map_or(0, |lock| lock.waiting.len() as u64)
+        self.locks.get(key).map_or(0, |lock| lock.waiting.len() as u64)
     }
 
     /// Those messages in order, with their lanes. Some may be settled.
     pub(crate) fn behind(&self, key: u64) -> impl Iterator<Item = (Seq, Slot)> {
-        self.locks.get(&key).into_iter().flat_map(|lock| &lock.waiting).map(|&Waiter(place, lane)| (place.seq(), lane))
+        self.locks.get(key).into_iter().flat_map(|lock| &lock.waiting).map(|&Waiter(place, lane)| (place.seq(), lane))
     }
 
     /// Whether other messages wait for this one.
     pub(crate) fn is_awaited(&self, seq: Seq) -> bool {
-        self.held.get(&seq).is_some_and(|key| !self.locks[key].waiting.is_empty())
+        self.held.get(&seq).is_some_and(|key| self.waiting_for(*key) > 0)
     }
 
-    /// The messages below `end` that hold a key, in order. The caller passes their keys on.
-    pub(crate) fn holders_below(&mut self, end: Seq) -> Vec<Seq> {
-        // A full queue drops a few messages with each publish, while all its sorted messages may hold keys.
-        let gone = self.floor..end;
-        self.floor = self.floor.max(end);
-        if end.saturating_sub(gone.start) <= self.held.len() as u64 {
-            return gone.filter(|seq| self.held.contains_key(seq)).collect();
+    /// Whether a settled message may still hold a key.
+    #[inline]
+    pub(crate) fn has_stale(&self) -> bool {
+        self.stale_below > 0 || !self.stale.is_empty()
+    }
+
+    /// Notes that a holder is settled.
+    pub(crate) fn mark_stale(&mut self, seq: Seq) {
+        self.stale.push(seq);
+    }
+
+    /// Notes that all holders below `end` are settled.
+    pub(crate) fn mark_stale_below(&mut self, end: Seq) {
+        self.stale_below = self.stale_below.max(end);
+    }
+
+    /// The next stale holder. The caller passes its key on.
+    pub(crate) fn next_stale(&mut self) -> Option<Seq> {
+        let next = self.stale.pop().or_else(|| self.held.keys().next().copied().filter(|seq| *seq < self.stale_below));
+        if next.is_none() {
+            self.stale_below = 0;
         }
-        let mut holders: Vec<_> = self.held.keys().filter(|seq| **seq < end).copied().collect();
-        holders.sort_unstable();
-        holders
+        next
     }
 
     /// Gives a key that nobody holds to a message.
@@ -88,13 +104,13 @@ impl Keys {
 
     /// Lets a message wait for a key that is held.
     pub(crate) fn wait(&mut self, key: u64, place: PlaceInLine, lane: Slot) {
-        self.locks.get_mut(&key).expect("the caller has found its holder").waiting.push_back(Waiter(place, lane));
+        self.locks.get_mut(key).expect("the caller has found its holder").waiting.push_back(Waiter(place, lane));
         self.waiting += 1;
     }
 
     /// The same for a message that may be older than others that wait. Says whether it did not wait already.
     pub(crate) fn wait_in_order(&mut self, key: u64, place: PlaceInLine, lane: Slot) -> bool {
-        let waiting = &mut self.locks.get_mut(&key).expect("the caller has found its holder").waiting;
+        let waiting = &mut self.locks.get_mut(key).expect("the caller has found its holder").waiting;
         let Err(at) = waiting.binary_search_by_key(&place.seq(), |&Waiter(place, _)| place.seq()) else { return false };
         waiting.insert(at, Waiter(place, lane));
         self.waiting += 1;
@@ -104,9 +120,9 @@ impl Keys {
     /// Takes its key from a message, and gives it to the next one, if there is one.
     pub(crate) fn pass_on(&mut self, seq: Seq) -> Option<(PlaceInLine, Slot)> {
         let key = self.held.remove(&seq)?;
-        let lock = self.locks.get_mut(&key).expect("a held key has a lock");
+        let lock = self.locks.get_mut(key).expect("a held key has a lock");
         let Some(Waiter(next, lane)) = lock.waiting.pop_front() else {
-            self.locks.remove(&key);
+            self.locks.remove(key);
             return None;
         };
         lock.holder = next.seq();

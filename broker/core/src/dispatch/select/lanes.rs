@@ -5,20 +5,22 @@
 
 use std::collections::BTreeSet;
 
-use rustc_hash::FxHashMap;
-
 use crate::dispatch::context::Context;
 use crate::dispatch::select::limits::{self, Bottleneck, InitialRates, Meter, NEVER};
 use crate::dispatch::select::line::{Line, PlaceInLine};
 use crate::dispatch::select::rank::{Moment, Next, Rank, Share, next_of};
 use crate::dispatch::select::turns::Turns;
 use crate::ids::{Millis, Seq};
+use crate::partitioned_map::PartitionedMap;
 
 /// Lanes that wait for the disk at once, at most.
 const AWAITED_MAX: usize = 1_024;
 
 /// So many settled messages in the lines, or forgotten lanes, are not worth removing.
 const WASTE_KEPT: usize = 1_024;
+
+/// One review tidies at most this many messages of each line of a lane.
+const TIDIED_AT_ONCE: usize = 4_096;
 
 /// Where a lane is among those of its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -71,6 +73,16 @@ impl Lane {
         self.new.len() + self.again.len()
     }
 
+    /// Removes the messages that fail `stays`, from `from` on and within [`TIDIED_AT_ONCE`]. Returns where the rest begins, if any.
+    fn tidy(&mut self, from: PlaceInLine, stays: impl Fn(&PlaceInLine) -> bool) -> Option<PlaceInLine> {
+        let rest = self.again.range(from..).nth(TIDIED_AT_ONCE).copied().into_iter().chain(self.new.slice_end(from, TIDIED_AT_ONCE)).min();
+        let slice = from..rest.unwrap_or(PlaceInLine::END);
+        let gone: Vec<_> = self.again.range(slice.clone()).filter(|place| !stays(place)).copied().collect();
+        gone.iter().for_each(|place| _ = self.again.remove(place));
+        self.new.retain(slice, stays);
+        rest
+    }
+
     fn is_needed(&self) -> bool {
         self.in_flight > 0 || self.pins > 0 || !self.new.is_empty() || !self.again.is_empty() || self.timer.is_some() || self.is_awaited
     }
@@ -79,7 +91,7 @@ impl Lane {
 #[derive(Debug)]
 pub(crate) struct Lanes {
     all: Vec<Lane>,
-    slots: FxHashMap<u64, Slot>,
+    slots: PartitionedMap<Slot>,
     free: Vec<Slot>,
     /// A rank in it may be too good, because the message that it is based on cannot go any more. It is never too bad.
     pub(crate) turns: Turns,
@@ -100,6 +112,8 @@ pub(crate) struct Lanes {
     unreviewed: usize,
     /// That review also removes settled messages.
     is_tidying: bool,
+    /// Where it goes on in the lane that it has begun.
+    tidy_from: PlaceInLine,
     /// Lanes that left their turn to wait for the disk.
     awaited: Vec<Slot>,
     /// The most urgent message that one of them waits for.
@@ -110,7 +124,7 @@ impl Default for Lanes {
     fn default() -> Lanes {
         Lanes {
             all: vec![Lane::default()],
-            slots: FxHashMap::default(),
+            slots: PartitionedMap::default(),
             free: Vec::new(),
             turns: Turns::default(),
             turns_by_deliveries: None,
@@ -123,6 +137,7 @@ impl Default for Lanes {
             may_hold_settled: false,
             unreviewed: 1,
             is_tidying: false,
+            tidy_from: PlaceInLine::default(),
             awaited: Vec::new(),
             first_awaited: None,
         }
@@ -141,7 +156,7 @@ impl Lanes {
 
     /// A lane by the hash of its name, if it is known.
     pub(crate) fn find(&self, name: u64) -> Option<Slot> {
-        if name == 0 { Some(Slot::UNNAMED) } else { self.slots.get(&name).copied() }
+        if name == 0 { Some(Slot::UNNAMED) } else { self.slots.get(name).copied() }
     }
 
     /// Messages in the lines of all lanes. Some may be settled.
@@ -290,7 +305,7 @@ impl Lanes {
         }
         let lane = &mut self.all[slot.index()];
         if lane.name != 0 && !lane.is_needed() {
-            self.slots.remove(&std::mem::take(lane).name);
+            self.slots.remove(std::mem::take(lane).name);
             self.free.push(slot);
         }
     }
@@ -323,7 +338,7 @@ impl Lanes {
 
     /// The limits or pauses may be others.
     pub(crate) fn review_all(&mut self) {
-        self.unreviewed = self.all.len();
+        (self.unreviewed, self.tidy_from) = (self.all.len(), PlaceInLine::default());
     }
 
     /// Takes note of how far new messages may go, and of how many messages the queue stores.
@@ -351,7 +366,7 @@ impl Lanes {
         self.unreviewed > 0 || (!self.timers.is_empty() && self.next_timer() <= now)
     }
 
-    /// Reviews one lane. Says at how many messages it has looked.
+    /// Reviews one lane, or tidies a part of a large one. Says at how many messages it has looked.
     pub(crate) fn review_next(&mut self, context: Context<'_>) -> usize {
         // A new rate begins a review of all lanes, which gives each its second rank.
         if context.rules().limits().rate.is_some() != self.turns_by_deliveries.is_some() {
@@ -363,15 +378,18 @@ impl Lanes {
             self.all[slot.index()].timer = None;
             slot
         } else {
-            self.unreviewed -= 1;
-            let lane = &mut self.all[self.unreviewed];
             if self.is_tidying {
-                looked_at = lane.waiting();
-                lane.new.retain(|place| !context.group.is_settled(place.seq()));
-                lane.again.retain(|place| !context.group.is_settled(place.seq()));
-                self.waiting -= looked_at - lane.waiting();
-                self.is_tidying = self.unreviewed > 0;
+                let lane = &mut self.all[self.unreviewed - 1];
+                let before = lane.waiting();
+                let rest = lane.tidy(self.tidy_from, |place| !context.group.is_settled(place.seq()));
+                self.waiting -= before - lane.waiting();
+                (self.tidy_from, looked_at) = (rest.unwrap_or_default(), before.min(TIDIED_AT_ONCE));
+                if rest.is_some() {
+                    return looked_at;
+                }
+                self.is_tidying = self.unreviewed > 1;
             }
+            self.unreviewed -= 1;
             Slot::at(self.unreviewed)
         };
         if slot == Slot::UNNAMED || self.get(slot).name != 0 {

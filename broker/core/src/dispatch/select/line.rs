@@ -3,6 +3,7 @@
 //! It knows positions and priorities, and nothing else of a message. `lanes.rs` has one for each lane.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 
 use crate::ids::Seq;
 use crate::properties::Priority;
@@ -21,6 +22,9 @@ const AT_HAND: usize = 4;
 pub(crate) struct PlaceInLine(u64);
 
 impl PlaceInLine {
+    /// Behind all messages.
+    pub(crate) const END: PlaceInLine = PlaceInLine(u64::MAX);
+
     pub(crate) fn new(priority: Priority, seq: Seq) -> PlaceInLine {
         debug_assert!(seq < 1 << SEQ_BITS, "no queue lives to get so many messages");
         PlaceInLine(u64::from(Priority::MAX.number() - priority.number()) << SEQ_BITS | seq)
@@ -106,10 +110,25 @@ impl Line {
         self.shrink();
     }
 
-    pub(crate) fn retain(&mut self, stays: impl Fn(&PlaceInLine) -> bool) {
-        self.rising.retain(&stays);
+    /// The end of a slice that begins at `from`, and has at least `count` places and at most twice as many. `None`: fewer are left.
+    pub(crate) fn slice_end(&self, from: PlaceInLine, count: usize) -> Option<PlaceInLine> {
+        lower(self.rising.get(self.rising.partition_point(|place| *place < from) + count), self.others.range(from..).nth(count))
+    }
+
+    /// Removes the places in `slice` that fail `stays`.
+    pub(crate) fn retain(&mut self, slice: Range<PlaceInLine>, stays: impl Fn(&PlaceInLine) -> bool) {
+        let [start, end] = [slice.start, slice.end].map(|bound| self.rising.partition_point(|place| *place < bound));
+        let mut kept = start;
+        for at in start..end {
+            if stays(&self.rising[at]) {
+                self.rising.swap(kept, at);
+                kept += 1;
+            }
+        }
+        self.rising.drain(kept..end);
         self.at_hand = 0;
-        self.others.retain(&stays);
+        let gone: Vec<_> = self.others.range(slice).filter(|place| !stays(place)).copied().collect();
+        gone.iter().for_each(|place| _ = self.others.remove(place));
         self.shrink();
     }
 
