@@ -15,7 +15,7 @@ use crate::rejection::{Obstacle, Rejection};
 use crate::retries::{ClientId, Numbers, RetryKey};
 use crate::stored::key_hash;
 
-/// What admission looks at of a message that wants in.
+/// What admission examines of a message that wants in.
 #[derive(Debug, Clone, Copy)]
 pub struct NewMessage<'a> {
     /// Payload and headers, in bytes.

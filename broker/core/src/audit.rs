@@ -1,8 +1,8 @@
-//! The audit trail: records of what was changed, and of what was refused. The shell makes the records. This module reads only who has
-//! done what, to share the room fairly.
+//! The audit trail: records of what was changed, and of what was refused. The shard makes the records. This module reads only who has done
+//! what, to share the room fairly.
 //!
-//! Refusals have a list of their own, so that nobody can push changes out by asking for what is refused. All records are numbered in the order
-//! in which they came. If a list is full, whoever has the most records loses the oldest ones (docs/adr/0038).
+//! Refusals have a list of their own, so that a flood of refused requests cannot evict changes. Records are numbered in the order of their
+//! arrival. If a list is full, the principal with the most records loses the oldest ones (docs/adr/0038).
 //!
 //! Commit a5a4c78 takes an entry and a row of this for a descriptor file that no contract refers to, as it does with `seen_clients.rs`.
 
@@ -23,7 +23,7 @@ pub enum Audited {
 
 const DAY_MS: Millis = 24 * 60 * 60 * 1_000;
 
-/// What the records of a list may take, with what each takes besides its own bytes; and how old they grow.
+/// The limits of a list: its bytes, overhead included, and the age of its records.
 const fn bounds(list: Audited) -> (usize, Millis) {
     match list {
         Audited::Change => (8 << 20, 400 * DAY_MS),
@@ -31,19 +31,19 @@ const fn bounds(list: Audited) -> (usize, Millis) {
     }
 }
 
-/// About what a record takes besides its own bytes.
+/// The approximate overhead of a record.
 const RECORD_BYTES: usize = 64;
 
 /// The fields of `AuditRecord` in wire.proto by which records share a full list: `who`, then `action`, then `client`.
 const SHARED_BY: [u64; 3] = [3, 7, 6];
 
-/// A full list frees one of so many parts of its room at once, because it must read all records for that.
+/// A full list frees this fraction of its space at once, because an eviction reads all records.
 const FREED_PART: usize = 32;
 
-/// What stands before a time and a number, where a descriptor file has its hash; the last byte is that of the list.
+/// The prefix of a record's pseudo hash. The list's byte, the time and the number follow.
 const MARK: [u8; 11] = [0; 11];
 
-/// Where a descriptor file has its hash.
+/// The key of a record. It is stored where a descriptor file has its hash.
 type PseudoHash = [u8; 32];
 
 /// All records.
@@ -53,18 +53,18 @@ pub(crate) struct Audit {
     refusals: List,
     /// The number of the next record.
     next: u64,
-    /// Places of rows that are to be written or removed.
+    /// The keys of the rows that the next checkpoint writes or deletes.
     dirty: Vec<PseudoHash>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct List {
     records: BTreeMap<u64, (Millis, Arc<[u8]>)>,
-    /// What they take.
+    /// Their bytes, overhead included.
     bytes: usize,
 }
 
-/// The place of a record.
+/// The pseudo hash of a record.
 pub(crate) fn pseudo_hash(list: Audited, at: Millis, number: u64) -> PseudoHash {
     let mut pseudo_hash = [0; 32];
     pseudo_hash[11] = match list {
@@ -76,7 +76,7 @@ pub(crate) fn pseudo_hash(list: Audited, at: Millis, number: u64) -> PseudoHash 
     pseudo_hash
 }
 
-/// What is at a place: the list, the time and the number of a record; `None`: something else.
+/// The list, the time and the number in a pseudo hash. `None`: it is not that of a record.
 pub(crate) fn parse_pseudo_hash(pseudo_hash: &PseudoHash) -> Option<(Audited, Millis, u64)> {
     let list = match pseudo_hash.strip_prefix(&MARK)?.first()? {
         2 => Audited::Change,
@@ -152,8 +152,8 @@ impl Audit {
         dirty.into_iter().map(|pseudo_hash| (pseudo_hash, row(&pseudo_hash))).collect()
     }
 
-    /// Takes in a row, at start.
-    pub(crate) fn load(&mut self, (what, at, number): (Audited, Millis, u64), record: &[u8]) {
+    /// Loads a row, at start.
+    pub(crate) fn load(&mut self, what: Audited, at: Millis, number: u64, record: &[u8]) {
         self.next = self.next.max(number.saturating_add(1));
         self.list(what).insert(number, at, record.into());
     }
@@ -236,7 +236,8 @@ mod tests {
         assert_eq!(told(&audit), [(2, &b"c"[..]), (1, b"b"), (0, b"a")]);
         let mut loaded = Audit::default();
         for (pseudo_hash, row) in audit.take_rows() {
-            loaded.load(parse_pseudo_hash(&pseudo_hash).expect("its own place"), &row.expect("it is new"));
+            let (what, at, number) = parse_pseudo_hash(&pseudo_hash).expect("it is the key of a record");
+            loaded.load(what, at, number, &row.expect("it is new"));
         }
         assert_eq!(loaded, audit);
     }

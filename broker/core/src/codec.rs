@@ -14,7 +14,7 @@ pub enum DecodeError {
         /// What it holds.
         value: u64,
     },
-    /// A format version or entry type from the future.
+    /// A format version or entry type of a newer release.
     #[error("{what} {number} is unknown to this version; a newer qwer-q wrote it, so start that one")]
     Newer {
         /// What carries the number.

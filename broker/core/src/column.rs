@@ -1,4 +1,4 @@
-//! One number for each message of a chunk: as it came while the chunk grows, in as few bytes as all of them need once it is full.
+//! [`Column`]: one number for each message of a chunk. A full chunk uses frame-of-reference encoding.
 
 use std::fmt::Debug;
 
@@ -11,7 +11,7 @@ pub(crate) enum Column {
     Bytes(u32, Box<[u8]>),
     /// None is more than 65,535 above it.
     Shorts(u32, Box<[u16]>),
-    /// Any, and more may come.
+    /// Uncompressed. Only this form can grow.
     Words(Vec<u32>),
 }
 
@@ -39,7 +39,7 @@ impl Column {
         }
     }
 
-    /// Nothing more comes.
+    /// Compresses the column, which is complete.
     pub(crate) fn finish(&mut self) {
         let Column::Words(numbers) = self else { return };
         let (Some(&least), Some(&most)) = (numbers.iter().min(), numbers.iter().max()) else { return };

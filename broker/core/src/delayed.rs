@@ -12,7 +12,7 @@ use crate::properties::{Priority, Properties};
 
 use packed::Packed;
 
-/// Where a delayed message stands: by the time at which it falls due, then by the order of acceptance.
+/// The sort key of a delayed message: its due time, then the order of acceptance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DelayedKey {
     /// When it falls due.
@@ -31,7 +31,7 @@ impl DelayedKey {
 pub struct DelayedMessage {
     /// Payload and headers, in bytes.
     pub size: u32,
-    /// What travels with the message.
+    /// Its key, expiry, lane and priority.
     pub properties: Properties,
 }
 
@@ -170,7 +170,7 @@ impl Delayed {
         Some(message)
     }
 
-    /// Appends the value of a message's row, and says whether the message is there. Only lane, priority and delay key need format 4.
+    /// Appends the value of a message's row, and returns whether the message is there. Only lane, priority and delay key need format 4.
     pub(crate) fn encode(&self, key: DelayedKey, out: &mut Vec<u8>) -> bool {
         let Some((DelayedMessage { size, properties }, delay_key)) = self.messages.get(key).map(DelayedMessage::unpack) else {
             return false;

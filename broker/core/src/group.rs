@@ -33,7 +33,7 @@ impl Attempt {
     }
 }
 
-/// The filter of a group. Only the shell knows what its expression means.
+/// The filter of a group. Only the shard knows what its expression means.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupFilter {
     /// The expression, as its user wrote it.
@@ -57,10 +57,10 @@ pub struct Group {
     pub(crate) attempts: BTreeMap<Seq, Attempt>,
     /// The leases of deliveries with receipts.
     pub(crate) leases: StoredLeases,
-    /// Streams: what retention took before the group settled it, and what it has not confirmed to know of: how many messages up to which
-    /// position. Between two positions lies something that the group may still settle.
+    /// Streams: how many messages retention removed unsettled, up to which position, until a consumer has acknowledged the gap. Between two
+    /// positions lies a message that the group may still settle.
     skipped: BTreeMap<Seq, u64>,
-    /// They have a row of their own.
+    /// Its pause and own options. They have a row of their own.
     pub(crate) controls: Controls,
     /// It is in the group's own row, so no damage of the store leaves the group without it.
     pub(crate) filter: Option<GroupFilter>,
@@ -136,13 +136,13 @@ impl Group {
         &self.attempts
     }
 
-    /// Messages that retention took and of which no consumer of the group has confirmed to know.
+    /// Messages that retention removed unsettled, and whose gap no consumer has acknowledged.
     #[must_use]
     pub fn skipped(&self) -> u64 {
         self.skipped.values().sum()
     }
 
-    /// Retention took so many messages that the group had not settled, the last of them at `last`. They count as settled by now.
+    /// Records that retention removed `count` unsettled messages, the last of them at `last`. They count as settled by now.
     pub(crate) fn skip(&mut self, mut count: u64, last: Seq) {
         while let Some((&before, &more)) = self.skipped.range(..=last).next_back()
             && self.next_unsettled(before) > last
@@ -153,14 +153,14 @@ impl Group {
         self.skipped.insert(last, count);
     }
 
-    /// A consumer has settled what was delivered from `seq`, and with that heard what was skipped before.
+    /// A consumer has settled `seq`, and so has acknowledged the gaps before it.
     pub(crate) fn hear_of_skipped(&mut self, seq: Seq) {
         if !self.skipped.is_empty() {
             self.skipped = self.skipped.split_off(&seq);
         }
     }
 
-    /// Settles one message; says whether it was unsettled.
+    /// Settles one message. Returns whether it was unsettled.
     pub(crate) fn settle(&mut self, seq: Seq) -> bool {
         if seq < self.floor {
             return false;
@@ -180,7 +180,7 @@ impl Group {
         self.settled.count() > before
     }
 
-    /// Takes back the settlement of a stored message; says whether it was settled.
+    /// Takes back the settlement of a stored message. Returns whether it was settled.
     pub(crate) fn unsettle(&mut self, seq: Seq) -> bool {
         if seq >= self.floor {
             return self.settled.remove(seq);
@@ -202,7 +202,7 @@ impl Group {
         self.absorb();
     }
 
-    /// Begins anew at `to`; nothing from there on is settled, nothing is remembered of what was attempted.
+    /// Resets the group to `to`, and forgets all settlements from there on and all attempts.
     pub(crate) fn restart(&mut self, to: Seq) {
         self.floor = to;
         self.settled = IntervalSet::default();

@@ -52,7 +52,7 @@ pub struct MessageId(pub [u8; 16]);
 
 /// Gives the messages of a shard their ids: ULIDs of time, shard, queue and a counter, unique without randomness.
 ///
-/// The counter rises with every id, whatever becomes of its message, so two ids of one millisecond differ. Two runs of the broker, or two
+/// The counter rises with every id, whatever becomes of its message, so two ids of one millisecond differ. Two starts of the broker, or two
 /// leaders, give ids of different milliseconds: the clock of each begins behind the last time that was recorded.
 #[derive(Debug, Clone)]
 pub struct MessageIds {
@@ -75,7 +75,7 @@ impl MessageIds {
 }
 
 impl MessageId {
-    /// An id that sorts by time, and is also a valid UUID. Whoever makes several in one millisecond counts them ([`MessageIds`]).
+    /// An id that sorts by time, and is also a valid UUID. [`MessageIds`] counts the ids of one millisecond.
     #[must_use]
     pub fn ulid(now: Millis, shard: u16, queue: QueueId, counter: u32) -> MessageId {
         let mut bytes = [0; 16];

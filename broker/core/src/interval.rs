@@ -27,10 +27,10 @@ impl IntervalSet {
         self.intervals.is_empty()
     }
 
-    /// The interval that holds `seq`.
+    /// The interval that contains `seq`.
     #[must_use]
     pub fn find(&self, seq: Seq) -> Option<Range<Seq>> {
-        // Most questions are about what comes behind all intervals.
+        // Most look-ups are beyond the last interval.
         if seq >= self.end()? {
             return None;
         }
@@ -77,7 +77,7 @@ impl IntervalSet {
         self.intervals.insert(range.start, end);
     }
 
-    /// Takes out one number; says whether it was in the set.
+    /// Removes one number. Returns whether it was in the set.
     pub fn remove(&mut self, seq: Seq) -> bool {
         let Some(found) = self.find(seq) else { return false };
         self.intervals.remove(&found.start);
@@ -89,10 +89,10 @@ impl IntervalSet {
 
     /// Adds numbers. Those that follow each other cost one insertion.
     pub fn insert_all(&mut self, seqs: &[Seq]) {
-        seqs.chunk_by(|seq, next| seq + 1 == *next).for_each(|run| self.insert(run[0]..run[0] + run.len() as u64));
+        seqs.chunk_by(|seq, next| seq + 1 == *next).for_each(|range| self.insert(range[0]..range[0] + range.len() as u64));
     }
 
-    /// Takes out the interval that starts at `seq`, and says where it ends.
+    /// Removes the interval that starts at `seq`, and returns where it ends.
     pub fn take_starting_at(&mut self, seq: Seq) -> Option<Seq> {
         self.intervals.remove(&seq).inspect(|end| self.count -= end - seq)
     }

@@ -59,7 +59,7 @@ impl LaneCensus {
         LaneCensus { next: 0, end: queue.next_seq(), limit, wanted, counted, largest, of_wanted, total: 0 }
     }
 
-    /// Goes on for about `work` look-ups. It counts for `groups`; without any, every message waits. At the end it gives the lanes, the
+    /// Continues for about `work` look-ups. It counts for `groups`; without any, every message waits. At the end it gives the lanes, the
     /// largest first, and the number of all lanes.
     pub fn step(&mut self, queue: &Queue, groups: &[&Group], dispatch: &Dispatch, work: usize) -> Option<(Vec<LaneCount>, u64)> {
         let mut done = 0;

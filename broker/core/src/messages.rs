@@ -1,4 +1,4 @@
-//! What memory keeps of a queue's stored messages: size, time and properties, in chunks of 1,024 sequences. Payloads are elsewhere.
+//! The in-memory index of a queue's messages: size, time and properties, in chunks of 1,024 sequences. Payloads are in the store.
 //!
 //! A plain backlog takes 1 to 8 bytes a message. `messages/chunk.rs` has the columns.
 
@@ -27,12 +27,12 @@ pub struct Messages {
     plain_from: Seq,
 }
 
-/// What the columns say of one message.
+/// The metadata of one message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Facts {
     /// Payload and headers, in bytes.
     pub size: u32,
-    /// What travels with the message.
+    /// Its key, expiry, lane and priority.
     pub properties: Properties,
     /// Admission time; for what was delayed, when it fell due.
     pub at: Millis,
@@ -78,7 +78,7 @@ impl Messages {
 
     /// Where a chunk is, or where it would be.
     fn index(&self, number: u64) -> Result<usize, usize> {
-        // Mostly none is missing between it and one end.
+        // Chunk numbers are mostly contiguous from one end, so the index can be computed.
         let (Some(first), Some(last)) = (self.chunks.front(), self.chunks.back()) else { return Err(0) };
         let found =
             |index: u64| usize::try_from(index).ok().filter(|index| self.chunks.get(*index).is_some_and(|chunk| chunk.number == number));
@@ -189,7 +189,7 @@ impl Messages {
         self.bytes += u64::from(facts.size);
     }
 
-    /// Takes a message out; says whether it was there.
+    /// Takes a message out. Returns whether it was there.
     pub(crate) fn remove(&mut self, seq: Seq) -> bool {
         let (number, at) = split(seq);
         let Ok(index) = self.index(number) else { return false };
@@ -206,7 +206,7 @@ impl Messages {
         true
     }
 
-    /// Takes out everything below `to`; `gone` is told of each run. Whole chunks go at once.
+    /// Removes everything below `to`, and calls `gone` for each range. Whole chunks are dropped at once.
     pub(crate) fn remove_below(&mut self, to: Seq, mut gone: impl FnMut(Range<Seq>)) {
         while let Some(chunk) = self.chunks.front() {
             let first = chunk.number * CHUNK;
@@ -219,7 +219,7 @@ impl Messages {
             let chunk = self.chunks.pop_front().expect("just looked at");
             self.bytes -= bytes_of(&chunk);
             self.count -= chunk.live as u64;
-            chunk.runs().for_each(&mut gone);
+            chunk.ranges().for_each(&mut gone);
         }
         while let Some(seq) = self.next_at(0).filter(|seq| *seq < to) {
             self.remove(seq);
@@ -227,18 +227,18 @@ impl Messages {
         }
     }
 
-    /// The runs of sequences without a message from `from` up to `end`, in order.
+    /// The ranges of sequences without a message from `from` up to `end`, in order.
     pub(crate) fn gaps(&self, from: Seq, end: Seq) -> Vec<Range<Seq>> {
         let (mut gaps, mut at) = (Vec::new(), from);
         let first = self.index(from / CHUNK).unwrap_or_else(|next| next);
-        for run in self.chunks.range(first.min(self.chunks.len())..).flat_map(Chunk::runs) {
-            if run.start >= end {
+        for range in self.chunks.range(first.min(self.chunks.len())..).flat_map(Chunk::ranges) {
+            if range.start >= end {
                 break;
             }
-            if run.start > at {
-                gaps.push(at..run.start);
+            if range.start > at {
+                gaps.push(at..range.start);
             }
-            at = at.max(run.end);
+            at = at.max(range.end);
         }
         if at < end {
             gaps.push(at..end);
@@ -246,7 +246,7 @@ impl Messages {
         gaps
     }
 
-    /// Numbers of the chunks in memory, for the store's rows.
+    /// Whether a chunk has messages, and so needs a row.
     pub(crate) fn chunk_is_live(&self, number: u64) -> bool {
         self.chunk(number).is_some_and(|chunk| chunk.live > 0)
     }
@@ -375,7 +375,7 @@ mod tests {
             let missing: Vec<_> = (150..to.max(150)).filter(|seq| together.get(*seq).is_none()).collect();
             assert_eq!(together.gaps(150, to.max(150)).into_iter().flatten().collect::<Vec<_>>(), missing, "gaps below {to}");
             let mut gone = Vec::new();
-            together.remove_below(to, |run| gone.extend(run));
+            together.remove_below(to, |range| gone.extend(range));
             let expected: Vec<_> = (0..to).filter(|seq| one_by_one.remove(*seq)).collect();
             assert_eq!(gone, expected, "below {to}");
             assert_eq!(
@@ -506,8 +506,8 @@ mod tests {
             plain.push(seq, Facts { size: 1, properties: Properties::PLAIN, at: 0 });
             messages.push(seq, Facts { size: 1, properties: Properties { lane, priority, ..Properties::PLAIN }, at: 0 });
         }
-        let runs = [1, 0, 0, 0, 0, 0, 0, 0, 0, 4, 2, 7, 0, 0, 0, 0, 0, 0, 0, 9];
-        assert_eq!(encoded(&messages, 0), [&encoded(&plain, 0)[..], &runs].concat());
+        let ranges = [1, 0, 0, 0, 0, 0, 0, 0, 0, 4, 2, 7, 0, 0, 0, 0, 0, 0, 0, 9];
+        assert_eq!(encoded(&messages, 0), [&encoded(&plain, 0)[..], &ranges].concat());
         for seq in [1, 2] {
             assert!(plain.remove(seq) && messages.remove(seq));
         }

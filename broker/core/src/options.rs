@@ -82,7 +82,7 @@ words! {
         Dlq = 0, "dlq";
         /// It is settled and gone.
         Drop = 1, "drop";
-        /// It goes on being delivered.
+        /// It continues being delivered.
         RetryForever = 2, "retry-forever";
     }
 }
@@ -259,7 +259,7 @@ pub struct QueueOptions {
     pub delay_ms: u64,
     /// Largest message: payload and headers.
     pub max_message_bytes: u32,
-    /// Groups without consumers for so long are removed. 0: never.
+    /// Groups without consumers for this long are removed. 0: never.
     pub group_expiry_ms: u64,
     /// Intervals of settled messages above a group's floor before its dispatch pauses.
     pub max_unsettled: u64,
@@ -285,7 +285,7 @@ pub struct QueueOptions {
     pub on_unmatched: OnUnmatched,
     /// No client of the protocol sees them.
     pub labels: Labels,
-    /// The random key with which the shell signs [receipts](crate::dispatch::Receipt). No client sees it. `None`: there were none yet.
+    /// The random key with which the shard signs [receipts](crate::dispatch::Receipt). No client sees it. `None`: there were none yet.
     pub receipt_key: Option<[u8; 16]>,
 }
 
@@ -330,8 +330,7 @@ impl Default for QueueOptions {
 }
 
 impl QueueOptions {
-    /// What a dead letter queue has: nothing in it expires, nothing becomes a dead letter again, and it refuses nothing. The limits only
-    /// say when a metric speaks up.
+    /// The options of a dead letter queue: nothing expires, is dead-lettered again, or is refused. Its limits only trigger a metric.
     #[must_use]
     pub fn for_dead_letters() -> QueueOptions {
         QueueOptions { on_failure: OnFailure::RetryForever, rules: Rules::Off, ..QueueOptions::default() }

@@ -1,4 +1,4 @@
-//! Which sequences of a chunk have a message: a bit for each.
+//! [`Presence`]: a bitmap of the sequences of a chunk that have a message.
 
 use std::ops::Range;
 
@@ -21,7 +21,7 @@ impl Presence {
         self.0[at / 64] |= 1 << (at % 64);
     }
 
-    /// Takes out a position; says whether it was there.
+    /// Removes a position. Returns whether it was there.
     pub(crate) fn remove(&mut self, at: usize) -> bool {
         let was_there = self.has(at);
         self.0[at / 64] &= !(1 << (at % 64));
@@ -34,7 +34,7 @@ impl Presence {
     }
 
     /// The positions that follow each other without a gap, in order.
-    pub(crate) fn runs(&self) -> impl Iterator<Item = Range<usize>> {
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = Range<usize>> {
         let mut at = 0;
         std::iter::from_fn(move || {
             let start = self.next(at)?;
@@ -43,9 +43,9 @@ impl Presence {
         })
     }
 
-    /// The same runs as sequences of the chunk with this number.
+    /// The same ranges as sequences of the chunk with this number.
     pub(crate) fn seqs(&self, chunk: u64) -> impl Iterator<Item = Range<Seq>> {
-        self.runs().map(move |run| chunk * CHUNK + run.start as u64..chunk * CHUNK + run.end as u64)
+        self.ranges().map(move |range| chunk * CHUNK + range.start as u64..chunk * CHUNK + range.end as u64)
     }
 }
 
@@ -76,9 +76,9 @@ mod tests {
                     }
                 }
                 assert_eq!(presence.next(start), plain.range(start..).next().copied());
-                let runs: Vec<_> = presence.runs().collect();
-                assert!(runs.windows(2).all(|pair| pair[0].end < pair[1].start), "{runs:?}");
-                assert!(runs.into_iter().flatten().eq(plain.iter().copied()));
+                let ranges: Vec<_> = presence.ranges().collect();
+                assert!(ranges.windows(2).all(|pair| pair[0].end < pair[1].start), "{ranges:?}");
+                assert!(ranges.into_iter().flatten().eq(plain.iter().copied()));
             }
         }
     }

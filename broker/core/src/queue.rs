@@ -19,7 +19,7 @@ use crate::schema::Schemas;
 
 const VERSION: u8 = 1;
 
-/// Idempotency keys that a publish makes the queue forget at most, and those of the same moment: others wait for it.
+/// One publish evicts at most this many idempotency keys, plus those with the same expiry. That bounds its time.
 const FORGOTTEN_AT_ONCE: usize = 10_000;
 
 /// What the name of a queue's dead letter queue ends in.
@@ -43,7 +43,7 @@ pub(crate) struct Remembered {
     pub id: MessageId,
     /// Its position; none while it is delayed.
     pub seq: Option<Seq>,
-    /// From when on the key is new again.
+    /// When the key expires.
     pub until: Millis,
 }
 
@@ -56,8 +56,8 @@ impl Dedup {
         self.keys.is_empty()
     }
 
-    /// Whether `more` keys beside those remembered at `now` reach the limit. What has run out is forgotten only by the next publish, so
-    /// it is counted out here.
+    /// Whether `more` keys beside those remembered at `now` reach the limit. What has expired is forgotten only by the next publish, so it
+    /// is counted out here.
     pub(crate) fn is_full(&self, now: Millis, more: u64, max: u64) -> bool {
         let known = self.keys.len() as u64 + more;
         if known < max {
@@ -65,7 +65,7 @@ impl Dedup {
         }
         let listed = self.expiry.range(..=now).flat_map(|(until, keys)| keys.iter().map(move |key| (key, *until)));
         let expired = listed.filter(|(key, until)| self.keys.get(*key).is_some_and(|remembered| remembered.until == *until));
-        // One more than are too many is enough to know.
+        // It is enough to find one more expired key than the excess.
         let enough = usize::try_from(known - max).unwrap_or(usize::MAX).saturating_add(1);
         expired.take(enough).count() < enough
     }
@@ -90,7 +90,7 @@ impl Dedup {
         (*of == id).then_some(key)
     }
 
-    /// A delayed message has fallen due; says whether its key is known.
+    /// A delayed message has fallen due. Returns whether its key is known.
     pub(crate) fn fell_due(&mut self, key: &str, id: MessageId, seq: Seq) -> bool {
         let Some(remembered) = self.keys.get_mut(key).filter(|remembered| remembered.id == id && remembered.seq.is_none()) else {
             return false;
@@ -100,7 +100,7 @@ impl Dedup {
         true
     }
 
-    /// Forgets the keys of messages that are gone as if they had never been; gives them, for the store's rows.
+    /// Deletes the keys of purged messages, so that they can be published again. Returns the keys, for the store's rows.
     pub(crate) fn forget_of(&mut self, is_gone: impl Fn(&Remembered) -> bool) -> Vec<Arc<str>> {
         let mut forgotten: Vec<_> = self.keys.extract_if(|_, remembered| is_gone(remembered)).collect();
         forgotten.sort_unstable_by(|a, b| a.0.cmp(&b.0));
@@ -115,7 +115,7 @@ impl Dedup {
         forgotten.into_iter().map(|(key, _)| key).collect()
     }
 
-    /// Forgets what has run out, or much of it; gives the keys, for the store's rows.
+    /// Evicts expired keys, up to a bound. Returns them, for the store's rows.
     pub(crate) fn forget(&mut self, now: Millis) -> Vec<Arc<str>> {
         let mut forgotten = Vec::new();
         while let Some((&until, _)) =
@@ -153,7 +153,7 @@ pub struct Queue {
     /// The number that the next delayed message gets.
     pub(crate) next_delayed: u64,
     pub(crate) delayed: Delayed,
-    /// Whoever adds or removes a message, delayed or not, tells it.
+    /// Each addition or removal of a message, delayed or not, must update it.
     pub(crate) stored_lanes: LaneCounts,
     pub(crate) groups: BTreeMap<GroupId, Group>,
     pub(crate) group_names: BTreeMap<String, GroupId>,

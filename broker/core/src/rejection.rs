@@ -1,6 +1,6 @@
 //! Why a request is refused before the journal. A refusal writes nothing; the caller changes the request.
 
-/// A refused request. The shell maps each to a stable wire code.
+/// A refused request. The shard maps each to a stable wire code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     /// The queue is at a limit.
@@ -71,10 +71,10 @@ pub enum Obstacle {
     /// A group has not settled the oldest message.
     #[error("group `{0}` holds the oldest message")]
     Group(String),
-    /// There is no group that would let messages go.
+    /// The queue has no group, so nothing is ever settled.
     #[error("it has no consumers")]
     NoGroup,
-    /// What was read stays.
+    /// A stream keeps the messages that were read.
     #[error("a stream keeps what was read, until max_age or on_full = drop-oldest removes it")]
     Stream,
     /// It would not fit into the empty queue.

@@ -32,18 +32,18 @@ impl RemovedSeqs {
         chunks
     }
 
-    /// The removed sequences in order, as runs that do not touch each other.
-    pub(crate) fn runs(&self) -> Vec<(QueueId, Range<Seq>)> {
-        let mut runs: Vec<(QueueId, Range<Seq>)> = Vec::new();
+    /// The removed sequences in order, as ranges that do not touch each other.
+    pub(crate) fn ranges(&self) -> Vec<(QueueId, Range<Seq>)> {
+        let mut ranges: Vec<(QueueId, Range<Seq>)> = Vec::new();
         for (queue, chunk) in self.chunks() {
-            for run in self.0[&(queue, chunk)].seqs(chunk) {
-                match runs.last_mut() {
-                    Some((of, last)) if *of == queue && last.end == run.start => last.end = run.end,
-                    _ => runs.push((queue, run)),
+            for range in self.0[&(queue, chunk)].seqs(chunk) {
+                match ranges.last_mut() {
+                    Some((of, last)) if *of == queue && last.end == range.start => last.end = range.end,
+                    _ => ranges.push((queue, range)),
                 }
             }
         }
-        runs
+        ranges
     }
 }
 
@@ -52,12 +52,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sequences_that_leave_in_any_order_come_as_runs() {
+    fn sequences_that_leave_in_any_order_come_as_ranges() {
         let (one, other, mut gone) = (QueueId(1), QueueId(2), RemovedSeqs::default());
         for (queue, seqs) in [(other, 3_073..3_074), (one, 1_000..3_072), (one, 5..6), (one, 3_072..3_073), (one, 4..5), (one, 9..9)] {
             gone.insert(queue, seqs);
         }
-        assert_eq!(gone.runs(), [(one, 4..6), (one, 1_000..3_073), (other, 3_073..3_074)]);
+        assert_eq!(gone.ranges(), [(one, 4..6), (one, 1_000..3_073), (other, 3_073..3_074)]);
         assert_eq!(gone.chunks(), [(one, 0), (one, 1), (one, 2), (one, 3), (other, 3)]);
     }
 }

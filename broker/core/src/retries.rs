@@ -1,6 +1,6 @@
-//! Publishes that clients may send twice by themselves, when a leader is gone with its answer: remembered by client and number, and only
-//! while the client has not heard of them. A few numbers for each client do for any number of messages, so these keys neither count
-//! toward `dedup_max_keys` nor depend on `dedup_window`.
+//! Deduplicates the publishes that a client resends after a failover, as Kafka's idempotent producer does. A publish is remembered by
+//! client and number until the client has its reply. That takes little memory, so these keys neither count toward `dedup_max_keys` nor
+//! depend on `dedup_window`.
 //!
 //! A key is text like any idempotency key (docs/protocol.md, "Retried publishes"); users' own keys are `queue.rs`'s.
 
@@ -14,10 +14,10 @@ const VERSION: u8 = 1;
 /// What a key of this kind begins with.
 const MARK: u8 = 1;
 
-/// A client that has published nothing for so long does not retry any more.
+/// A client that has published nothing for this long does not retry any more.
 const KEPT_MS: Millis = 5 * 60_000;
 
-/// Numbers of one client that are kept at most, whatever it says of what is open.
+/// The most numbers that are kept for one client, whatever it reports as unanswered.
 pub const RETRY_NUMBERS_MAX: u64 = 65_536;
 
 /// Clients of one queue that are remembered at most; the one that was silent for longest goes first.
@@ -31,7 +31,7 @@ pub(crate) type ClientId = [u8; 8];
 pub struct RetryKey {
     pub(crate) client: ClientId,
     pub(crate) number: u64,
-    /// Of that client everything before this number is answered and never comes again.
+    /// The client has the replies for all lower numbers, and never resends them.
     pub(crate) open_from: u64,
 }
 
@@ -132,7 +132,7 @@ impl Retries {
         client.numbers.get(key.number).copied()
     }
 
-    /// Remembers a message, and forgets what its client knows of by now.
+    /// Records a message, and drops the numbers whose replies the client has.
     pub(crate) fn record(&mut self, key: &RetryKey, now: Millis, id: MessageId, seq: Option<Seq>) {
         let client = self.clients.entry(key.client).or_default();
         if client.published_at != now || client.numbers.highest().is_none() {
@@ -145,7 +145,7 @@ impl Retries {
         client.numbers.forget_before(key.open_from.max(highest.saturating_sub(RETRY_NUMBERS_MAX - 1)));
     }
 
-    /// Forgets clients that are silent for too long, or too many; gives them, for the store's rows.
+    /// Forgets clients that are silent for too long, or too many. Returns them, for the store's rows.
     pub(crate) fn forget(&mut self, now: Millis) -> Vec<ClientId> {
         let mut forgotten = Vec::new();
         while let Some(&(published_at, client)) = self.by_time.first() {
@@ -172,7 +172,7 @@ impl Retries {
         true
     }
 
-    /// Takes in a client's row.
+    /// Loads a client's row.
     pub(crate) fn decode(&mut self, client: ClientId, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
         from.version("retry row version", VERSION)?;
         let mut read = Client { published_at: from.varint()?, numbers: Numbers::default() };

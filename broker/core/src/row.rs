@@ -73,7 +73,7 @@ stored_kinds! {
     }
 }
 
-/// In place of a file's hash.
+/// The pseudo hash of the wall clock's row.
 const WALL_CLOCK: [u8; 32] = [0; 32];
 
 /// A change of one row of the store.
@@ -194,7 +194,7 @@ fn dedup_key(id: QueueId, text: &str) -> Vec<u8> {
 
 pub(crate) fn dedup(queue: &Queue, text: &Arc<str>) -> RowChange {
     let key = dedup_key(queue.id, text);
-    // A key that has run out at the shard's clock is gone for good, whatever its entry still says.
+    // A key that has expired at the shard's clock is gone for good, whatever its entry still says.
     match queue.dedup.get(text, 0) {
         Some(remembered) => put(key, |out| {
             out.push(VERSION);
@@ -247,7 +247,7 @@ pub(crate) fn wall_clock(clock: &WallClock) -> RowChange {
     put([&[RowKind::File.byte()][..], &WALL_CLOCK].concat(), |out| clock.encode(out))
 }
 
-/// What stands in place of a descriptor file.
+/// A row that is stored as a descriptor file, under a pseudo hash.
 pub(crate) fn noted(pseudo_hash: &[u8; 32], value: Option<Vec<u8>>) -> RowChange {
     let key = [&[RowKind::File.byte()][..], pseudo_hash].concat();
     match value {
@@ -310,7 +310,7 @@ fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, Deco
 }
 
 impl State {
-    /// Takes in one row, at start. Rows come in the order of their keys; [`State::loaded`] follows the last.
+    /// Loads one row, at start. Rows come in the order of their keys; [`State::loaded`] follows the last.
     ///
     /// # Errors
     /// [`DecodeError`] when the row is corrupt, or a newer version wrote it and its kind is not optional.
@@ -331,8 +331,8 @@ impl State {
             Some(RowKind::File) => {
                 let hash = at.array()?;
                 match (seen_clients::parse_pseudo_hash(&hash), audit::parse_pseudo_hash(&hash)) {
-                    (Some(seen), _) => self.seen_clients.load(seen, &mut from)?,
-                    (_, Some(at)) => self.audit.load(at, from.rest()),
+                    (Some((client, day)), _) => self.seen_clients.load(client, day, &mut from)?,
+                    (_, Some((what, at, number))) => self.audit.load(what, at, number, from.rest()),
                     _ if hash == WALL_CLOCK => self.wall = WallClock::decode(&mut from)?,
                     _ => drop(self.files.insert(hash, SchemaFile { bytes: from.rest().into() })),
                 }

@@ -1,4 +1,4 @@
-//! A queue's contract as the durable state knows it: versions and the active one. What a descriptor means is none of its business.
+//! The versions of a queue's contract, and the active one. Descriptors are opaque bytes here.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -88,7 +88,7 @@ pub struct Schemas {
     pub(crate) active: u32,
     /// Versions whose publishers are refused.
     pub(crate) retired: BTreeSet<u32>,
-    /// So many versions, the first ones, were deleted with a former contract.
+    /// This many versions, the first ones, were deleted with a former contract.
     pub(crate) deleted: u32,
 }
 
@@ -152,7 +152,7 @@ impl Schemas {
         std::mem::take(&mut self.versions)
     }
 
-    /// What is known of versions beyond their records.
+    /// Appends the retired versions and the number of deleted ones.
     pub(crate) fn encode_marks(&self, out: &mut Vec<u8>) {
         out.push(VERSION);
         put_varint(out, u64::from(self.deleted));

@@ -1,8 +1,7 @@
-//! Which clients were seen on which day, so that a broker knows them after a restart, and the next leader does. What is kept of a client is
-//! the shell's: here it is bytes.
+//! Which clients were seen on which day. It survives a restart and a failover. The record of a client is opaque bytes here.
 //!
-//! Commit a5a4c78 takes an entry and a row of this for a descriptor file that no contract refers to. It notes no clients itself, which shows in
-//! the epochs: then they are known from now on only.
+//! Commit a5a4c78 reads these entries and rows as descriptor files that no contract refers to. It records no clients. A gap in the epochs
+//! reveals that, and tracking then starts again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,38 +9,38 @@ use std::sync::Arc;
 use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::Millis;
 
-/// A client with one thing that it does.
+/// Identifies a client and one of its activities.
 pub type ClientKey = [u8; 16];
 
-/// How long a sighting is kept, in days.
+/// How long a client's record is kept, in days.
 const KEPT_DAYS: u32 = 31;
 
-/// After so many days without any client a new epoch does not rely on what was known: the broker was off, or a clock was wrong when it started.
+/// After this many days without any client, a new epoch starts tracking again: the broker was off, or its clock was wrong.
 const GAP_DAYS: u32 = 7;
 
 const DAY_MS: Millis = 24 * 60 * 60 * 1_000;
 
-/// What stands before a client and a day, where a descriptor file has its hash.
+/// The prefix of a pseudo hash. The client and the day follow.
 const MARK: [u8; 12] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
 
-/// In place of a client: since when they are noted.
+/// The reserved key of the row that says since when clients are tracked.
 const WATCH: ClientKey = [0; 16];
 
 const VERSION: u8 = 1;
 
-/// Where a descriptor file has its hash.
+/// The key of a record. It is stored where a descriptor file has its hash.
 pub(crate) type PseudoHash = [u8; 32];
 
-/// All that is known.
+/// The clients of the last month.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct SeenClients {
-    /// By client the last day and what was noted then.
+    /// For each client: the last day on which it was seen, and its record.
     seen: BTreeMap<ClientKey, (u32, Arc<[u8]>)>,
-    /// The epoch in which somebody notes clients, and since when that was so without a gap.
+    /// The last epoch that tracked clients, and since when tracking has had no gap.
     watch: Option<(u64, Millis)>,
     /// The last day of any client.
     newest: u32,
-    /// Places of rows that are to be written or removed.
+    /// The keys of the rows that the next checkpoint writes or deletes.
     dirty: Vec<PseudoHash>,
 }
 
@@ -50,12 +49,12 @@ fn day(at: Millis) -> u32 {
     u32::try_from(at / DAY_MS).unwrap_or(u32::MAX)
 }
 
-/// The place of a client's entry at that time.
+/// The pseudo hash of a client's entry at that time.
 pub(crate) fn pseudo_hash(client: &ClientKey, at: Millis) -> PseudoHash {
     pseudo_hash_of(client, day(at))
 }
 
-/// The place of the entry that says that clients are noted from now on.
+/// The pseudo hash of the entry that starts tracking in an epoch.
 pub(crate) fn watch_pseudo_hash() -> PseudoHash {
     pseudo_hash_of(&WATCH, 0)
 }
@@ -68,14 +67,14 @@ fn pseudo_hash_of(client: &ClientKey, day: u32) -> PseudoHash {
     pseudo_hash
 }
 
-/// The client and the day of a place; `None`: a descriptor file is there.
+/// The client and the day in a pseudo hash. `None`: it is not that of a client.
 pub(crate) fn parse_pseudo_hash(pseudo_hash: &PseudoHash) -> Option<(ClientKey, u32)> {
     let (mark, rest) = pseudo_hash.split_at(12);
     let (client, day) = rest.split_at(16);
     (mark == MARK).then(|| (client.try_into().expect("16 bytes"), u32::from_be_bytes(day.try_into().expect("4 bytes"))))
 }
 
-/// Whether it is the place of [`watch_place`].
+/// Whether it is the key of [`watch_pseudo_hash`].
 pub(crate) fn is_watch(client: &ClientKey) -> bool {
     *client == WATCH
 }
@@ -108,7 +107,7 @@ impl SeenClients {
         }
     }
 
-    /// Clients are noted in this epoch. If nobody did in the one before, or none came for long, what is known begins here.
+    /// This epoch tracks clients. Tracking starts again if the previous epoch did not, or if no client came for a long time.
     pub(crate) fn watched(&mut self, now: Millis, epoch: u64) {
         let is_recent = day(now) <= self.newest.saturating_add(GAP_DAYS);
         let goes_on = |last: u64| last == epoch || last + 1 == epoch && is_recent;
@@ -135,8 +134,8 @@ impl SeenClients {
         self.seen.get(&client).filter(|(last, _)| *last == day).map(|(_, facts)| facts.to_vec())
     }
 
-    /// Takes in a row, at start.
-    pub(crate) fn load(&mut self, (client, day): (ClientKey, u32), from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+    /// Loads a row, at start.
+    pub(crate) fn load(&mut self, client: ClientKey, day: u32, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
         if is_watch(&client) {
             // Commit a5a4c78 has stored what the entry says, which is nothing.
             if !from.is_empty() {
@@ -177,7 +176,7 @@ mod tests {
         let rows = seen_clients.take_rows();
         let mut loaded = SeenClients::default();
         let kept = rows.iter().filter_map(|(pseudo_hash, row)| Some((parse_pseudo_hash(pseudo_hash)?, row.as_ref()?)));
-        kept.for_each(|(at, row)| loaded.load(at, &mut Decoder::new(row)).expect("it was just written"));
+        kept.for_each(|((client, day), row)| loaded.load(client, day, &mut Decoder::new(row)).expect("it was just written"));
         assert_eq!((loaded, rows.len()), (seen_clients.clone(), 3));
         seen_clients.saw((5 + 32) * DAY_MS, [3; 16], b"d".to_vec());
         assert_eq!(noted(&seen_clients), [(1, &b"c"[..]), (3, b"d")]);

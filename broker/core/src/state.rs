@@ -52,7 +52,7 @@ pub struct State {
     pub(crate) names: BTreeMap<Arc<str>, QueueId>,
     pub(crate) files: BTreeMap<[u8; 32], SchemaFile>,
     pub(crate) seen_clients: SeenClients,
-    /// What is kept of each token, by its name. What it means is the shell's.
+    /// The record of each token, by its name. It is opaque here.
     pub(crate) tokens: BTreeMap<Arc<str>, Arc<[u8]>>,
     pub(crate) audit: Audit,
     pub(crate) schedules: Schedules,
@@ -91,7 +91,7 @@ struct Dirty {
     format: bool,
 }
 
-/// Which of a queue's two numberings a payload is found by.
+/// The index by which a queue's payload is found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Space {
     /// By sequence.
@@ -245,8 +245,8 @@ impl State {
 
     /// Applies one durable entry. Same state and same entry give the same state, on every replica; `now` travels in the entry.
     ///
-    /// What was admitted may meet what another entry of the same batch did before it: an entry for a queue or group that is gone changes
-    /// nothing, a name that is taken stays whose it is, and a number that is taken becomes the next free one. `Applied` tells.
+    /// An earlier entry of the same batch may have changed what admission saw. An entry for a deleted queue or group changes nothing. A
+    /// name that is taken keeps its owner, and a number that is taken becomes the next free one. `Applied` has the result.
     pub fn apply(&mut self, entry: Entry) -> Applied {
         self.clock = self.clock.max(entry.now);
         let now = self.clock;
@@ -423,7 +423,7 @@ impl State {
         Applied::AttemptEnded(attempt)
     }
 
-    /// Retention: groups are told what they miss.
+    /// Raises the floor for retention, and records what each group has missed.
     fn retained(&mut self, id: QueueId, to: Seq) -> Applied {
         let applied = self.floor(id, to);
         if let (Applied::Floored { to, skipped, .. }, Some(queue)) = (&applied, self.queues.get_mut(&id)) {
@@ -449,7 +449,7 @@ impl State {
         }
         let before = queue.messages.count();
         queue.uncount_lanes_below(to);
-        queue.messages.remove_below(to, |run| self.dirty.gone.insert(id, run));
+        queue.messages.remove_below(to, |seqs| self.dirty.gone.insert(id, seqs));
         Applied::Floored { queue: id, to, delayed_to: 0, messages: before - queue.messages.count(), skipped }
     }
 
@@ -483,7 +483,7 @@ impl State {
         let Some(queue) = self.queues.remove(&id) else { return Applied::Nothing };
         self.names.remove(&queue.name);
         self.schedules.remove_queue(id);
-        // Whatever else is to be written of it is passed over.
+        // `take_changes` skips its other dirty rows.
         self.dirty.dropped.push(id);
         if let Some(first) = queue.delayed.first() {
             self.dues.remove(&(first.due, id));
@@ -493,7 +493,7 @@ impl State {
         Applied::Queue(id)
     }
 
-    /// Takes the queues that were deleted since the last call. They may be large: whoever drops them takes a while.
+    /// Takes the queues that were deleted since the last call. Dropping a large one is slow, so the caller does it on another thread.
     pub fn take_deleted_queues(&mut self) -> Vec<Queue> {
         std::mem::take(&mut self.deleted_queues)
     }
@@ -630,7 +630,7 @@ impl State {
         rows.extend(dirty.delayed_through.into_iter().filter_map(|(id, key)| Some(row::delayed_through(queue(id)?, key))));
         rows.extend(dirty.delayed.into_iter().filter_map(|(id, key)| Some(row::delayed(queue(id)?, key))));
         let ranges = |((id, space), set): ((QueueId, Space), IntervalSet)| set.iter().map(|range| (id, space, range)).collect::<Vec<_>>();
-        let live = dirty.gone.runs().into_iter().map(|(id, seqs)| (id, Space::Live, seqs));
+        let live = dirty.gone.ranges().into_iter().map(|(id, seqs)| (id, Space::Live, seqs));
         let removed = live.chain(dirty.removed.into_iter().flat_map(ranges)).filter(|(id, ..)| queue(*id).is_some()).collect();
         Changes { rows, removed, dropped: dirty.dropped }
     }
@@ -701,26 +701,26 @@ impl Dirty {
 /// Collects removed sequences into runs, so that the common case (acks in order) costs one insertion a batch.
 struct Removal {
     queue: QueueId,
-    run: Range<Seq>,
+    seqs: Range<Seq>,
 }
 
 impl Removal {
     fn new(queue: QueueId) -> Removal {
-        Removal { queue, run: 0..0 }
+        Removal { queue, seqs: 0..0 }
     }
 
     fn push(&mut self, seq: Seq, dirty: &mut Dirty) {
-        if seq == self.run.end && !self.run.is_empty() {
-            self.run.end += 1;
+        if seq == self.seqs.end && !self.seqs.is_empty() {
+            self.seqs.end += 1;
         } else {
             self.flush(dirty);
-            self.run = seq..seq + 1;
+            self.seqs = seq..seq + 1;
         }
     }
 
     fn flush(&mut self, dirty: &mut Dirty) {
-        if !self.run.is_empty() {
-            dirty.gone.insert(self.queue, std::mem::replace(&mut self.run, 0..0));
+        if !self.seqs.is_empty() {
+            dirty.gone.insert(self.queue, std::mem::replace(&mut self.seqs, 0..0));
         }
     }
 }

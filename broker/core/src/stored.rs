@@ -133,7 +133,7 @@ pub fn field_bytes(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A stored form, read without copying. What does not hold together reads as nothing.
+/// A zero-copy view of a stored form. Malformed fields read as empty.
 #[derive(Debug, Clone, Copy)]
 pub struct Fields<'a>(&'a [u8]);
 

@@ -1,17 +1,17 @@
-//! How the wall clock went beside the logical one, as far back as it matters: users ask by its times for messages of earlier runs.
+//! The history of the offset between the wall clock and the logical clock. Users search for older messages by wall-clock time.
 
 use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::Millis;
 
 const VERSION: u8 = 1;
 
-/// Steps that are kept; of a clock that is set more often the oldest ones are forgotten.
+/// The most changes of the offset that are kept. The oldest are dropped.
 const STEPS_MAX: usize = 1_000;
 
 /// The steps of the wall clock.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct WallClock {
-    /// Since when it was how many milliseconds ahead.
+    /// Each change: its logical time, and the new offset in milliseconds.
     steps: Vec<(Millis, i64)>,
 }
 

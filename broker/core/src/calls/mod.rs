@@ -1,8 +1,8 @@
-//! The third machine: requests that wait for one reply. It is volatile, single-node and without I/O: time and secrets are arguments.
+//! Request and reply: calls that wait for one answer. The state is volatile and local to one node. Time and secrets are arguments.
 //!
-//! A call goes to one responder of its queue, waits in a bounded line while all are busy, and ends exactly once: by its reply, its
-//! deadline, a cancellation, or the loss of either side. What must be said to somebody leaves as [`Event`]s, in order. It never reads a
-//! contract or a payload, and knows no queue but by name. Read on in `line.rs` and `responder.rs`.
+//! A call goes to one responder of its queue, or waits in a bounded line while all are busy. It ends exactly once: by its reply, its
+//! deadline, a cancellation, or the loss of either side. Messages for clients leave as [`Event`]s, in order. This module never reads a
+//! contract or a payload, and knows queues only by name. Read on in `line.rs` and `responder.rs`.
 
 mod call_id;
 mod line;
@@ -23,7 +23,7 @@ pub use line::{LINE_BYTES_MAX, LINE_CALLS_MAX};
 pub use responder::{FRAME_BYTES, Serve, Serving};
 use responder::{Responder, ResponderNumber};
 
-/// Bytes of the requests that are kept together while responders have them. A call beyond that cannot be given back.
+/// The most bytes of requests that are kept while responders have them. A call beyond that cannot be given back.
 pub const KEPT_BYTES_MAX: u64 = 16 << 20;
 
 /// Who asked: a connection and the request id that the reply repeats.
@@ -38,17 +38,17 @@ pub struct Caller {
 /// A request that looks for a responder.
 #[derive(Debug)]
 pub struct NewCall<'a> {
-    /// Who asks.
+    /// The caller.
     pub caller: Caller,
-    /// Whom.
+    /// The queue that it calls.
     pub queue: &'a str,
     /// From then on nobody waits for the reply.
     pub deadline: Millis,
-    /// What the responder gets; the machine does not look inside.
+    /// The request. It is opaque here.
     pub request: Vec<u8>,
 }
 
-/// What the shell must tell somebody.
+/// A message that the broker must send to a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// The request goes to a responder now.
@@ -64,9 +64,9 @@ pub enum Event {
     },
     /// A call ended without a reply.
     Ended {
-        /// Whose.
+        /// The caller.
         caller: Caller,
-        /// Whom it had called.
+        /// The queue that it called.
         queue: Arc<str>,
         /// Why.
         end: End,
@@ -91,7 +91,7 @@ pub enum End {
     CallerLost,
 }
 
-/// Why a call is not taken on. Nothing has changed.
+/// Why a call is refused. Nothing has changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotTaken {
     /// Nobody serves the queue.
@@ -110,7 +110,7 @@ pub enum NotTaken {
     RequestIdInUse,
 }
 
-/// What is going on, for operators.
+/// The current counts, for operators.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CallStats {
     /// Calls that a responder has.
@@ -165,7 +165,7 @@ pub struct Calls {
 }
 
 impl Calls {
-    /// Nobody calls, nobody serves. `secret` makes call ids unguessable.
+    /// A state without calls and responders. `secret` makes call ids unguessable.
     #[must_use]
     pub fn new(secret: u64) -> Calls {
         Calls {
@@ -184,7 +184,7 @@ impl Calls {
         }
     }
 
-    /// The next thing to tell somebody, in the order in which things happened.
+    /// The next event, the oldest first.
     pub fn next_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
@@ -195,7 +195,7 @@ impl Calls {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// What is going on now.
+    /// The current counts.
     #[must_use]
     pub fn stats(&self) -> CallStats {
         let waiting: usize = self.lines.values().map(|line| line.waiting.len()).sum();
@@ -240,7 +240,7 @@ impl Calls {
         Ok(())
     }
 
-    /// Changes a responder's bounds; says whether there is one.
+    /// Changes a responder's bounds. Returns whether there is one.
     pub fn credit(&mut self, now: Millis, key: SubscriptionKey, bounds: Bounds) -> bool {
         let Some(&number) = self.open.get(&key) else { return false };
         let queue = self.change(number, |responder| {
@@ -251,7 +251,7 @@ impl Calls {
         true
     }
 
-    /// Closes a responder; says whether there was one. With `keep_calls` it may still reply to what it has, else those calls are lost.
+    /// Closes a responder. Returns whether there was one. With `keep_calls` it may still reply to what it has, else those calls are lost.
     pub fn unsubscribe(&mut self, key: SubscriptionKey, keep_calls: bool) -> bool {
         let Some(&number) = self.open.get(&key) else { return false };
         let queue = self.close(number);
@@ -263,7 +263,7 @@ impl Calls {
         true
     }
 
-    /// Takes on a call: hands it to a responder, or lets it wait for one.
+    /// Accepts a call: hands it to a responder, or queues it.
     ///
     /// # Errors
     /// [`NotTaken`].
@@ -290,7 +290,7 @@ impl Calls {
         Ok(())
     }
 
-    /// Ends a caller's call; says whether it was in flight.
+    /// Ends a caller's call. Returns whether it was in flight.
     pub fn cancel(&mut self, now: Millis, caller: Caller) -> bool {
         let Some(&counter) = self.callers.get(&caller) else { return false };
         self.abandon(now, counter, |_| End::Cancelled);
@@ -303,8 +303,7 @@ impl Calls {
         self.responder_of(session, id).map(Responder::serving)
     }
 
-    /// Ends a call by its reply and says who waits for it. `None`: the call has ended, was never this connection's, or never was; the
-    /// reply is nobody's.
+    /// Ends a call by its reply, and returns its caller. `None`: the call has ended, is unknown, or belongs to another connection.
     pub fn reply(&mut self, now: Millis, session: SessionId, id: CallId) -> Option<Caller> {
         let Some(number) = self.responder_of(session, id).map(|responder| responder.number) else {
             self.heard_late(now, session);
@@ -316,8 +315,8 @@ impl Calls {
         Some(call.caller)
     }
 
-    /// Takes a call back from a responder that has not begun it: another responder gets it, or it waits for one. Whoever gives a call back gets
-    /// no further ones until it sends CREDIT. Says whether the connection has the call, and the machine has kept its request.
+    /// Requeues a call that its responder has not begun. That responder gets no further calls until it sends CREDIT. Returns whether the
+    /// connection had the call and its request was kept.
     pub fn give_back(&mut self, now: Millis, session: SessionId, id: CallId) -> bool {
         let Some(number) = self.responder_of(session, id).map(|responder| responder.number) else { return false };
         let call = self.calls.get_mut(&id.counter).expect("its responder was found by it");
@@ -340,7 +339,7 @@ impl Calls {
         true
     }
 
-    /// Ends the calls whose time has come.
+    /// Ends the calls whose deadline has passed.
     pub fn expire(&mut self, now: Millis) {
         while let Some(&(deadline, counter)) = self.deadlines.first()
             && deadline <= now
@@ -349,7 +348,7 @@ impl Calls {
         }
     }
 
-    /// Ends all that belongs to a connection: the calls that it has are lost, those that it made go on for nobody.
+    /// Handles a disconnect: the calls that the connection serves fail, and the replies to its own calls are discarded.
     pub fn disconnect(&mut self, now: Millis, session: SessionId) {
         let gone: Vec<_> = self.by_session.range((session, 0)..=(session, ResponderNumber::MAX)).map(|(_, number)| *number).collect();
         // Closed first, so that nothing is handed to a connection that is gone.
@@ -399,9 +398,9 @@ impl Calls {
         self.fill(now, &queue);
     }
 
-    /// Ends a call and says why; gives whom it had called.
+    /// Ends a call with an event for its caller. Returns its queue.
     fn end_without_reply(&mut self, counter: u64, why: impl FnOnce(bool) -> End) -> Arc<str> {
-        // The responder works on, and others come first until it is heard of.
+        // The responder may still be busy with it, so it ranks behind others until it answers.
         let call = self.end(counter, Responder::miss);
         let end = why(matches!(call.stage, Stage::Handed { .. }));
         let queue = Arc::clone(&call.queue);
@@ -409,7 +408,7 @@ impl Calls {
         queue
     }
 
-    /// Takes a call out of everything; `note` sees the responder that had it, and the bytes of its request.
+    /// Removes a call from all indexes. `note` gets the responder that had it, and the size of its request.
     fn end(&mut self, counter: u64, note: impl FnOnce(&mut Responder, u64)) -> Call {
         let call = self.calls.remove(&counter).expect("the call is in flight");
         self.callers.remove(&call.caller);
@@ -457,7 +456,7 @@ impl Calls {
         }
     }
 
-    /// When the last responder has left, whoever waits for one is told.
+    /// Fails the waiting calls of a queue whose last responder has left.
     fn end_deserted_line(&mut self, queue: &Arc<str>) {
         if self.lines.get(queue).is_none_or(|line| line.responders > 0) {
             return;
@@ -475,7 +474,7 @@ impl Calls {
         (id == CallId::new(id.counter, self.secret) && responder.key.session == session).then_some(responder)
     }
 
-    /// A reply came that nobody waits for: the connection works, late as it is.
+    /// A late reply shows that the connection still works.
     fn heard_late(&mut self, now: Millis, session: SessionId) {
         let theirs = self.by_session.range((session, 0)..=(session, ResponderNumber::MAX));
         let late: Vec<_> = theirs.map(|(_, number)| *number).filter(|number| self.responders[number].is_late()).collect();
@@ -485,7 +484,7 @@ impl Calls {
         }
     }
 
-    /// Changes a responder and its place among those that can take calls; says whom it serves.
+    /// Changes a responder and updates its rank. Returns its queue.
     fn change(&mut self, number: ResponderNumber, change: impl FnOnce(&mut Responder)) -> Arc<str> {
         let responder = self.responders.get_mut(&number).expect("the responder is known");
         if let Some(line) = self.lines.get_mut(&responder.queue) {
@@ -501,7 +500,7 @@ impl Calls {
         Arc::clone(&responder.queue)
     }
 
-    /// Panics when the machine contradicts itself.
+    /// Panics if the indexes contradict each other.
     pub fn check_invariants(&self) {
         for (counter, call) in self.calls.iter().collect::<BTreeMap<_, _>>() {
             assert_eq!(self.callers.get(&call.caller), Some(counter), "a call and its caller know each other");

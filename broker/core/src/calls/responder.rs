@@ -12,13 +12,13 @@ pub(super) type ResponderNumber = u64;
 /// The order in which responders get calls: fewest calls, then longest without one.
 pub(super) type Rank = (u64, u64, ResponderNumber);
 
-/// What a call takes on its way to a responder beside the request, roughly.
+/// The approximate overhead of a call's frame.
 pub const FRAME_BYTES: u64 = 64;
 
 /// What a responder asks for.
 #[derive(Debug, Clone, Copy)]
 pub struct Serve<'a> {
-    /// Whose calls.
+    /// The queue that it serves.
     pub queue: &'a str,
     /// How many it takes on at once.
     pub bounds: Bounds,
@@ -31,7 +31,7 @@ pub struct Serve<'a> {
 pub struct Serving<'a> {
     /// The subscription.
     pub subscription: SubscriptionKey,
-    /// Whose calls.
+    /// The queue that it serves.
     pub queue: &'a Arc<str>,
     /// The contract that it declared.
     pub contract: Option<[u8; 32]>,
@@ -49,10 +49,10 @@ pub(super) struct Responder {
     pub(super) calls: BTreeSet<u64>,
     /// Bytes of their requests.
     pub(super) bytes: u64,
-    /// Calls that ended while it had them, since it was last heard of. Their places are free again, but a responder that is stuck would
-    /// otherwise look like the least loaded and draw all calls.
+    /// Calls that timed out or were cancelled since it last answered. They take no credit, but count in its rank: a stuck responder would
+    /// otherwise look idle and attract all calls.
     late: u32,
-    /// Their requests, which may still wait to be read: what is unanswered stays within the bound on bytes, whoever waits for it.
+    /// The bytes of those requests. They may still be in its socket, so they count against its bound.
     late_bytes: u64,
     /// The call that it was handed last.
     last_call: u64,
@@ -106,7 +106,7 @@ impl Responder {
         self.late > 0
     }
 
-    /// It has answered something, or asked for more: it works.
+    /// It has sent a reply or credit, so it is alive.
     pub(super) fn heard(&mut self) {
         self.late = 0;
         self.late_bytes = 0;

@@ -90,7 +90,7 @@ pub enum Control {
 }
 
 impl Controls {
-    /// Makes a change, and forgets pauses that have ended and exceptions that say nothing.
+    /// Applies a change, and drops expired pauses and empty exceptions.
     pub(crate) fn change(&mut self, now: Millis, control: Control) {
         match control {
             Control::Pause(pause) => self.pause = pause,

@@ -15,7 +15,7 @@ const BLOCK_BYTES: usize = 512;
 /// The map.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Packed {
-    /// No block is empty. Each one stands under a key that is at most its first, and above all keys of the block before it.
+    /// No block is empty. Each one's key is at most its first record's, and above all keys of the block before it.
     blocks: BTreeMap<DelayedKey, Block>,
 }
 
@@ -65,7 +65,7 @@ impl Packed {
         }
     }
 
-    /// Removes an entry, and gives what `read` makes of its value.
+    /// Removes an entry, and returns what `read` makes of its value.
     pub(super) fn remove<T>(&mut self, key: DelayedKey, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
         let (&start, block) = self.blocks.range_mut(..=key).next_back()?;
         let Record { value, place, .. } = block.find(key)?;

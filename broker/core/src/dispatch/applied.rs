@@ -1,4 +1,4 @@
-//! What a durable change means for leases, retries, key locks and whoever waits.
+//! Updates leases, retries, key locks and consumers after an entry is applied.
 
 use crate::dispatch::consumers::adaptive::is_controlled;
 use crate::dispatch::consumers::notices::NoticeKind;
@@ -12,7 +12,7 @@ use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::state::State;
 
 impl Dispatch {
-    /// Takes note of a durable change.
+    /// Records a durable change.
     pub fn applied(&mut self, state: &State, now: Millis, applied: &Applied) {
         self.leases.applied_at = now;
         self.routing.applied(state, applied);
@@ -90,7 +90,7 @@ impl Dispatch {
         self.retention.grew(queue);
     }
 
-    /// Messages are not any more where they came from.
+    /// Moved messages have left their origin.
     fn left(&mut self, state: &State, origin: &Origin) {
         match origin {
             Origin::Failed { queue, group: Some(group), seqs } => {
@@ -101,7 +101,7 @@ impl Dispatch {
         }
     }
 
-    /// New options or controls may change limits and pauses, and decide otherwise about suspects.
+    /// New options or controls may change limits, pauses, and which messages are suspects.
     fn rules_changed(&mut self, state: &State, key: GroupKey) {
         let (Some(queue), Some(live)) = (state.queue(key.queue), self.groups.get_mut(&key)) else { return };
         live.review();
@@ -114,7 +114,7 @@ impl Dispatch {
         self.make_runnable(key);
     }
 
-    /// New options may also ask for what was not watched; a queue that is gone needs nothing any more.
+    /// Applies new options of a queue, or drops all state of a deleted one.
     fn queue_changed(&mut self, state: &State, id: QueueId) {
         let queue = state.queue(id);
         for key in self.keys_of(id) {
@@ -153,7 +153,7 @@ impl Dispatch {
         self.make_runnable(key);
     }
 
-    /// Messages went for all groups.
+    /// Messages were removed for all groups.
     fn removed(&mut self, state: &State, queue: QueueId, seqs: &[Seq]) {
         self.sweeps.gone(queue, seqs);
         for key in self.keys_of(queue) {
@@ -177,7 +177,7 @@ impl Dispatch {
                 continue;
             }
             let live = self.groups.get_mut(&key).expect("looked up above");
-            // An operator's retry meets a message that waits for its time, or to be delivered alone.
+            // An operator's retry may hit a message that is backing off, or is a suspect.
             if let Some(at) = live.backing_off.remove(&ended.seq) {
                 self.retries.remove(&(at, key, ended.seq));
             }
@@ -223,7 +223,7 @@ impl Dispatch {
         self.make_runnable(key);
     }
 
-    /// A group begins anew: its leases, retries and key locks are void, its consumers stay.
+    /// After a seek, the group's leases, retries and key locks are void. Its consumers stay.
     fn sought(&mut self, state: &State, key: GroupKey) {
         let Some(live) = self.groups.get(&key) else { return };
         live.backing_off.iter().for_each(|(seq, at)| {

@@ -1,4 +1,4 @@
-//! Messages whose time to live has passed. A sweep finds those that nobody holds; one that is leased is looked at when it comes back.
+//! Expiry by time to live. A sweep finds expired messages that are not leased. A leased one is checked when its lease ends.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -18,12 +18,12 @@ const PER_SWEEP_MAX: usize = 1_000;
 /// it leads to a proposal.
 const PER_TICK_MAX: usize = 8_192;
 
-/// When which queue is swept.
+/// The schedule of the sweeps.
 #[derive(Debug, Default)]
 pub(crate) struct Sweeps {
-    /// What has expired up to then was looked at, in the queues that hold something that expires.
+    /// For each queue with expiring messages: the time up to which it is swept.
     swept: FxHashMap<QueueId, Millis>,
-    /// Sweeps that have proposed as much as one look may: where they go on, and up to which expiry they look.
+    /// Interrupted sweeps: the next sequence, and the expiry time up to which they sweep.
     parts: FxHashMap<QueueId, (Seq, Millis)>,
     next: FxHashMap<QueueId, Millis>,
     by_time: BTreeSet<(Millis, QueueId)>,
@@ -36,7 +36,7 @@ pub(crate) struct Sweeps {
 }
 
 impl Sweeps {
-    /// Something in a queue expires at `at`, or has: a delayed message may come after its own end.
+    /// Schedules a sweep. `at` may be in the past: a delayed message can expire before it falls due.
     pub(crate) fn schedule(&mut self, queue: QueueId, at: Millis) {
         let swept = self.swept.entry(queue).or_insert(0);
         *swept = (*swept).min(at.saturating_sub(1));
@@ -48,17 +48,17 @@ impl Sweeps {
         }
     }
 
-    /// Lets the sweeps wait that make dead letters.
+    /// Suspends the sweeps that produce dead letters.
     pub(crate) fn hold(&mut self) {
         self.held.get_or_insert_default();
     }
 
-    /// Goes on with the sweeps that have waited.
+    /// Resumes the suspended sweeps.
     pub(crate) fn resume(&mut self, now: Millis) {
         self.held.take().into_iter().flatten().for_each(|queue| self.schedule(queue, now));
     }
 
-    /// A queue's groups changed: what has expired may be somebody's again, or nobody's.
+    /// Sweeps a queue again from the start, because its groups have changed.
     pub(crate) fn again(&mut self, queue: QueueId) {
         if self.swept.contains_key(&queue) {
             self.parts.remove(&queue);
@@ -66,7 +66,7 @@ impl Sweeps {
         }
     }
 
-    /// Messages are not there any more.
+    /// Notes that messages were removed.
     pub(crate) fn gone(&mut self, queue: QueueId, seqs: &[Seq]) {
         if !self.leaving.is_empty() {
             for seq in seqs {
@@ -75,7 +75,7 @@ impl Sweeps {
         }
     }
 
-    /// What lies below `to` is not there any more.
+    /// Notes that all messages below `to` were removed.
     pub(crate) fn gone_below(&mut self, queue: QueueId, to: Seq) {
         self.leaving.retain(|(of, seq)| *of != queue || *seq >= to);
     }
@@ -90,7 +90,7 @@ impl Sweeps {
         self.returned.retain(|(key, _)| key.queue != queue);
     }
 
-    /// A message is nobody's any more, and may have expired while it was somebody's.
+    /// Notes that a message's lease has ended. It may have expired meanwhile.
     pub(crate) fn returned(&mut self, key: GroupKey, seq: Seq) {
         if self.swept.contains_key(&key.queue) {
             self.returned.push_back((key, seq));
@@ -108,7 +108,7 @@ impl Sweeps {
 }
 
 impl Dispatch {
-    /// Proposes the end of what has expired and is not leased.
+    /// Proposes the removal of expired messages that are not leased.
     pub(crate) fn expire(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
         let count = self.sweeps.returned.len().min(PER_TICK_MAX);
         for (key, seq) in self.sweeps.returned.drain(..count).collect::<Vec<_>>() {
@@ -137,7 +137,7 @@ impl Dispatch {
         let before = proposals.len();
         for seq in queue.messages().expired(from, swept, until) {
             if proposals.len() - before >= PER_SWEEP_MAX || *budget == 0 {
-                // The next tick goes on with the rest.
+                // The next tick continues with the rest.
                 self.sweeps.parts.insert(queue.id, (seq, until));
                 self.sweeps.schedule(queue.id, now);
                 return;
@@ -161,24 +161,26 @@ impl Dispatch {
         if self.groups.get(&key).and_then(|live| live.filter.as_ref()).is_some_and(|filter| !filter.has_passed(seq)) {
             return;
         }
-        let Some(group) = queue.groups().get(&key.group).filter(|group| !group.is_settled(seq)) else { return };
+        if queue.groups().get(&key.group).is_none_or(|group| group.is_settled(seq)) {
+            return;
+        }
         let Some(live) = self.groups.get_mut(&key) else { return };
         if !live.leased.contains_key(&seq) && live.leaving.insert(seq) {
-            proposals.push(expiry_of(queue, Some((key, group.attempts().get(&seq).copied())), seq, now));
+            proposals.push(expiry_of(queue, Some(key), seq, now));
             if live.suspects.contains_key(&seq) {
-                // Nobody needs to be kept for it any more.
+                // No consumer needs to stay reserved for it.
                 self.make_runnable(key);
             }
         }
     }
 }
 
-fn expiry_of(queue: &Queue, group: Option<(GroupKey, Option<crate::group::Attempt>)>, seq: Seq, now: Millis) -> Proposal {
-    let attempt = group.and_then(|(_, attempt)| attempt);
+fn expiry_of(queue: &Queue, group: Option<GroupKey>, seq: Seq, now: Millis) -> Proposal {
+    let attempt = group.and_then(|key| queue.groups().get(&key.group)?.attempts().get(&seq));
     match (queue.options.on_expiry, group) {
         (OnExpiry::Dlq, _) if !queue.is_dlq() => Proposal::DeadLetter(Box::new(DeadLetter {
             queue: queue.id,
-            group: group.map(|(key, _)| key.group),
+            group: group.map(|key| key.group),
             seq,
             reason: Reason::Expired,
             error: "its time to live has passed".to_owned(),
@@ -186,7 +188,7 @@ fn expiry_of(queue: &Queue, group: Option<(GroupKey, Option<crate::group::Attemp
             attempts: attempt.map_or(0, |attempt| attempt.ended),
             first_at: attempt.map_or(now, |attempt| attempt.first_at),
         })),
-        (_, Some((key, _))) => Proposal::Settle { group: key, seq, ending: Ending::Expired },
+        (_, Some(key)) => Proposal::Settle { group: key, seq, ending: Ending::Expired },
         (_, None) => Proposal::Remove { queue: queue.id, seqs: vec![seq], ending: Ending::Expired },
     }
 }

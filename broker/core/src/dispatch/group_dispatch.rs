@@ -1,7 +1,7 @@
-//! What one group is about to deliver: where each of its messages is, and who has credit.
+//! [`GroupDispatch`]: the volatile state of one group. It tracks where each message is, and which consumers have credit.
 //!
-//! A message that is not settled is in one place: beyond the cursor, behind its ordering key, in its lane, leased, backing off, or among
-//! the suspects. `select/eligibility.rs` and `select/choice.rs` move it towards a consumer. Here it comes back, or ends.
+//! An unsettled message is in one state: beyond the cursor, behind its ordering key, in its lane, leased, backing off, or a suspect.
+//! `select/` moves it towards a consumer. This file handles its return and its settlement.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +31,7 @@ const RELEASED_AT_ONCE: u64 = 4_096;
 
 #[derive(Debug, Default)]
 pub(crate) struct GroupDispatch {
-    /// No message from here on was looked at.
+    /// The first message that was not examined yet.
     pub(crate) cursor: Seq,
     pub(crate) keys: Keys,
     pub(crate) batches: KeyBatches,
@@ -42,9 +42,9 @@ pub(crate) struct GroupDispatch {
     pub(crate) sought_after: (u64, u64),
     /// How far its filter is, if it has one.
     pub(crate) filter: Option<Box<Filtering>>,
-    /// It has skipped the messages below: it began behind them.
+    /// The group began here, and so has skipped the messages below.
     pub(crate) skipped_below: Seq,
-    /// Its former filters have judged only messages below.
+    /// Its former filters have evaluated only messages below.
     pub(crate) formerly_judged_below: Seq,
     /// Messages behind the cursor that are no longer settled, until they are sorted.
     pub(crate) reopened: BTreeSet<Seq>,
@@ -63,7 +63,7 @@ pub(crate) struct GroupDispatch {
     tried: FxHashMap<Seq, Slot>,
     /// Expired messages whose end is proposed and not durable yet.
     pub(crate) leaving: FxHashSet<Seq>,
-    /// Messages that retention took since the last delivery.
+    /// Messages that retention removed since the last delivery.
     pub(crate) skipped: u64,
     /// Each message below is settled or was delivered.
     pub(crate) delivered_below: Cell<Seq>,
@@ -78,12 +78,12 @@ pub(crate) struct GroupDispatch {
     /// The last urgent message that has found no consumer with room, and since when.
     pub(crate) urgent: Option<(Seq, Millis)>,
     pub(crate) step: StepBudget,
-    /// When it is run again for its limits.
+    /// When a rate or a pause lets it continue.
     pub(crate) wakes_at: Option<Millis>,
     pub(crate) consumers: u32,
-    /// Since when there is none.
+    /// Since when it has no consumer.
     pub(crate) idle_since: Option<Millis>,
-    /// It was created in this run, and has had no consumer.
+    /// It was created since the broker started, and has had no consumer.
     pub(crate) is_new: bool,
     /// The connection of the consumer that left last.
     pub(crate) last_consumer: Option<SessionId>,
@@ -127,7 +127,7 @@ impl GroupDispatch {
         self.offers.contains((subscription.in_flight, key))
     }
 
-    /// Whether a suspect waits, or somebody for one, and none is leased.
+    /// Whether a suspect waits or a consumer is reserved for one, and no suspect is leased.
     pub(crate) fn may_isolate(&self) -> bool {
         match self.isolation {
             None => !self.suspects.is_empty(),
@@ -136,7 +136,7 @@ impl GroupDispatch {
         }
     }
 
-    /// A lease has ended; says whether it was the isolated suspect's.
+    /// A lease has ended. Returns whether it was the isolated suspect's.
     pub(crate) fn end_isolation(&mut self, counter: u64) -> bool {
         let ended = self.isolation == Some(Isolation::Running { counter });
         if ended {
@@ -145,14 +145,14 @@ impl GroupDispatch {
         ended
     }
 
-    /// New options may give lanes other limits, and decide otherwise about who is a suspect.
+    /// Sorts the group again after new options, which may change the limits of lanes and the set of suspects.
     pub(crate) fn review(&mut self) {
         self.ready.extend(std::mem::take(&mut self.suspects).into_keys());
         self.returned = self.ready.iter().copied().collect();
         self.lanes.review_all();
     }
 
-    /// A message stays in its lane's count although its delivery ends.
+    /// Keeps the lane of a message alive after its delivery has ended.
     pub(crate) fn pin_lane(&mut self, seq: Seq, lane: Slot) {
         if lane != Slot::UNNAMED && self.tried.insert(seq, lane).is_none() {
             self.lanes.pin(lane);
@@ -166,7 +166,7 @@ impl GroupDispatch {
         }
     }
 
-    /// The message is settled: nothing more happens to it. Gives the time of its retry, if it waited for one.
+    /// Forgets a settled message. Returns the time of its retry, if it was backing off.
     pub(crate) fn forget(&mut self, seq: Seq, group: &Group) -> Option<Millis> {
         if let Some(filter) = &mut self.filter {
             filter.forget(seq);
@@ -224,7 +224,7 @@ impl GroupDispatch {
         budget
     }
 
-    /// Everything below `to` is settled; `group` has that already. Gives the retries that are void.
+    /// Forgets all messages below `to`, which `group` has settled. Returns the retries that are void.
     pub(crate) fn forget_below(&mut self, to: Seq, group: &Group) -> Vec<(Seq, Millis)> {
         self.cursor = self.cursor.max(to);
         self.lanes.may_hold_settled = true;
@@ -244,7 +244,7 @@ impl GroupDispatch {
         void
     }
 
-    /// Begins anew at `floor`; whoever consumes goes on, and so do the rates.
+    /// Resets the group to `floor`. Consumers and rate meters stay.
     pub(crate) fn restart(&mut self, floor: Seq) {
         self.lanes.restart();
         let GroupDispatch { is_new, last_consumer, settled, .. } = *self;

@@ -1,10 +1,9 @@
-//! The volatile machine: subscriptions, credit, leases, key locks, timers. It belongs to whoever leads and is rebuilt from [`State`].
+//! The leader's volatile state: subscriptions, credit, leases, key locks and timers. It is rebuilt from [`State`].
 //!
-//! It checks a lease, then proposes lease-free changes ([`Proposal`]); the lease is held as *settling* until [`Dispatch::applied`] says
-//! that the change is durable. A restart or failover ends all leases that are not stored, without counting an attempt. It never sees a socket: a delivery
-//! names a subscription, and the shell knows whose it is. `select/eligibility.rs` says which messages can go, `select/limits.rs` when, and
-//! `select/choice.rs` which one goes first. Read on there, and in `lease/lifecycle.rs`, `applied.rs` and `lease/isolation.rs`; `consumers/pull.rs` and `consumers/reader.rs` are the
-//! two other ways to get messages.
+//! Dispatch checks a lease and returns a [`Proposal`]. The lease stays *settling* until [`Dispatch::applied`] reports that the entry is
+//! committed. A restart or failover ends all leases that are not stored, without counting an attempt. A delivery names a subscription, and
+//! the shard maps that to a connection. Read on in `select/`, `lease/` and `applied.rs`. `consumers/` has the subscriptions, and `inspect/`
+//! the read-only queries.
 
 mod applied;
 mod consumers;
@@ -59,8 +58,8 @@ use select::limits::InitialRates;
 use select::unmatched::Routing;
 use steps::StepScheduler;
 
-/// Says whether the payload of a message can be read at once. If not, the message gets no lease yet, and its lane or reader waits for
-/// [`Dispatch::payloads_ready`]. Others go on meanwhile, also the lanes of the same priority, so one pass may ask for many messages.
+/// Returns whether the payload of a message is in memory. If not, the message gets no lease yet, and its lane or reader waits for
+/// [`Dispatch::payloads_ready`]. Other lanes of the same priority continue, so one pass may ask for many messages.
 pub type IsReady<'a> = &'a mut dyn FnMut(QueueId, Seq) -> bool;
 
 /// A group of a queue.
@@ -72,10 +71,10 @@ pub struct GroupKey {
     pub group: GroupId,
 }
 
-/// A message that goes to a consumer now.
+/// A message to send to a consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Delivery {
-    /// To whom.
+    /// The recipient.
     pub subscription: SubscriptionKey,
     /// What an ack must present.
     pub lease_id: LeaseId,
@@ -85,7 +84,7 @@ pub struct Delivery {
     pub seq: Seq,
     /// 1 for the first delivery.
     pub attempt: u32,
-    /// Streams: messages that went before the group saw them, since its last delivery.
+    /// Streams: messages that retention removed since the group's last delivery.
     pub skipped: u64,
     /// How long the lease lasts, in milliseconds.
     pub lease_ms: u64,
@@ -93,12 +92,12 @@ pub struct Delivery {
     pub at: Millis,
 }
 
-/// A durable change that dispatch wants; the shell makes entries of it.
+/// A durable change that dispatch proposes. The shard turns it into an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Proposal {
     /// The group is done with the message.
     Settle {
-        /// Whose.
+        /// The group.
         group: GroupKey,
         /// Which.
         seq: Seq,
@@ -107,7 +106,7 @@ pub enum Proposal {
     },
     /// The group is done with messages that do not match its filter.
     FilterOut {
-        /// Whose.
+        /// The group.
         group: GroupKey,
         /// Which.
         seqs: Vec<Seq>,
@@ -118,16 +117,16 @@ pub enum Proposal {
     Reroute(Box<Rerouted>),
     /// A delivery ended and counts.
     AttemptEnded {
-        /// Whose.
+        /// The group.
         group: GroupKey,
-        /// Which, and how.
+        /// The message, and why its delivery ended.
         ended: Ended,
     },
-    /// Deliveries with receipts begin, or get other deadlines. If the shell does not write this, a restart ends those leases.
+    /// Deliveries with receipts begin, or get other deadlines. If the shard does not write this, a restart ends those leases.
     Leased(Box<Leased>),
     /// The message becomes a dead letter.
     DeadLetter(Box<DeadLetter>),
-    /// Messages go for all groups.
+    /// Messages are removed for all groups.
     Remove {
         /// From which queue.
         queue: QueueId,
@@ -136,7 +135,7 @@ pub enum Proposal {
         /// How.
         ending: Ending,
     },
-    /// Everything below a sequence goes.
+    /// Everything below a sequence is removed.
     Floor {
         /// From which queue.
         queue: QueueId,
@@ -174,7 +173,7 @@ pub struct GroupStats {
     pub consumers: u32,
     /// Ordering keys whose next message waits for one that was delivered.
     pub blocked_keys: u64,
-    /// Deliveries that were settled in this run of the broker, failed ones included.
+    /// Deliveries that were settled since the broker started, failed ones included.
     pub settlements: u64,
     /// The sum of their times from delivery to settlement.
     pub settlement_ms: u64,
@@ -188,14 +187,14 @@ pub struct Dispatch {
     /// The same groups, in order.
     listed: BTreeSet<GroupKey>,
     subscriptions: BTreeMap<SubscriptionKey, Subscription>,
-    /// Closed subscriptions whose leases run on, with their serial: the key may be in use again.
+    /// Closed subscriptions that still hold leases. The serial tells them from a later subscription with the same key.
     closed: BTreeMap<(SubscriptionKey, u64), Subscription>,
-    /// Subscriptions that were opened, whether they are open or not.
+    /// How many subscriptions were ever opened. It gives each one its serial.
     opened: u64,
     leases: Leases,
     /// Retries that are not due yet.
     retries: BTreeSet<(Millis, GroupKey, Seq)>,
-    /// When suspects go out although their consumer is not idle.
+    /// When suspects are delivered although their consumer is not idle.
     isolations: BTreeSet<(Millis, GroupKey)>,
     /// When consumers get messages again after a recall.
     skips: BTreeSet<(Millis, SubscriptionKey)>,
@@ -203,7 +202,7 @@ pub struct Dispatch {
     followers: BTreeMap<GroupKey, BTreeMap<SubscriptionKey, Option<u64>>>,
     /// Groups that may have something to deliver.
     runnable: VecDeque<GroupKey>,
-    /// Subscriptions with an expired lease, which get nothing until their connection shows a sign of life.
+    /// Throttled subscriptions: a lease expired, or the socket is full. They get nothing until a frame arrives from their connection.
     silent: BTreeSet<SubscriptionKey>,
     /// Connections that the broker does not read from.
     unheard: BTreeSet<SessionId>,
@@ -305,7 +304,7 @@ impl Dispatch {
         None
     }
 
-    /// Lets the groups and readers of a queue go on whose next payload was not [ready](IsReady).
+    /// Lets the groups and readers of a queue continue whose next payload was not [ready](IsReady).
     pub fn payloads_ready(&mut self, queue: QueueId) {
         for key in self.keys_of(queue) {
             self.groups.get_mut(&key).expect("just listed").lanes.end_waits_for_disk();
@@ -328,12 +327,12 @@ impl Dispatch {
             if let Some(delivery) = self.deliver_to(context, key, to, is_ready) {
                 return Some(delivery);
             }
-            // What did not fit a pull or a window, whose consumer has left the offers then, goes to somebody else.
+            // The message did not fit this pull or window, so its consumer is no longer offered. Try the next consumer.
             live = self.groups.get(&key).filter(|live| live.least_loaded() != Some(to))?;
         }
     }
 
-    /// A group, if it has a consumer, is sorted, and no limit or pause of the whole group stops it.
+    /// Returns the group if it can deliver: it has a consumer, is sorted, and is not stopped by a group-wide limit or pause.
     #[inline]
     fn prepare(&mut self, key: GroupKey, context: Context<'_>) -> Option<&GroupDispatch> {
         let live = self.groups.get_mut(&key).filter(|live| live.consumers > 0)?;
@@ -367,8 +366,7 @@ impl Dispatch {
         Some(self.leases.grant(context, live, to, subscription, &picked))
     }
 
-    /// What the passing of time leads to: leases expire, retries fall due, messages and groups outlive their time. It also begins
-    /// the [next step](Dispatch::next_step).
+    /// Runs the timers: lease timeouts, retries, message expiry and retention. It also begins the [next step](Dispatch::next_step).
     pub fn tick(&mut self, state: &State, now: Millis) -> Vec<Proposal> {
         while let Some(&(at, key, seq)) = self.retries.first().filter(|(at, ..)| *at <= now) {
             self.retries.remove(&(at, key, seq));
@@ -393,7 +391,7 @@ impl Dispatch {
                 continue;
             }
             let Lease { subscription: key, serial, visibility_timeout_ms, .. } = *self.leases.get(counter).expect("it has just run out");
-            // Who asks for a lease without length has not gone silent.
+            // A lease of 0 ms counts as a nack, not as a timeout.
             let cause = if visibility_timeout_ms == 0 { Cause::Nack } else { Cause::Expired };
             let failure = Failure { cause, now, not_before: now, error: "" };
             proposals.push(self.end_attempt(state, counter, &failure));
@@ -445,7 +443,7 @@ impl Dispatch {
         }
     }
 
-    /// Leases in force, settling ones included.
+    /// Active leases, settling ones included.
     #[must_use]
     pub fn in_flight(&self) -> u64 {
         self.leases.count() as u64
@@ -458,7 +456,7 @@ impl Dispatch {
         able.map(|subscription| u64::from(subscription.bounds.messages - subscription.unacked())).sum()
     }
 
-    /// How long a group has had no consumer, as far as this run of the broker knows; `None`: it has one.
+    /// How long a group has had no consumer, since the broker started; `None`: it has one.
     #[must_use]
     pub fn idle_ms(&self, key: GroupKey, now: Millis) -> Option<u64> {
         self.groups.get(&key)?.idle_since.map(|since| now.saturating_sub(since))
@@ -489,7 +487,7 @@ impl Dispatch {
         self.groups.get(&GroupKey { queue: queue.id, group: group.id })?.oldest_waiting(queue, group).map(|facts| facts.at)
     }
 
-    /// The messages that a group is likely to deliver next: the first of each lane that can go, then those that it has not looked at.
+    /// The messages that a group is likely to deliver next: the head of each open lane, then those beyond the cursor.
     pub fn upcoming<'a>(&'a self, queue: &'a Queue, group: &'a Group) -> impl Iterator<Item = Seq> + 'a {
         self.groups.get(&GroupKey { queue: queue.id, group: group.id }).into_iter().flat_map(|live| {
             let heads = live.lanes.turns.slots().iter().filter_map(|slot| Some(live.lanes.next_of(*slot)?.place.seq()));

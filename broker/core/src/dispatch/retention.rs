@@ -1,4 +1,4 @@
-//! What a queue lets go by itself: what is older than `max_age`, the oldest beyond its limits, and groups that nobody uses.
+//! Retention: removes messages older than `max_age`, the oldest messages beyond a queue's limits, and unused groups.
 //!
 //! The newest messages stay, as many as the limits allow, whoever works on them. An older one that is leased stays until its lease ends,
 //! as long as the queue holds no more than twice its limits and the message is no older than twice `max_age`.
@@ -18,22 +18,22 @@ use crate::options::{Mode, OnFull, QueueOptions};
 use crate::queue::Queue;
 use crate::state::State;
 
-/// Messages that one look at a queue lets go at most. The next look follows once they are gone.
+/// One check of a queue removes at most this many messages. The next check follows when their removal is applied.
 const PER_LOOK_MAX: usize = 10_000;
 
-/// What is to be let go, and when.
+/// The schedule of the retention checks.
 #[derive(Debug, Default)]
 pub(crate) struct Retention {
-    /// Queues to look at: something came or went, or other options did.
+    /// Queues to check, because their messages or options have changed.
     due: BTreeSet<QueueId>,
-    /// When a message reaches an age that matters.
+    /// When the next message of each queue reaches its maximum age.
     ages: BTreeSet<(Millis, QueueId)>,
     age_of: FxHashMap<QueueId, Millis>,
     /// Queues that keep messages only because they are leased.
     holding: FxHashSet<QueueId>,
     /// Groups whose use may have changed.
     changed: Vec<GroupKey>,
-    /// When a group that nobody uses goes.
+    /// When each unused group expires.
     idle: BTreeSet<(Millis, GroupKey)>,
     idle_of: FxHashMap<GroupKey, Millis>,
 }
@@ -41,7 +41,7 @@ pub(crate) struct Retention {
 impl Retention {
     /// A queue got messages.
     pub(crate) fn grew(&mut self, queue: &Queue) {
-        // Where leased messages are kept, their age may be all that is watched.
+        // If the queue keeps leased messages, its timer may cover only those.
         let is_watched = self.age_of.contains_key(&queue.id) && !self.holding.contains(&queue.id);
         if is_crowded(queue) || (max_age(&queue.options).is_some() && !is_watched) {
             self.due.insert(queue.id);
@@ -54,7 +54,7 @@ impl Retention {
         self.grew(queue);
     }
 
-    /// A lease of a group has ended. `run` no longer has it.
+    /// A lease has ended, and `live` no longer has it.
     pub(crate) fn lease_ended(&mut self, key: GroupKey, live: &GroupDispatch) {
         self.leases_gone(key.queue);
         if !is_used(live) {
@@ -87,7 +87,7 @@ impl Retention {
         self.forget_age(queue);
     }
 
-    /// Somebody came to a group, or left it, or its options or its pause changed.
+    /// Notes that the consumers, the options or the pause of a group have changed.
     pub(crate) fn use_changed(&mut self, key: GroupKey) {
         self.changed.push(key);
     }
@@ -141,7 +141,7 @@ impl Held {
         Held { messages: queue.stored_messages(), bytes: queue.stored_bytes() }
     }
 
-    /// Takes one message off.
+    /// Subtracts one message.
     pub fn lose(&mut self, facts: Facts) {
         self.messages = self.messages.saturating_sub(1);
         self.bytes = self.bytes.saturating_sub(u64::from(facts.size));
@@ -153,26 +153,26 @@ impl Held {
         (self.messages > 1 && self.exceeds(options, 1)) || max_age(options).is_some_and(|age| oldest.at.saturating_add(age) <= now)
     }
 
-    /// Whether it is more than so many times the limits of a queue that makes room.
+    /// Whether it exceeds `times` times the limits of a queue with `on_full = drop-oldest`.
     fn exceeds(self, options: &QueueOptions, times: u64) -> bool {
         let over = |held: u64, max: u64| max != 0 && held > max.saturating_mul(times);
         makes_room(options) && (over(self.messages, options.max_messages) || over(self.bytes, options.max_bytes))
     }
 }
 
-/// What a look at a queue has found.
+/// The result of a retention check.
 #[derive(Debug, Default)]
 struct Surplus {
-    /// What goes.
+    /// The messages to remove.
     gone: Vec<Seq>,
-    /// What would go if it were not leased.
+    /// The messages that stay only because they are leased.
     leased: VecDeque<(Seq, Facts)>,
     /// When the next message reaches an age that matters.
     next: Option<Millis>,
 }
 
 impl Dispatch {
-    /// Proposes the end of what a queue does not keep.
+    /// Proposes the removals that retention asks for.
     pub(crate) fn apply_retention(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
         while let Some((_, id)) = self.retention.ages.first().copied().filter(|(at, _)| *at <= now) {
             self.retention.forget_age(id);
@@ -199,7 +199,7 @@ impl Dispatch {
             }
             return;
         }
-        // Once these are gone it is looked at again.
+        // The queue is checked again when these removals are applied.
         let stays = leased.front().map_or(Seq::MAX, |(seq, _)| *seq);
         let (below, between) = gone.split_at(gone.partition_point(|seq| *seq < stays));
         if let Some(last) = below.last() {
@@ -215,7 +215,7 @@ impl Dispatch {
         let outlives = |facts: Facts, times: u64| Some(facts.at.saturating_add(age?.saturating_mul(times)));
         let is_older = |facts: Facts, times: u64| outlives(facts, times).is_some_and(|until| until <= now);
         let mut surplus = Surplus::default();
-        // What is left: `newer` than the message that is looked at, and `all` in the end.
+        // What is left: `newer` than the message that is examined, and `all` in the end.
         let (mut newer, mut all) = (Held::by(queue), Held::by(queue));
         let mut next = queue.messages().next_at(0);
         while let Some(seq) = next {

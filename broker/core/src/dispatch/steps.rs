@@ -1,6 +1,7 @@
-//! When a group goes on: in the next step, if it has looked at too many messages in this one, or when its limits allow.
+//! [`StepScheduler`]: bounds the work of dispatch in one step, and wakes a group in the next step or when its limits allow.
 //!
-//! A step lasts from one [`Dispatch::tick`] to the next, and the shell serves others in between. What is looked at is in `select/eligibility.rs`.
+//! A step lasts from one [`Dispatch::tick`] to the next, and the shard serves clients in between. `select/eligibility.rs` spends the
+//! budget.
 
 use std::collections::BTreeSet;
 
@@ -12,13 +13,13 @@ use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, SubscriptionKey};
 use crate::state::State;
 
-/// Messages and lanes that the groups look at in one step without delivering them. That takes a few milliseconds.
+/// The messages and lanes that all groups examine in one step without delivering them. That takes a few milliseconds.
 const LOOKS_PER_STEP: u64 = 16_384;
 
-/// A group gets this part of them at least, however many groups sort.
+/// The budget is divided into at most this many shares, however many groups sort.
 const SHARES_MAX: u64 = 64;
 
-/// A group gets at most so many times more to keep up with its publishers.
+/// A group gets at most this many extra budgets to keep up with its publishers.
 const CATCH_UP_MAX: u64 = 16;
 
 /// The groups that wait for the next step or for a time.
@@ -31,7 +32,7 @@ pub(crate) struct StepScheduler {
     releasing: BTreeSet<GroupKey>,
     /// How many the last step interrupted.
     resumed: usize,
-    /// When a rate or a pause may let a group go on.
+    /// When a rate or a pause may let a group continue.
     wakes: BTreeSet<(Millis, GroupKey)>,
 }
 
@@ -53,7 +54,7 @@ impl StepScheduler {
         if self.interrupted.is_empty() && self.releasing.is_empty() { self.wakes.first().map(|(at, _)| *at) } else { Some(0) }
     }
 
-    /// Sorts a group, and says whether it may deliver now. Otherwise it is run again when that may have changed.
+    /// Sorts a group, and returns whether it may deliver now. If not, it is woken when that may have changed.
     #[inline]
     pub(crate) fn prepare(&mut self, key: GroupKey, live: &mut GroupDispatch, context: Context<'_>) -> Result<bool, Interrupted> {
         let opens_at = live.opens_at(context);
@@ -87,7 +88,7 @@ impl StepScheduler {
         self.interrupted.insert(key);
     }
 
-    /// Runs a group again at a time, or before.
+    /// Wakes a group at `at`, or earlier.
     #[inline]
     pub(crate) fn wake(&mut self, key: GroupKey, live: &mut GroupDispatch, at: Millis) {
         if at < live.wakes_at.unwrap_or(NEVER) {
@@ -105,12 +106,12 @@ impl StepScheduler {
 }
 
 impl Dispatch {
-    /// Sets at how many messages a step looks without delivering them, at least 1. The simulation makes steps short.
+    /// Sets how many messages a step examines without delivering them, at least 1. Tests make steps short.
     pub fn set_step(&mut self, looks: u64) {
         self.steps.looks = looks.max(1);
     }
 
-    /// Begins a step: the groups that the last one interrupted go on. [`Dispatch::tick`] does this too.
+    /// Begins a step: the groups that the last one interrupted continue. [`Dispatch::tick`] does this too.
     pub fn next_step(&mut self) {
         self.steps.number += 1;
         self.steps.resumed = self.steps.interrupted.len();
@@ -152,7 +153,7 @@ impl Dispatch {
         }
     }
 
-    /// Lets the groups go on whose rate or pause may allow it now.
+    /// Lets the groups continue whose rate or pause may allow it now.
     pub(crate) fn end_waits_for_limits(&mut self, now: Millis) {
         while let Some(&(_, key)) = self.steps.wakes.first().filter(|(at, _)| *at <= now) {
             self.steps.wakes.pop_first();

@@ -241,7 +241,7 @@ impl Body {
     }
 }
 
-/// A file, or what is written as one.
+/// Decodes a schema file, or an entry that is stored as one under a pseudo hash.
 fn file(hash: [u8; 32], bytes: Vec<u8>) -> Body {
     if let Some((what, _, number)) = audit::parse_pseudo_hash(&hash) {
         return Body::Audited { what, number, record: bytes };

@@ -24,7 +24,7 @@ const ITEM_FLAGS: u8 =
 pub struct Item {
     /// Payload and headers, in bytes: what limits count.
     pub size: u32,
-    /// What travels with the message.
+    /// Its key, expiry, lane and priority.
     pub properties: Properties,
     /// When it falls due; 0: at once, and it gets its sequence with this entry.
     pub due: Millis,
@@ -65,7 +65,7 @@ impl ItemKey {
 pub struct ItemHead {
     /// Payload and headers, in bytes.
     pub size: u32,
-    /// What travels with the message.
+    /// Its key, expiry, lane and priority.
     pub properties: Properties,
     /// When it falls due; 0: at once.
     pub due: Millis,

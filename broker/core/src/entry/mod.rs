@@ -61,14 +61,14 @@ pub enum Body {
         /// How long.
         ttl_ms: u64,
     },
-    /// Everything below a sequence goes, for all groups.
+    /// Everything below a sequence is removed, for all groups.
     Floor {
         /// Which queue.
         queue: QueueId,
         /// The first sequence that stays.
         to: Seq,
     },
-    /// A queue appears.
+    /// A queue is created.
     QueueCreated {
         /// Its number, never used before; when an entry of the same batch takes it first, the next free one.
         queue: QueueId,
@@ -84,12 +84,12 @@ pub enum Body {
         /// All its options from now on.
         options: QueueOptions,
     },
-    /// A queue goes, with its messages, groups and contract.
+    /// A queue is removed, with its messages, groups and contract.
     QueueDeleted {
         /// Which queue.
         queue: QueueId,
     },
-    /// A consumer group appears.
+    /// A consumer group is created.
     GroupCreated {
         /// Which queue.
         queue: QueueId,
@@ -100,7 +100,7 @@ pub enum Body {
         /// The first sequence that it has not settled.
         floor: Seq,
     },
-    /// A consumer group goes; what only it had not settled is removed.
+    /// A consumer group is removed; what only it had not settled is removed.
     GroupDeleted {
         /// Which queue.
         queue: QueueId,
@@ -127,7 +127,7 @@ pub enum Body {
     },
     /// A group is done with messages that do not match its filter.
     FilteredOut(Settle),
-    /// The last group that waited for messages no longer matches them. They stay, and other groups judge them again.
+    /// The last group that waited for messages no longer matches them. They stay, and other groups evaluate them again.
     Rerouted(Rerouted),
     /// A descriptor file, or the text of a source file, that contracts refer to by content.
     SchemaFile {
@@ -178,21 +178,21 @@ pub enum Body {
     },
     /// Messages move to where they are delivered next: they fall due, are dead-lettered or redriven.
     Moved(Moved),
-    /// Messages go for all groups: they expired or made room.
+    /// Messages are removed for all groups: they expired or made room.
     Removed {
         /// Which queue.
         queue: QueueId,
         /// Which messages.
         seqs: Vec<Seq>,
     },
-    /// A delayed message goes before it is due.
+    /// A delayed message is removed before it is due.
     Cancelled {
         /// Which queue.
         queue: QueueId,
         /// Which message.
         which: Cancelled,
     },
-    /// Everything that a queue holds goes, what is delayed included.
+    /// Everything that a queue holds is removed, what is delayed included.
     Purged {
         /// Which queue.
         queue: QueueId,
@@ -201,7 +201,7 @@ pub enum Body {
         /// The number of the first delayed message that stays.
         delayed_to: u64,
     },
-    /// A group begins anew somewhere else.
+    /// A group seeks to another position.
     Sought {
         /// Which queue.
         queue: QueueId,
@@ -226,34 +226,34 @@ pub enum Body {
         /// Where they were.
         seqs: Vec<Seq>,
     },
-    /// The wall clock has another distance from the logical one than before.
+    /// The offset between the wall clock and the logical clock has changed.
     WallClock {
-        /// So many milliseconds it is ahead, or behind.
+        /// How far the wall clock is ahead. Negative: it is behind.
         ahead_ms: i64,
     },
     /// A client was seen today.
     ClientSeen {
         /// Which one.
         client: ClientKey,
-        /// What is known of it.
+        /// Its record, which is opaque here.
         facts: Vec<u8>,
     },
-    /// Clients are noted in this epoch.
+    /// This epoch tracks clients.
     ClientsWatched,
     /// A token of a client is made, changed or revoked.
     Token {
         /// Its name.
         name: String,
-        /// What is kept of it; `None`: it is revoked.
+        /// Its record. `None`: it is revoked.
         facts: Option<Vec<u8>>,
     },
-    /// Something belongs into the audit trail.
+    /// A record of the audit trail.
     Audited {
         /// What it is about.
         what: Audited,
         /// Its number, never used before; when an entry of the same batch takes it first, the next free one.
         number: u64,
-        /// What is to be read there.
+        /// The encoded record.
         record: Vec<u8>,
     },
     /// A newer version wrote an entry of an optional kind that this one does not know. Only its time is applied.
@@ -297,11 +297,11 @@ pub struct Leased {
 /// Why a delivery ended unsettled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
-    /// The consumer said so.
+    /// The consumer sent a nack.
     Nack,
-    /// The lease ran out.
+    /// The lease timed out.
     Expired,
-    /// The connection went.
+    /// The connection closed.
     Disconnected,
 }
 
@@ -331,7 +331,7 @@ pub struct Ended {
     pub began_at: Millis,
 }
 
-/// What an entry did. Whatever leaves the process is made of this, so nothing is said before it is durable.
+/// The result of an entry. All replies are made from it, so nothing is confirmed before it is durable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Applied {
     /// Messages have their positions.
@@ -369,7 +369,7 @@ pub enum Applied {
         /// The earliest expiry among them.
         expiry: Option<Millis>,
     },
-    /// Messages went for all groups.
+    /// Messages were removed for all groups.
     Removed {
         /// Which queue.
         queue: QueueId,
@@ -399,24 +399,24 @@ pub enum Applied {
         /// Streams, unless it was a purge: how many of them each group had not settled.
         skipped: Vec<(GroupId, u64)>,
     },
-    /// A group begins anew: its leases, attempts and key locks are void.
+    /// A group has sought. Its leases, attempts and key locks are void.
     Sought(QueueId, GroupId),
     /// A group is done with everything below its floor.
     SettledThrough(QueueId, GroupId),
-    /// A queue appeared, changed or went.
+    /// A queue was created, changed or deleted.
     Queue(QueueId),
-    /// A group appeared or went.
+    /// A group was created or deleted.
     Group(QueueId, GroupId),
     /// The controls of a group changed, or those of its queue.
     Controlled(QueueId, Option<GroupId>),
     /// A group got a filter, another one, or none.
     FilterSet(QueueId, GroupId),
-    /// A schedule appeared, changed or went.
+    /// A schedule was created, changed or deleted.
     Schedule(schedule::Key),
     /// A contract changed.
     Schema(QueueId),
     /// A token was made, changed or revoked.
     Token,
-    /// Nothing: nobody waits for it, or what it was for went just before it.
+    /// No effect that anybody waits for. An earlier entry may have deleted its target.
     Nothing,
 }

@@ -1,4 +1,4 @@
-//! Messages that change their place: where they come from, and with that where they go.
+//! Messages that move within a queue or between queues. The origin determines the destination.
 
 use super::encoding::{put_seqs, queue, seqs};
 use super::item::{Item, items};
@@ -7,10 +7,10 @@ use crate::delayed::DelayedKey;
 use crate::ids::{GroupId, QueueId, Seq};
 use crate::schedule::Run;
 
-/// Messages move, each in one step: what is not where it was any more does not arrive either.
+/// An atomic move. A message that has already left its origin does not arrive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Moved {
-    /// Where they come from, and with that where they go.
+    /// The origin, which determines the destination.
     pub origin: Origin,
     /// The messages in the form in which they arrive; one for each that the origin names.
     pub items: Vec<Item>,

@@ -6,10 +6,10 @@
 use super::{Body, Settle};
 use crate::ids::{GroupId, QueueId};
 
-/// The group that no queue has.
+/// A group id that is never assigned.
 const NOBODY: GroupId = GroupId(u32::MAX);
 
-/// The queue that no shard has.
+/// A queue id that is never assigned.
 const NOWHERE: QueueId = QueueId(u32::MAX);
 
 impl Body {

@@ -73,11 +73,11 @@ impl Chunk {
 
     /// The positions that have a message.
     pub(super) fn stored(&self) -> impl Iterator<Item = usize> {
-        self.present.runs().flatten()
+        self.present.ranges().flatten()
     }
 
-    /// The runs of sequences that have a message.
-    pub(super) fn runs(&self) -> impl Iterator<Item = Range<Seq>> {
+    /// The ranges of sequences that have a message.
+    pub(super) fn ranges(&self) -> impl Iterator<Item = Range<Seq>> {
         self.present.seqs(self.number)
     }
 
@@ -133,7 +133,7 @@ impl Chunk {
         self.narrow_if_full();
     }
 
-    /// Takes out the message at a position, and returns its size.
+    /// Removes the message at a position, and returns its size.
     pub(super) fn remove(&mut self, at: usize) -> Option<u32> {
         let size = self.present.remove(at).then(|| self.size(at))?;
         self.live -= 1;

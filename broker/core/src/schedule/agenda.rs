@@ -23,7 +23,7 @@ const RETRIES_AT_ONCE: usize = 50;
 #[derive(Debug, Clone, Default)]
 pub struct Agenda {
     slots: BTreeMap<Key, Slot>,
-    /// By the wall-clock time at which they are looked at.
+    /// By the wall-clock time at which they are examined.
     times: BTreeSet<(Millis, Key)>,
     /// By their previous message.
     unsettled: BTreeMap<(QueueId, Seq), Key>,
@@ -40,7 +40,7 @@ struct Slot {
     waiting: Option<Blocker>,
 }
 
-/// Which set has a schedule.
+/// The set in which a schedule waits.
 #[derive(Debug, Clone, Copy, Default)]
 enum WaitSet {
     /// None: it is paused, or has no times.
@@ -72,7 +72,7 @@ impl Blocker {
 }
 
 impl Agenda {
-    /// The agenda of a new leader. It looks at each schedule first.
+    /// The agenda of a new leader. It examines each schedule first.
     #[must_use]
     pub fn new(state: &State) -> Agenda {
         let mut agenda = Agenda::default();
@@ -121,7 +121,7 @@ impl Agenda {
         self.first_refused(RETRIES_AT_ONCE)
     }
 
-    /// Takes a schedule that is due when the wall clock shows `wall`. It rests until it is [planned](Agenda::plan).
+    /// Takes a schedule that is due at the wall-clock time `wall`. It is in no set until it is [planned](Agenda::plan).
     pub fn take_due(&mut self, wall: Millis) -> Option<Key> {
         let key = self.times.first().filter(|(time, _)| *time <= wall)?.1.clone();
         self.put(&key, WaitSet::Nowhere);
@@ -178,7 +178,7 @@ impl Agenda {
         self.put(key, WaitSet::Time(0));
     }
 
-    /// Takes note of a durable change.
+    /// Records a durable change.
     #[inline]
     pub fn applied(&mut self, state: &State, applied: &Applied) {
         if !self.is_empty() || matches!(applied, Applied::Schedule(_)) {

@@ -163,7 +163,7 @@ pub struct LastRun {
     pub seq: Seq,
 }
 
-/// How far a schedule has come.
+/// The progress of a schedule.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progress {
     /// Its last time: each time up to this one is published, missed or dropped.
@@ -178,7 +178,7 @@ pub struct Progress {
     pub dropped: u64,
 }
 
-/// A schedule goes on at a time, and drops the times before.
+/// A schedule resumes at a time, and drops the times before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Skip {
     /// Its last time from now on.
@@ -194,14 +194,14 @@ pub enum Change {
     Set {
         /// What it is from now on.
         definition: Arc<Definition>,
-        /// Where it begins anew. `None`: it goes on.
+        /// Where it restarts. `None`: it continues.
         begins: Option<Skip>,
     },
-    /// It stops.
+    /// It is paused.
     Pause,
-    /// It goes on.
+    /// It is resumed.
     Resume(Skip),
-    /// It goes. Its messages stay.
+    /// It is deleted. Its messages stay.
     Delete,
 }
 
@@ -218,7 +218,7 @@ impl Change {
 pub struct Schedule {
     /// What users have set.
     pub definition: Arc<Definition>,
-    /// When it was created, or began anew. An interval counts from here.
+    /// When it was created, or restarted. An interval counts from here.
     pub start: Millis,
     /// Whether an operator has paused it.
     pub is_paused: bool,
@@ -233,8 +233,8 @@ impl Schedule {
         self.progress.through > wall.saturating_add(CLOCK_TOLERANCE_MS)
     }
 
-    /// The change that gives it a definition. It begins anew if its times change, or if the clock was set back. `times` are those that it
-    /// has now; `None`: they are not known.
+    /// The change that gives it a definition. It restarts if its times change, or if the clock was set back. `times` are those that it has
+    /// now; `None`: they are not known.
     #[must_use]
     pub fn update(&self, definition: Definition, times: Option<&impl Times>, wall: Millis) -> Change {
         let has_new_times = match (&self.definition.timing, &definition.timing) {

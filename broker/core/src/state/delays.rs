@@ -43,13 +43,13 @@ impl Queue {
         key
     }
 
-    /// Removes the message that holds a delay key, and gives its number.
+    /// Removes the message that holds a delay key, and returns its number.
     pub(super) fn replace(&mut self, delay_key: &str, now: Millis, dirty: &mut Dirty) -> Option<u64> {
         let key = self.delayed.holder(delay_key, now)?;
         self.remove_delayed(key, dirty).then_some(key.number)
     }
 
-    /// Removes a delayed message, and says whether it was there. Its idempotency key stays, so that a late retry does not bring it back.
+    /// Removes a delayed message, and returns whether it was there. Its idempotency key stays, so that a late retry does not bring it back.
     pub(super) fn remove_delayed(&mut self, key: DelayedKey, dirty: &mut Dirty) -> bool {
         let is_first = self.delayed.first() == Some(key);
         let Some(message) = self.delayed.remove(key) else { return false };

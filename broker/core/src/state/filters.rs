@@ -1,7 +1,7 @@
 //! The filters of groups: how one is set, and how it settles messages.
 //!
-//! The state keeps the text of a filter and never reads it. The leader judges the messages (`dispatch/select/filtering.rs`) and writes the result
-//! into an entry, so all nodes agree whatever their version makes of the text.
+//! The state keeps the text of a filter and never reads it. The leader evaluates the messages (`dispatch/select/filtering.rs`) and writes
+//! the result into an entry, so all nodes agree whatever their version makes of the text.
 
 use std::ops::Bound;
 
@@ -21,11 +21,11 @@ impl State {
         Applied::FilterSet(id, group)
     }
 
-    /// Unlike an ack, this does not show that a consumer has heard of the messages that retention took.
+    /// Unlike an ack, this does not show that a consumer has heard of the messages that retention removed.
     pub(super) fn filtered_out(&mut self, settle: Settle) -> Applied {
         let Some(mut settled) = self.settle_by_filter(&settle) else { return Applied::Nothing };
         let queue = &self.queues[&settle.queue];
-        // Filters run in the order of their groups. So the next group mostly shows that the messages stay, and the others need no look.
+        // Filters run in the order of their groups. So the next group mostly shows that the messages stay, and the others need no check.
         if let Some((_, next)) = queue.groups.range((Bound::Excluded(settle.group), Bound::Unbounded)).next() {
             settled.retain(|seq| next.is_settled(*seq));
         }

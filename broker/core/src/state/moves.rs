@@ -1,7 +1,7 @@
-//! Messages that change their place, and groups that do: due, dead-lettered, redriven, removed, purged; sought, settled through.
+//! Applies the entries that move or remove messages (due, dead letter, redrive, purge), and those that move a group (seek, offset commit).
 //!
-//! A move is one step: what is not where it came from any more does not arrive. So a proposal that was overtaken (by a purge, another
-//! group's delete, a second redrive) loses nothing and doubles nothing.
+//! A move is atomic: a message that has left its origin does not arrive. So a proposal that a purge, a group's deletion or a second redrive
+//! has overtaken neither loses nor duplicates a message.
 
 use std::collections::BTreeSet;
 
@@ -52,7 +52,7 @@ impl State {
         Applied::Moved { origin, to, first, moved: taken, expiry }
     }
 
-    /// Whether there is somewhere to go to; what cannot arrive stays where it is.
+    /// Whether the destination exists. If not, the messages stay where they are.
     fn can_arrive(&self, origin: &Origin) -> bool {
         match origin {
             Origin::Due { queue, .. } | Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } => self.queues.contains_key(queue),
@@ -84,7 +84,7 @@ impl State {
         }
     }
 
-    /// Takes messages away from where they are; gives the positions of those that were there.
+    /// Removes messages from their origin. Returns the indexes of those that were there.
     fn take(&mut self, origin: &Origin) -> Vec<usize> {
         match origin {
             Origin::Due { queue, keys } => self.take_delayed(*queue, keys),
@@ -115,7 +115,7 @@ impl State {
         taken
     }
 
-    /// For all groups; what was not there any more is not taken.
+    /// Removes messages for all groups. Returns the indexes of those that were there.
     fn take_of_all(&mut self, id: QueueId, seqs: &[Seq]) -> Vec<usize> {
         let Some(queue) = self.queues.get_mut(&id) else { return Vec::new() };
         let mut removal = Removal::new(id);

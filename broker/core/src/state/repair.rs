@@ -1,4 +1,4 @@
-//! A state some of whose rows are lost: what is left is made to hold together, for `qwer-q doctor --repair`.
+//! Makes a state consistent after rows were lost, for `qwer-q doctor --repair`.
 //!
 //! It invents as little as it can: a queue without its row gets a name and the usual options, and counters rise above everything that is there.
 
@@ -35,7 +35,7 @@ impl State {
         name.into()
     }
 
-    /// Takes in stored messages that no row names, except those that all groups of a queue have settled. Call [`State::mend`] afterwards.
+    /// Loads stored messages that no row names, except those that all groups of a queue have settled. Call [`State::mend`] afterwards.
     pub fn adopt_messages(&mut self, id: QueueId, mut found: Vec<(Seq, Facts)>) {
         found.iter_mut().for_each(|(_, facts)| self.adopt_facts(id, facts));
         let Some(queue) = self.queues.get_mut(&id) else { return };
@@ -54,7 +54,7 @@ impl State {
         }
     }
 
-    /// Takes in a stored delayed message that no row names. Its time was in that row, so it is due at once.
+    /// Loads a stored delayed message that no row names. Its time was in that row, so it is due at once.
     pub fn adopt_delayed(&mut self, id: QueueId, number: u64, mut facts: Facts) {
         self.adopt_facts(id, &mut facts);
         let Some(queue) = self.queues.get_mut(&id) else { return };

@@ -69,7 +69,7 @@ impl State {
         Applied::Schedule(key)
     }
 
-    /// Takes in one of a schedule's two rows. Progress means nothing if the schedule's own row is lost.
+    /// Loads one of a schedule's two rows. Progress means nothing if the schedule's own row is lost.
     pub(crate) fn load_schedule(&mut self, queue: QueueId, part: QueueRow, name: &[u8], from: &mut Decoder<'_>) -> Result<(), DecodeError> {
         debug_assert!(part == QueueRow::Schedule || part == QueueRow::ScheduleProgress);
         let key = (queue, std::str::from_utf8(name).map_err(|_| DecodeError::Utf8)?.into());
@@ -81,7 +81,7 @@ impl State {
         Ok(())
     }
 
-    /// A schedule whose progress is lost goes on from the time of the other rows, so that it publishes no time again.
+    /// A schedule whose progress is lost continues from the time of the other rows, so that it publishes no time again.
     pub(super) fn mend_schedules(&mut self) {
         let wall = self.clock.saturating_add_signed(self.wall.steps().last().map_or(0, |(_, ahead)| *ahead));
         for (key, schedule) in self.schedules.iter_mut().filter(|(_, schedule)| schedule.progress == Progress::default()) {

@@ -1,5 +1,5 @@
-//! The adaptive prefetch. Messages that wait in a consumer take no turns, so where turns matter a consumer holds only what it needs: as many
-//! as it handles at once, or as many as it settled in the last 100 ms.
+//! The adaptive prefetch. Prefetched messages escape priorities and fair scheduling. So under those a consumer holds only as many as it
+//! handles at once, or as it settled in the last 100 ms.
 //!
 //! A window only shrinks as time passes. So it opens when a lease ends, and it is narrowed when its consumer is about to get a message.
 
@@ -19,7 +19,7 @@ pub(crate) fn is_controlled(queue: &Queue, group: &Group) -> bool {
 }
 
 impl GroupDispatch {
-    /// Takes a consumer out of the offers if its window is full; says whether it is.
+    /// Withdraws a consumer's offer if its window is full. Returns whether it is full.
     #[inline]
     pub(crate) fn narrow(&mut self, context: Context<'_>, key: SubscriptionKey, subscription: &mut Subscription) -> bool {
         if subscription.awaits_reports(context.now) {

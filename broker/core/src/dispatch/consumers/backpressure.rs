@@ -1,5 +1,5 @@
-//! Two sides that do not listen. A connection that does not read what it got gets nothing more until it is heard; and while the broker
-//! does not read from a connection, its leases do not run out, since it cannot extend them.
+//! Backpressure in both directions. A connection that does not read its deliveries is throttled. While the broker does not read from a
+//! connection, its leases do not expire, because the client cannot extend them.
 
 use crate::dispatch::Dispatch;
 use crate::dispatch::lease::record::Lease;
@@ -11,7 +11,7 @@ fn all_of(session: SessionId) -> std::ops::RangeInclusive<SubscriptionKey> {
 }
 
 impl Dispatch {
-    /// Gives a connection nothing more until [`Dispatch::heard`]: it does not read what it got.
+    /// Stops deliveries to a connection that does not read them, until [`Dispatch::heard`].
     pub fn throttle(&mut self, session: SessionId) {
         let keys: Vec<_> = self.subscriptions.range(all_of(session)).map(|(key, _)| *key).collect();
         for key in keys {
@@ -25,18 +25,18 @@ impl Dispatch {
         self.readers.throttle(session);
     }
 
-    /// Whether a connection has subscriptions that get nothing until it is heard.
+    /// Whether a connection has throttled subscriptions.
     #[must_use]
     pub fn is_throttled(&self, session: SessionId) -> bool {
         (!self.silent.is_empty() && self.silent.range(all_of(session)).next().is_some()) || self.readers.has_throttled(session)
     }
 
-    /// The broker does not read from a connection for now. Its leases begin anew when they would expire, until [`Dispatch::listen`].
+    /// The broker has stopped reading from a connection. Its leases are renewed instead of expiring, until [`Dispatch::listen`].
     pub fn stop_listening(&mut self, session: SessionId) {
         self.unheard.insert(session);
     }
 
-    /// The broker reads from a connection again. Its leases begin anew, so that it has the time to extend them.
+    /// The broker reads from a connection again. Its leases are renewed, so that the client has time to extend them.
     pub fn listen(&mut self, now: Millis, session: SessionId) {
         if !self.unheard.remove(&session) {
             return;
@@ -61,8 +61,8 @@ impl Dispatch {
         self.leases.get(counter).is_some_and(|lease| !lease.settling)
     }
 
-    /// Has a lease last as long from now on as at its delivery, unless it lasts longer anyway or is being settled. The shell does this while
-    /// the message is in transit.
+    /// Restarts a lease with its original duration, unless it lasts longer anyway or is settling. The shard does this while the message is
+    /// in transit.
     pub fn renew(&mut self, now: Millis, counter: u64) {
         let Some(lease) = self.leases.get(counter).filter(|lease| !lease.settling) else { return };
         let length_ms = lease.visibility_timeout_ms.max(1);

@@ -1,8 +1,8 @@
-//! What dispatch tells subscriptions that follow controls: that a lease has ended, or that it wants a message back.
+//! Notices for subscriptions that follow controls: a lease has ended, or its message is recalled.
 //!
-//! It wants waiting messages back at a pause, under a new limit or filter, and when a more urgent message finds no room. Only the client
-//! knows what has begun, so the client releases them. Unlike the recalls of `recall.rs`, these do not stall the consumer. The shell sends
-//! the notices before it delivers anything else.
+//! Dispatch recalls prefetched messages at a pause, under a new limit or filter, and when a more urgent message finds no credit. Only the
+//! client knows what has begun, so the client releases them. Unlike the recalls of `recall.rs`, these do not stall the consumer. The shard
+//! sends the notices before any further delivery.
 
 use std::hash::{DefaultHasher, Hasher};
 
@@ -14,13 +14,13 @@ use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, SessionId, SubscriptionKey};
 use crate::state::State;
 
-/// For so long an urgent message must find no room before others are recalled. A fast consumer has room sooner, and loses nothing.
+/// For this long an urgent message must find no room before others are recalled. A fast consumer has room sooner, and loses nothing.
 const URGENT_WAIT_MS: Millis = 10;
 
 /// What has become of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NoticeKind {
-    /// It runs on. The client releases it if its message has not begun.
+    /// It is recalled. The client releases it if its message has not begun.
     Wanted,
     /// An operator has ended it to retry its message.
     Retried,
@@ -34,7 +34,7 @@ pub enum NoticeKind {
     Sought,
 }
 
-/// What a client must hear about one lease.
+/// A notice about one lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Notice {
     /// The connection that has the lease.
@@ -46,7 +46,7 @@ pub struct Notice {
 }
 
 impl Leases {
-    /// Tells the client of a lease, if it follows controls. Nothing is news once the lease is settling.
+    /// Queues a notice, if the client follows controls and the lease is not settling.
     #[inline]
     pub(crate) fn notify(&mut self, counter: u64, lease: &Lease, kind: NoticeKind) {
         if lease.follows_controls && !lease.settling {
@@ -56,7 +56,7 @@ impl Leases {
     }
 }
 
-/// A number that changes with the rates of a group and its lanes. `None`: they have no rate.
+/// A hash of the rates of a group and its lanes. `None`: they have no rate.
 fn rates_of(Context { queue, group, .. }: Context<'_>) -> Option<u64> {
     let mut hasher = None;
     for (at, rate) in all_limits(queue, group).enumerate().filter_map(|(at, limits)| Some((at, limits.rate?))) {
@@ -95,7 +95,7 @@ impl Dispatch {
         self.followers.get(&group).into_iter().flat_map(|followers| followers.keys().copied()).collect()
     }
 
-    /// The leases of a subscription whose messages may still wait in it, unless it was asked for them before.
+    /// The leases of a subscription that may not have begun, and were not recalled before.
     fn recallable(&self, key: SubscriptionKey) -> Vec<(u64, Lease)> {
         let held = self.leases.of(self.subscriptions[&key].leases).filter_map(|counter| Some((counter, *self.leases.get(counter)?)));
         held.filter(|(_, lease)| !lease.settling && !lease.is_wanted && !lease.progress.is_certain()).collect()
@@ -133,7 +133,7 @@ impl Dispatch {
         }
     }
 
-    /// Recalls all that waits in the consumers of a group, so that its new filter judges it.
+    /// Recalls all that waits in the consumers of a group, so that its new filter evaluates it.
     pub(crate) fn recall_for_filter(&mut self, group: GroupKey) {
         for key in self.followers_of(group) {
             self.recallable(key).iter().for_each(|(counter, lease)| self.want(*counter, lease));

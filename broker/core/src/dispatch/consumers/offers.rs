@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use crate::ids::SubscriptionKey;
 
-/// Messages that a consumer holds, and who it is.
+/// A consumer's messages in flight, and its subscription.
 type Offer = (u32, SubscriptionKey);
 
-/// The first is kept beside the others: a group with a single consumer, whose load changes with every message, sorts nothing.
+/// An ordered set that stores its first element inline. So a group with a single consumer never touches the tree.
 #[derive(Debug, Default)]
 pub(crate) struct Offers {
     first: Option<Offer>,

@@ -1,7 +1,6 @@
-//! Pulls: subscriptions that take what is there, up to a bound, are answered once and then closed, while their leases run on.
+//! Pulls: one-shot subscriptions for FETCH. A pull takes what is ready, is answered once, and closes. Its leases stay.
 //!
-//! A pull that has to wait stands among its group's consumers until something comes. How long it waits, and what the answer looks like,
-//! is the shell's.
+//! A waiting pull counts among the consumers of its group. The shard has its timeout and encodes its reply.
 
 use crate::dispatch::consumers::subscription::{Subscribe, Subscription};
 use crate::dispatch::context::Context;
@@ -33,7 +32,7 @@ impl Dispatch {
         let (group, may_isolate) = (subscription.group, subscription.in_flight == 0 && !subscription.has_receipts());
         let context = Context::of(state, group, now)?;
         self.prepare(group, context)?;
-        // Its answer says what there is now, so it cannot wait for a payload.
+        // A pull is answered now, so it cannot wait for a payload.
         let is_ready = &mut |_, _| true;
         if !may_isolate {
             return self.deliver_to(context, group, key, is_ready);
@@ -41,7 +40,7 @@ impl Dispatch {
         self.isolate_to(context, group, key).or_else(|| self.deliver_to(context, group, key, is_ready))
     }
 
-    /// Closes a pull; what it leased runs on. Says whether it was open.
+    /// Closes a pull, whose leases stay. Returns whether it was open.
     pub fn close_pull(&mut self, key: SubscriptionKey) -> bool {
         if self.subscriptions.get(&key).is_some_and(Subscription::is_detached) {
             return self.close(key).is_some();

@@ -1,5 +1,5 @@
-//! Readers: subscriptions without a group. They follow a queue or a stream from a position of their own, hold no leases, hold nothing
-//! back and leave nothing behind; what was removed before they came to it, they have missed.
+//! Readers: subscriptions without a group. Each has its own offset in a queue or stream. They hold no leases, do not delay retention, and
+//! store nothing. A reader misses the messages that are removed before it reaches them.
 //!
 //! Their credit counts what is sent, not what is unsettled: each grant is used up once.
 
@@ -15,7 +15,7 @@ use crate::options::Mode;
 use crate::rejection::Rejection;
 use crate::state::State;
 
-/// Messages that one reader gets in a row while others wait: in a row they are cheap to read.
+/// One reader gets this many messages in a row while others wait. Sequential reads are cheap.
 const BURST: u32 = 256;
 
 /// A message that goes to a reader now.
@@ -60,7 +60,7 @@ pub(crate) struct Readers {
     /// Messages that the first of them has had in a row.
     in_a_row: u32,
     ended: Vec<SubscriptionKey>,
-    /// Those that get nothing until their connection is heard.
+    /// The throttled readers.
     throttled: BTreeSet<SubscriptionKey>,
 }
 
@@ -115,7 +115,7 @@ impl Readers {
         self.make_runnable(key);
     }
 
-    /// Replaces what is left of a reader's credit; says whether there is one.
+    /// Replaces what is left of a reader's credit. Returns whether there is one.
     pub(crate) fn grant(&mut self, key: SubscriptionKey, credit: Bounds) -> bool {
         let Some(reader) = self.open.get_mut(&key) else { return false };
         reader.credit = credit;
@@ -176,7 +176,7 @@ impl Readers {
         }
     }
 
-    /// The queue has something new.
+    /// Wakes the readers of a queue that has new messages.
     pub(crate) fn wake(&mut self, queue: QueueId) {
         let Some(keys) = self.of_queue.get(&queue) else { return };
         for &key in keys {

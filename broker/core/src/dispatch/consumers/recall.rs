@@ -1,4 +1,4 @@
-//! Recalls: messages that wait in a busy consumer go to an idle one.
+//! Recalls: prefetched messages move from a busy consumer to an idle one.
 //!
 //! Only the client knows which messages it has begun, so dispatch takes nothing away. It names the leases that it wants back, and the client
 //! releases them. The consumer is then *stalled* until it settles a message: it does not count as idle, so two stalled consumers never pass
@@ -25,7 +25,7 @@ impl Subscription {
 }
 
 impl Dispatch {
-    /// Takes note that these messages wait in their client. Returns those that the client should release, because another consumer is idle.
+    /// Records that these messages wait in their client. Returns those that the client should release, because another consumer is idle.
     pub fn recall(&mut self, now: Millis, session: SessionId, waiting: &[LeaseId]) -> Vec<LeaseId> {
         let mut by_subscription = BTreeMap::<SubscriptionKey, BTreeMap<u64, LeaseId>>::new();
         for id in waiting {

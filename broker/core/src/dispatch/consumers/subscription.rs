@@ -1,4 +1,4 @@
-//! A subscription: one consumer's bounds and what it holds. How it is opened and closed, and what the end of a connection means.
+//! A subscription: one consumer's credit and leases. This file opens and closes it, and handles a disconnect.
 
 use crate::dispatch::consumers::throughput::Throughput;
 use crate::dispatch::consumers::window::Window;
@@ -12,8 +12,8 @@ use crate::ids::{Millis, SessionId, SubscriptionKey};
 use crate::rejection::Rejection;
 use crate::state::State;
 
-/// At most so much takes a delivery in a frame beside its payload and headers: lease, ids, times, keys, lane, and the tags and lengths
-/// of 64 headers.
+/// The most bytes that a delivery adds to its payload and headers in a frame: lease, ids, times, keys, lane, and the tags and lengths of 64
+/// headers.
 pub const DELIVERY_OVERHEAD_BYTES: u64 = 2_560;
 
 /// How much a subscription may hold unsettled.
@@ -38,10 +38,10 @@ pub struct Subscribe {
     pub visibility_timeout_ms: u64,
 }
 
-/// How a subscription differs that is answered once, in one frame.
+/// The extra state of a subscription that is a pull.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Pull {
-    /// Whose its leases are.
+    /// Who may settle its leases.
     pub(crate) holder: Holder,
     /// It takes several messages of an ordering key.
     pub(crate) takes_batches: bool,
@@ -62,12 +62,12 @@ pub(crate) struct Subscription {
     acked_bytes: u64,
     /// What it holds, the oldest first.
     pub(crate) leases: List,
-    /// Which it is of those that had its key one after the other.
+    /// Tells it from other subscriptions that have had the same key.
     pub(crate) serial: u64,
-    /// A lease expired; nothing more until the connection shows a sign of life.
+    /// It is throttled until a frame arrives from its connection: a lease has expired, or the socket is full.
     pub(crate) silent: bool,
     pub(crate) pull: Option<Pull>,
-    /// Nothing but a suspect goes to it.
+    /// It is reserved for a suspect, and gets no other message.
     pub(crate) reserved: bool,
     /// Messages were recalled from it, and it has settled none since.
     pub(crate) is_stalled: bool,
@@ -186,7 +186,7 @@ impl Dispatch {
         let live = self.groups.get_mut(&group).expect("the shell created the group");
         live.consumers += 1;
         (live.idle_since, live.is_new) = (None, false);
-        // The shell does not let a new consumer or a pull wait for the disk.
+        // The shard does not let a new consumer or a pull wait for the disk.
         live.lanes.end_waits_for_disk();
         live.offer(key, &subscription);
         self.subscriptions.insert(key, subscription);
@@ -194,7 +194,7 @@ impl Dispatch {
         self.make_runnable(group);
     }
 
-    /// Changes a subscription's bounds, or grants a reader more; says whether there is one.
+    /// Changes a subscription's bounds, or grants a reader more. Returns whether there is one.
     pub fn credit(&mut self, key: SubscriptionKey, bounds: Bounds) -> bool {
         let Some(subscription) = self.subscriptions.get_mut(&key) else {
             return self.readers.grant(key, bounds);
@@ -211,7 +211,7 @@ impl Dispatch {
         true
     }
 
-    /// Closes a subscription. Its leases are released without counting; with `keep_leases` they run on and belong to the connection.
+    /// Closes a subscription. Its leases are released without counting; with `keep_leases` they stay and belong to the connection.
     pub fn unsubscribe(&mut self, key: SubscriptionKey, keep_leases: bool) -> bool {
         let Some(subscription) = self.close(key) else {
             return self.readers.close(key);
@@ -241,8 +241,8 @@ impl Dispatch {
         Some(subscription)
     }
 
-    /// Ends all that belongs to a connection. The oldest `concurrency` leases of each subscription, closed ones included, count as
-    /// attempts, unless the client said goodbye (`graceful`); what waited unstarted goes back uncounted. Detached leases run on.
+    /// Ends all subscriptions of a connection. The oldest `concurrency` leases of each, closed ones included, count as attempts, unless the
+    /// close was `graceful`. The other leases are released without counting. Detached leases stay.
     pub fn disconnect(&mut self, state: &State, now: Millis, session: SessionId, graceful: bool) -> Vec<Proposal> {
         let first = SubscriptionKey { session, number: 0 };
         let last = SubscriptionKey { session, number: u64::MAX };

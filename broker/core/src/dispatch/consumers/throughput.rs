@@ -1,13 +1,13 @@
 //! How fast a consumer or a group settles its messages. A settlement costs a few additions.
 //!
-//! It decides nothing. `inspect/symptoms.rs` and the broker's lists read it.
+//! It does not affect deliveries. `inspect/` reads it.
 
 use crate::ids::Millis;
 
-/// The recent figures cover the period that runs and the one before it. A period lasts at least so long.
+/// The recent figures cover the period that runs and the one before it. A period lasts at least this long.
 const PERIOD_MS: Millis = 30_000;
 
-/// A group remembers its longest time for so long at least, and for twice as long at most.
+/// A group remembers its longest time for this long at least, and for twice as long at most.
 const LONGEST_KEPT_MS: Millis = 3_600_000;
 
 /// The deliveries that were settled since a time.
@@ -72,7 +72,7 @@ impl Throughput {
     }
 }
 
-/// The settlements of a group in this run of the broker.
+/// The settlements of a group since the broker started.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct GroupThroughput {
     pub(crate) throughput: Throughput,

@@ -10,10 +10,10 @@ const RECENT_MS: Millis = 100;
 /// What an adaptive consumer has settled lately, or what a consumer under a rate has begun.
 #[derive(Debug, Default)]
 pub(crate) struct Window {
-    /// How many in which millisecond.
+    /// The count of each millisecond.
     settled: VecDeque<(Millis, u32)>,
     sum: u32,
-    /// It holds as many as it may.
+    /// The consumer holds as many messages as the window allows.
     pub(crate) is_full: bool,
 }
 

@@ -1,6 +1,6 @@
-//! What operators are told of a group's messages: how many wait for an ordering key, and since when the oldest one waits.
+//! Backlog statistics of a group: how many messages wait for an ordering key, and the age of the oldest waiting one.
 //!
-//! It moves no message, so its figures must hold whether or not the group is sorted.
+//! They must be correct whether or not the group is sorted.
 
 use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::group::Group;
@@ -34,8 +34,8 @@ impl GroupDispatch {
         self.keys.holder(key).is_some_and(|holder| holder != seq)
     }
 
-    /// Messages that wait for another one of their ordering key. Of the fresh ones only the next are looked at, the others are taken to be like
-    /// them, and only while a message waits for its retry: else a consumer comes by soon, and puts them aside.
+    /// Estimates how many messages wait for their ordering key. Beyond the cursor it extrapolates from a sample, and only while a message
+    /// is backing off. Otherwise the cursor passes those messages soon.
     pub(crate) fn waiting_for_keys(&self, queue: &Queue, group: &Group) -> u64 {
         const LOOKED_AT_MAX: usize = 1_000;
         let aside = (self.keys.waiting() - self.out_in_batches()).min(queue.lag(group));

@@ -1,4 +1,4 @@
-//! Who consumes, for operators: every open subscription, waiting pull and reader, with what it holds.
+//! Lists the consumers for operators: every open subscription, waiting pull and reader.
 
 use crate::dispatch::consumers::subscription::Bounds;
 use crate::dispatch::consumers::throughput::Settlements;
@@ -20,7 +20,7 @@ pub struct Consumer {
     pub concurrency: u32,
     /// Messages that it holds and has not acknowledged.
     pub in_flight: u32,
-    /// A lease of it expired, so it gets nothing until its connection shows a sign of life.
+    /// It is throttled until a frame arrives from its connection.
     pub silent: bool,
     /// What it has settled lately.
     pub settled: Settlements,

@@ -1,5 +1,5 @@
-//! Why a message, an ordering key or a group does not move, as far as state and leases tell. Words for people are the shell's, and so is
-//! what only payloads tell: ids, and dead letters. Limits and turns are in `explain_flow.rs`.
+//! Explains why a message, an ordering key or a group does not move. The shard writes the sentences, and adds what only payloads tell: ids
+//! and dead letters. `explain_flow.rs` covers limits and the order of lanes.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::inspect::obstacle::{Consumers, Obstacle};
@@ -9,7 +9,7 @@ use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, Seq};
 use crate::state::State;
 
-/// Messages that a search for an ordering key looks at, at most; they are in memory.
+/// Messages that a search for an ordering key examines, at most; they are in memory.
 const LOOKED_AT_MAX: usize = 1_000_000;
 
 /// A message that explains a key or a group.
@@ -22,7 +22,7 @@ pub struct Head {
 }
 
 impl Dispatch {
-    /// What is in the way of one message in a group that exists.
+    /// What blocks one message in a group that exists.
     #[must_use]
     pub fn explain_message(&self, state: &State, now: Millis, key: GroupKey, seq: Seq) -> Obstacle {
         let Some(context @ Context { queue, group, .. }) = Context::of(state, key, now) else { return Obstacle::NotFound };
@@ -68,7 +68,7 @@ impl Dispatch {
         }
     }
 
-    /// What is in the way of an ordering key, by its hash: what is in the way of its first message.
+    /// What blocks an ordering key, by its hash: what blocks its first message.
     #[must_use]
     pub fn explain_key(&self, state: &State, now: Millis, key: GroupKey, hash: u64) -> Head {
         let nothing = Head { seq: None, obstacle: Obstacle::NotFound };
@@ -83,7 +83,7 @@ impl Dispatch {
         Head { seq: Some(seq), obstacle: self.explain_message(state, now, key, seq) }
     }
 
-    /// What is in the way of a group: of what it would deliver next, or else of the first message that it has not settled.
+    /// What blocks a group: of what it would deliver next, or else of the first message that it has not settled.
     #[must_use]
     pub fn explain_group(&self, state: &State, now: Millis, key: GroupKey) -> Head {
         let (Some(context @ Context { queue, group, .. }), Some(live)) = (Context::of(state, key, now), self.groups.get(&key)) else {
@@ -117,7 +117,7 @@ impl Dispatch {
         }
     }
 
-    /// Why nobody takes anything, if that is so.
+    /// Why no consumer takes a message, if none does.
     fn explain_consumers(&self, key: GroupKey) -> Option<Obstacle> {
         let live = self.groups.get(&key)?;
         if live.consumers == 0 {

@@ -1,4 +1,4 @@
-//! What pauses, limits, priorities and other lanes put in the way of a message. `explain.rs` asks, and has the other causes.
+//! Explains how pauses, limits, priorities and other lanes delay a message. `explain.rs` has the other causes.
 
 use crate::controls::{Limits, Pause};
 use crate::dispatch::context::Context;

@@ -1,6 +1,6 @@
-//! What an operator's lists and figures ask of dispatch about one group.
+//! Queries about the leases of one group.
 //!
-//! It only reads. `lane_census.rs` of this crate and the broker's figures use it.
+//! `lane_census.rs` and the shard's statistics use them.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::{Dispatch, GroupKey};

@@ -4,7 +4,7 @@ use crate::ids::{Seq, SessionId};
 use crate::properties::Priority;
 use crate::rate::Rate;
 
-/// What is in the way, or what happens instead.
+/// What blocks a message, or what is happening to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Obstacle {
@@ -14,7 +14,7 @@ pub enum Obstacle {
     Settled,
     /// Its time to live has passed, and it is being taken away.
     Expired,
-    /// The group's filter has not judged it yet, or must judge others first, or is settling it.
+    /// The group's filter has not evaluated it yet, or must evaluate others first, or is settling it.
     Filtering,
     /// A consumer has it.
     Leased {
@@ -54,7 +54,7 @@ pub enum Obstacle {
     IsolatedSuspect {
         /// The suspect whose turn it is.
         after: Option<Seq>,
-        /// A consumer is kept until it is idle, and so long at most.
+        /// A consumer is kept until it is idle, and this long at most.
         remaining_ms: Option<u64>,
     },
     /// The group has no consumer.
@@ -72,7 +72,7 @@ pub enum Obstacle {
     },
     /// An operator has paused the deliveries.
     PausedByOperator {
-        /// Whose.
+        /// The scope of the pause.
         scope: Scope,
         /// Until the pause ends; `None`: an operator must end it.
         remaining_ms: Option<u64>,
@@ -115,16 +115,16 @@ pub enum Obstacle {
     Idle,
 }
 
-/// Why consumers take nothing.
+/// Counts the consumers of a group by the reason why they take no message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Consumers {
     /// Open subscriptions and waiting pulls.
     pub all: u32,
-    /// Those that were not heard after a lease of theirs expired.
+    /// Those that have sent nothing since a lease of theirs expired.
     pub silent: u32,
     /// Those that have asked for nothing: their prefetch is 0.
     pub paused: u32,
-    /// Those that are kept for a suspect.
+    /// Those that are reserved for a suspect.
     pub reserved: u32,
     /// Those that get no messages for now, because messages were recalled from them.
     pub stalled: u32,
@@ -161,7 +161,7 @@ impl Obstacle {
     }
 }
 
-/// Whose pause or limit it is.
+/// The scope of a pause or limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
     /// The pause of the queue.

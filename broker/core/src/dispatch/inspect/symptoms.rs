@@ -14,16 +14,16 @@ use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId};
 use crate::queue::Queue;
 
-/// Consumers may be away for so long, as during a restart. A key may be blocked for so long, as during a few retries.
+/// Consumers may be away for this long, as during a restart. A key may be blocked for this long, as during a few retries.
 pub const GRACE_MS: Millis = 30_000;
 
-/// A group is late when a message has waited for so long. No handler hangs before this time.
+/// A group is late when a message has waited for this long. No handler hangs before this time.
 pub const LATE_MS: Millis = 60_000;
 
-/// A message keeps failing when its first attempt has failed so long ago.
+/// A message keeps failing when its first attempt has failed this long ago.
 const FAILING_MS: Millis = 10 * 60_000;
 
-/// The most failed messages, and the most new messages, that one check of a group looks at.
+/// The most failed messages, and the most new messages, that one check of a group examines.
 const LOOKED_AT_MAX: usize = 1_000;
 
 /// One thing that is wrong with a group.
@@ -119,7 +119,7 @@ impl Dispatch {
         self.groups.get(&key).is_some_and(|live| live.keys.waiting() > 0 && live.idle().is_some())
     }
 
-    /// When this run of the broker, or this leadership, began.
+    /// When the broker started, or became the leader.
     #[must_use]
     pub fn began_at(&self) -> Millis {
         self.began_at

@@ -1,4 +1,4 @@
-//! What becomes of a message whose delivery failed: another try, the dead letters, or nothing more.
+//! Handles a failed delivery: the message is retried, dead-lettered or dropped.
 
 use crate::dispatch::lease::record::{Holder, Lease, LeaseId};
 use crate::dispatch::{Dispatch, Ending, GroupKey, Proposal};
@@ -45,15 +45,15 @@ impl Reason {
 pub struct DeadLetter {
     /// From which queue.
     pub queue: QueueId,
-    /// Whose; none: the queue has no group, or no group takes it.
+    /// The group. `None`: the queue has no group, or no group takes the message.
     pub group: Option<GroupId>,
     /// Which message.
     pub seq: Seq,
     /// Why.
     pub reason: Reason,
-    /// The consumer's words, or the broker's.
+    /// The error text, from the consumer or the broker.
     pub error: String,
-    /// Where the handler failed. The shell adds it.
+    /// Where the handler failed. The shard adds it.
     pub stack: String,
     /// Deliveries that ended.
     pub attempts: u32,
@@ -67,7 +67,7 @@ pub(crate) struct Failure<'a> {
     pub(crate) now: Millis,
     /// Earliest next delivery, if there is one.
     pub(crate) not_before: Millis,
-    /// The consumer's words; may be empty.
+    /// The consumer's error text. It may be empty.
     pub(crate) error: &'a str,
 }
 
@@ -137,7 +137,7 @@ impl Dispatch {
         now.saturating_add(delay_ms.unwrap_or_else(|| rules.backoff_ms(lease.attempt, jitter(lease))))
     }
 
-    /// Holds a lease whose delivery failed and counts, and says what becomes of its message.
+    /// Marks a failed lease as settling, counts the attempt, and returns the proposal for its message.
     pub(crate) fn end_attempt(&mut self, state: &State, counter: u64, failure: &Failure<'_>) -> Proposal {
         let lease = self.hold(counter);
         let queue = state.queue(lease.group.queue).expect("a leased message's queue exists");
@@ -181,7 +181,7 @@ fn fail(state: &State, lease: &Lease, reason: Reason, failure: &Failure<'_>) -> 
     }
 }
 
-/// Spreads retries; a hash, so that a replay gives the same.
+/// The jitter of a retry. It is a hash, so that a replay gives the same result.
 fn jitter(lease: &Lease) -> u64 {
     let mixed = u64::from(lease.group.queue.0)
         .wrapping_mul(0x9e37_79b9_7f4a_7c15)

@@ -97,8 +97,8 @@ impl Dispatch {
         Ok(proposal)
     }
 
-    /// Holds a lease whose handler may hang. Its consumer gets its credit back, and would often be the least loaded one. So if another
-    /// consumer has credit, this one gets nothing until it is heard: the message, or the next one of its key, goes to the other.
+    /// Revokes a lease whose handler may hang. Its consumer would often be the least loaded one afterwards. So it is throttled if another
+    /// consumer has credit, and that one gets the message or the next one of its key.
     fn take_away(&mut self, counter: u64) {
         let Lease { group, subscription: key, serial, .. } = *self.hold(counter);
         let live = self.groups.get_mut(&group).expect("the leases of a group end with it");

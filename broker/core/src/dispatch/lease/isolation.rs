@@ -1,5 +1,5 @@
-//! Suspects alone: a message whose delivery ended by expiry or disconnect may be what kills its consumers, so its last attempt must not
-//! take others with it.
+//! Isolation of poison messages. A message whose delivery ended by a timeout or a disconnect may crash its consumers. So its last attempt
+//! is delivered alone, and costs no other message an attempt.
 //!
 //! A consumer without leases gets the suspect at once. Otherwise the least loaded one is reserved: it gets nothing new until it is idle
 //! and then the suspect, or after one visibility timeout the suspect beside what it still has. While a suspect is leased nothing else
@@ -41,7 +41,7 @@ impl Dispatch {
         next
     }
 
-    /// Who gets the suspect now; if nobody can yet, somebody is reserved, as far as there is anybody.
+    /// The consumer that gets the suspect now. If none is idle, it reserves one.
     fn consumer_for_suspect(&mut self, now: Millis, key: GroupKey, suspect: Seq) -> Option<SubscriptionKey> {
         let live = &self.groups[&key];
         if let Some(idle) = live.idle() {
@@ -63,7 +63,7 @@ impl Dispatch {
         }
     }
 
-    /// Says until when.
+    /// Reserves a consumer. Returns when the reservation ends.
     fn reserve(&mut self, now: Millis, key: GroupKey, consumer: SubscriptionKey, suspect: Seq) -> Millis {
         let live = self.groups.get_mut(&key).expect("the group has a suspect");
         let subscription = self.subscriptions.get_mut(&consumer).expect("offered subscriptions are open");
@@ -87,7 +87,7 @@ impl Dispatch {
         live.offer(consumer, subscription);
     }
 
-    /// The consumer takes nothing any more, or is about to close: the suspect needs another one.
+    /// Cancels the reservation of a consumer that has lost its credit, or is about to close.
     pub(crate) fn unreserve_consumer(&mut self, consumer: SubscriptionKey) {
         let Some(key) = self.subscriptions.get(&consumer).filter(|subscription| subscription.reserved).map(|reserved| reserved.group)
         else {

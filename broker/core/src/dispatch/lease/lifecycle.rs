@@ -67,7 +67,7 @@ impl Leases {
         }
     }
 
-    /// Ends a lease and gives its credit back. The caller makes its group runnable: something may have waited for that.
+    /// Ends a lease and returns its credit. The caller makes its group runnable.
     pub(crate) fn end(
         &mut self,
         live: &mut GroupDispatch,
@@ -109,8 +109,8 @@ impl Leases {
 }
 
 impl Dispatch {
-    /// Checks a lease and holds it as settling; the group is done with its message once the proposal is durable. The consumer has its
-    /// credit back at once, so it need not wait for the disk. Ordering keys and limits do wait.
+    /// Checks a lease and marks it as settling. The message is settled when the proposal is applied. The consumer gets its credit back at
+    /// once, so it need not wait for the disk. Ordering keys and limits do wait.
     ///
     /// # Errors
     /// [`Rejection::StaleLease`]; it never settles somebody else's delivery.
@@ -185,7 +185,7 @@ impl Dispatch {
         Ok(id.counter)
     }
 
-    /// Holds a lease until its proposal is durable.
+    /// Marks a lease as settling until its proposal is applied.
     pub(crate) fn hold(&mut self, counter: u64) -> &Lease {
         self.leases.hold(counter).expect("only known leases are held")
     }

@@ -1,6 +1,6 @@
-//! Dead letters that the shell writes later, because the disk has no room or the batch is full. Their messages wait for no consumer.
+//! Dead letters that the shard writes later, because the disk has no room or the batch is full. Their messages wait for no consumer.
 //!
-//! The shell keeps the dead letters. After a restart it has none, and their messages are delivered or expire again.
+//! The shard keeps the dead letters. After a restart it has none, and their messages are delivered or expire again.
 
 use crate::dispatch::lease::failure::DeadLetter;
 use crate::dispatch::{Dispatch, GroupKey};

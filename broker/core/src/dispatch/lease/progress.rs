@@ -1,8 +1,8 @@
 //! Which leased messages have begun, and which wait in their client.
 //!
-//! A renewal may tell. Until one does, the oldest `concurrency` leases of a subscription count as begun. Under a rate, a subscription
-//! that follows controls reports each beginning, and may hold only few messages that it has not reported. Otherwise they would pile up
-//! behind a slow one, and then begin faster than the rate allows.
+//! A renewal may report that. Until one does, the oldest `concurrency` leases of a subscription count as begun. Under a rate, a
+//! subscription that follows controls reports each start, and may hold only a few unreported messages. Otherwise they would pile up behind
+//! a slow one, and then start faster than the rate allows.
 
 use crate::dispatch::consumers::subscription::Subscription;
 use crate::dispatch::consumers::window::Window;
@@ -12,7 +12,7 @@ use crate::dispatch::select::limits::NEVER;
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
 
-/// What a client has said of a leased message.
+/// What a client has reported of a leased message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Report {
     Nothing,
@@ -50,7 +50,7 @@ impl Progress {
     }
 }
 
-/// What a subscription has begun.
+/// Tracks which leases of a subscription have started.
 #[derive(Debug, Default)]
 pub(crate) struct Starts {
     /// How many of its leases are in front.
@@ -69,7 +69,7 @@ impl Subscription {
     #[inline]
     pub(crate) fn begin(&mut self, counter: u64, now: Millis) -> Progress {
         let starts = &mut self.starts;
-        // A program has all that it has fetched.
+        // All messages of a fetch count as begun.
         let is_in_front = starts.in_front < self.concurrency || self.pull.is_some();
         if is_in_front {
             starts.in_front += 1;
@@ -115,7 +115,7 @@ impl Leases {
 }
 
 impl Dispatch {
-    /// Takes note of what a renewal says: the message `waits` in its client, or has begun. A stale lease changes nothing.
+    /// Records what a renewal says: the message `waits` in its client, or has begun. A stale lease changes nothing.
     pub fn note_progress(&mut self, now: Millis, session: SessionId, id: LeaseId, waits: bool) {
         let Ok(counter) = self.check(session, id) else { return };
         let (lease, _) = self.leases.get_mut_and_next(counter).expect("just checked");

@@ -23,7 +23,7 @@ pub struct LeaseId {
 #[derive(Debug)]
 pub(crate) struct LeaseIds {
     pub(crate) epoch: u64,
-    /// Has read the broker's secret and the epoch.
+    /// Seeded with the broker's secret and the epoch.
     hasher: DefaultHasher,
 }
 
@@ -81,9 +81,9 @@ pub(crate) struct Lease {
     pub(crate) group: GroupKey,
     pub(crate) seq: Seq,
     pub(crate) lane: Slot,
-    /// Who got it.
+    /// The subscription that got it.
     pub(crate) subscription: SubscriptionKey,
-    /// Which of those that had this key one after the other.
+    /// The serial of that subscription, whose key may be used again.
     pub(crate) serial: u64,
     pub(crate) holder: Holder,
     /// Its length when it was granted.
@@ -102,7 +102,7 @@ pub(crate) struct Lease {
     pub(crate) progress: Progress,
     /// Its client gets notices.
     pub(crate) follows_controls: bool,
-    /// A notice has asked for it.
+    /// A notice has recalled it.
     pub(crate) is_wanted: bool,
 }
 

@@ -7,7 +7,7 @@ use std::hash::{BuildHasherDefault, Hasher};
 
 use crate::ids::Seq;
 
-/// So many low bits of a position stay as they are.
+/// This many low bits of a position stay as they are.
 const NEIGHBOUR_BITS: u32 = 3;
 
 pub(crate) type SeqMap<T> = HashMap<Seq, T, BuildHasherDefault<SeqHasher>>;

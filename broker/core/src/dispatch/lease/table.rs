@@ -1,8 +1,7 @@
-//! The leases in force: found by their number, and in two lists each.
+//! [`Leases`]: the table of active leases, indexed by their number.
 //!
-//! One list is of what a subscription holds, in the order in which it was granted. The other is of leases that were begun with the same length:
-//! the clock never goes back, so they run out in the order in which they were begun, and nothing is sorted. What a lease means for its group
-//! and its consumer is in `lifecycle.rs`.
+//! Each lease is in two intrusive lists. One has the leases of its subscription, in the order of their grants. The other is a timer list of
+//! all leases with the same duration. The clock is monotonic, so they expire in list order and need no sorting.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +11,7 @@ use crate::dispatch::consumers::notices::Notice;
 use crate::dispatch::lease::record::{Lease, LeaseIds};
 use crate::ids::Millis;
 
-/// Lists of leases of one length that are kept when they are empty: the next lease is mostly as long as the last one.
+/// This many empty timer lists are kept, because the next lease mostly has the same duration.
 const EMPTY_LISTS_MAX: usize = 64;
 
 /// The first and the last lease of a list; 0: there is none.
@@ -46,12 +45,12 @@ enum ListKind {
 struct LeaseSlot {
     number: u64,
     lease: Lease,
-    /// With which length it was begun last.
+    /// Its duration at the last grant or extension.
     length_ms: u64,
     links: [Link; 2],
 }
 
-/// Where leases are: number n at n modulo the length, which is a power of two. So a number tells the place, and is never given again.
+/// Lease n is in slot n modulo the length, which is a power of two. A number is never used again.
 #[derive(Debug, Default)]
 struct LeaseSlots(Vec<Option<LeaseSlot>>);
 
@@ -102,29 +101,29 @@ impl LeaseSlots {
     }
 }
 
-/// Leases of one length that can run out.
+/// The timer list of one duration.
 #[derive(Debug, Default)]
 struct TimerList {
     leases: List,
-    /// When to look at them: at the latest when the first runs out.
+    /// When to check the list. That is never later than its first deadline.
     check_at: Millis,
 }
 
-/// The leases in force.
+/// The leases that are active.
 #[derive(Debug)]
 pub(crate) struct Leases {
     pub(crate) ids: LeaseIds,
     /// When the last durable change was applied. A lease that is settling ends by such a change.
     pub(crate) applied_at: Millis,
-    /// What clients must hear about their leases.
+    /// The notices that wait to be sent.
     pub(crate) notices: Vec<Notice>,
     slots: LeaseSlots,
     count: usize,
     /// The number that was given last. They begin at 1.
     newest: u64,
-    /// By their length.
+    /// The timer lists, by duration.
     timers: FxHashMap<u64, TimerList>,
-    /// When to look at which of them.
+    /// When to check which timer list.
     deadlines: BTreeSet<(Millis, u64)>,
 }
 
@@ -160,7 +159,7 @@ impl Leases {
         self.newest
     }
 
-    /// A number for the next lease: higher than all before it, and with a free place.
+    /// A number for the next lease: higher than all before it, and with a free slot.
     pub(crate) fn next_number(&mut self) -> u64 {
         if self.count * 4 >= self.slots.0.len() * 3 {
             self.grow();
@@ -193,7 +192,7 @@ impl Leases {
         self.start_timer(number);
     }
 
-    /// Takes out a lease. If its subscription still is somewhere, [`Leases::leave`] follows.
+    /// Removes a lease. If its subscription still exists, [`Leases::leave`] must follow.
     pub(crate) fn remove(&mut self, number: u64) -> Option<(Lease, Link)> {
         self.stop_timer(number);
         let index = self.slots.index(number);
@@ -202,12 +201,12 @@ impl Leases {
         Some((slot.lease, slot.links[ListKind::Subscription as usize]))
     }
 
-    /// A lease that was taken out is not among what its subscription holds any more.
+    /// Unlinks a removed lease from the list of its subscription.
     pub(crate) fn leave(&mut self, held: &mut List, link: Link) {
         self.slots.unlink(ListKind::Subscription, Some(held), link);
     }
 
-    /// A lease does not run out any more: its end is on its way.
+    /// Marks a lease as settling, and stops its timer.
     pub(crate) fn hold(&mut self, number: u64) -> Option<&mut Lease> {
         self.stop_timer(number);
         let lease = &mut self.slots.get_mut(number)?.lease;
@@ -215,7 +214,7 @@ impl Leases {
         Some(lease)
     }
 
-    /// Lets a lease run for so long from now on.
+    /// Restarts the timer of a lease with this duration.
     pub(crate) fn restart(&mut self, now: Millis, number: u64, length_ms: u64) {
         self.stop_timer(number);
         if let Some(slot) = self.slots.get_mut(number) {
@@ -225,7 +224,7 @@ impl Leases {
         }
     }
 
-    /// Adds a lease to those that can run out.
+    /// Appends a lease to the timer list of its duration.
     fn start_timer(&mut self, number: u64) {
         let slot = self.slots.get(number).expect("the caller has just found it");
         let (deadline, length_ms) = (slot.lease.deadline, slot.length_ms);
@@ -239,7 +238,7 @@ impl Leases {
     fn stop_timer(&mut self, number: u64) {
         let Some(slot) = self.slots.get(number).filter(|slot| !slot.lease.settling) else { return };
         let (link, length_ms) = (slot.links[ListKind::Length as usize], slot.length_ms);
-        // Only who is at an end changes the list's ends.
+        // The list's head and tail change only if the lease is one of them.
         let timers = if link.before == 0 || link.after == 0 { self.timers.get_mut(&length_ms) } else { None };
         self.slots.unlink(ListKind::Length, timers.map(|timers| &mut timers.leases), link);
         if self.timers.len() > EMPTY_LISTS_MAX
@@ -250,7 +249,7 @@ impl Leases {
         }
     }
 
-    /// The next lease that has run out. It is given again until it is held, removed or begins anew.
+    /// The next expired lease. It is returned again until it is held, removed or restarted.
     pub(crate) fn next_expired(&mut self, now: Millis) -> Option<u64> {
         while let Some(&(at, length_ms)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
             let timers = self.timers.get_mut(&length_ms).expect("only lists that exist are looked at");
@@ -272,7 +271,7 @@ impl Leases {
         None
     }
 
-    /// No lease runs out before then.
+    /// No lease expires before then.
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
         self.deadlines.first().map(|(at, _)| *at)
     }
@@ -286,7 +285,7 @@ impl Leases {
         self.slots.0.iter().flatten().map(|slot| (slot.number, &slot.lease))
     }
 
-    /// A lease can run out unless it is settling.
+    /// Checks that each lease has a timer unless it is settling.
     pub(crate) fn check_invariants(&self) {
         let mut timers = 0;
         for (check_at, length_ms) in &self.deadlines {

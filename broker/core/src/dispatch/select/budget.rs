@@ -2,7 +2,7 @@
 
 use crate::ids::Seq;
 
-/// The group has used up its step.
+/// The group has used up its budget for this step.
 #[derive(Debug)]
 pub(crate) struct Interrupted;
 

@@ -1,6 +1,6 @@
-//! Which of the messages that can go goes next: the highest priority; then the lane with the fewest messages in flight; then the lane that
-//! has waited longest; then the oldest message, where retries and new messages alternate. While the group's rate is the
-//! [bottleneck](crate::dispatch::select::limits::Bottleneck), messages in flight do not count, so lanes take turns by deliveries.
+//! Chooses the next delivery: the highest priority; then the lane with the fewest messages in flight; then the lane that has waited
+//! longest; then the oldest message, where retries and new messages alternate. While the group's rate is the
+//! [bottleneck](super::limits::Bottleneck), messages in flight do not count, so the lanes are served round-robin.
 //!
 //! `eligibility.rs` has put those messages into their lanes. A suspect skips these turns (`lease/isolation.rs`).
 
@@ -64,7 +64,7 @@ impl Picked {
         if let Source::Again(place) = self.from { Some(place) } else { None }
     }
 
-    /// A message that joins the run of its ordering key.
+    /// A message that joins the batch of its ordering key.
     pub(crate) fn for_batch(context: Context<'_>, seq: Seq, facts: Facts, lane: Slot) -> Picked {
         Picked::new(context, seq, facts, lane, Source::Batch(facts.properties.key))
     }
@@ -99,7 +99,7 @@ impl GroupDispatch {
         Ok(found.map(|(seq, facts)| Picked::new(context, seq, facts, Slot::UNNAMED, Source::Cursor(facts.properties.key))))
     }
 
-    /// The next message of the first lane, if the lane deserves its rank. Otherwise the lane gets another rank.
+    /// The next message of the first lane, if the lane's rank is still correct. Otherwise it corrects the rank.
     fn confirm(&mut self, context: Context<'_>, slot: Slot, rank: Rank, share: Share) -> Option<(Next, Facts)> {
         if let Some(next) = self.lanes.next_of(slot).filter(|next| next.rank(share) == rank) {
             let may_be_settled = self.lanes.may_hold_settled;
@@ -125,7 +125,7 @@ impl GroupDispatch {
         Some(Picked::new(context, *seq, context.queue.messages().get(*seq)?, suspect.lane, Source::Suspects))
     }
 
-    /// The picked message goes out, and counts against the limits.
+    /// Removes the picked message from its lane, and counts it against the limits.
     #[inline]
     pub(crate) fn take(&mut self, context: Context<'_>, picked: &Picked) {
         let is_again = match picked.from {

@@ -1,4 +1,4 @@
-//! Which messages of a group can go, and how they get into their lanes.
+//! Finds the deliverable messages of a group, and sorts them into their lanes.
 //!
 //! The cursor passes each message once. It runs to the last message with a lane or a priority, and beyond it only as far as the next
 //! delivery needs. So a plain queue sorts nothing. `choice.rs` chooses among what is found here, and `steps.rs` bounds the work.
@@ -15,7 +15,7 @@ use crate::messages::Facts;
 use crate::properties::Priority;
 
 impl GroupDispatch {
-    /// From when on the limits and the pause of the whole group let a message go, unless a lease ends before.
+    /// The earliest time at which the group-wide limits and pause allow a delivery, unless a lease ends before.
     #[inline]
     pub(crate) fn opens_at(&self, context: Context<'_>) -> Millis {
         let (rules, in_flight) = (context.rules(), self.leased.len() as u64);
@@ -86,7 +86,7 @@ impl GroupDispatch {
         self.lanes.add_new(slot, PlaceInLine::new(facts.properties.priority, seq));
     }
 
-    /// Sorts so many messages from the cursor on, as far as the step allows.
+    /// Sorts up to `count` messages from the cursor on, within the step's budget.
     pub(crate) fn sort_ahead(&mut self, context: Context<'_>, count: u64) {
         let end = context.queue.next_seq().min(context.group.next_unsettled(self.cursor) + count);
         while let Ok(Some((seq, facts))) = self.next_free(context, end) {
@@ -152,16 +152,15 @@ impl GroupDispatch {
     }
 }
 
-/// From where on `max_unsettled` holds new messages back: beyond the last settled message. What lies before it must go on, or a group
-/// that was rebuilt or created over many gaps would never close them. A filter makes gaps that no consumer has caused, so
-/// `filtering.rs` bounds those of its group.
+/// The first sequence that `max_unsettled` holds back: the one after the last settled message. Earlier messages must still be delivered, or
+/// a group with many gaps would never close them. The gaps of a filter are bounded in `filtering.rs` instead.
 #[inline]
 pub(crate) fn horizon(Context { queue, group, .. }: Context<'_>) -> Seq {
     let is_paused = group.settled_intervals() as u64 >= queue.options.max_unsettled && group.filter().is_none();
     if is_paused { group.settled_end() } else { Seq::MAX }
 }
 
-/// Settled, or expired: what has expired is taken away by a sweep, which knows of it.
+/// Whether a message is settled or expired. The expiry sweep removes an expired one.
 pub(crate) fn is_spent(Context { queue, group, now }: Context<'_>, seq: Seq) -> bool {
     group.is_settled(seq) || queue.messages().get(seq).is_some_and(|facts| facts.is_expired(now))
 }

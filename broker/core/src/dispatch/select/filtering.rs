@@ -1,9 +1,9 @@
-//! The filter of a group: which messages it has judged, and what becomes of those that do not match.
+//! The progress of a group's filter, and the settlement of messages that do not match.
 //!
 //! A filter runs ahead of the group's cursor, and needs no consumer. The cursor takes only what has passed it, so any other message never
-//! meets a lane, an ordering key or a limit. This file knows no payload and no expression: the shell gives each [`Verdict`], and decides
-//! how many it gives in one turn. Only settlements are durable, so each start judges the messages again that wait. `unmatched.rs` decides
-//! about a message that no group takes.
+//! meets a lane, an ordering key or a limit. This file knows no payload and no expression: the shard gives each [`Verdict`], and decides
+//! how many it gives in one turn. Only settlements are durable, so each start evaluates the messages again that wait. `unmatched.rs`
+//! decides about a message that no group takes.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,14 +16,14 @@ use crate::entry::MESSAGES_PER_ENTRY_MAX;
 use crate::ids::{Millis, Seq, SubscriptionKey};
 use crate::state::State;
 
-/// The groups of a queue share this many messages before each of them has had its turn. A message that leaves costs a look at all groups.
+/// The groups of a queue evaluate this many messages together in one round. Removing a message costs a look-up in each group.
 const ROUND: usize = 32_768;
 
 /// A filter waits for its consumers when the group has this many settled ranges, or `max_unsettled` if that is more. Each message that
 /// waits between two settled ones costs a range, in memory and in the group's row.
 const RANGES_MAX: u64 = 1_000_000;
 
-/// What the shell says of a message.
+/// The shard's result for one message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// It matches, or cannot be evaluated.
@@ -32,14 +32,14 @@ pub enum Verdict {
     Settle,
     /// Its payload is not ready. The filter waits for [`Dispatch::payloads_ready`].
     NotReady,
-    /// The shell has done enough for now. The filter goes on after those of the other groups.
+    /// The shard's budget is used up. The filter continues after those of the other groups.
     Later,
 }
 
-/// How far the filter of one group is.
+/// The progress of one group's filter.
 #[derive(Debug, Default)]
 pub(crate) struct Filtering {
-    /// The first message that it has not judged. `Seq::MAX`: the filter was removed, and only its last settlements are under way.
+    /// The first message that it has not evaluated. `Seq::MAX`: the filter was removed, and only its last settlements are under way.
     pub(crate) next: Seq,
     /// Messages below were in lanes, leased, tried or leaving before this filter began.
     begun_below: Seq,
@@ -56,7 +56,7 @@ pub(crate) struct Filtering {
 }
 
 impl Filtering {
-    /// That of a group without a filter.
+    /// The progress of a group whose filter was removed.
     pub(crate) fn removed() -> Filtering {
         Filtering { next: Seq::MAX, ..Filtering::default() }
     }
@@ -72,7 +72,7 @@ impl Filtering {
         self.leaving.get(&seq) == Some(&true)
     }
 
-    /// Whether it has judged the messages below `end` as far as it can, and has proposed their settlements.
+    /// Whether it has evaluated the messages below `end` as far as it can, and has proposed their settlements.
     pub(crate) fn is_through(&self, context: Context<'_>, end: Seq) -> bool {
         self.unproposed.is_empty() && (context.group.next_unsettled(self.next) >= end || self.limit_reached(context).is_some())
     }
@@ -91,7 +91,7 @@ impl Filtering {
         (group.settled_intervals() as u64 >= limit && self.next >= group.settled_end().max(self.begun_below)).then_some(limit)
     }
 
-    /// What the filter puts in the way of a message that is neither settled nor leased.
+    /// Why the filter blocks a message that is neither settled nor leased.
     pub(crate) fn explain(&self, context: Context<'_>, seq: Seq) -> Option<Obstacle> {
         match self.limit_reached(context) {
             Some(limit) if seq >= self.next => Some(Obstacle::Paused { intervals: context.group.settled_intervals() as u64, limit }),
@@ -129,7 +129,7 @@ impl Filtering {
 /// The groups whose filters have work.
 #[derive(Debug, Default)]
 pub(crate) struct Filters {
-    /// They may have messages to judge.
+    /// They may have messages to evaluate.
     waiting: BTreeSet<GroupKey>,
     /// The last one that had its turn.
     last: Option<GroupKey>,
@@ -208,7 +208,7 @@ impl Dispatch {
         self.end_handover(state, key.queue);
     }
 
-    /// Whether a consumer or pull has credit, and its group's filter must go on before anybody knows if there is a message for it among
+    /// Whether a consumer or pull has credit, and its group's filter must continue before anybody knows if there is a message for it among
     /// those below `end`.
     #[must_use]
     pub fn is_filtering(&self, state: &State, now: Millis, key: SubscriptionKey, end: Seq) -> bool {
@@ -218,14 +218,14 @@ impl Dispatch {
         filter.holds_group(context) || (context.group.next_unsettled(filter.next) < end && filter.limit_reached(context).is_none())
     }
 
-    /// A group has another filter or none, or its filter must judge all messages again.
+    /// A group has another filter or none, or its filter must evaluate all messages again.
     pub(crate) fn filter_changed(&mut self, state: &State, now: Millis, key: GroupKey) {
         if let Some(context) = Context::of(state, key, now) {
             self.restart_filter(context);
         }
     }
 
-    /// Lets a group's filter begin at the floor. The cursor may have passed what the former filter is settling, so that is still settled.
+    /// Restarts a group's filter at the floor. The former filter's pending settlements stay, because the cursor may have passed them.
     pub(crate) fn restart_filter(&mut self, Context { queue, group, .. }: Context<'_>) {
         let key = GroupKey { queue: queue.id, group: group.id };
         let Some(live) = self.groups.get_mut(&key).filter(|live| live.filter.is_some() || group.filter().is_some()) else { return };
@@ -238,7 +238,7 @@ impl Dispatch {
         filter.unsorted_below = queue.messages().plain_from().min(queue.next_seq());
         filter.next = if group.filter().is_some() { group.ack_floor() } else { Seq::MAX };
         if group.filter().is_none() {
-            // Sweeps have left out what the filter had not judged.
+            // Sweeps have left out what the filter had not evaluated.
             self.sweeps.again(queue.id);
         }
         self.make_runnable(key);

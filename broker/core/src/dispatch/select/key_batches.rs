@@ -1,4 +1,4 @@
-//! Runs: one pull leases several messages of an ordering key, in order. The key waits until the run has ended.
+//! Key batches: one pull leases several messages of an ordering key, in order. The key stays locked until the batch has ended.
 //!
 //! The first message holds the key. The others keep their places among those that wait for it (`keys.rs`), also while they are leased.
 //! One that comes back is *parked* until it holds the key, or until the pull that has got the one before it takes it. So the same messages
@@ -18,18 +18,18 @@ use crate::ids::{Millis, Seq};
 use crate::options::OnFailure;
 use crate::state::State;
 
-/// Most messages of a run.
+/// Most messages of a batch.
 pub const KEY_BATCH_MAX: usize = 32;
 
-/// How many messages beyond the cursor a run searches for its key. It does not search while as many wait in their lanes.
+/// How many messages beyond the cursor a batch searches for its key. It does not search while as many wait in their lanes.
 const SEARCHED_MAX: usize = 256;
 
-/// How often a lease whose last attempt has failed looks whether the earlier ones of its run have ended, in milliseconds.
+/// How often a lease whose last attempt has failed checks for the earlier ones of its batch, in milliseconds.
 const ORDER_WAIT_MS: u64 = 50;
 
 impl Dispatch {
-    /// Lets a lease last a little longer if its message is about to become a dead letter before an earlier one of its run. Says whether
-    /// it does. So the dead letters of a key keep their order.
+    /// Lets a lease last a little longer if its message is about to become a dead letter before an earlier one of its batch. Returns
+    /// whether it does. So the dead letters of a key keep their order.
     pub(crate) fn keeps_batch_order(&mut self, state: &State, now: Millis, counter: u64) -> bool {
         let Some(&Lease { holder: Holder::Receipt, group, seq, attempt, .. }) = self.leases.get(counter) else { return false };
         let (Some(context), Some(live)) = (Context::of(state, group, now), self.groups.get(&group)) else { return false };
@@ -60,7 +60,7 @@ impl GroupDispatch {
         can_go.then(|| Picked::for_batch(context, seq, facts, lane))
     }
 
-    /// Parks a message that has come back, if it must wait for its run. Says whether it must.
+    /// Parks a message that has come back, if it must wait for its batch. Returns whether it must.
     pub(crate) fn park(&mut self, key: u64, seq: Seq) -> bool {
         self.batches.unpark(seq);
         if self.keys.holder(key).is_none_or(|holder| holder == seq) {
@@ -71,7 +71,7 @@ impl GroupDispatch {
         true
     }
 
-    /// Lets a parked message be looked at again.
+    /// Makes a parked message deliverable again.
     pub(crate) fn resume(&mut self, seq: Seq) {
         if self.batches.unpark(seq) {
             self.bring_back(seq);
@@ -93,8 +93,8 @@ impl GroupDispatch {
         self.batches.members.iter().filter(|(seq, key)| self.is_out(**seq) && self.keys.holder(**key) != Some(**seq)).count() as u64
     }
 
-    /// Gives the keys of a rebuilt group to their first messages. A lease may be lost, so a message with attempts may stand behind
-    /// others of its run that have none. Only a queue with a receipt key can have had runs, so no other one pays for this search.
+    /// Gives the keys of a rebuilt group to their first messages. A lease may be lost, so a message with attempts may stand behind others
+    /// of its batch that have none. Only a queue with a receipt key can have had batches, so no other one pays for this search.
     pub(crate) fn restore_keys(&mut self, context: Context<'_>) {
         let Context { queue, group, .. } = context;
         let properties = |seq: Seq| queue.messages().get(seq).map(|facts| facts.properties).filter(|properties| properties.key != 0);
@@ -109,7 +109,7 @@ impl GroupDispatch {
             if self.keys.holder(properties.key).is_none() {
                 self.keys.lock(properties.key, seq);
                 if seq == last_tried[&properties.key] {
-                    // It is the only one of its key that was tried, as always without runs.
+                    // It is the only one of its key that was tried, as always without batches.
                     continue;
                 }
             } else {

@@ -26,7 +26,7 @@ pub(crate) struct Keys {
     stale: Vec<Seq>,
 }
 
-/// One ordering key: who holds it, and who comes after, in order.
+/// The lock of one ordering key: its holder, and the waiting messages in order.
 #[derive(Debug)]
 struct KeyLock {
     holder: Seq,
@@ -108,7 +108,7 @@ impl Keys {
         self.waiting += 1;
     }
 
-    /// The same for a message that may be older than others that wait. Says whether it did not wait already.
+    /// Like [`Keys::wait`], for a message that may be older than other waiters. Returns whether it was added.
     pub(crate) fn wait_in_order(&mut self, key: u64, place: PlaceInLine, lane: Slot) -> bool {
         let waiting = &mut self.locks.get_mut(key).expect("the caller has found its holder").waiting;
         let Err(at) = waiting.binary_search_by_key(&place.seq(), |&Waiter(place, _)| place.seq()) else { return false };
@@ -132,7 +132,7 @@ impl Keys {
     }
 }
 
-/// The messages of a group's runs.
+/// The messages of a group's batches.
 #[derive(Debug, Default)]
 pub(crate) struct KeyBatches {
     /// The key of each message that was leased without holding it, until the message is settled.
@@ -146,7 +146,7 @@ impl KeyBatches {
         self.members.is_empty() && self.parked.is_empty()
     }
 
-    /// Whether a message has joined a run. Then it never is a new one again.
+    /// Whether a message has joined a batch. It then never counts as new again.
     #[inline]
     pub(crate) fn has(&self, seq: Seq) -> bool {
         !self.members.is_empty() && self.members.contains_key(&seq)
@@ -157,7 +157,7 @@ impl KeyBatches {
         self.unpark(seq);
     }
 
-    /// Says whether it was parked.
+    /// Returns whether it was parked.
     pub(crate) fn unpark(&mut self, seq: Seq) -> bool {
         self.parked.remove(&seq)
     }

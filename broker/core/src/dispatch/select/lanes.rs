@@ -1,7 +1,7 @@
 //! The lanes of a group: what waits in each, how much it has in flight, and whether it can go.
 //!
-//! Each change of a lane ends in [`Lanes::arrange`], which gives it its turn or forgets it. The unnamed lane is never forgotten. Messages
-//! that are settled or expire while they wait stay in their lines until somebody looks at them. `choice.rs` says whose turn comes first.
+//! Each change of a lane ends in [`Lanes::arrange`], which updates its rank or frees it. The unnamed lane is never freed. Messages that are
+//! settled or expire while they wait are removed lazily. `choice.rs` defines the order of the lanes.
 
 use std::collections::BTreeSet;
 
@@ -16,13 +16,13 @@ use crate::partitioned_map::PartitionedMap;
 /// Lanes that wait for the disk at once, at most.
 const AWAITED_MAX: usize = 1_024;
 
-/// So many settled messages in the lines, or forgotten lanes, are not worth removing.
+/// Up to this many settled messages in the lines, or free slots, are not worth a clean-up.
 const WASTE_KEPT: usize = 1_024;
 
 /// One review tidies at most this many messages of each line of a lane.
 const TIDIED_AT_ONCE: usize = 4_096;
 
-/// Where a lane is among those of its group.
+/// The index of a lane within its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Slot(u32);
 
@@ -47,7 +47,7 @@ pub(crate) struct Lane {
     /// Messages that were delivered before.
     pub(crate) again: BTreeSet<PlaceInLine>,
     pub(crate) in_flight: u32,
-    /// Its other messages: they wait for their key, their retry or their isolation.
+    /// Counts its messages outside the lines, which keep the lane alive: they wait for their key, their retry or their isolation.
     pins: u32,
     max_in_flight: u64,
     pub(crate) meter: Meter,
@@ -93,7 +93,7 @@ pub(crate) struct Lanes {
     all: Vec<Lane>,
     slots: PartitionedMap<Slot>,
     free: Vec<Slot>,
-    /// A rank in it may be too good, because the message that it is based on cannot go any more. It is never too bad.
+    /// The open lanes that have messages. A stale rank is only ever too good: its message may be settled or expired.
     pub(crate) turns: Turns,
     /// The same lanes in the order of [`Share::Deliveries`], if the group has a rate.
     turns_by_deliveries: Option<Turns>,
@@ -104,15 +104,15 @@ pub(crate) struct Lanes {
     horizon: Seq,
     /// The last delivery of any lane.
     last_delivery: Moment,
-    /// Places in all lines.
+    /// The entries in all lines.
     waiting: usize,
     /// Whether some of those may be settled.
     pub(crate) may_hold_settled: bool,
-    /// The lanes before this one are to be reviewed.
+    /// The lanes below this index still need a review.
     unreviewed: usize,
     /// That review also removes settled messages.
     is_tidying: bool,
-    /// Where it goes on in the lane that it has begun.
+    /// Where it continues in the lane that it has begun.
     tidy_from: PlaceInLine,
     /// Lanes that left their turn to wait for the disk.
     awaited: Vec<Slot>,
@@ -237,12 +237,12 @@ impl Lanes {
         self.may_hold_settled &= self.waiting > 0;
     }
 
-    /// Keeps a lane for a message that is in none of its lines.
+    /// Keeps a lane alive for a message that is in none of its lines.
     pub(crate) fn pin(&mut self, slot: Slot) {
         self.all[slot.index()].pins += 1;
     }
 
-    /// Ends what [`Lanes::pin`] began.
+    /// Undoes one [`Lanes::pin`].
     pub(crate) fn unpin(&mut self, slot: Slot) {
         let lane = &mut self.all[slot.index()];
         lane.pins -= 1;
@@ -286,7 +286,7 @@ impl Lanes {
         next_of(self.get(slot), self.horizon)
     }
 
-    /// Gives a lane the turn that it has now, or none. A lane that nothing needs is forgotten.
+    /// Updates the rank of a lane, or removes it from the heap. Frees a lane that nothing needs.
     #[inline]
     pub(crate) fn arrange(&mut self, slot: Slot) {
         // A plain queue ends here.
@@ -315,7 +315,8 @@ impl Lanes {
         self.turns_by_deliveries.iter_mut().for_each(|turns| turns.remove(slot));
     }
 
-    /// A lane leaves its turn until [`Lanes::end_waits_for_disk`], or until it changes. Says whether one more may do so.
+    /// Removes a lane from the heap until [`Lanes::end_waits_for_disk`], or until it changes. Returns `false` if too many lanes wait
+    /// already.
     pub(crate) fn wait_for_disk(&mut self, slot: Slot, place: PlaceInLine) -> bool {
         if self.awaited.len() >= AWAITED_MAX {
             return false;
@@ -336,18 +337,18 @@ impl Lanes {
         }
     }
 
-    /// The limits or pauses may be others.
+    /// Schedules a review of all lanes, because limits or pauses may have changed.
     pub(crate) fn review_all(&mut self) {
         (self.unreviewed, self.tidy_from) = (self.all.len(), PlaceInLine::default());
     }
 
-    /// Takes note of how far new messages may go, and of how many messages the queue stores.
+    /// Updates the horizon, and begins a clean-up if the lines hold far more entries than the queue has messages.
     #[inline]
     pub(crate) fn follow(&mut self, horizon: Seq, stored: u64) {
         if horizon > std::mem::replace(&mut self.horizon, horizon) {
             self.review_all();
         }
-        // Nobody may ever look at what expires in a paused lane, or under a higher priority.
+        // Messages that expire in a paused lane, or behind a higher priority, would otherwise never be removed.
         if self.may_hold_settled && self.waiting as u64 > 2 * stored + WASTE_KEPT as u64 {
             (self.is_tidying, self.may_hold_settled) = (true, false);
             self.review_all();
@@ -360,13 +361,13 @@ impl Lanes {
         }
     }
 
-    /// Whether [`Lanes::review_next`] has something to do. Until it has not, turns may be wrong.
+    /// Whether [`Lanes::review_next`] has work. Ranks may be wrong until it has none.
     #[inline]
     pub(crate) fn need_review(&self, now: Millis) -> bool {
         self.unreviewed > 0 || (!self.timers.is_empty() && self.next_timer() <= now)
     }
 
-    /// Reviews one lane, or tidies a part of a large one. Says at how many messages it has looked.
+    /// Reviews one lane, or tidies a slice of a large one. Returns how many messages it has examined.
     pub(crate) fn review_next(&mut self, context: Context<'_>) -> usize {
         // A new rate begins a review of all lanes, which gives each its second rank.
         if context.rules().limits().rate.is_some() != self.turns_by_deliveries.is_some() {
@@ -424,7 +425,7 @@ impl Lanes {
         self.review_all();
     }
 
-    /// `leases` has the lane of each lease, and `away` says how many other messages keep lanes.
+    /// `leases` has the lane of each lease, and `pins` counts the other messages that keep lanes alive.
     pub(crate) fn check_invariants(&self, leases: impl Iterator<Item = Slot>, pins: u64) {
         let mut in_flight = vec![0; self.all.len()];
         leases.for_each(|slot| in_flight[slot.index()] += 1);

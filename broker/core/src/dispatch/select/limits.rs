@@ -1,7 +1,7 @@
-//! When the limits and the pause of a group or lane let its next message go.
+//! Rate limits, limits in flight and pauses of groups and lanes.
 //!
-//! Leases are counted by whoever holds them, and the settings are in [`controls`](crate::controls). Here is the arithmetic of rates: the
-//! generic cell rate algorithm, with the interval 1.01 T/N and the tolerance T/100 for N deliveries in the time T.
+//! The settings are in [`controls`](crate::controls). Rates use the generic cell rate algorithm (GCRA), with the interval 1.01 T/N and the
+//! tolerance T/100 for N deliveries in the time T.
 
 use std::collections::BTreeSet;
 
@@ -14,13 +14,13 @@ use crate::rate::Rate;
 /// A time that never comes.
 pub(crate) const NEVER: Millis = Millis::MAX;
 
-/// When a rate has lain unused for want of consumers, they count as scarce for so many times as long.
+/// If a rate went unused for lack of consumers, they count as scarce for this many times as long.
 const SCARCE_TIMES: Millis = 4;
 
-/// But for this long at most.
+/// The upper bound of that time.
 const SCARCE_MS_MAX: Millis = 600_000;
 
-/// How far the deliveries under a rate are ahead of the clock.
+/// The GCRA state of one rate.
 #[derive(Debug, Clone, Copy)]
 struct Gcra {
     rate: Rate,
@@ -29,12 +29,12 @@ struct Gcra {
 }
 
 impl Gcra {
-    /// The pace of a rate that nobody has used.
+    /// The state of an unused rate.
     fn rested(rate: Rate) -> Gcra {
         Gcra { rate, due: 0 }
     }
 
-    /// The pace of a rate that may have been used to the full just before `at`.
+    /// The state of a rate that may have been exhausted just before `at`.
     fn exhausted(rate: Rate, at: Millis) -> Gcra {
         let gcra = Gcra::rested(rate);
         Gcra { rate, due: u128::from(at) * gcra.per_ms() + gcra.interval() + gcra.tolerance() }
@@ -81,13 +81,13 @@ pub(crate) fn all_limits<'a>(queue: &'a Queue, group: &'a Group) -> impl Iterato
     [rules.limits(), rules.usual_lane_limits()].into_iter().chain(exceptions)
 }
 
-/// Whether so many leases leave room for one more.
+/// Whether this many leases leave room for one more.
 #[inline]
 pub(crate) fn has_room(max_in_flight: u64, in_flight: u64) -> bool {
     max_in_flight == 0 || in_flight < max_in_flight
 }
 
-/// Counts the deliveries of a group or lane against its rate. Another rate begins anew.
+/// Counts the deliveries of a group or lane against its rate. A changed rate resets it.
 #[derive(Debug, Default)]
 pub(crate) struct Meter(Option<Box<Gcra>>);
 
@@ -100,13 +100,13 @@ impl Meter {
         }
     }
 
-    /// From when on a rate allows the next delivery.
+    /// The time from which a rate allows the next delivery.
     pub(crate) fn allows_at(&self, rate: Rate, start: &InitialRates) -> Millis {
         let gcra = self.gcra(rate, start);
         gcra.due.checked_sub(gcra.tolerance()).map_or(0, |earliest| gcra.after(earliest))
     }
 
-    /// From when on neither a rate nor a pause stops the next delivery.
+    /// The time from which neither a rate nor a pause stops the next delivery.
     #[inline]
     pub(crate) fn opens_at(&self, limits: Limits, pause: Pause, start: &InitialRates) -> Millis {
         limits.rate.map_or(0, |rate| self.allows_at(rate, start)).max(pause.0)
@@ -119,7 +119,7 @@ impl Meter {
         **self.0.get_or_insert_with(|| Box::new(gcra)) = gcra;
     }
 
-    /// From when on the deliveries that it has counted make no difference.
+    /// The time from which the deliveries that it has counted make no difference.
     pub(crate) fn recovers_at(&self) -> Millis {
         self.0.as_deref().map_or(0, |gcra| gcra.after(gcra.due))
     }
@@ -132,24 +132,24 @@ impl Meter {
 pub(crate) struct Bottleneck {
     /// The rate of the last delivery that had one.
     rate: Option<Rate>,
-    /// From when on the consumers have let a whole delivery of that rate go unused.
+    /// The time from which the consumers have let a whole delivery of that rate go unused.
     unused_from: Millis,
     /// Since they last did so, a delivery has used the rate up.
     is_used_up: bool,
-    /// The last delivery went by the rate to a lane that had messages in flight, so that lane may have got the last consumer.
+    /// The last delivery was ranked by the rate and went to a lane with messages in flight, so it may have taken the last consumer.
     was_further: bool,
     consumers_scarce_until: Millis,
 }
 
 impl Bottleneck {
-    /// Whether it is this rate.
+    /// Whether this rate is the bottleneck.
     #[inline]
     pub(crate) fn is_rate(&self, rate: Option<Rate>, now: Millis) -> bool {
         self.is_used_up && self.rate == rate && (self.consumers_scarce_until..self.unused_from).contains(&now)
     }
 
-    /// Takes note of a delivery, after which the rate allows the next one at `allows_at`. Its message came at `arrived`, and its lane
-    /// had `in_flight` others.
+    /// Records a delivery, after which the rate allows the next one at `allows_at`. Its message came at `arrived`, and its lane had
+    /// `in_flight` others.
     pub(crate) fn count(&mut self, rate: Rate, allows_at: Millis, arrived: Millis, in_flight: u32, now: Millis) {
         if self.rate != Some(rate) {
             *self = Bottleneck { rate: Some(rate), ..Bottleneck::default() };

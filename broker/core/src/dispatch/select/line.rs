@@ -11,10 +11,10 @@ use crate::properties::Priority;
 /// The bits of a [`PlaceInLine`] that hold the position.
 const SEQ_BITS: u32 = 60;
 
-/// A line keeps room for so many places, however few it holds.
+/// A line keeps at least this capacity.
 const ROOM_KEPT: usize = 64;
 
-/// A line has so many of its first places at hand.
+/// A line caches this many of its first places.
 const AT_HAND: usize = 4;
 
 /// The priority and the position of a message. The lower place goes first.
@@ -45,16 +45,16 @@ impl PlaceInLine {
     }
 }
 
-/// Places in order. Most come in that order, and take 8 bytes and no search.
+/// An ordered set of places. Most arrive in order, and then take 8 bytes and no search.
 #[derive(Debug, Default)]
 pub(crate) struct Line {
     rising: VecDeque<PlaceInLine>,
-    /// None of them is above this one. With many lanes, reading their last one would wait for the memory.
+    /// An upper bound of `rising`. With many lanes, reading its last element would miss the CPU cache.
     last: PlaceInLine,
-    /// A copy of their first `at_hand` ones, backwards, for the same reason.
+    /// A reversed copy of its first `at_hand` places, for the same reason.
     firsts: [PlaceInLine; AT_HAND],
     at_hand: usize,
-    /// Those that came behind a higher place.
+    /// The places that arrived out of order.
     others: BTreeSet<PlaceInLine>,
 }
 
@@ -67,7 +67,7 @@ impl Line {
         self.rising.is_empty() && self.others.is_empty()
     }
 
-    /// Adds a place that it does not have. Says whether that surely stands behind another one.
+    /// Adds a new place. Returns `true` only if it is certainly not the first.
     pub(crate) fn push(&mut self, place: PlaceInLine) -> bool {
         let is_empty = self.rising.is_empty();
         if !is_empty && place < self.last {
@@ -94,7 +94,7 @@ impl Line {
         self.others.contains(&place) || self.rising.binary_search(&place).is_ok()
     }
 
-    /// Takes out a place that it has.
+    /// Removes a place that it has.
     pub(crate) fn remove(&mut self, place: PlaceInLine) {
         if self.first_rising() == Some(&place) {
             self.rising.pop_front();

@@ -4,10 +4,10 @@ use crate::dispatch::select::lanes::Lane;
 use crate::dispatch::select::line::PlaceInLine;
 use crate::ids::Seq;
 
-/// The turn of a lane. The lowest goes first.
+/// The sort key of a lane. The lowest goes first.
 pub(crate) type Rank = u128;
 
-/// What lanes share.
+/// The scarce resource that lanes share fairly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Share {
     /// The time of the consumers.
@@ -16,7 +16,7 @@ pub(crate) enum Share {
     Deliveries,
 }
 
-/// A moment in the order of a queue's arrivals and a group's deliveries. A clock is too coarse: a millisecond has hundreds of them.
+/// A logical timestamp that orders a queue's arrivals and a group's deliveries. Milliseconds are too coarse for that.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Moment {
     arrived: Seq,

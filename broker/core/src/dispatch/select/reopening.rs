@@ -1,6 +1,6 @@
-//! Messages that a group had settled by a former filter, and must judge again. They join its lanes behind the cursor.
+//! Messages that a group had settled by a former filter, and must evaluate again. They join its lanes behind the cursor.
 //!
-//! Leases run on. `unmatched.rs` decides which messages these are.
+//! Leases stay. `unmatched.rs` decides which messages these are.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;

@@ -14,7 +14,7 @@ pub(crate) struct Suspect {
     pub(crate) reserved_since: Option<Millis>,
 }
 
-/// How far a group is with the suspect whose turn it is.
+/// The state of the group's current isolation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Isolation {
     /// A consumer gets nothing new until it is idle, or until the time is up.
@@ -33,7 +33,7 @@ pub(crate) enum Isolation {
     },
 }
 
-/// Whether the next delivery must be alone: it is the last one before failure handling, and one before it took its consumer along.
+/// Whether the next delivery must be isolated: it is the last attempt, and an earlier one ended by a timeout or a disconnect.
 pub(crate) fn is_suspect(queue: &Queue, group: &Group, seq: Seq) -> bool {
     !group.attempts().is_empty()
         && queue.on_failure() != OnFailure::RetryForever

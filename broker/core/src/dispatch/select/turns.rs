@@ -1,12 +1,11 @@
-//! [`Turns`]: the lanes that can go, with the next one on top.
+//! [`Turns`]: an indexed min-heap of the lanes that can deliver.
 //!
-//! It is a heap that knows where each lane is in it, because each delivery and each end of a lease moves a lane. What a rank means is in
-//! `choice.rs`.
+//! Each delivery and each end of a lease changes a lane's rank, so the heap tracks each lane's index. `rank.rs` defines the ranks.
 
 use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::select::rank::Rank;
 
-/// Children of a node. Four ranks are as long as a line of the processor's cache.
+/// Children of a node. Four ranks fill one cache line.
 const CHILDREN: usize = 4;
 
 /// The index of a lane that is not in the heap.
@@ -15,7 +14,7 @@ const ABSENT: usize = usize::MAX;
 #[derive(Debug, Default)]
 pub(crate) struct Turns {
     ranks: Vec<Rank>,
-    /// Whose each rank is.
+    /// The lane of each rank.
     slots: Vec<Slot>,
     /// By slot: where its rank is.
     indexes: Vec<usize>,

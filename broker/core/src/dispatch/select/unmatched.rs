@@ -23,7 +23,7 @@ use crate::options::{Mode, OnUnmatched};
 use crate::queue::Queue;
 use crate::state::State;
 
-/// What dispatch knows of the past of the stored messages.
+/// The routing history of the stored messages.
 #[derive(Debug)]
 pub(crate) struct Routing {
     queues: FxHashMap<QueueId, History>,
@@ -32,22 +32,22 @@ pub(crate) struct Routing {
     may_reroute: bool,
 }
 
-/// The past of the messages of one queue.
+/// The routing history of one queue.
 #[derive(Debug, Default)]
 struct History {
     /// A group has ended them, by its consumer or by a rule that the user has set. It may also have messages that are gone.
     handled: IntervalSet,
-    /// They are not dropped.
+    /// Messages that must not be dropped when no filter matches.
     kept: IntervalSet,
     /// Neither are the delayed messages below this number.
     kept_delayed_below: u64,
-    /// Any group may have handled them: before this start, or before they were redriven for another group.
+    /// Messages that any group may have handled: before this start, or before a redrive for another group.
     doubtful: IntervalSet,
     /// They were handed over since the last change of a filter.
     handed_over: IntervalSet,
 }
 
-/// Groups judge a queue's backlog with new filters, and others wait for what these no longer match.
+/// Groups evaluate a queue's backlog with new filters, and others wait for what these no longer match.
 #[derive(Debug, Default)]
 struct Handover {
     /// Those groups, each with the end that the queue had at its change.
@@ -58,7 +58,7 @@ struct Handover {
 }
 
 impl History {
-    /// Something has changed that decides which group gets a message.
+    /// Protects all stored messages from being dropped, after a change of a filter or the contract.
     fn keep_all(&mut self, queue: &Queue) {
         self.kept.insert(0..queue.next_seq());
         self.kept_delayed_below = queue.next_delayed();
@@ -84,7 +84,7 @@ impl Routing {
         routing
     }
 
-    /// A stream keeps its messages, so it needs no past.
+    /// Changes a queue's history. A stream keeps its messages, so it needs none.
     fn note(&mut self, queue: &Queue, change: impl FnOnce(&mut History)) {
         if queue.options.mode == Mode::Queue {
             let history = self.queues.entry(queue.id).or_default();
@@ -145,7 +145,7 @@ impl Routing {
 }
 
 impl Dispatch {
-    /// Says whether [`Proposal::Reroute`] may be written. If not, its messages become dead letters, and those of a `.dlq` are dropped.
+    /// Returns whether [`Proposal::Reroute`] may be written. If not, its messages become dead letters, and those of a `.dlq` are dropped.
     pub fn allow_rerouting(&mut self, is_allowed: bool) {
         self.routing.may_reroute = is_allowed;
     }
@@ -156,7 +156,7 @@ impl Dispatch {
         self.routing.queues.get(&queue).is_some_and(|history| history.handled.contains(seq))
     }
 
-    /// Whether a group would judge a message again that it has settled, if a change left that without a group. `is_changed`: the change
+    /// Whether a group would evaluate a message again that it has settled, if a change left that without a group. `is_changed`: the change
     /// also replaces or removes the filter of this group.
     #[must_use]
     pub fn would_judge_again(&self, key: GroupKey, seq: Seq, is_changed: bool) -> bool {
@@ -195,7 +195,7 @@ impl Dispatch {
         self.end_handover(state, queue.id);
     }
 
-    /// Lets the groups go on that wait for a handover, if it is over.
+    /// Lets the groups continue that wait for a handover, if it is over.
     #[inline]
     pub(crate) fn end_handover(&mut self, state: &State, queue: QueueId) {
         let Some(handover) = self.routing.handovers.get_mut(&queue) else { return };
@@ -261,7 +261,7 @@ impl Dispatch {
             return Vec::new();
         }
         let mut left = seqs.to_vec();
-        // Filters run in the order of their groups. So the next group mostly still waits for the messages, and the others need no look.
+        // Filters run in the order of their groups. So the next group mostly still waits for the messages, and the others need no check.
         for (id, other) in queue.groups().range(group.id..).skip(1).chain(queue.groups().range(..group.id)) {
             let filter = self.groups.get(&GroupKey { queue: queue.id, group: *id }).and_then(|live| live.filter.as_ref());
             left.retain(|seq| other.is_settled(*seq) || filter.is_some_and(|filter| filter.has_proposed(*seq)));

@@ -89,7 +89,7 @@ impl Chunk {
         column.len().checked_sub(1).map_or(0, |last| self.position(last) + 1)
     }
 
-    /// The values of a column for so many positions. A position without a value gets 0.
+    /// The values of a column for this many positions. A position without a value gets 0.
     fn by_position(&self, column: &[u64], positions: usize) -> impl Iterator<Item = u64> {
         let mut values = column.iter().enumerate().peekable();
         (0..positions).map(move |at| values.next_if(|(slot, _)| self.position(*slot) == at).map_or(0, |(_, value)| *value))
@@ -108,7 +108,7 @@ impl Chunk {
 
     fn decode_lanes_and_priorities(&mut self, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
         let present = self.present;
-        let mut stored = present.runs().flatten().peekable();
+        let mut stored = present.ranges().flatten().peekable();
         while stored.peek().is_some() {
             let (messages, lane, priority) = (from.varint()?, u64::from_le_bytes(from.array()?), Priority::decode(from)?);
             for _ in 0..messages {
