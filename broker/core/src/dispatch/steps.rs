@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::select::budget::{Interrupted, StepBudget};
+use crate::dispatch::select::keys::Keys;
 use crate::dispatch::select::limits::NEVER;
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, SubscriptionKey};
@@ -30,6 +31,8 @@ pub(crate) struct StepScheduler {
     interrupted: BTreeSet<GroupKey>,
     /// Groups in which settled messages still hold keys. Each tick releases some, also in a group without consumers.
     releasing: BTreeSet<GroupKey>,
+    /// Large key tables that a seek or the deletion of a group has left. Each tick frees a part.
+    retired: Vec<Keys>,
     /// How many the last step interrupted.
     resumed: usize,
     /// When a rate or a pause may let a group continue.
@@ -43,6 +46,7 @@ impl Default for StepScheduler {
             looks: LOOKS_PER_STEP,
             interrupted: BTreeSet::new(),
             releasing: BTreeSet::new(),
+            retired: Vec::new(),
             resumed: 0,
             wakes: BTreeSet::new(),
         }
@@ -51,7 +55,11 @@ impl Default for StepScheduler {
 
 impl StepScheduler {
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
-        if self.interrupted.is_empty() && self.releasing.is_empty() { self.wakes.first().map(|(at, _)| *at) } else { Some(0) }
+        if self.interrupted.is_empty() && self.releasing.is_empty() && self.retired.is_empty() {
+            self.wakes.first().map(|(at, _)| *at)
+        } else {
+            Some(0)
+        }
     }
 
     /// Sorts a group, and returns whether it may deliver now. If not, it is woken when that may have changed.
@@ -80,6 +88,14 @@ impl StepScheduler {
     pub(crate) fn watch_stale_keys(&mut self, key: GroupKey, live: &GroupDispatch) {
         if live.keys.has_stale() {
             self.releasing.insert(key);
+        }
+    }
+
+    /// Takes away the keys of a group that restarts or is deleted. The next ticks free them if they are many.
+    pub(crate) fn retire_keys(&mut self, live: &mut GroupDispatch) {
+        let mut keys = std::mem::take(&mut live.keys);
+        if keys.free(LOOKS_PER_STEP) {
+            self.retired.push(keys);
         }
     }
 
@@ -120,8 +136,9 @@ impl Dispatch {
         }
     }
 
-    /// Releases as many stale keys as one step allows.
+    /// Releases as many stale keys as one step allows, and frees retired ones.
     pub(crate) fn release_stale_keys(&mut self, state: &State, now: Millis) {
+        self.steps.retired.pop_if(|keys| !keys.free(LOOKS_PER_STEP));
         let mut budget = self.steps.looks;
         while budget > 0
             && let Some(key) = self.steps.releasing.pop_first()

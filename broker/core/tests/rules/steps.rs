@@ -118,6 +118,18 @@ fn a_group_delivers_nothing_out_of_order_while_it_releases_keys() {
 }
 
 #[test]
+fn ticks_free_the_keys_that_a_seek_leaves() {
+    let mut core = Core::new(1);
+    core.publish(KEY.queue, MANY, |number| in_lane(1 + number));
+    core.sort();
+    core.ticks();
+    core.commit(Body::Sought { queue: KEY.queue, group: KEY.group, to: 0 });
+    assert!(core.ticks().len() >= 3);
+    core.sort();
+    assert_eq!(core.pull(2), [0, 1]);
+}
+
+#[test]
 fn a_key_passes_over_many_settled_messages_in_steps() {
     let mut core = Core::new(1);
     core.publish(KEY.queue, MANY + 1, |_| in_lane(7));

@@ -93,6 +93,12 @@ impl Keys {
         next
     }
 
+    /// Frees up to `count` locks of a table that is no longer used. Returns whether any are left.
+    pub(crate) fn free(&mut self, count: u64) -> bool {
+        (0..count).map_while(|_| self.held.pop_first()).for_each(|(_, key)| self.locks.remove(key));
+        !self.held.is_empty()
+    }
+
     /// Gives a key that nobody holds to a message.
     #[inline]
     pub(crate) fn lock(&mut self, key: u64, seq: Seq) {
