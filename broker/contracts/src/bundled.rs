@@ -1,4 +1,4 @@
-//! Files of other projects that a contract can import without having them. A user's own copy comes first.
+//! Third-party .proto files that a contract can import without supplying them. A user's own copy takes precedence.
 //!
 //! The texts are in the folder `bundled` of this crate, whose README says where they are from. The compiler is `qwerq-codegen`.
 
@@ -12,7 +12,7 @@ use crate::descriptor_proto::FileDescriptorSet;
 /// The file of protovalidate that declares value rules.
 pub const VALIDATE: &str = "buf/validate/validate.proto";
 
-/// Names that imports use, and texts.
+/// The import path and the source text of each file.
 const FILES: [(&str, &str); 4] = [
     (VALIDATE, include_str!("../bundled/buf/validate/validate.proto")),
     ("google/protobuf/cpp_features.proto", include_str!("../bundled/google/protobuf/cpp_features.proto")),
@@ -46,14 +46,14 @@ pub fn text(name: &str) -> Option<&'static str> {
     FILES.iter().find(|(known, _)| *known == name).map(|(_, text)| *text)
 }
 
-/// Removes all comments and places from a compiled bundled file, except its licence notice. They are most of its size.
+/// Removes all comments and source locations from a compiled bundled file, except its licence notice. They are most of its size.
 pub fn keep_licence_only(file: &mut FileDescriptorProto) {
     if let Some(info) = &mut file.source_code_info {
         info.location.retain(|location| location.path == [SYNTAX]);
     }
 }
 
-/// Whether a compiled file comes from here and not from a user's copy. Only [`keep_licence_only`] leaves a file with this one place.
+/// Whether a compiled file is the bundled one and not a user's copy. Only [`keep_licence_only`] leaves exactly this one location.
 #[must_use]
 pub fn is_bundled(file: &FileDescriptorProto) -> bool {
     let places = file.source_code_info.as_ref().map_or(&[][..], |info| &info.location);

@@ -1,5 +1,5 @@
-//! The canonical form of a contract: equal for schemas that say the same, whoever compiled them and however their
-//! files are named, ordered, commented or split.
+//! The canonical form of a contract. It is equal for equivalent schemas, whichever compiler built them and however their files are named,
+//! ordered, commented or split.
 //!
 //! In it: the types that the contract reaches, by full name, each with package, syntax, file options, fields by number,
 //! extensions, oneofs, ranges, reserved names, and all options, custom ones included. Not in it: files, source text,
@@ -18,7 +18,7 @@ use crate::descriptor_proto::Range;
 use crate::descriptors::schema::{Enum, Field, FieldType, Label, LinkedFiles, Message};
 use crate::raw_fields::{RawFields, RawValue, put, take_varint};
 
-/// Names the rules below; other rules are other fingerprints.
+/// The version tag of the canonical form. A change to the form changes every fingerprint.
 const FORM: &str = "qwerq-canonical-1";
 
 /// Options nest no deeper than this in the canonical form; what is deeper stays as it is.
@@ -123,12 +123,12 @@ impl Form<'_> {
         self.names(&enumeration.reserved_names);
     }
 
-    /// What a type has from its file.
+    /// Hashes what a type inherits from its file: package, syntax and file options.
     fn scope(&mut self, index: u32) {
         let file = self.schema.file(index);
         self.text(&file.package);
         self.text(file.syntax.name());
-        // Compilers bring their own edition of the well-known types, and these differ in nothing but file options.
+        // Each compiler ships its own copy of the well-known types, and the copies differ only in file options.
         if file.package != "google.protobuf" {
             let options = match self.file_options.get(&index) {
                 Some(options) => Rc::clone(options),
@@ -200,7 +200,7 @@ impl Form<'_> {
     }
 }
 
-/// The messages that options are, with their fields by number: a set may define any number of custom options.
+/// The options messages, with their fields indexed by number. A set may define any number of custom options.
 struct OptionTypes<'a> {
     schema: &'a LinkedFiles,
     /// By the message's index.
@@ -293,7 +293,7 @@ fn put_unpacked(out: &mut Vec<u8>, number: u32, kind: FieldType, value: RawValue
     }
 }
 
-/// A default value without the freedom that its text has.
+/// Normalizes a default value, so that `1.50` and `1.5` are equal.
 pub(crate) fn canonical_default(kind: FieldType, text: &str) -> Vec<u8> {
     match kind {
         FieldType::Double => text.parse::<f64>().map_or_else(|_| text.into(), |value| value.to_bits().to_be_bytes().into()),
@@ -303,7 +303,7 @@ pub(crate) fn canonical_default(kind: FieldType, text: &str) -> Vec<u8> {
     }
 }
 
-/// A bytes default: the descriptor holds it C-escaped.
+/// Unescapes a `bytes` default, which the descriptor stores C-escaped.
 fn unescaped(text: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();

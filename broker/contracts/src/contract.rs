@@ -87,7 +87,7 @@ impl StoredFiles {
         Ok(stated_rules::predefined(&self.0, &roots.collect::<Result<Vec<_>, _>>()?))
     }
 
-    /// The contract of that fingerprint, only there to validate: without its files.
+    /// Builds the contract with a known fingerprint, for validation only. It has no files.
     ///
     /// # Errors
     /// As [`Contract::restore`].
@@ -118,18 +118,17 @@ impl Contract {
         let schema = link::link(&raw_files)?;
         let breach = rules::of_schema(&raw_files, &schema)?.into_iter().next().map(Arc::new);
         let contract = Contract { breach, ..Contract::of_schema(&schema, raw_files, message_type, reply_type)? };
-        // Lowering may lose what only an edition can say; then JSON is poorer, the contract is not refused.
+        // Lowering can lose features that only editions have. That limits the JSON mapping, but does not refuse the contract.
         if !schema.files.iter().any(|file| file.syntax.is_edition()) {
             pool::check(contract.files.iter().map(|file| &file.content)).map_err(refused)?;
         }
         Ok(contract)
     }
 
-    /// Compiles again what `compile` accepted before, as at a start: without the second opinion of the library that
-    /// serves JSON.
+    /// Recompiles a set that `compile` accepted before, as at startup. It skips the extra check by `prost-reflect`.
     ///
     /// # Errors
-    /// As `compile`, though bytes that it accepted give none.
+    /// As `compile`. A set that `compile` accepted gives no error.
     pub fn restore(descriptor_set: &[u8], message_type: &str, reply_type: Option<&str>) -> Result<Contract, SchemaError> {
         let raw_files = split(Bytes::copy_from_slice(descriptor_set))?;
         let schema = link::link(&raw_files)?;
@@ -177,7 +176,7 @@ impl Contract {
         })
     }
 
-    /// What forbids a contract that is not stored yet, though it has a meaning. One that was restored has nothing.
+    /// The first protoc rule that the contract breaks, although it links. That refuses a new contract. `None` for a restored one.
     #[must_use]
     pub fn breach(&self) -> Option<&Breach> {
         self.breach.as_deref()
@@ -193,7 +192,7 @@ impl Contract {
         check(&self.tables, 0, payload, unknown)
     }
 
-    /// Checks as `validate` does, by the exact walk alone: slow, and there to hold the fast one to it.
+    /// Like `validate`, but uses only the slow exact walk. Tests compare the fast walk with it.
     ///
     /// # Errors
     /// The first violation, with path and offset.
@@ -253,7 +252,7 @@ impl Contract {
         self.reply.map_or_else(Vec::new, |reply| self.value_rules.broken(reply, payload, now_ms, crate::value_rules::VIOLATIONS_MAX))
     }
 
-    /// Whether the fast walk alone accepts a payload with the value rules: there to hold it to the exact one.
+    /// Whether the fast walk alone accepts a payload and its value rules. Tests compare it with the exact walk.
     #[must_use]
     pub fn certainly_keeps_rules(&self, payload: &[u8], unknown: Unknown, now_ms: u64) -> bool {
         self.value_rules.certainly_hold(0, payload, unknown, now_ms)
@@ -283,7 +282,7 @@ impl Contract {
         &self.files
     }
 
-    /// Takes the raw files out, so that a contract that is only there to validate holds no more than its tables.
+    /// Takes the raw files out, so that a contract used only for validation keeps just its tables.
     pub fn take_files(&mut self) -> Vec<ContractFile> {
         std::mem::take(&mut self.files)
     }
@@ -294,7 +293,7 @@ impl Contract {
         self.tables.heap_bytes()
     }
 
-    /// The library's view of the files, editions lowered, for JSON. It is large and made anew at each call.
+    /// The `prost-reflect` pool of the files, with editions lowered, for JSON. It is large, and each call rebuilds it.
     ///
     /// # Errors
     /// `Rejected` when the library refuses what we accept.

@@ -36,7 +36,7 @@ struct Compiled {
 /// Why the filter of a group cannot go on under a new version.
 #[derive(Debug, Clone)]
 pub struct FilterConflict {
-    /// For people.
+    /// A human-readable explanation.
     pub message: String,
     /// It compiles, and its fields keep their encoding. It reads only some values differently, as the new version's consumers do.
     pub can_be_forced: bool,
@@ -46,7 +46,7 @@ impl Contract {
     /// Compiles a filter for the contract's message type. The fields of the payload are its variables.
     ///
     /// # Errors
-    /// What is wrong with the expression, with its place and often a suggestion.
+    /// What is wrong with the expression, with its position and often a suggestion.
     pub fn filter(&self, expression: &str) -> Result<Filter, ExpressionError> {
         let Checked { program, paths: fields, warnings } =
             compile(self.tables(), expression, &Purpose::Filter(0), &mut Steps::new(COMPILE_STEPS_MAX))?;
@@ -128,7 +128,7 @@ impl Filter {
     }
 
     /// As [`Filter::matches`], and adds the steps that it took to `steps`. A step takes some nanoseconds, and one payload takes a million
-    /// at most. A caller that judges many payloads can use the sum to let others have a turn.
+    /// at most. A caller that evaluates many payloads can use the sum to let others have a turn.
     ///
     /// # Errors
     /// When the expression has no value for this payload.

@@ -1,6 +1,6 @@
 //! [`LaneField`]: the field that a queue's option `lane_by` names, and the lane that a payload has in it.
 //!
-//! It reads the wire bytes in a walk of its own, and judges no payload: that is the validator's job. It does not know queues.
+//! It scans the wire bytes itself, and does not validate them. It does not depend on queues.
 
 use std::collections::VecDeque;
 
@@ -22,7 +22,7 @@ const LISTED_MAX: usize = 5;
 #[derive(Debug)]
 pub struct LaneField<'a> {
     tables: &'a Tables,
-    /// Each field on the way, behind the index of the message that has it.
+    /// Each field of the path, with the index of the message that declares it.
     steps: Vec<(u32, &'a FieldInfo)>,
 }
 

@@ -1,4 +1,4 @@
-//! What a contract is and what it says of a payload. The broker, the compiler and the command line ask here, so that they agree.
+//! Contracts and payload validation. The broker, the compiler and the command line share this crate, so that they agree.
 //!
 //! | module | holds |
 //! |---|---|
@@ -7,7 +7,7 @@
 //! | [`editions`] | syntaxes, editions and their features |
 //! | [`bundled`] | files of other projects that contracts can import |
 //! | `canonical` | the form of a contract whose hash is its fingerprint |
-//! | `validator` | payloads against a contract: a fast walk that says yes, an exact one that says what is wrong |
+//! | `validator` | validates payloads: a fast walk accepts valid ones, an exact walk finds the violation |
 //! | `values` | the values in a payload, read from its wire bytes in counted steps |
 //! | `cel`, `pattern`, `formats` | expressions, regular expressions, and formats such as email addresses |
 //! | `value_rules` | the rules of protovalidate, compiled, with a fast and an exact walk of their own |
@@ -19,7 +19,7 @@
 //! | [`json`] | payloads as JSON and back |
 //! | [`proto_text`] | descriptors as .proto text |
 //!
-//! This crate knows no socket, no storage and no compiler of .proto text, nor how versions come to be.
+//! This crate has no networking, no storage and no .proto compiler, and it does not assign version numbers.
 
 pub mod bundled;
 mod canonical;
@@ -47,13 +47,13 @@ pub use self::{
     cel::{EXPRESSION_BYTES_MAX, error::ExpressionError},
     contract::{Contract, ContractFile, StoredFiles},
     descriptors::{
-        alike::{told_apart, with_names_of},
         descriptor_set,
         edition_files::EditionFiles,
         error::SchemaError,
         imports::{for_each_meaning, needed_imports},
         limits::{FILES_MAX, check_size},
         lowered::lowered,
+        name_conflicts::{told_apart, with_names_of},
         pool::{PoolError, descriptor_pool, message_descriptor},
         rules::{Breach, breaches, place},
     },

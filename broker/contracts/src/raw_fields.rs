@@ -1,7 +1,7 @@
-//! The fields of a message as its bytes have them; of an options message, single options by number.
+//! Iterates over the fields of an encoded message, and reads single options by number.
 //!
-//! It knows the wire format, no schema. Broken option bytes end the walk silently:
-//! an option that cannot be read is not set, and whoever keeps the bytes keeps them whole.
+//! It needs no schema. Malformed bytes end the iteration without an error, so an unreadable option counts as not set. The caller's bytes
+//! are not changed.
 
 use bytes::Bytes;
 use prost::encoding::{WireType, encode_key, encode_varint};

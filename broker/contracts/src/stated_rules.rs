@@ -44,7 +44,7 @@ pub(crate) struct Stated {
     pub(crate) is_unsigned: bool,
 }
 
-/// A value of a rule. Floats and times are numbers in their own order, so the next value of each is one more.
+/// A value of a rule. Floats and times map to integers of the same order, so adding 1 gives the next value.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Value {
     Number(i128),
@@ -118,7 +118,7 @@ fn expressions(extension: &Field) -> Vec<String> {
     parts(&predefined, PREDEFINED_CEL).into_iter().map(expression).collect()
 }
 
-/// The values of a message's field that has bytes.
+/// The occurrences of a length-delimited field.
 fn parts(message: &[u8], number: u32) -> Vec<&[u8]> {
     let fields = RawFields::new(message).filter(|field| field.number == number);
     fields.filter_map(|field| if let RawValue::Bytes(bytes) = field.value { Some(bytes) } else { None }).collect()
@@ -172,7 +172,7 @@ fn value(schema: &LinkedFiles, kind: FieldType, raw: RawValue<'_>) -> Option<(Va
                     if nanos == 0 { format!("{{ seconds: {seconds} }}") } else { format!("{{ seconds: {seconds}, nanos: {nanos} }}") };
                 (Value::Number(i128::from(seconds) * 1_000_000_000 + i128::from(nanos)), shown)
             }
-            // The id and the message of a rule decide nothing.
+            // A rule's id and message do not affect what it accepts.
             "buf.validate.Rule" => bytes(parts(message, EXPRESSION).pop().unwrap_or_default()),
             "buf.validate.MessageOneofRule" => {
                 let mut fields: Vec<String> = parts(message, 1).into_iter().map(quoted).collect();

@@ -1,12 +1,12 @@
-//! Estimates the steps of a program that goes through one list for each element of another. The steps that a payload gets grow only with
-//! its size, so such a program runs out of them on long lists.
+//! Estimates the cost of nested loops. A payload's step budget grows linearly with its size, so a quadratic program exhausts it on long
+//! lists.
 
 use super::{
     program::{LoopKind, Node, Program},
     signatures::Function,
 };
 
-/// About so many steps find a field in a small message.
+/// The approximate cost of finding a field in a small message.
 const FIELD_STEPS: u64 = 6;
 
 /// A list or a map of the payload.
@@ -18,7 +18,7 @@ pub(crate) struct Collection {
 }
 
 impl Program {
-    /// The steps that its loops in loops take on the longest lists. Zero: it has none. `collection` describes a field, or `this` for `None`.
+    /// The worst-case steps of its nested loops, or 0 if it has none. `collection` describes a field, or `this` for `None`.
     pub(crate) fn nested_steps(&self, collection: &dyn Fn(Option<u32>) -> Collection) -> u64 {
         Estimate { collection, lengths: Vec::new(), nested: 0 }.of(&self.root)
     }
@@ -26,14 +26,14 @@ impl Program {
 
 struct Estimate<'e> {
     collection: &'e dyn Fn(Option<u32>) -> Collection,
-    /// For each loop around the present place the length of its range, unless that is written in the expression.
+    /// The maximum length of each enclosing loop's range. `None`: the range does not come from the payload.
     lengths: Vec<Option<u64>>,
     nested: u64,
 }
 
 /// The elements that a loop or a search goes through.
 struct Range {
-    /// On how many of the loops around it they depend.
+    /// How many enclosing loops they depend on.
     loops: usize,
     collection: Collection,
 }
@@ -44,11 +44,11 @@ impl Estimate<'_> {
         self.nested
     }
 
-    /// The steps of a node, with one round of each loop.
+    /// The steps of a node, counting one iteration of each loop.
     fn steps(&mut self, node: &Node) -> u64 {
         1 + match node {
             Node::Constant(_) | Node::This | Node::Now | Node::Local(_) => 0,
-            Node::Remembered { node, .. } => self.steps(node).min(1),
+            Node::Memoized { node, .. } => self.steps(node).min(1),
             Node::Field(target, _) | Node::HasField(target, _) => FIELD_STEPS + self.steps(target),
             Node::Not(operand) | Node::Negate(operand) | Node::Matches(operand, _) => self.steps(operand),
             Node::Member(left, right)
@@ -79,7 +79,7 @@ impl Estimate<'_> {
         }
     }
 
-    /// Counts a pass through a range if loops repeat it. A pass through a part of a loop's own element is not repeated.
+    /// Adds the cost of iterating a range that outer loops repeat. A range inside a loop's own element is not repeated by that loop.
     fn pass(&mut self, range: Option<Range>, round: u64) {
         let Some(range) = range else { return };
         if let Some(repeats) = self.lengths.iter().skip(range.loops).flatten().copied().reduce(u64::saturating_mul) {
@@ -94,7 +94,7 @@ impl Estimate<'_> {
         match node {
             Node::This => Some(Range { loops: 0, collection: (self.collection)(None) }),
             Node::Local(index) => Some(Range { loops: index + 1, collection: unbounded }),
-            Node::Remembered { node, .. } => self.range(node),
+            Node::Memoized { node, .. } => self.range(node),
             Node::Field(target, field) => Some(Range { collection: (self.collection)(Some(*field)), ..self.range(target)? }),
             Node::Loop(each) => {
                 self.range(&each.range).map(|range| Range { collection: Collection { is_map: false, ..range.collection }, ..range })

@@ -1,4 +1,4 @@
-//! What is wrong with the text of an expression, where, and what the author may have meant.
+//! Compile errors of expressions, with position and suggestion.
 
 use std::fmt;
 
@@ -24,26 +24,26 @@ impl fmt::Display for ExpressionError {
 
 impl std::error::Error for ExpressionError {}
 
-/// An error at a byte of the text.
+/// A compile error at a byte offset of the source text.
 #[derive(Debug)]
-pub(super) struct Mistake {
+pub(super) struct Diagnostic {
     at: usize,
     message: String,
     suggestion: Option<String>,
 }
 
-pub(super) type Compiled<T> = Result<T, Box<Mistake>>;
+pub(super) type Compiled<T> = Result<T, Box<Diagnostic>>;
 
-pub(super) fn mistake(at: usize, message: impl Into<String>) -> Box<Mistake> {
-    Box::new(Mistake { at, message: message.into(), suggestion: None })
+pub(super) fn diagnostic(at: usize, message: impl Into<String>) -> Box<Diagnostic> {
+    Box::new(Diagnostic { at, message: message.into(), suggestion: None })
 }
 
-impl Mistake {
-    pub(super) fn suggest(self: Box<Self>, suggestion: impl Into<String>) -> Box<Mistake> {
+impl Diagnostic {
+    pub(super) fn suggest(self: Box<Self>, suggestion: impl Into<String>) -> Box<Diagnostic> {
         self.maybe_suggest(Some(suggestion.into()))
     }
 
-    pub(super) fn maybe_suggest(mut self: Box<Self>, suggestion: Option<String>) -> Box<Mistake> {
+    pub(super) fn maybe_suggest(mut self: Box<Self>, suggestion: Option<String>) -> Box<Diagnostic> {
         self.suggestion = suggestion;
         self
     }
@@ -61,13 +61,13 @@ impl Mistake {
     }
 }
 
-/// A client's text for an error: cut after `chars_max` characters, and with control characters as escapes.
+/// Sanitizes a client's text for an error: truncates it to `chars_max` characters, and escapes control characters.
 pub(crate) fn printable(text: &str, chars_max: usize) -> String {
     let mut shown = String::new();
     for (count, c) in text.chars().enumerate() {
         match c {
             _ if count == chars_max => return shown + "…",
-            // The others end a line, or turn the direction of writing.
+            // The ranges are Unicode's line separators and bidirectional controls.
             c if c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') => shown.extend(c.escape_default()),
             c => shown.push(c),
         }

@@ -46,7 +46,7 @@ struct Evaluator<'e, 'a> {
     /// The variables of the running loops, each with the number of its binding.
     locals: Vec<(Value<'a>, u64)>,
     bindings: u64,
-    /// Remembered values, each with the binding that it holds for.
+    /// Memoized values, each with the number of the binding that it is valid for.
     memos: Vec<Option<(Value<'a>, u64)>>,
 }
 
@@ -62,7 +62,7 @@ impl<'a> Evaluator<'_, 'a> {
             Node::HasField(target, field) => self.field(target, *field, true),
             Node::Member(target, name) => self.member(target, name, false),
             Node::HasMember(target, name) => self.member(target, name, true),
-            Node::Remembered { memo, loops, node } => self.remembered(*memo, *loops, node),
+            Node::Memoized { memo, loops, node } => self.memoized(*memo, *loops, node),
             Node::Index(target, index) => self.index(target, index),
             Node::List(elements) => self.values(elements).map(Value::list),
             Node::Map(entries) => self.map(entries),
@@ -115,7 +115,7 @@ impl<'a> Evaluator<'_, 'a> {
         }
     }
 
-    fn remembered(&mut self, memo: usize, loops: usize, node: &'a Node) -> Evaluated<Value<'a>> {
+    fn memoized(&mut self, memo: usize, loops: usize, node: &'a Node) -> Evaluated<Value<'a>> {
         let binding = loops.checked_sub(1).map_or(0, |local| self.locals[local].1);
         if let Some((value, _)) = self.memos[memo].as_ref().filter(|(_, holds_for)| *holds_for == binding) {
             return Ok(value.clone());
@@ -165,7 +165,7 @@ impl<'a> Evaluator<'_, 'a> {
 
     fn is_in(&mut self, element: &'a Node, collection: &'a Node) -> Evaluated<bool> {
         let element = self.value(element)?;
-        // A list of constants is not built.
+        // A list of constants is searched in place, without an allocation.
         if let Node::List(nodes) = collection
             && nodes.iter().all(|node| matches!(node, Node::Constant(_)))
         {
@@ -253,7 +253,7 @@ impl<'a> Evaluator<'_, 'a> {
     }
 }
 
-/// `||` and `&&` of CEL: an operand that decides wins over an error in another one, in whichever order they stand.
+/// CEL's commutative `||` and `&&`: an operand that decides the result overrides an error in any other operand.
 #[inline]
 fn decide<'a>(decides: bool, operands: impl Iterator<Item = Evaluated<bool>>) -> Evaluated<Value<'a>> {
     let mut failure = None;

@@ -41,7 +41,7 @@ pub(super) fn format(template: &str, values: &[Value<'_>], steps: &mut Steps) ->
                 let value = values.next().ok_or(BROKEN)?;
                 steps.charge(SCALAR_STEPS + 2 * value.bytes().map_or(0, <[u8]>::len))?;
                 let text = number(verb, precision, value)?;
-                // The exact digits of a large double take long.
+                // Formatting a large double exactly is slow.
                 steps.charge(10 * if value.bytes().is_some() { 0 } else { text.len() })?;
                 out.push_str(&text);
             }

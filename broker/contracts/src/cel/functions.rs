@@ -1,4 +1,4 @@
-//! What the functions do. Those of strings and of time have files of their own.
+//! Implements the built-in functions. `strings` and `time` have those for strings and times.
 
 use std::cmp::Ordering;
 

@@ -1,7 +1,7 @@
 //! Finds the reads of a map's key or a list's index that make a filter fail when the key or the element is missing.
 //!
-//! For each read it assumes that the key is missing, and follows what that makes of the expression. A guard is whatever decides the
-//! result then, such as `"tenant" in labels` beside `&&`. The checker says which parts are such reads.
+//! For each lookup it assumes that the key is missing, and evaluates the expression abstractly. A guard is a test that then decides the
+//! result, such as `"tenant" in labels &&`. The type checker reports which nodes are lookups.
 
 use std::cmp::Ordering;
 
@@ -17,9 +17,9 @@ use super::{
 const WARNINGS_MAX: usize = 10;
 const QUOTED_MAX: usize = 200;
 
-/// A part of an expression that reads from a map or a list.
+/// A subexpression that reads from a map or a list.
 pub(super) struct Lookup {
-    /// The `at` of the part.
+    /// The source offset of the subexpression.
     pub(super) at: usize,
     pub(super) is_list: bool,
 }
@@ -37,7 +37,7 @@ struct Missing<'s> {
     is_list: bool,
 }
 
-/// What a part gives under the assumption.
+/// The abstract value of a subexpression when the key is missing.
 #[derive(Clone, Copy)]
 enum Outcome<'s> {
     Is(bool),
@@ -46,7 +46,7 @@ enum Outcome<'s> {
     Fails(Option<&'s Syntax<'s>>),
 }
 
-/// A sentence for each read that no guard protects.
+/// One warning for each lookup that no guard protects.
 pub(super) fn unguarded(root: &Syntax<'_>, lookups: &[Lookup]) -> Vec<String> {
     let (mut pending, mut seen, mut warnings) = (vec![root], Vec::<&Syntax<'_>>::new(), Vec::new());
     while let Some(part) = pending.pop().filter(|_| warnings.len() < WARNINGS_MAX) {
@@ -150,7 +150,7 @@ impl<'s> Missing<'s> {
         }
     }
 
-    /// Whether a loop never meets the missing key: it goes through the map's own keys, or through what a guard has let pass.
+    /// Whether a loop never sees the missing key: it iterates the map's own keys, or a range that a guard has filtered.
     fn skips(&self, range: &'s Syntax<'s>, variable: &Syntax<'_>) -> bool {
         match (&range.form, range.parts.as_slice()) {
             (Form::Method("filter"), [inner, _, condition]) => self.denies(condition) || self.skips(inner, variable),
@@ -158,7 +158,7 @@ impl<'s> Missing<'s> {
         }
     }
 
-    /// Whether a condition is a guard, or has one beside `&&`. It does not look into loops, so that no part is walked again and again.
+    /// Whether a condition is a guard, or an `&&` that contains one. It does not descend into loops, to avoid repeated walks.
     fn denies(&self, condition: &Syntax<'_>) -> bool {
         self.tested(condition) == Some(false)
             || condition.form == Form::Operator("&&") && condition.parts.iter().any(|part| self.denies(part))
@@ -168,7 +168,7 @@ impl<'s> Missing<'s> {
         member(syntax).is_some_and(|(target, key)| same_key(key, self.key) && same(target, self.target))
     }
 
-    /// The result of a part that asks for the key, or for the size of the list.
+    /// The result of a subexpression that tests for the key, or tests the size of the list.
     fn tested(&self, syntax: &Syntax<'_>) -> Option<bool> {
         match (&syntax.form, syntax.parts.as_slice()) {
             (Form::Function("has"), [field]) => {
@@ -191,7 +191,7 @@ impl<'s> Missing<'s> {
         }
     }
 
-    /// How the size of the list can compare with `other`. `None`: `size` is not its size, or nothing is known.
+    /// The possible orderings of the list's size and `other`. `None`: `size` is not the list's size, or nothing is known.
     fn orders(&self, size: &Syntax<'_>, other: &Syntax<'_>) -> Option<Vec<Ordering>> {
         if self.size_max() == Some(0) && other.form == Form::List && other.parts.is_empty() && same(size, self.target) {
             return Some(vec![Ordering::Equal]);
@@ -207,7 +207,7 @@ impl<'s> Missing<'s> {
         matches!(syntax.form, Form::Function("size") | Form::Method("size")) && syntax.parts.first().is_some_and(|of| same(of, self.target))
     }
 
-    /// Most elements of a list that lacks an index such as `2` or `size(lines) - 1`.
+    /// The largest size of a list for which an index such as `2` or `size(lines) - 1` is out of range.
     fn size_max(&self) -> Option<i128> {
         let (Key::Other(index), true) = (self.key, self.is_list) else { return None };
         let max = match (&index.form, index.parts.as_slice()) {

@@ -1,16 +1,16 @@
-//! Cuts the text of an expression into tokens.
+//! Splits the text of an expression into tokens.
 
 use super::{
-    error::{Compiled, mistake},
+    error::{Compiled, diagnostic},
     program::Constant,
 };
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Token<'t> {
     Name(&'t str),
-    /// A name in backticks, for a field that is called like a keyword.
+    /// A name in backticks, for a field whose name is a keyword.
     Quoted(&'t str),
-    /// A whole number without its sign, which decides whether it fits.
+    /// An integer literal without its sign. The parser applies the sign and checks the range.
     Int(u64),
     Literal(Constant),
     Symbol(&'static str),
@@ -21,7 +21,7 @@ pub(super) enum Token<'t> {
 const SYMBOLS: [&str; 24] =
     ["==", "!=", "<=", ">=", "&&", "||", "<", ">", "!", "+", "-", "*", "/", "%", "?", ":", ".", ",", "(", ")", "[", "]", "{", "}"];
 
-/// What other languages have, and what CEL has for it.
+/// Operators of other languages, each with a hint at its CEL equivalent.
 const FOREIGN: [(&str, &str); 9] = [
     ("===", "write `==`"),
     ("!==", "write `!=`"),
@@ -73,20 +73,20 @@ fn token(rest: &str, first: char, at: usize) -> Compiled<(Token<'_>, usize)> {
         return Ok((token, word.len()));
     }
     if first == '`' {
-        let (name, _) = rest[1..].split_once('`').ok_or_else(|| mistake(at, "the name in backticks does not end"))?;
+        let (name, _) = rest[1..].split_once('`').ok_or_else(|| diagnostic(at, "the name in backticks does not end"))?;
         return Ok((Token::Quoted(name), name.len() + 2));
     }
-    // `a ?.5 : 1.0` is a condition.
+    // `a ?.5 : 1.0` is a conditional, not the operator `?.`.
     if let Some((foreign, advice)) = FOREIGN.iter().find(|(foreign, _)| rest.starts_with(foreign) && !(first == '?' && is_digit_at(2))) {
-        return Err(mistake(at, format!("there is no operator `{foreign}`")).suggest(*advice));
+        return Err(diagnostic(at, format!("there is no operator `{foreign}`")).suggest(*advice));
     }
     if let Some(symbol) = SYMBOLS.iter().find(|symbol| rest.starts_with(**symbol)) {
         return Ok((Token::Symbol(symbol), symbol.len()));
     }
     Err(match first {
-        '=' | '&' | '|' => mistake(at, format!("there is no operator `{first}`")).suggest(format!("write `{first}{first}`")),
-        '“' | '”' | '„' | '‘' | '’' => mistake(at, format!("`{first}` is a typographic quote")).suggest("write `\"`"),
-        _ => mistake(at, format!("the character `{}` has no meaning here", first.escape_debug())),
+        '=' | '&' | '|' => diagnostic(at, format!("there is no operator `{first}`")).suggest(format!("write `{first}{first}`")),
+        '“' | '”' | '„' | '‘' | '’' => diagnostic(at, format!("`{first}` is a typographic quote")).suggest("write `\"`"),
+        _ => diagnostic(at, format!("the character `{}` has no meaning here", first.escape_debug())),
     })
 }
 
@@ -113,7 +113,7 @@ fn number(rest: &str, at: usize) -> Compiled<(Token<'_>, usize)> {
         None => text.parse().ok().filter(|number: &f64| number.is_finite()).map(|number| Token::Literal(Constant::Double(number))),
     };
     let advice = super::time::parse_duration(text).map(|_| format!("write `duration(\"{text}\")`"));
-    Ok((token.ok_or_else(|| mistake(at, format!("`{text}` is not a number of 64 bits")).maybe_suggest(advice))?, end))
+    Ok((token.ok_or_else(|| diagnostic(at, format!("`{text}` is not a number of 64 bits")).maybe_suggest(advice))?, end))
 }
 
 fn string<'t>(rest: &str, prefix: &str, at: usize) -> Compiled<(Token<'t>, usize)> {
@@ -124,22 +124,23 @@ fn string<'t>(rest: &str, prefix: &str, at: usize) -> Compiled<(Token<'t>, usize
     while !rest.as_bytes()[end..].starts_with(quote.as_bytes()) {
         match rest.as_bytes().get(end) {
             Some(b'\\') if !is_raw => {
-                let broken =
-                    || mistake(at + end, "this escape does not exist").suggest("write `\\\\` for a backslash, or `r\"...\"` for a pattern");
+                let broken = || {
+                    diagnostic(at + end, "this escape does not exist").suggest("write `\\\\` for a backslash, or `r\"...\"` for a pattern")
+                };
                 end += 1 + escape(&rest[end + 1..], is_bytes, &mut content).ok_or_else(broken)?;
             }
             Some(&byte) if quote.len() == 3 || !matches!(byte, b'\n' | b'\r') => {
                 content.push(byte);
                 end += 1;
             }
-            _ => return Err(mistake(at, "the string does not end").suggest(format!("close it with `{quote}`"))),
+            _ => return Err(diagnostic(at, "the string does not end").suggest(format!("close it with `{quote}`"))),
         }
     }
     let constant = if is_bytes { Constant::Bytes(content.into()) } else { Constant::String(String::from_utf8_lossy(&content).into()) };
     Ok((Token::Literal(constant), end + quote.len()))
 }
 
-/// Appends what the escape after a backslash stands for. Gives back its length.
+/// Appends what the escape after a backslash stands for. Returns its length.
 fn escape(text: &str, is_bytes: bool, content: &mut Vec<u8>) -> Option<usize> {
     const PLAIN: &[u8] = b"abfnrtv\\'\"`?";
     const MEANT: &[u8] = b"\x07\x08\x0c\n\r\t\x0b\\'\"`?";

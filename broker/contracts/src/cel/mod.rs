@@ -1,19 +1,19 @@
 //! CEL, the language of filters and of custom value rules (docs/expressions.md, docs/adr/0051).
 //!
-//! `lexer` and `parser` make a tree of the text. `check` gives it types from the contract, and makes a `Program`. `evaluate` runs that on
-//! wire bytes, with `arithmetic`, `functions`, `strings`, `time` and `format`. `guards` finds reads that can fail, `cost` loops in loops,
-//! and `meaning` compares two programs. `print` makes text of a tree. This module knows nothing of rules and queues.
+//! `lexer` and `parser` build a syntax tree. `check` types it against the contract, and lowers it to a `Program`. `evaluate` runs that on
+//! wire bytes, with `arithmetic`, `functions`, `strings`, `time` and `format`. `guards` finds lookups that can fail, `cost` estimates
+//! nested loops, and `equivalence` compares two programs. `print` formats a tree. This module does not depend on rules or queues.
 
 mod arithmetic;
 pub(crate) mod check;
 pub(crate) mod cost;
+pub(crate) mod equivalence;
 pub(crate) mod error;
 mod evaluate;
 pub(crate) mod format;
 pub(crate) mod functions;
 mod guards;
 mod lexer;
-pub(crate) mod meaning;
 mod parser;
 pub(crate) mod print;
 pub(crate) mod program;

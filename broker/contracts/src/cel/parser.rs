@@ -1,8 +1,8 @@
-//! Makes a tree of the tokens of an expression. It knows no names and no types, and no tree is deeper than `DEPTH_MAX`.
+//! Parses tokens into a syntax tree of at most `DEPTH_MAX` levels. It resolves no names and no types.
 
 use super::{
     DEPTH_MAX, EXPRESSION_BYTES_MAX,
-    error::{Compiled, Mistake, mistake},
+    error::{Compiled, Diagnostic, diagnostic},
     lexer::{Token, tokens},
     program::Constant,
 };
@@ -34,12 +34,12 @@ pub(super) enum Form<'t> {
     Conditional,
 }
 
-/// The operators between two operands, from the weakest.
-pub(super) const LEVELS: [&[&str]; 5] = [&["||"], &["&&"], &["==", "!=", "<", "<=", ">", ">=", "in"], &["+", "-"], &["*", "/", "%"]];
+/// The binary operators by precedence, the lowest first.
+pub(super) const PRECEDENCE: [&[&str]; 5] = [&["||"], &["&&"], &["==", "!=", "<", "<=", ">", ">=", "in"], &["+", "-"], &["*", "/", "%"]];
 
 pub(super) fn parse(text: &str) -> Compiled<Syntax<'_>> {
     if text.len() > EXPRESSION_BYTES_MAX {
-        return Err(mistake(0, format!("the expression has {} bytes, and the limit is {EXPRESSION_BYTES_MAX}", text.len())));
+        return Err(diagnostic(0, format!("the expression has {} bytes, and the limit is {EXPRESSION_BYTES_MAX}", text.len())));
     }
     let mut parser = Parser { tokens: tokens(text)?, next: 0, open: 0 };
     let syntax = parser.expression()?;
@@ -49,7 +49,7 @@ pub(super) fn parse(text: &str) -> Compiled<Syntax<'_>> {
 struct Parser<'t> {
     tokens: Vec<(usize, Token<'t>)>,
     next: usize,
-    /// How many expressions have begun and not ended.
+    /// The current nesting depth.
     open: u32,
 }
 
@@ -70,11 +70,11 @@ impl<'t> Parser<'t> {
         Ok(syntax)
     }
 
-    /// Operands with the operators of `weakest` and the stronger levels between them.
+    /// Precedence climbing: parses binary operators of level `weakest` and higher.
     fn operators(&mut self, weakest: usize) -> Compiled<Syntax<'t>> {
         let mut left = self.unary()?;
         while let Token::Symbol(symbol) = *self.peek()
-            && let Some(level) = LEVELS.iter().position(|level| level.contains(&symbol)).filter(|level| *level >= weakest)
+            && let Some(level) = PRECEDENCE.iter().position(|level| level.contains(&symbol)).filter(|level| *level >= weakest)
         {
             let at = self.at();
             self.next += 1;
@@ -89,7 +89,7 @@ impl<'t> Parser<'t> {
     fn unary(&mut self) -> Compiled<Syntax<'t>> {
         let mut signs = Vec::new();
         while let Token::Symbol(sign @ ("!" | "-")) = *self.peek() {
-            // The sign of a whole number belongs to it: the least int has no positive twin.
+            // The minus sign is part of an integer literal, because the magnitude of `i64::MIN` does not fit into an int.
             if sign == "-" && matches!(self.tokens[self.next + 1].1, Token::Int(_)) {
                 break;
             }
@@ -123,7 +123,7 @@ impl<'t> Parser<'t> {
 
     fn primary(&mut self) -> Compiled<Syntax<'t>> {
         let at = self.at();
-        // A leading dot says that a name is a full one.
+        // A leading dot marks a fully qualified name.
         if *self.peek() == Token::Symbol(".") && matches!(self.tokens[self.next + 1].1, Token::Name(_)) {
             self.next += 1;
         }
@@ -148,7 +148,7 @@ impl<'t> Parser<'t> {
         node(at, form, parts)
     }
 
-    /// Adds the expressions up to `end`, which have commas between them.
+    /// Appends comma-separated expressions up to `end`.
     fn list(&mut self, mut parts: Vec<Syntax<'t>>, end: &'static str) -> Compiled<Vec<Syntax<'t>>> {
         while !self.take(end) {
             parts.push(self.expression()?);
@@ -181,7 +181,7 @@ impl<'t> Parser<'t> {
         if self.take(symbol) { Ok(()) } else { Err(self.unexpected(&format!("`{symbol}`"))) }
     }
 
-    fn unexpected(&self, expected: &str) -> Box<Mistake> {
+    fn unexpected(&self, expected: &str) -> Box<Diagnostic> {
         let (found, word) = match self.peek() {
             Token::Name(word) | Token::Quoted(word) => (format!("`{word}`"), word.to_ascii_lowercase()),
             Token::Symbol(symbol) => (format!("`{symbol}`"), (*symbol).to_owned()),
@@ -202,14 +202,16 @@ impl<'t> Parser<'t> {
             "{" => Some("an expression cannot create a message; compare its fields"),
             _ => None,
         };
-        mistake(self.at(), format!("expected {expected}, but found {found}")).maybe_suggest(advice.map(str::to_owned))
+        diagnostic(self.at(), format!("expected {expected}, but found {found}")).maybe_suggest(advice.map(str::to_owned))
     }
 }
 
 fn int(at: usize, number: u64, is_negative: bool) -> Compiled<Constant> {
     let signed = if is_negative { -i128::from(number) } else { i128::from(number) };
     let advice = || (!is_negative).then(|| format!("write `{number}u` for a uint"));
-    i64::try_from(signed).map(Constant::Int).map_err(|_| mistake(at, format!("{signed} does not fit into an int")).maybe_suggest(advice()))
+    i64::try_from(signed)
+        .map(Constant::Int)
+        .map_err(|_| diagnostic(at, format!("{signed} does not fit into an int")).maybe_suggest(advice()))
 }
 
 fn node<'t>(at: usize, form: Form<'t>, parts: Vec<Syntax<'t>>) -> Compiled<Syntax<'t>> {
@@ -217,6 +219,6 @@ fn node<'t>(at: usize, form: Form<'t>, parts: Vec<Syntax<'t>>) -> Compiled<Synta
     if depth > DEPTH_MAX { Err(too_deep(at)) } else { Ok(Syntax { at, form, parts, depth }) }
 }
 
-fn too_deep(at: usize) -> Box<Mistake> {
-    mistake(at, format!("the expression nests more than {DEPTH_MAX} levels deep"))
+fn too_deep(at: usize) -> Box<Diagnostic> {
+    diagnostic(at, format!("the expression nests more than {DEPTH_MAX} levels deep"))
 }

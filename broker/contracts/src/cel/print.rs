@@ -1,48 +1,48 @@
-//! Writes the tree of an expression as text, in one spelling: without comments, with single blanks, and with few parentheses.
+//! Formats a syntax tree in a normal form: no comments, single spaces, and minimal parentheses.
 
 use std::fmt::{self, Display, Formatter};
 
 use super::{
-    parser::{Form, LEVELS, Syntax, parse},
+    parser::{Form, PRECEDENCE, Syntax, parse},
     program::Constant,
     strings::quoted,
 };
 
-/// How tightly a sign binds, and how tightly a name, a call or an index does.
-const SIGN: usize = LEVELS.len() + 1;
+/// The precedence of unary operators, and that of names, calls and indexing.
+const SIGN: usize = PRECEDENCE.len() + 1;
 const TIGHTEST: usize = SIGN + 1;
 
-/// One text for all spellings of an expression. A text that is no expression stays as it is.
+/// The normal form of an expression. Text that does not parse is returned unchanged.
 pub(crate) fn normalized(text: &str) -> String {
     parse(text).map_or_else(|_| text.to_owned(), |syntax| syntax.to_string())
 }
 
-/// An operand, in parentheses if it binds less tightly than the number.
+/// An operand that is printed in parentheses if its precedence is below the number.
 pub(super) struct Operand<'s, 't>(&'s Syntax<'t>, usize);
 
 impl<'t> Syntax<'t> {
-    /// The part as it can stand beside `&&`, `in` or a comparison.
+    /// This subexpression as an operand of `symbol`, in parentheses if needed.
     pub(super) fn beside(&self, symbol: &str) -> Operand<'_, 't> {
-        Operand(self, strength(symbol) + 1)
+        Operand(self, precedence(symbol) + 1)
     }
 
-    fn strength(&self) -> usize {
+    fn precedence(&self) -> usize {
         match self.form {
             Form::Conditional => 0,
-            Form::Operator(symbol) => strength(symbol),
+            Form::Operator(symbol) => precedence(symbol),
             Form::Not | Form::Negate => SIGN,
             _ => TIGHTEST,
         }
     }
 }
 
-fn strength(symbol: &str) -> usize {
-    LEVELS.iter().position(|level| level.contains(&symbol)).map_or(0, |level| level + 1)
+fn precedence(symbol: &str) -> usize {
+    PRECEDENCE.iter().position(|level| level.contains(&symbol)).map_or(0, |level| level + 1)
 }
 
 impl Display for Operand<'_, '_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        if self.0.strength() < self.1 { write!(f, "({})", self.0) } else { self.0.fmt(f) }
+        if self.0.precedence() < self.1 { write!(f, "({})", self.0) } else { self.0.fmt(f) }
     }
 }
 
@@ -65,7 +65,7 @@ impl Display for Syntax<'_> {
             Form::Not => write!(f, "!{}", Operand(&parts[0], SIGN)),
             Form::Negate => write!(f, "-{}", Operand(&parts[0], SIGN)),
             Form::Operator(symbol) => {
-                Operand(&parts[0], strength(symbol)).fmt(f)?;
+                Operand(&parts[0], precedence(symbol)).fmt(f)?;
                 parts[1..].iter().try_for_each(|part| write!(f, " {symbol} {}", part.beside(symbol)))
             }
             Form::Conditional => write!(f, "{} ? {} : {}", Operand(&parts[0], 1), Operand(&parts[1], 1), parts[2]),

@@ -1,4 +1,4 @@
-//! An expression after the check: names are resolved to fields, constants are folded, patterns are compiled.
+//! A type-checked expression: names are resolved to fields, constants are folded, patterns are compiled.
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ use crate::values::{
 #[derive(Debug)]
 pub(crate) struct Program {
     pub(super) root: Node,
-    /// How many nodes are `Remembered`.
+    /// How many nodes are `Memoized`.
     pub(super) memos: usize,
     pub(crate) uses_now: bool,
 }
@@ -27,18 +27,18 @@ pub(super) enum Node {
     /// A field by its index in the tables.
     Field(Box<Node>, u32),
     HasField(Box<Node>, u32),
-    /// The key of a map, or a field of a message whose type is known only now.
+    /// A map lookup, or a field of a message whose type is known only at run time.
     Member(Box<Node>, Box<Node>),
     HasMember(Box<Node>, Box<Node>),
-    /// A field that a loop would read again for each element. It depends on the variables of `loops` outer loops.
-    Remembered {
+    /// A loop-invariant field read, whose value is cached. It depends on the variables of `loops` outer loops.
+    Memoized {
         memo: usize,
         loops: usize,
         node: Box<Node>,
     },
     Index(Box<Node>, Box<Node>),
     List(Vec<Node>),
-    /// Each key stands before its value.
+    /// Keys and values alternate.
     Map(Vec<Node>),
     Not(Box<Node>),
     Negate(Box<Node>),
@@ -56,7 +56,7 @@ pub(super) enum Node {
     Loop(Box<Loop>),
 }
 
-/// A macro that goes through a list or the keys of a map.
+/// A comprehension macro over a list or the keys of a map.
 #[derive(Debug)]
 pub(super) struct Loop {
     pub(super) kind: LoopKind,
@@ -104,7 +104,7 @@ pub(super) enum Constant {
     Timestamp(i128),
     Duration(i128),
     Type(Box<str>),
-    /// The rules that a predefined rule stands in.
+    /// The value of `rules` in a predefined rule: the rules message that contains it.
     Message(u32, Bytes),
 }
 

@@ -88,7 +88,7 @@ pub(super) struct Signature {
     pub(super) name: &'static str,
     pub(super) function: Function,
     pub(super) style: Style,
-    /// The types of the operands, the target of a method first. A `|` stands between two ways to call it.
+    /// The operand types, the receiver of a method first. `|` separates overloads.
     operands: &'static str,
     result: &'static str,
 }
@@ -169,7 +169,7 @@ impl Signature {
         named(self.result)
     }
 
-    /// The ways to call it, for an error.
+    /// Lists the overloads, for an error.
     pub(super) fn usage(&self) -> String {
         let call = |way: &str| {
             let operands: Vec<&str> = way.split(' ').collect();

@@ -74,7 +74,7 @@ pub(super) fn is_zone(zone: &str) -> bool {
     offset(zone, 0).is_some()
 }
 
-/// How many seconds a zone is ahead of UTC at a time. The rules come with the binary, so every node has the same.
+/// A zone's UTC offset in seconds at a given time. The time zone database is compiled in, so all nodes agree.
 fn offset(zone: &str, seconds: i64) -> Option<i64> {
     zone_seconds(zone).or_else(|| {
         let zone = TimeZoneDatabase::bundled().get(zone).ok()?;

@@ -79,7 +79,7 @@ impl Type {
         matches!(self.plain(), Type::Int | Type::Uint | Type::Double)
     }
 
-    /// Whether a value of this type may stand where `wanted` is asked for.
+    /// Whether this type is assignable to `wanted`.
     pub(crate) fn fits(&self, wanted: &Type) -> bool {
         *self == Type::Dyn || self.plain() == wanted
     }
@@ -94,7 +94,7 @@ impl Type {
         }
     }
 
-    /// The type that has the values of both.
+    /// The least common supertype.
     pub(super) fn joined(&self, other: &Type) -> Type {
         match (self, other) {
             (a, b) if a == b => a.clone(),
@@ -104,7 +104,7 @@ impl Type {
         }
     }
 
-    /// How many lists and maps are inside each other.
+    /// The nesting depth of lists and maps.
     pub(super) fn depth(&self) -> u32 {
         match self {
             Type::List(inner) | Type::Map(_, inner) => 1 + inner.depth(),

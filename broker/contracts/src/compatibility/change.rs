@@ -4,7 +4,7 @@ use qwerq_core::options::{Direction, Level};
 
 use super::rule::Rule;
 
-/// What stops working, from the bytes upwards. What breaks the wire breaks everything above it.
+/// The layer that a change breaks, the lowest first. A break at one layer implies a break at all higher ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Layer {
     /// Binary payloads.
@@ -31,7 +31,7 @@ impl Breaks {
         Breaks { backward: Some(layer), forward: Some(layer) }
     }
 
-    /// Whether somebody breaks whom the rule of `level` and `direction` protects.
+    /// Whether a compatibility rule with this `level` and `direction` refuses the change.
     #[must_use]
     pub fn refused(&self, level: Level, direction: Direction) -> bool {
         let (backward, forward) = self.sides(level);
@@ -55,28 +55,27 @@ impl Breaks {
         (breaks(self.backward), breaks(self.forward))
     }
 
-    /// What breaks when this and `other` both happen.
+    /// Combines two results, keeping the lowest layer for each side.
     pub(super) fn with(self, other: Breaks) -> Breaks {
         let lowest = |a: Option<Layer>, b: Option<Layer>| a.into_iter().chain(b).min();
         Breaks { backward: lowest(self.backward, other.backward), forward: lowest(self.forward, other.forward) }
     }
 }
 
-/// A difference that matters to somebody.
+/// A difference between two versions that can affect clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     /// Which rule.
     pub rule: Rule,
-    /// Where: full name of the declaring message plus the field, enum plus value, or the type itself; of the old version, unless
-    /// something was added.
+    /// The full name of the field, enum value or type. It is the name in the old version, unless the definition was added.
     pub path: String,
     /// The declaration as it was; empty when there was none.
     pub before: String,
     /// The declaration as it is; empty when there is none.
     pub after: String,
-    /// Whom it breaks.
+    /// Which readers it breaks.
     pub breaks: Breaks,
-    /// The definition in the old version, or what it would stand in.
+    /// The symbol in the old version. For an added definition, the enclosing type.
     pub(super) old_symbol: String,
     /// The same in the new version.
     pub(super) new_symbol: String,

@@ -2,7 +2,7 @@
 
 use qwerq_proto::wire;
 
-/// What is said of a finding's clients; `None`: none is known.
+/// Describes the clients of a finding. `None`: it has no known client.
 pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
     let (mut hit, others): (Vec<_>, Vec<_>) = finding.clients.iter().partition(|client| client.breaks);
     let mut parts = Vec::new();
@@ -11,7 +11,7 @@ pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        // One that consumes for several groups is told once, as it was seen last.
+        // A client that consumes for several groups is listed once, with its most recent activity.
         let who = |client: &wire::FindingClient| (client.client.clone(), client.client_version.clone(), client.reads.clone());
         hit.sort_by_key(|client| (who(client), !client.connected, client.unseen_ms));
         hit.dedup_by_key(|client| who(client));

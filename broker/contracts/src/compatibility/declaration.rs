@@ -1,4 +1,4 @@
-//! A field as its author wrote it, near enough to be found: `repeated shop.Line lines = 3`.
+//! Formats a field's declaration approximately as in the .proto source: `repeated shop.Line lines = 3`.
 
 use super::oneof;
 use crate::descriptors::schema::{Field, FieldType, Label, LinkedFiles, Message};
@@ -14,7 +14,7 @@ pub(super) fn field(schema: &LinkedFiles, message: &Message, field: &Field) -> S
     let mut options = Vec::new();
     if let Some(default) = &field.default {
         options.push(match field.kind {
-            // Its line ends would break the line that it is told in. That of bytes is escaped already.
+            // A string default is escaped to keep the declaration on one line. A bytes default is escaped already.
             FieldType::String => format!("default = {default:?}"),
             FieldType::Bytes => format!("default = \"{default}\""),
             _ => format!("default = {default}"),

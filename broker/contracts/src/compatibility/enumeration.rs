@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use super::change::{Breaks, Layer};
 use super::reserved::Numbers;
 use super::rule::Rule;
-use super::walk::Walk;
+use super::walk::{ChangeText, SchemaWalk, Symbols};
 use crate::descriptors::schema::Enum;
 
 /// Number -> names, in the order of the file: the first is the one that JSON writes.
@@ -19,8 +19,8 @@ fn by_number(enumeration: &Enum) -> ByNumber<'_> {
     values
 }
 
-/// The new version of an enum, with what is asked of it for each value of the old one.
-struct Newer<'a> {
+/// The new version of an enum, indexed for looking up the old version's values.
+struct NewEnum<'a> {
     enumeration: &'a Enum,
     /// Number of the first value of each name.
     numbers: HashMap<&'a str, i32>,
@@ -28,9 +28,9 @@ struct Newer<'a> {
     reserved_names: HashSet<&'a str>,
 }
 
-impl<'a> Newer<'a> {
-    fn new(enumeration: &'a Enum) -> Newer<'a> {
-        Newer {
+impl<'a> NewEnum<'a> {
+    fn new(enumeration: &'a Enum) -> NewEnum<'a> {
+        NewEnum {
             enumeration,
             numbers: enumeration.values.iter().rev().map(|value| (value.name.as_str(), value.number)).collect(),
             reserved_numbers: Numbers::of_enum(&enumeration.reserved_ranges),
@@ -39,33 +39,35 @@ impl<'a> Newer<'a> {
     }
 }
 
-pub(super) fn compare(walk: &mut Walk<'_>, old: u32, new: u32) {
+pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: u32, new: u32) {
     let (old, new) = (walk.old_enum(old), walk.new_enum(new));
-    let (before, after, newer) = (by_number(old), by_number(new), Newer::new(new));
+    let (before, after, newer) = (by_number(old), by_number(new), NewEnum::new(new));
     for (&number, names) in &before {
         match after.get(&number) {
-            Some(now) => same_number(walk, old, &newer, number, (names, now)),
+            Some(now) => same_number(walk, old, &newer, number, names, now),
             None => names.iter().for_each(|name| removed(walk, old, &newer, number, name)),
         }
     }
-    let symbols = (old.full_name.as_str(), new.full_name.as_str());
+    let symbols = Symbols { old: old.full_name.as_str(), new: new.full_name.as_str() };
     if old.closed != new.closed {
         let word = |enumeration: &Enum| if enumeration.closed { "closed" } else { "open" }.to_owned();
-        walk.add(Rule::EnumOpennessChanged, &old.full_name, (word(old), word(new)), Breaks::both(Layer::Source), symbols);
+        let declarations = ChangeText { before: word(old), after: word(new) };
+        walk.add(Rule::EnumOpennessChanged, &old.full_name, declarations, Breaks::both(Layer::Source), symbols);
     }
     if old.closed {
         for (&number, names) in after.iter().filter(|(number, _)| !before.contains_key(number)) {
-            let (path, added) = (format!("{}.{}", new.full_name, names[0]), (String::new(), declaration(names[0], number)));
-            walk.add(Rule::ClosedEnumValueAdded, &path, added, Breaks::NOTHING, (&old.full_name, &path));
+            let path = format!("{}.{}", new.full_name, names[0]);
+            let added = ChangeText { before: String::new(), after: declaration(names[0], number) };
+            walk.add(Rule::ClosedEnumValueAdded, &path, added, Breaks::NOTHING, Symbols { old: &old.full_name, new: &path });
         }
     }
     let released = Numbers::of_enum(&old.reserved_ranges).minus(&newer.reserved_numbers);
     if !released.is_empty() {
-        let declarations = (format!("reserved {released}"), String::new());
+        let declarations = ChangeText { before: format!("reserved {released}"), after: String::new() };
         walk.add(Rule::ReservedNumberReleased, &old.full_name, declarations, Breaks::both(Layer::Wire), symbols);
     }
     for name in old.reserved_names.iter().filter(|name| !newer.reserved_names.contains(name.as_str())) {
-        let declarations = (format!("reserved \"{name}\""), String::new());
+        let declarations = ChangeText { before: format!("reserved \"{name}\""), after: String::new() };
         walk.add(Rule::ReservedNameReleased, &old.full_name, declarations, Breaks::both(Layer::Json), symbols);
     }
 }
@@ -74,8 +76,8 @@ fn declaration(name: &str, number: i32) -> String {
     format!("{name} = {number}")
 }
 
-/// The number is in both: whoever reads JSON looks for the names.
-fn same_number(walk: &mut Walk<'_>, old: &Enum, newer: &Newer<'_>, number: i32, (before, after): (&[&str], &[&str])) {
+/// Compares the names of a number that both versions have. JSON readers depend on the names.
+fn same_number(walk: &mut SchemaWalk<'_>, old: &Enum, newer: &NewEnum<'_>, number: i32, before: &[&str], after: &[&str]) {
     let new = newer.enumeration;
     let still_there: HashSet<&str> = after.iter().copied().collect();
     let mut gone = false;
@@ -88,19 +90,20 @@ fn same_number(walk: &mut Walk<'_>, old: &Enum, newer: &Newer<'_>, number: i32, 
             None => (Rule::EnumValueRenamed, Layer::Json, declaration(after[0], number)),
         };
         let new_symbol = format!("{}.{}", new.full_name, moved.map_or(after[0], |_| name));
-        walk.add(rule, &path, (declaration(name, number), now), Breaks::both(layer), (&path, &new_symbol));
+        let declarations = ChangeText { before: declaration(name, number), after: now };
+        walk.add(rule, &path, declarations, Breaks::both(layer), Symbols { old: &path, new: &new_symbol });
     }
     if !gone && !before.contains(&after[0]) {
-        // New writers say a name in JSON that old readers do not know; the old name is still read.
+        // New writers emit a JSON name that old readers do not know. New readers still accept the old name.
         let path = format!("{}.{}", old.full_name, before[0]);
         let new_symbol = format!("{}.{}", new.full_name, after[0]);
         let breaks = Breaks { backward: None, forward: Some(Layer::Json) };
-        let declarations = (declaration(before[0], number), declaration(after[0], number));
-        walk.add(Rule::EnumValueRenamed, &path, declarations, breaks, (&path, &new_symbol));
+        let declarations = ChangeText { before: declaration(before[0], number), after: declaration(after[0], number) };
+        walk.add(Rule::EnumValueRenamed, &path, declarations, breaks, Symbols { old: &path, new: &new_symbol });
     }
 }
 
-fn removed(walk: &mut Walk<'_>, old: &Enum, newer: &Newer<'_>, number: i32, name: &str) {
+fn removed(walk: &mut SchemaWalk<'_>, old: &Enum, newer: &NewEnum<'_>, number: i32, name: &str) {
     let new = newer.enumeration;
     let path = format!("{}.{name}", old.full_name);
     let moved = newer.numbers.get(name);
@@ -115,5 +118,6 @@ fn removed(walk: &mut Walk<'_>, old: &Enum, newer: &Newer<'_>, number: i32, name
     };
     let after = moved.map(|number| declaration(name, *number)).unwrap_or_default();
     let new_symbol = moved.map_or_else(|| new.full_name.clone(), |_| format!("{}.{name}", new.full_name));
-    walk.add(rule, &path, (declaration(name, number), after), Breaks::both(layer), (&path, &new_symbol));
+    let declarations = ChangeText { before: declaration(name, number), after };
+    walk.add(rule, &path, declarations, Breaks::both(layer), Symbols { old: &path, new: &new_symbol });
 }

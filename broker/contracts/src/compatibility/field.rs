@@ -1,17 +1,17 @@
-//! Compares two fields of one number.
+//! Compares two fields that have the same number.
 
 use super::change::{Breaks, Layer};
-use super::message::Newer;
+use super::message::NewMessage;
 use super::rule::Rule;
 use super::scalar;
-use super::walk::{Pair, Walk};
+use super::walk::{ChangeText, Pair, SchemaWalk, Symbols};
 use super::{declaration, oneof};
 use crate::canonical::{canonical_default, default_json_name};
 use crate::descriptors::schema::{Field, FieldType, Label, LinkedFiles, Message};
 use crate::editions::Presence;
 use crate::raw_fields::varint;
 
-/// New readers refuse what old writers left out; to old readers the field is nothing new.
+/// New readers reject old messages that lack the field. Old readers are affected only in generated code.
 pub(super) const REQUIRED_ADDED: Breaks = Breaks { backward: Some(Layer::Wire), forward: Some(Layer::Source) };
 
 /// Old readers refuse what new writers may leave out.
@@ -31,7 +31,7 @@ pub(super) fn path(schema: &LinkedFiles, message: &Message, field: &Field) -> St
     }
 }
 
-/// What the authors' file calls a message: its full name, or the field of the map whose entries it is.
+/// A message's name in the .proto source: its full name, or for a map entry the name of the map field.
 pub(super) fn symbol(schema: &LinkedFiles, message: &Message) -> String {
     let parent = message.full_name.rsplit_once('.').and_then(|(parent, _)| schema.find_message(parent)).filter(|_| message.map_entry);
     let is_entry = |kind| matches!(kind, FieldType::Message(target) if schema.message(target).full_name == message.full_name);
@@ -42,7 +42,7 @@ pub(super) fn symbol(schema: &LinkedFiles, message: &Message) -> String {
     map.unwrap_or_else(|| message.full_name.clone())
 }
 
-/// How often a field may stand in a message.
+/// Whether a field is singular, repeated or a map.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cardinality {
     Singular,
@@ -67,63 +67,68 @@ pub(super) fn has_presence(field: &Field) -> bool {
             || matches!(field.kind, FieldType::Message(_) | FieldType::Group(_)))
 }
 
-/// A change of one field is said with these.
-struct Spot<'a> {
+/// The old and the new version of one field, with what is needed to report a change.
+struct FieldPair<'a> {
     old: &'a Message,
-    new: &'a Newer<'a>,
+    new: &'a NewMessage<'a>,
     before: &'a Field,
     after: &'a Field,
     path: String,
     new_symbol: String,
 }
 
-impl Spot<'_> {
-    fn add(&self, walk: &mut Walk<'_>, rule: Rule, breaks: Breaks) {
-        let declarations =
-            (declaration::field(walk.old, self.old, self.before), declaration::field(walk.new, self.new.message, self.after));
-        walk.add(rule, &self.path, declarations, breaks, (&self.path, &self.new_symbol));
+impl FieldPair<'_> {
+    fn add(&self, walk: &mut SchemaWalk<'_>, rule: Rule, breaks: Breaks) {
+        let declarations = ChangeText {
+            before: declaration::field(walk.old, self.old, self.before),
+            after: declaration::field(walk.new, self.new.message, self.after),
+        };
+        walk.add(rule, &self.path, declarations, breaks, Symbols { old: &self.path, new: &self.new_symbol });
     }
 }
 
-pub(super) fn compare(walk: &mut Walk<'_>, old: &Message, new: &Newer<'_>, before: &Field, after: &Field) {
-    let spot = Spot { old, new, before, after, path: path(walk.old, old, before), new_symbol: path(walk.new, new.message, after) };
-    if names(walk, &spot) {
-        // The name stands for another number now, which says more than what this number became.
+pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &NewMessage<'_>, before: &Field, after: &Field) {
+    let pair = FieldPair { old, new, before, after, path: path(walk.old, old, before), new_symbol: path(walk.new, new.message, after) };
+    if names(walk, &pair) {
+        // The name moved to another number. That finding supersedes other changes of this number.
         return;
     }
     let (was, is) = (cardinality(walk.old, before), cardinality(walk.new, after));
     if was == is {
-        requirement(walk, &spot);
+        requirement(walk, &pair);
     } else {
         let repeated_messages = was != Cardinality::Singular
             && is != Cardinality::Singular
             && matches!((before.kind, after.kind), (FieldType::Message(_), FieldType::Message(_)));
         // A map is a repeated message on the wire, and an object in JSON.
         let layer = if repeated_messages { Layer::Json } else { Layer::Wire };
-        spot.add(walk, Rule::FieldCardinalityChanged, Breaks::both(layer));
+        pair.add(walk, Rule::FieldCardinalityChanged, Breaks::both(layer));
     }
-    types(walk, &spot, (before.kind, after.kind));
-    default(walk, &spot);
+    types(walk, &pair, before.kind, after.kind);
+    default(walk, &pair);
     let jstype = |field: &Field| varint(&field.options, JSTYPE_OPTION).unwrap_or(0);
     if jstype(before) != jstype(after) {
-        spot.add(walk, Rule::JsTypeChanged, Breaks::both(Layer::Source));
+        pair.add(walk, Rule::JsTypeChanged, Breaks::both(Layer::Source));
     }
 }
 
-/// Whether the field is one whose name moved to another number.
-fn names(walk: &mut Walk<'_>, spot: &Spot<'_>) -> bool {
-    let (before, after) = (spot.before, spot.after);
+/// Compares the field's name and JSON name. Returns whether the name moved to another number.
+fn names(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>) -> bool {
+    let (before, after) = (pair.before, pair.after);
     if before.name != after.name {
-        let moved = spot.new.named(&before.name);
+        let moved = pair.new.named(&before.name);
         if let Some(moved) = moved {
-            let declarations = (declaration::field(walk.old, spot.old, before), declaration::field(walk.new, spot.new.message, moved));
-            let symbol = path(walk.new, spot.new.message, moved);
-            walk.add(Rule::FieldRenumbered, &spot.path, declarations, Breaks::both(Layer::Wire), (&spot.path, &symbol));
+            let declarations = ChangeText {
+                before: declaration::field(walk.old, pair.old, before),
+                after: declaration::field(walk.new, pair.new.message, moved),
+            };
+            let symbol = path(walk.new, pair.new.message, moved);
+            walk.add(Rule::FieldRenumbered, &pair.path, declarations, Breaks::both(Layer::Wire), Symbols { old: &pair.path, new: &symbol });
             return true;
         }
-        spot.add(walk, Rule::FieldRenamed, Breaks::both(Layer::Json));
+        pair.add(walk, Rule::FieldRenamed, Breaks::both(Layer::Json));
     } else if json_name(before) != json_name(after) {
-        spot.add(walk, Rule::JsonNameChanged, Breaks::both(Layer::Json));
+        pair.add(walk, Rule::JsonNameChanged, Breaks::both(Layer::Json));
     }
     false
 }
@@ -133,56 +138,56 @@ fn json_name(field: &Field) -> String {
     field.json_name.clone().filter(|_| !field.name.contains('.')).unwrap_or_else(|| default_json_name(&field.name))
 }
 
-fn requirement(walk: &mut Walk<'_>, spot: &Spot<'_>) {
-    match (spot.before.label, spot.after.label) {
-        (Label::Required, Label::Optional) => spot.add(walk, Rule::RequiredRemoved, REQUIRED_REMOVED),
-        (Label::Optional, Label::Required) => spot.add(walk, Rule::RequiredAdded, REQUIRED_ADDED),
+fn requirement(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>) {
+    match (pair.before.label, pair.after.label) {
+        (Label::Required, Label::Optional) => pair.add(walk, Rule::RequiredRemoved, REQUIRED_REMOVED),
+        (Label::Optional, Label::Required) => pair.add(walk, Rule::RequiredAdded, REQUIRED_ADDED),
         (Label::Optional, Label::Optional) => {
             let in_oneof = |message, field| oneof::of(message, field).is_some();
             // A field that enters or leaves a oneof is reported as that.
-            let moved = in_oneof(spot.old, spot.before) != in_oneof(spot.new.message, spot.after);
-            let messages = matches!(spot.before.kind, FieldType::Message(_) | FieldType::Group(_))
-                || matches!(spot.after.kind, FieldType::Message(_) | FieldType::Group(_));
-            if !moved && !messages && has_presence(spot.before) != has_presence(spot.after) {
-                spot.add(walk, Rule::PresenceChanged, Breaks::both(Layer::Source));
+            let moved = in_oneof(pair.old, pair.before) != in_oneof(pair.new.message, pair.after);
+            let messages = matches!(pair.before.kind, FieldType::Message(_) | FieldType::Group(_))
+                || matches!(pair.after.kind, FieldType::Message(_) | FieldType::Group(_));
+            if !moved && !messages && has_presence(pair.before) != has_presence(pair.after) {
+                pair.add(walk, Rule::PresenceChanged, Breaks::both(Layer::Source));
             }
         }
         _ => {}
     }
 }
 
-fn types(walk: &mut Walk<'_>, spot: &Spot<'_>, (before, after): (FieldType, FieldType)) {
+fn types(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>, before: FieldType, after: FieldType) {
     match (before, after) {
         (FieldType::Message(old), FieldType::Message(new)) if walk.old_message(old).map_entry && walk.new_message(new).map_entry => {
-            // Key and value stand in the map's own declaration.
+            // Changes of key and value are reported on the map field.
             let kind = |entry: &Message, number| entry.field(number).map(|field| field.kind);
             let (old, new) = (walk.old_message(old), walk.new_message(new));
             for (before, after) in [1, 2].into_iter().filter_map(|number| kind(old, number).zip(kind(new, number))) {
-                types(walk, spot, (before, after));
+                types(walk, pair, before, after);
             }
         }
         (FieldType::Message(old), FieldType::Message(new)) | (FieldType::Group(old), FieldType::Group(new)) => {
-            walk.pair(Pair::Messages(old, new), &spot.path, (&spot.path, &spot.new_symbol));
+            walk.pair(Pair::Messages(old, new), &pair.path, Symbols { old: &pair.path, new: &pair.new_symbol });
         }
         (FieldType::Enum(old), FieldType::Enum(new)) => {
-            walk.pair(Pair::Enums(old, new), &spot.path, (&spot.path, &spot.new_symbol));
+            walk.pair(Pair::Enums(old, new), &pair.path, Symbols { old: &pair.path, new: &pair.new_symbol });
         }
         _ => {
             if let Some((rule, breaks)) = scalar::type_change(before, after) {
-                spot.add(walk, rule, breaks);
+                pair.add(walk, rule, breaks);
             }
             if let Some(rule) = scalar::type_warning(before, after) {
-                spot.add(walk, rule, Breaks::NOTHING);
+                pair.add(walk, rule, Breaks::NOTHING);
             }
         }
     }
 }
 
-fn default(walk: &mut Walk<'_>, spot: &Spot<'_>) {
+fn default(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>) {
     let value = |field: &Field| field.default.as_deref().map(|text| canonical_default(field.kind, text));
-    let (before, after) = (value(spot.before), value(spot.after));
-    let same_type = std::mem::discriminant(&spot.before.kind) == std::mem::discriminant(&spot.after.kind);
-    if same_type && before != after && spot.before.label == Label::Optional && spot.after.label == Label::Optional {
-        spot.add(walk, Rule::DefaultChanged, Breaks::both(Layer::Wire));
+    let (before, after) = (value(pair.before), value(pair.after));
+    let same_type = std::mem::discriminant(&pair.before.kind) == std::mem::discriminant(&pair.after.kind);
+    if same_type && before != after && pair.before.label == Label::Optional && pair.after.label == Label::Optional {
+        pair.add(walk, Rule::DefaultChanged, Breaks::both(Layer::Wire));
     }
 }

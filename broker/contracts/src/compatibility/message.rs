@@ -9,24 +9,24 @@ use super::oneof;
 use super::reserved::Numbers;
 use super::rule::Rule;
 use super::stricter;
-use super::walk::Walk;
+use super::walk::{ChangeText, SchemaWalk, Symbols};
 use crate::descriptors::schema::{Field, Label, Message};
 use crate::raw_fields::flag;
 
 /// `message_set_wire_format` in MessageOptions.
 const MESSAGE_SET_OPTION: u32 = 1;
 
-/// The new version of a message, with what is asked of it for each field of the old one.
-pub(super) struct Newer<'a> {
+/// The new version of a message, indexed for looking up the old version's fields.
+pub(super) struct NewMessage<'a> {
     pub(super) message: &'a Message,
     by_name: HashMap<&'a str, &'a Field>,
     reserved_numbers: Numbers,
     reserved_names: HashSet<&'a str>,
 }
 
-impl<'a> Newer<'a> {
-    fn new(message: &'a Message) -> Newer<'a> {
-        Newer {
+impl<'a> NewMessage<'a> {
+    fn new(message: &'a Message) -> NewMessage<'a> {
+        NewMessage {
             message,
             by_name: message.all_fields().map(|field| (field.name.as_str(), field)).collect(),
             reserved_numbers: Numbers::of_message(&message.reserved_ranges),
@@ -40,10 +40,10 @@ impl<'a> Newer<'a> {
     }
 }
 
-pub(super) fn compare(walk: &mut Walk<'_>, old: u32, new: u32) {
+pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: u32, new: u32) {
     let (old, new) = (walk.old_message(old), walk.new_message(new));
     json_form(walk, old, new);
-    let (before, after, newer) = (by_number(old), by_number(new), Newer::new(new));
+    let (before, after, newer) = (by_number(old), by_number(new), NewMessage::new(new));
     for (number, field) in &before {
         match after.get(number) {
             Some(now) => field::compare(walk, old, &newer, field, now),
@@ -53,8 +53,9 @@ pub(super) fn compare(walk: &mut Walk<'_>, old: u32, new: u32) {
     for (number, after) in after.iter().filter(|(_, field)| field.label == Label::Required) {
         if !before.contains_key(number) {
             let path = field::path(walk.new, new, after);
-            let declarations = (String::new(), declaration::field(walk.new, new, after));
-            walk.add(Rule::RequiredAdded, &path, declarations, field::REQUIRED_ADDED, (&field::symbol(walk.old, old), &path));
+            let declarations = ChangeText { before: String::new(), after: declaration::field(walk.new, new, after) };
+            let symbols = Symbols { old: &field::symbol(walk.old, old), new: &path };
+            walk.add(Rule::RequiredAdded, &path, declarations, field::REQUIRED_ADDED, symbols);
         }
     }
     oneof::compare(walk, old, new);
@@ -64,7 +65,8 @@ pub(super) fn compare(walk: &mut Walk<'_>, old: u32, new: u32) {
     if set(old) != set(new) {
         let word = |message: &Message| format!("message_set_wire_format = {}", set(message));
         let breaks = Breaks::both(Layer::Wire);
-        walk.add(Rule::MessageSetChanged, &old.full_name, (word(old), word(new)), breaks, (&old.full_name, &new.full_name));
+        let declarations = ChangeText { before: word(old), after: word(new) };
+        walk.add(Rule::MessageSetChanged, &old.full_name, declarations, breaks, Symbols { old: &old.full_name, new: &new.full_name });
     }
 }
 
@@ -72,8 +74,8 @@ fn by_number(message: &Message) -> BTreeMap<u32, &Field> {
     message.all_fields().map(|field| (field.number, field)).collect()
 }
 
-/// A field of that number is gone.
-fn removed(walk: &mut Walk<'_>, old: &Message, newer: &Newer<'_>, field: &Field) {
+/// Reports a field whose number the new version lacks.
+fn removed(walk: &mut SchemaWalk<'_>, old: &Message, newer: &NewMessage<'_>, field: &Field) {
     let new = newer.message;
     let path = field::path(walk.old, old, field);
     let before = declaration::field(walk.old, old, field);
@@ -90,27 +92,27 @@ fn removed(walk: &mut Walk<'_>, old: &Message, newer: &Newer<'_>, field: &Field)
     let after = renumbered.map(|other| declaration::field(walk.new, new, other)).unwrap_or_default();
     let new_symbol = renumbered.map_or_else(|| field::symbol(walk.new, new), |other| field::path(walk.new, new, other));
     if field.label == Label::Required {
-        let declarations = (before.clone(), after.clone());
-        walk.add(Rule::RequiredRemoved, &path, declarations, field::REQUIRED_REMOVED, (&path, &new_symbol));
+        let declarations = ChangeText { before: before.clone(), after: after.clone() };
+        walk.add(Rule::RequiredRemoved, &path, declarations, field::REQUIRED_REMOVED, Symbols { old: &path, new: &new_symbol });
     }
-    walk.add(rule, &path, (before, after), Breaks::both(layer), (&path, &new_symbol));
+    walk.add(rule, &path, ChangeText { before, after }, Breaks::both(layer), Symbols { old: &path, new: &new_symbol });
 }
 
-fn reservations(walk: &mut Walk<'_>, old: &Message, newer: &Newer<'_>) {
+fn reservations(walk: &mut SchemaWalk<'_>, old: &Message, newer: &NewMessage<'_>) {
     let new = newer.message;
-    let symbols = (old.full_name.as_str(), new.full_name.as_str());
+    let symbols = Symbols { old: old.full_name.as_str(), new: new.full_name.as_str() };
     let released = Numbers::of_message(&old.reserved_ranges).minus(&newer.reserved_numbers);
     if !released.is_empty() {
-        let declarations = (format!("reserved {released}"), String::new());
+        let declarations = ChangeText { before: format!("reserved {released}"), after: String::new() };
         walk.add(Rule::ReservedNumberReleased, &old.full_name, declarations, Breaks::both(Layer::Wire), symbols);
     }
     for name in old.reserved_names.iter().filter(|name| !newer.reserved_names.contains(name.as_str())) {
-        let declarations = (format!("reserved \"{name}\""), String::new());
+        let declarations = ChangeText { before: format!("reserved \"{name}\""), after: String::new() };
         walk.add(Rule::ReservedNameReleased, &old.full_name, declarations, Breaks::both(Layer::Json), symbols);
     }
     let gone = Numbers::of_message(&old.extension_ranges).minus(&Numbers::of_message(&new.extension_ranges));
     if !gone.is_empty() {
-        let declarations = (format!("extensions {gone}"), String::new());
+        let declarations = ChangeText { before: format!("extensions {gone}"), after: String::new() };
         walk.add(Rule::ExtensionRangeRemoved, &old.full_name, declarations, Breaks::both(Layer::Source), symbols);
     }
 }
@@ -138,9 +140,10 @@ fn has_own_json(message: &Message) -> bool {
     message.full_name.strip_prefix("google.protobuf.").is_some_and(|name| name == "Value" || OWN_JSON.contains(&name))
 }
 
-fn json_form(walk: &mut Walk<'_>, old: &Message, new: &Message) {
+fn json_form(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
     if old.full_name != new.full_name && (has_own_json(old) || has_own_json(new)) {
-        let names = (old.full_name.clone(), new.full_name.clone());
-        walk.add(Rule::JsonFormChanged, &old.full_name, names, Breaks::both(Layer::Json), (&old.full_name, &new.full_name));
+        let names = ChangeText { before: old.full_name.clone(), after: new.full_name.clone() };
+        let symbols = Symbols { old: &old.full_name, new: &new.full_name };
+        walk.add(Rule::JsonFormChanged, &old.full_name, names, Breaks::both(Layer::Json), symbols);
     }
 }

@@ -1,8 +1,9 @@
 //! Compatibility: what differs between two versions of a contract, and whom it breaks.
 //!
-//! Pure functions over linked descriptor sets: `walk` pairs the types that the two contracts reach, `message`, `field`, `oneof` and
-//! `enumeration` compare a pair, `stricter` their value rules, `scalar` holds the table of types, `place` finds the lines in the authors' files, `reads` who notices a change;
-//! `verdict` holds it all against a rule. Which rule a queue has and what is done about a break is decided elsewhere. docs/compatibility.md is the reference of the rules.
+//! Pure functions over linked descriptor sets. `walk` pairs the types that the two contracts reach. `message`, `field`, `oneof` and
+//! `enumeration` compare a pair, and `stricter` compares its value rules. `scalar` has the table of type changes, `source_locations` finds
+//! source lines, and `reads` finds the affected clients. `verdict` applies a queue's compatibility rule to the changes; the broker decides
+//! what to do about a break. docs/compatibility.md is the reference of the rules.
 
 mod change;
 mod clients;
@@ -11,11 +12,11 @@ mod enumeration;
 mod field;
 mod message;
 mod oneof;
-mod place;
 mod reads;
 mod reserved;
 mod rule;
 mod scalar;
+mod source_locations;
 mod stricter;
 mod verdict;
 mod walk;
@@ -26,9 +27,9 @@ use bytes::Bytes;
 
 pub use self::{
     change::{Breaks, Change, Layer},
-    place::{Place, Places},
     reads::Reader,
     rule::Rule,
+    source_locations::{SourceLocation, SourceLocations},
     verdict::{Candidate, Verdict, describe, is_break, is_stricter_rule},
 };
 use crate::SchemaError;
@@ -71,10 +72,10 @@ impl Version {
         self.rules.get_or_init(|| RulesOfVersion::of(&self.schema, &self.raw_files, &roots))
     }
 
-    /// The lines of this version's definitions in its authors' files.
+    /// The source locations of this version's definitions.
     #[must_use]
-    pub fn places(&self) -> Places {
-        Places::read(&self.raw_files)
+    pub fn places(&self) -> SourceLocations {
+        SourceLocations::read(&self.raw_files)
     }
 }
 
@@ -87,15 +88,15 @@ pub fn compare(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaError>
 }
 
 impl Change {
-    /// The definition in the old version, or what an added one stands in.
+    /// The source location in the old version. For an added definition, that of the enclosing type.
     #[must_use]
-    pub fn old_place(&self, places: &Places) -> Option<Place> {
+    pub fn old_place(&self, places: &SourceLocations) -> Option<SourceLocation> {
         places.of(&self.old_symbol)
     }
 
-    /// The definition in the new version, or what a removed one stood in.
+    /// The source location in the new version. For a removed definition, that of the enclosing type.
     #[must_use]
-    pub fn new_place(&self, places: &Places) -> Option<Place> {
+    pub fn new_place(&self, places: &SourceLocations) -> Option<SourceLocation> {
         places.of(&self.new_symbol)
     }
 }

@@ -1,6 +1,6 @@
 //! Compares which fields of a message exclude each other.
 //!
-//! Names of oneofs are not on the wire: what counts is which fields may be set together. A synthetic oneof is none.
+//! Oneof names are not on the wire, so only which fields may be set together matters. Synthetic oneofs are ignored.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -8,7 +8,7 @@ use super::change::{Breaks, Layer};
 use super::declaration;
 use super::field;
 use super::rule::Rule;
-use super::walk::Walk;
+use super::walk::{ChangeText, SchemaWalk, Symbols};
 use crate::descriptors::schema::{Field, Label, Message};
 
 /// The real oneof of a field.
@@ -23,7 +23,7 @@ struct Shared<'a> {
     after: &'a Field,
 }
 
-pub(super) fn compare(walk: &mut Walk<'_>, old: &Message, new: &Message) {
+pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
     if old.oneofs.iter().chain(&new.oneofs).all(|oneof| oneof.synthetic) {
         return;
     }
@@ -46,7 +46,8 @@ pub(super) fn compare(walk: &mut Walk<'_>, old: &Message, new: &Message) {
     for (at, each) in shared.iter().enumerate() {
         let path = field::path(walk.old, old, each.before);
         let new_symbol = field::path(walk.new, new, each.after);
-        let declarations = || (declaration::field(walk.old, old, each.before), declaration::field(walk.new, new, each.after));
+        let declarations =
+            || ChangeText { before: declaration::field(walk.old, old, each.before), after: declaration::field(walk.new, new, each.after) };
         let (rule, breaks) = if joined.contains(&at) {
             (Rule::OneofJoined, Breaks { backward: Some(Layer::Wire), forward: Some(Layer::Source) })
         } else if left.contains(&at) {
@@ -57,12 +58,12 @@ pub(super) fn compare(walk: &mut Walk<'_>, old: &Message, new: &Message) {
             continue;
         };
         let declarations = declarations();
-        walk.add(rule, &path, declarations, breaks, (&path, &new_symbol));
+        walk.add(rule, &path, declarations, breaks, Symbols { old: &path, new: &new_symbol });
     }
 }
 
-/// Of each group by `here`, the fields that come from another place by `there` than the rest. When none of them were together
-/// before, all of them are strays.
+/// Groups the fields by their oneof in `here`, and returns those whose oneof in `there` differs from that of the rest of their group. If no
+/// member of a group has a oneof in `there`, it returns the whole group.
 fn strays<'a>(
     shared: &[Shared<'a>],
     here: impl Fn(&Shared<'a>) -> Option<&'a str>,
@@ -83,7 +84,7 @@ fn strays<'a>(
         let home = if origins.contains_key(name) {
             Some(name)
         } else {
-            // The first of the largest ones.
+            // The oneof with the most members. The lowest name breaks a tie.
             origins.iter().max_by_key(|(name, count)| (**count, std::cmp::Reverse(**name))).map(|(name, _)| *name)
         };
         let together = home.is_some() && members.iter().all(|at| there(&shared[*at]) == home);

@@ -1,7 +1,7 @@
 //! What a client reads of a contract, and which changes it notices.
 //!
-//! A client names fields by paths from the message, and a path stands for all that is below it. Changes are named by where they are declared,
-//! so the paths are followed through the types of the version that the client was made for.
+//! A client declares field paths, and a path includes all fields below it. Changes are named by their declaration, so the paths are
+//! resolved through the types of the client's contract version.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -24,7 +24,7 @@ pub struct Reader {
     pub fields: Option<Vec<String>>,
 }
 
-/// What is read below a place.
+/// A tree of the field paths that a client reads.
 #[derive(Debug)]
 enum Part {
     All,
@@ -89,7 +89,7 @@ impl Read {
     }
 
     fn message(&mut self, schema: &LinkedFiles, root: u32, part: &Part) {
-        // Types may refer to themselves over any number of steps, so what is read as a whole is not followed by recursion.
+        // Types can be recursive, so messages that are read completely go on a work list.
         let mut whole = Vec::new();
         match part {
             Part::Some(parts)
@@ -109,7 +109,7 @@ impl Read {
                     }
                 }
             }
-            // Whoever names what is not there may read anything.
+            // A client that names an unknown field is assumed to read everything.
             _ => whole.push(root),
         }
         while let Some(index) = whole.pop() {
@@ -139,7 +139,7 @@ impl Read {
     pub(super) fn notices(&self, change: &Change) -> bool {
         let symbol = change.old_symbol.as_str();
         if let Some(&whole) = self.declared.get(symbol) {
-            // What a type has become is told by its parts too, and what was added to a message matters to whoever reads all of it.
+            // A renamed or replaced type is also reported by field. A change to a whole message affects only clients that read all of it.
             let by_parts = matches!(change.rule, Rule::TypeRenamed | Rule::MessageTypeReplaced) || change.is_about_message();
             return whole || !by_parts;
         }
@@ -148,7 +148,7 @@ impl Read {
     }
 }
 
-/// The type of a map's values; of every other field its own.
+/// The value type of a map. Any other type is returned unchanged.
 fn value_of(schema: &LinkedFiles, kind: FieldType) -> FieldType {
     match kind {
         FieldType::Message(target) if schema.message(target).map_entry => schema.message(target).field(2).map_or(kind, |value| value.kind),
@@ -156,7 +156,7 @@ fn value_of(schema: &LinkedFiles, kind: FieldType) -> FieldType {
     }
 }
 
-/// By its name, as JSON and TypeScript have it, by its extension's in brackets, or by its oneof's.
+/// Whether `name` is the field's name, its JSON (and TypeScript) name, its extension name in brackets, or the name of its oneof.
 fn is_called(schema: &LinkedFiles, message: u32, field: &Field, name: &str) -> bool {
     let bare = name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name);
     let is_json_name = || match &field.json_name {
@@ -178,7 +178,7 @@ fn leads(schema: &LinkedFiles, message: u32, steps: &[&str]) -> bool {
 }
 
 impl Version {
-    /// The first of the paths that leads to no field of the message; whoever names it is taken to read everything.
+    /// The first path that resolves to no field of the message. A client that declares it is assumed to read everything.
     #[must_use]
     pub fn unknown_field<'a>(&self, paths: &'a [String]) -> Option<&'a str> {
         paths.iter().map(String::as_str).find(|path| !leads(&self.schema, self.message, &steps(path)))

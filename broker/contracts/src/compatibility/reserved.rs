@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::descriptor_proto::Range;
 
-/// Inclusive ranges, ordered and apart from each other.
+/// Sorted, disjoint, inclusive ranges.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Numbers(Vec<(i64, i64)>);
 
@@ -41,7 +41,7 @@ impl Numbers {
         self.0.is_empty()
     }
 
-    /// What is in these and not in `other`.
+    /// The set difference.
     pub(super) fn minus(&self, other: &Numbers) -> Numbers {
         let mut rest = Vec::new();
         for &(start, end) in &self.0 {

@@ -6,7 +6,7 @@ use std::fmt;
 
 macro_rules! rules {
     ($($name:ident = $id:literal, $what:literal, $instead:literal;)*) => {
-        /// A change of a contract that somebody may not survive.
+        /// A kind of contract change that can break clients.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Rule {
             $(#[doc = $what] $name,)*
@@ -28,7 +28,7 @@ macro_rules! rules {
                 match self { $(Rule::$name => $what,)* }
             }
 
-            /// How to reach the same without breaking anybody.
+            /// A compatible alternative to the change.
             #[must_use]
             pub fn instead(self) -> &'static str {
                 match self { $(Rule::$name => $instead,)* }

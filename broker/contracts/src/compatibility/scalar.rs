@@ -6,7 +6,7 @@ use super::change::{Breaks, Layer};
 use super::rule::Rule;
 use crate::descriptors::schema::FieldType;
 
-/// Types of one group read each other's bytes.
+/// Types in the same group are wire-compatible.
 #[derive(PartialEq, Eq)]
 enum WireGroup {
     /// A plain varint.
@@ -77,7 +77,7 @@ pub(super) fn type_change(old: FieldType, new: FieldType) -> Option<(Rule, Break
         return Some((Rule::FieldTypeIncompatible, Breaks::both(Layer::Wire)));
     }
     Some(match (old, new) {
-        // Old bytes need not be UTF-8, new text always is bytes.
+        // Old bytes need not be valid UTF-8, but a new string is always valid as bytes.
         (FieldType::Bytes, FieldType::String) => {
             (Rule::FieldTypeIncompatible, Breaks { backward: Some(Layer::Wire), forward: Some(Layer::Json) })
         }
@@ -86,7 +86,7 @@ pub(super) fn type_change(old: FieldType, new: FieldType) -> Option<(Rule, Break
     })
 }
 
-/// What deserves a word although the bytes are read.
+/// The warning for a type change that is wire-compatible but can lose or reject values.
 pub(super) fn type_warning(old: FieldType, new: FieldType) -> Option<Rule> {
     if wire_group(old) != wire_group(new) {
         return None;

@@ -11,7 +11,7 @@ use qwerq_proto::excerpt;
 use super::change::Breaks;
 use super::field;
 use super::rule::Rule;
-use super::walk::Walk;
+use super::walk::{ChangeText, SchemaWalk, Symbols};
 use crate::cel::error::printable;
 use crate::descriptors::schema::{Field, Message};
 use crate::stated_rules::{Stated, Value, stated};
@@ -32,11 +32,11 @@ const WIDER: [(&str, &[&str]); 5] = [
     ("ip_prefix", &["ipv4_prefix", "ipv6_prefix"]),
 ];
 
-/// Rules that every zero value keeps, other than those of a [`measure`].
+/// Rules that every zero value satisfies, other than those of a [`measure`].
 const KEPT_BY_ZERO: [&str; 7] = ["ignore", "unique", "finite", "defined_only", "not_contains", "uri_ref", "strict"];
 
 /// Compares the rules of two messages, of their oneofs and of their fields.
-pub(super) fn compare(walk: &mut Walk<'_>, old: &Message, new: &Message) {
+pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
     let (Some(compiled), names) = (&mut walk.rules, [&*old.full_name, &*new.full_name]) else { return };
     let (own, groups, mut fields) = (compiled.own(names), compiled.groups(names), compiled.fields(names));
     let skips = [compiled.old.skips_unset(names[0]), compiled.new.skips_unset(names[1])];
@@ -47,8 +47,9 @@ pub(super) fn compare(walk: &mut Walk<'_>, old: &Message, new: &Message) {
         None => (old.full_name.clone(), texts(&before, &after, |rule| rule.name == "oneof", why)),
     };
     let own = own.map(|found| (old.full_name.clone(), worded(found, &before, &after, is_expression)));
-    for (path, texts) in own.into_iter().chain(groups.into_iter().map(of_group)) {
-        walk.add(Rule::ValueRuleStricter, &path, texts, Breaks::NOTHING, (&old.full_name, &new.full_name));
+    for (path, (old_text, new_text)) in own.into_iter().chain(groups.into_iter().map(of_group)) {
+        let declarations = ChangeText { before: old_text, after: new_text };
+        walk.add(Rule::ValueRuleStricter, &path, declarations, Breaks::NOTHING, Symbols { old: &old.full_name, new: &new.full_name });
     }
     let by_number: BTreeMap<u32, &Field> = old.all_fields().map(|field| (field.number, field)).collect();
     for after in new.all_fields() {
@@ -61,14 +62,15 @@ pub(super) fn compare(walk: &mut Walk<'_>, old: &Message, new: &Message) {
         let found = match before {
             Some(before) => {
                 let old_rules = in_force(stated(walk.old, "FieldRules", &before.options));
-                of_changed_field((skips(0, before), &old_rules), (skips(1, after), &rules), compiled)
+                of_changed_field(&old_rules, skips(0, before), &rules, skips(1, after), compiled)
             }
             None => of_added_field(skips(1, after), &rules),
         };
         let path = before.map_or_else(|| new_symbol.clone(), |before| field::path(walk.old, old, before));
-        for texts in found {
+        for (old_text, new_text) in found {
             let old_symbol = if before.is_some() { &path } else { &old.full_name };
-            walk.add(Rule::ValueRuleStricter, &path, texts, Breaks::NOTHING, (old_symbol, &new_symbol));
+            let declarations = ChangeText { before: old_text, after: new_text };
+            walk.add(Rule::ValueRuleStricter, &path, declarations, Breaks::NOTHING, Symbols { old: old_symbol, new: &new_symbol });
         }
     }
 }
@@ -119,16 +121,12 @@ fn skips_unset(own: bool, rules: &[Stated], scope: &str) -> bool {
     if scope.is_empty() { own } else { rules.iter().any(|rule| rule.scope == scope && is(rule, "ignore", &IF_ZERO_VALUE)) }
 }
 
-/// Each side has whether its rules skip the field when it is not set.
-fn of_changed_field(
-    (before, old): (bool, &[Stated]),
-    (after, new): (bool, &[Stated]),
-    compiled: Option<Stricter>,
-) -> Vec<(String, String)> {
+/// Compares the rules of a field that both versions have. `old_skips` and `new_skips`: the rules skip it when it is not set.
+fn of_changed_field(old: &[Stated], old_skips: bool, new: &[Stated], new_skips: bool, compiled: Option<Stricter>) -> Vec<(String, String)> {
     let mut found = stricter(old, new);
     found.extend(compiled.map(|compiled| worded(compiled, old, new, |_| true)));
     let is_exposed =
-        |rule: &&Stated| skips_unset(before, old, &rule.scope) && !skips_unset(after, new, &rule.scope) && refuses_zero(rule, new);
+        |rule: &&Stated| skips_unset(old_skips, old, &rule.scope) && !skips_unset(new_skips, new, &rule.scope) && refuses_zero(rule, new);
     let exposed: Vec<&Stated> = new.iter().filter(is_exposed).collect();
     if found.is_empty() && !exposed.is_empty() {
         found.push((format!("{}, if the value is set", text(&exposed)), text(&exposed)));
@@ -136,7 +134,7 @@ fn of_changed_field(
     found
 }
 
-/// Publishers of the old version never set the field. With `is_skipped`, only `required` judges it then.
+/// Publishers of the old version never set the field. With `is_skipped`, only `required` applies to it then.
 fn of_added_field(is_skipped: bool, rules: &[Stated]) -> Vec<(String, String)> {
     let refuses = |rule: &&Stated| rule.scope.is_empty() && (rule.name == "required" || (!is_skipped && refuses_zero(rule, rules)));
     let refusing: Vec<&Stated> = rules.iter().filter(refuses).collect();
@@ -220,7 +218,7 @@ fn accepts(rules: &[&Stated], value: &Value) -> bool {
     }
 }
 
-/// Whether whatever keeps the `old` rules of a subject keeps this one too.
+/// Whether the `old` rules of a subject imply this rule.
 fn follows_from(rule: &Stated, old: &[&Stated]) -> bool {
     let contains = |whole: &[u8], part: &[u8]| String::from_utf8_lossy(whole).contains(&*String::from_utf8_lossy(part));
     let follows = |new: &Value, before: &Stated| match (&*rule.name, before.values.keys().next(), new) {
@@ -233,7 +231,7 @@ fn follows_from(rule: &Stated, old: &[&Stated]) -> bool {
     rule.values.keys().all(|new| old.iter().any(|before| follows(new, before)))
 }
 
-/// Rules as people write them. Long lists lose their middle.
+/// Formats rules in .proto syntax. Long lists are shortened in the middle.
 fn text(rules: &[&Stated]) -> String {
     let one = |rule: &&Stated| {
         let values = rule.values.values().map(String::as_str).collect::<Vec<_>>().join(", ");

@@ -1,6 +1,6 @@
-//! What a candidate would break, version by version, with places; and what of it a queue's rule refuses.
+//! What a candidate version would break in each existing version, with source locations, and which breaks a queue's rule refuses.
 //!
-//! A verdict is made away from the shard, since large contracts take a while; the shard asks it for the versions that count by then.
+//! A verdict is computed off the shard's thread, because large contracts are slow. The shard then queries it for the current versions.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +10,13 @@ use qwerq_proto::{printable, wire};
 
 use super::clients;
 use super::reads::{Read, Reader};
-use super::{Change, Place, Rule, Version, compare};
+use super::{Change, Rule, SourceLocation, Version, compare};
 use crate::SchemaError;
 
 /// A version as it is stored: raw files and the names of its types.
 #[derive(Debug, Clone)]
 pub struct Candidate {
-    /// Its number; of one that is not registered yet 0.
+    /// Its version number, or 0 if it is not registered yet.
     pub version: u32,
     /// Full name of the message type.
     pub message_type: String,
@@ -32,24 +32,24 @@ impl Candidate {
     }
 }
 
-/// A change with its places.
+/// A change with its source locations.
 #[derive(Debug, Clone)]
 struct Finding {
     change: Change,
-    old_place: Option<Place>,
-    new_place: Option<Place>,
+    old_place: Option<SourceLocation>,
+    new_place: Option<SourceLocation>,
 }
 
 /// What a candidate would break, by the version that it was compared with.
 #[derive(Debug, Clone, Default)]
 pub struct Verdict {
     compared: Vec<(u32, Vec<Finding>)>,
-    /// By reader the places of the findings that it notices.
+    /// For each reader, the indices of the findings that affect it.
     noticed: BTreeMap<Reader, Vec<usize>>,
 }
 
 impl Verdict {
-    /// Compares a candidate with versions, and finds out what readers of them notice. Readers of other versions are passed over.
+    /// Compares a candidate with `bases`, and finds the changes that affect each reader. Readers of other versions are skipped.
     ///
     /// # Errors
     /// When one of them does not link, or as [`compare`].
@@ -87,7 +87,7 @@ impl Verdict {
         compared && readers.iter().all(|reader| self.noticed.contains_key(reader))
     }
 
-    /// What breaks a reader under a rule: what it reads and the rule protects, and what it reads and no longer gets.
+    /// The findings that break a reader: changes to fields that it reads, if `rule` forbids them or they remove the value.
     #[must_use]
     pub fn breaks(&self, reader: &Reader, rule: Compatibility) -> Vec<wire::SchemaFinding> {
         let found = self.compared.iter().find(|(version, _)| *version == reader.version).map(|(_, found)| found);
@@ -100,8 +100,8 @@ impl Verdict {
         breaks.map(|finding| finding.told(rule, reader.version)).collect()
     }
 
-    /// What matters under a rule, in comparison with `versions`: breaks first, then warnings. The same change is told once, against the
-    /// first of the versions that shows it.
+    /// The findings under `rule` against `versions`: breaks first, then warnings. Each change is reported once, for the first version that
+    /// shows it.
     #[must_use]
     pub fn findings(&self, versions: &[u32], rule: Compatibility) -> Vec<wire::SchemaFinding> {
         let mut told = std::collections::HashSet::new();
@@ -110,7 +110,7 @@ impl Verdict {
             let Some((_, found)) = self.compared.iter().find(|(compared, _)| compared == version) else { continue };
             for finding in found {
                 let change = &finding.change;
-                if let Some(said) = finding.on_wire(rule, *version)
+                if let Some(said) = finding.reported(rule, *version)
                     && told.insert((change.rule, &change.path, &change.before, &change.after))
                 {
                     findings.push(said);
@@ -123,8 +123,8 @@ impl Verdict {
 }
 
 impl Finding {
-    /// The finding under a rule; `None`: the rule does not care.
-    fn on_wire(&self, rule: Compatibility, version: u32) -> Option<wire::SchemaFinding> {
+    /// The finding as a protocol message. `None`: under `rule` it is neither a break nor a warning.
+    fn reported(&self, rule: Compatibility, version: u32) -> Option<wire::SchemaFinding> {
         let told = self.told(rule, version);
         (is_break(&told) || self.change.rule.is_warning()).then_some(told)
     }
@@ -134,7 +134,7 @@ impl Finding {
         let (backward, forward) = change.breaks.sides(rule.level);
         let breaks_new_readers = backward && rule.direction != Direction::Forward;
         let breaks_old_readers = forward && rule.direction != Direction::Backward;
-        let place = |place: &Option<Place>| place.as_ref().map(Place::to_string).unwrap_or_default();
+        let place = |place: &Option<SourceLocation>| place.as_ref().map(SourceLocation::to_string).unwrap_or_default();
         wire::SchemaFinding {
             rule: change.rule.id().to_owned(),
             path: change.path.clone(),

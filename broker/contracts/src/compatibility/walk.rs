@@ -1,6 +1,6 @@
-//! Pairs the types of two versions, from the roots through every field, and collects what the comparisons of the pairs say.
+//! Pairs the types of two versions, from the roots through every field, and collects the changes of each pair.
 //!
-//! Types are paired by where they stand, not by name: names of types are not on the wire. A pair is compared once.
+//! Types are paired by the field that refers to them, because type names are not on the wire. Each pair is compared once.
 
 use std::collections::{HashMap, HashSet};
 
@@ -11,17 +11,30 @@ use crate::SchemaError;
 use crate::descriptors::schema::{Enum, LinkedFiles, Message};
 use crate::value_rules::{field_rules, stricter::RuleComparison};
 
-/// Two types that stand in the same place.
+/// An old and a new type that the same field or root refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Pair {
     Messages(u32, u32),
     Enums(u32, u32),
 }
 
+/// A definition in both versions, as it is shown to the user. A side that lacks it is empty.
+pub(super) struct ChangeText {
+    pub(super) before: String,
+    pub(super) after: String,
+}
+
+/// The full names under which a change's source locations are looked up in both versions.
+#[derive(Clone, Copy)]
+pub(super) struct Symbols<'a> {
+    pub(super) old: &'a str,
+    pub(super) new: &'a str,
+}
+
 /// What a comparison finds, in order.
 enum Finding {
     Change(Change),
-    /// The type has another name here; whether that is more than a name depends on what the pair's comparison says.
+    /// The type's name changed. The changes inside the pair decide whether it counts as renamed or as replaced.
     Renamed {
         change: Change,
         pair: usize,
@@ -34,8 +47,8 @@ struct Node {
     children: Vec<usize>,
 }
 
-/// A comparison under way.
-pub(super) struct Walk<'a> {
+/// The state of a comparison.
+pub(super) struct SchemaWalk<'a> {
     pub(super) old: &'a LinkedFiles,
     pub(super) new: &'a LinkedFiles,
     /// `None`: the new version does not import protovalidate.
@@ -47,13 +60,13 @@ pub(super) struct Walk<'a> {
     current: usize,
 }
 
-/// Most fields and values that a comparison looks at, a pair of types counted as ten of them for what is kept of it. Types that refer to
-/// each other in rings of different lengths make as many pairs as the product of the lengths.
+/// The most fields and values that a comparison visits. Each pair of types counts as ten more, for its memory. Two cycles of types can
+/// produce as many pairs as the product of their lengths.
 const COMPARED_MAX: usize = 5_000_000;
 
 pub(super) fn walk(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaError> {
     let rules = field_rules(&new.schema).map(|_| RuleComparison::new(old.rules(), new.rules()));
-    let mut walk = Walk {
+    let mut walk = SchemaWalk {
         old: &old.schema,
         new: &new.schema,
         rules,
@@ -69,11 +82,12 @@ pub(super) fn walk(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaEr
             let name = &old.schema.message(reply).full_name;
             let after = String::new();
             let root = &new.schema.message(new.message).full_name;
-            walk.add(Rule::ReplyTypeRemoved, name, (name.clone(), after), Breaks::both(Layer::Wire), (name, root));
+            let declarations = ChangeText { before: name.clone(), after };
+            walk.add(Rule::ReplyTypeRemoved, name, declarations, Breaks::both(Layer::Wire), Symbols { old: name, new: root });
         }
         (None, _) => {}
     }
-    // Node 0 holds what is said of the roots; pair n has node n + 1.
+    // Node 0 holds the findings for the roots; pair n has node n + 1.
     let (mut next, mut compared) = (0, 0);
     while let Some(&pair) = walk.pairs.get(next) {
         next += 1;
@@ -92,7 +106,7 @@ pub(super) fn walk(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaEr
     Ok(walk.finish())
 }
 
-impl<'a> Walk<'a> {
+impl<'a> SchemaWalk<'a> {
     pub(super) fn old_message(&self, index: u32) -> &'a Message {
         self.old.message(index)
     }
@@ -109,7 +123,7 @@ impl<'a> Walk<'a> {
         self.new.enumeration(index)
     }
 
-    /// How many fields or values a pair has to be looked through.
+    /// What a pair counts towards `COMPARED_MAX`.
     fn size(&self, pair: Pair) -> usize {
         match pair {
             Pair::Messages(old, new) => 10 + self.old.message(old).all_fields().count() + self.new.message(new).all_fields().count(),
@@ -119,11 +133,11 @@ impl<'a> Walk<'a> {
 
     fn root(&mut self, old: u32, new: u32) {
         let path = self.old.message(old).full_name.clone();
-        self.pair(Pair::Messages(old, new), &path, (&path, &self.new.message(new).full_name));
+        self.pair(Pair::Messages(old, new), &path, Symbols { old: &path, new: &self.new.message(new).full_name });
     }
 
-    /// Has a pair compared, once. `path` is where it stands, and `symbols` what stands there in either version.
-    pub(super) fn pair(&mut self, pair: Pair, path: &str, symbols: (&str, &str)) {
+    /// Schedules a pair for comparison, once. `path` names the field that refers to it, and `symbols` that field in both versions.
+    pub(super) fn pair(&mut self, pair: Pair, path: &str, symbols: Symbols<'_>) {
         let node = *self.numbers.entry(pair).or_insert_with(|| {
             self.pairs.push(pair);
             self.nodes.push(Node::default());
@@ -143,16 +157,16 @@ impl<'a> Walk<'a> {
             before: before.clone(),
             after: after.clone(),
             breaks: Breaks::both(Layer::Source),
-            old_symbol: symbols.0.to_owned(),
-            new_symbol: symbols.1.to_owned(),
+            old_symbol: symbols.old.to_owned(),
+            new_symbol: symbols.new.to_owned(),
         };
         self.nodes[self.current].findings.push(Finding::Renamed { change, pair: node });
     }
 
-    /// Notes a change; `declarations` are before and after, `symbols` the definitions in the old and the new version.
-    pub(super) fn add(&mut self, rule: Rule, path: &str, declarations: (String, String), breaks: Breaks, symbols: (&str, &str)) {
-        let (before, after) = declarations;
-        let (old_symbol, new_symbol) = (symbols.0.to_owned(), symbols.1.to_owned());
+    /// Records a change.
+    pub(super) fn add(&mut self, rule: Rule, path: &str, declarations: ChangeText, breaks: Breaks, symbols: Symbols<'_>) {
+        let ChangeText { before, after } = declarations;
+        let (old_symbol, new_symbol) = (symbols.old.to_owned(), symbols.new.to_owned());
         let change = Change { rule, path: path.to_owned(), before, after, breaks, old_symbol, new_symbol };
         self.nodes[self.current].findings.push(Finding::Change(change));
     }
@@ -175,7 +189,7 @@ impl<'a> Walk<'a> {
         changes
     }
 
-    /// A type of another name is a renamed one as long as nothing below it breaks payloads, and otherwise a replaced one.
+    /// A type with a new name counts as renamed if nothing inside it breaks payloads, and as replaced otherwise.
     fn check_rename(&self, renamed: &Change, pair: usize, below: Breaks) -> Change {
         let payloads = [below.backward, below.forward].into_iter().flatten().any(|layer| layer < Layer::Source);
         let is_message = matches!(self.pairs[pair - 1], Pair::Messages(..));
@@ -184,7 +198,7 @@ impl<'a> Walk<'a> {
         Change { rule, breaks, ..renamed.clone() }
     }
 
-    /// For each node what breaks in it and in all that it leads to.
+    /// For each node, the breaks in it and in all nodes that it reaches.
     fn breaks_below(&self) -> Vec<Breaks> {
         let mut parents = vec![Vec::new(); self.nodes.len()];
         for (parent, node) in self.nodes.iter().enumerate() {
@@ -197,7 +211,7 @@ impl<'a> Walk<'a> {
             })
         });
         let mut below: Vec<Breaks> = own.collect();
-        // What breaks only ever grows, by a few layers, so that each node is looked at a few times.
+        // A fixed-point iteration. Breaks only grow and there are three layers, so each node is visited a few times at most.
         let mut grown: Vec<usize> = (0..below.len()).filter(|node| below[*node] != Breaks::NOTHING).collect();
         while let Some(node) = grown.pop() {
             for &parent in &parents[node] {

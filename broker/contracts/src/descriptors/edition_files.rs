@@ -1,7 +1,7 @@
 //! Files of which some are written in an edition, linked with a `descriptor.proto` that declares all features.
 //!
-//! Text in editions needs this in both directions. The compiler asks which rules the files break (`rules/editions`), and lets their options
-//! be written as protoc writes them. `proto_text` asks what protoc has left out of a file.
+//! The .proto compiler uses it to check the rules of editions (`rules/editions`), and to encode options as protoc does. `proto_text` uses
+//! it to find the options that protoc has stripped from a file.
 
 use std::collections::HashMap;
 
@@ -52,7 +52,7 @@ pub(super) struct Declared {
     pub(super) targets: u64,
     pub(super) support: Support,
     is_for_the_source: bool,
-    /// A zero is the same as no value, by a feature of an edition.
+    /// The field has implicit presence through an edition's feature, so a zero is not encoded.
     is_implicit: bool,
 }
 
@@ -96,7 +96,7 @@ impl EditionFiles {
     /// Links raw files.
     ///
     /// # Errors
-    /// When they do not hold together.
+    /// When they do not link.
     pub fn link(raw_files: &[Bytes]) -> Result<EditionFiles, SchemaError> {
         let is_descriptor =
             |raw: &Bytes| RawFields::new(raw).any(|field| field.number == NAME && field.value == RawValue::Bytes(DESCRIPTOR.as_bytes()));
@@ -117,23 +117,23 @@ impl EditionFiles {
         Ok(EditionFiles { raw_files, schema, declared, values })
     }
 
-    /// The rules of editions that the files break. They must still have their options for the source.
+    /// The rules of editions that the files break. The files must still have their `RETENTION_SOURCE` options.
     ///
     /// # Errors
-    /// Bytes that are no files.
+    /// Bytes that do not decode as files.
     pub fn breaches(&self) -> Result<Vec<Breach>, SchemaError> {
         editions::check(self).map(|report| report.breaches)
     }
 
-    /// The file at that place with its options encoded as their features say. `strip` leaves out options of `RETENTION_SOURCE`, as protoc
-    /// does when it writes a descriptor set.
+    /// The file at index `at`, with its options encoded as their features require. `strip` omits `RETENTION_SOURCE` options, as protoc does
+    /// when it writes a descriptor set.
     #[must_use]
     pub fn encoded(&self, at: usize, strip: bool) -> Bytes {
         let file = self.schema.find_message("google.protobuf.FileDescriptorProto").expect("descriptor.proto is among the files");
         self.message(file, &self.raw_files[at], strip, DEPTH_MAX).into()
     }
 
-    /// Whether the file at that place has options of `RETENTION_SOURCE`.
+    /// Whether the file at index `at` has options of `RETENTION_SOURCE`.
     pub(crate) fn has_source_options(&self, at: usize) -> bool {
         self.encoded(at, true) != self.encoded(at, false)
     }
@@ -149,7 +149,7 @@ impl EditionFiles {
     fn message(&self, message: u32, bytes: &[u8], strip: bool, depth: u32) -> Vec<u8> {
         let mut out = Vec::with_capacity(bytes.len());
         for field in RawFields::new(bytes) {
-            // The places of a file are most of its bytes, and have no options.
+            // Source locations are most of a file's bytes, and contain no options.
             let is_places = depth == DEPTH_MAX && field.number == SOURCE_CODE_INFO;
             let Some(declared) = self.declared(message, field.number).filter(|_| depth > 0 && !is_places) else {
                 put(&mut out, field.number, field.value);

@@ -29,18 +29,18 @@ pub enum SchemaError {
         /// The import path.
         import: String,
     },
-    /// Files that import each other in a ring.
+    /// An import cycle.
     #[error("`{file}` imports itself through other files; move what they share into a file that both import")]
     ImportRing {
-        /// One of the ring.
+        /// One file of the cycle.
         file: String,
     },
-    /// More of something than a contract may have.
+    /// The contract exceeds a size limit.
     #[error("`{file}`: {what}; the limit is {max}")]
     TooMuch {
-        /// The file with most of it.
+        /// The file that exceeds it.
         file: String,
-        /// What there is too much of, with its number.
+        /// The quantity that is too large, with its value.
         what: String,
         /// The limit, with its unit.
         max: String,

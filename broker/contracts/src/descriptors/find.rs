@@ -1,4 +1,4 @@
-//! The message that a contract names, or the names that it may have meant.
+//! Looks up a contract's message type by name, with suggestions if it is not found.
 
 use super::{
     error::SchemaError,

@@ -1,7 +1,7 @@
 //! Which files a file sees through `import public`, and which of them it needs.
 //!
-//! `prost-reflect` follows public imports in exponential time, and without end when they form a ring. It never gets any: each file that
-//! needs a type from behind a public import gets that file as an import of its own.
+//! `prost-reflect` follows public imports in exponential time, and loops forever on a cycle. So they are removed before it sees a file, and
+//! replaced by direct imports of the files that are needed.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -15,10 +15,10 @@ use crate::raw_fields::{RawFields, RawValue, flag};
 /// Number of `public_dependency` in a file.
 const PUBLIC_DEPENDENCY: u32 = 10;
 
-/// Field of every options message that holds an option as it was written.
+/// The number of `uninterpreted_option` in every options message.
 pub(crate) const UNINTERPRETED_OPTION: u32 = 999;
 
-/// A file with the parts that only this module reads: contracts are kept that have them otherwise than protobuf allows.
+/// A file with the fields that only this module decodes. The linker skips them, because stored contracts may have them malformed.
 struct File {
     descriptor: FileDescriptor,
     public_dependency: Vec<i32>,
@@ -40,10 +40,10 @@ impl File {
     }
 }
 
-/// For each raw file the names of those that it needs and does not import itself; `None` when nothing is imported publicly.
+/// For each raw file, the files that it needs but does not import directly. `None`: no file has a public import.
 ///
 /// # Errors
-/// When files import each other publicly in a ring, and for bytes that are no files.
+/// On a cycle of public imports, and for bytes that do not decode as a file.
 pub fn needed_imports(raw_files: &[Bytes]) -> Result<Option<Vec<Vec<String>>>, SchemaError> {
     if !raw_files.iter().any(|raw| RawFields::new(raw).any(|field| field.number == PUBLIC_DEPENDENCY)) {
         return Ok(None);
@@ -54,12 +54,12 @@ pub fn needed_imports(raw_files: &[Bytes]) -> Result<Option<Vec<Vec<String>>>, S
 }
 
 fn needed(files: &[File]) -> Result<Vec<Vec<usize>>, SchemaError> {
-    let places: HashMap<&str, usize> = files.iter().enumerate().map(|(at, file)| (file.descriptor.name.as_str(), at)).collect();
-    let public = files.iter().map(|file| public_imports(file, &places)).collect::<Vec<_>>();
-    let passed_on = passed_on(files, &public)?;
+    let indices: HashMap<&str, usize> = files.iter().enumerate().map(|(at, file)| (file.descriptor.name.as_str(), at)).collect();
+    let public = files.iter().map(|file| public_imports(file, &indices)).collect::<Vec<_>>();
+    let reexports = reexports(files, &public)?;
     let definitions = definitions(files);
     let needed = files.iter().enumerate().map(|(at, file)| {
-        let imports: BTreeSet<usize> = file.descriptor.dependency.iter().filter_map(|name| places.get(name.as_str()).copied()).collect();
+        let imports: BTreeSet<usize> = file.descriptor.dependency.iter().filter_map(|name| indices.get(name.as_str()).copied()).collect();
         let mut far = BTreeSet::new();
         let mut seen: Option<Set> = None;
         References {
@@ -72,7 +72,7 @@ fn needed(files: &[File]) -> Result<Vec<Vec<usize>>, SchemaError> {
                     }
                     let seen = seen.get_or_insert_with(|| {
                         let mut seen = Set::new(files.len());
-                        imports.iter().filter_map(|import| passed_on[*import].as_ref()).for_each(|more| seen.add_all(more));
+                        imports.iter().filter_map(|import| reexports[*import].as_ref()).for_each(|more| seen.add_all(more));
                         seen
                     });
                     if seen.has(definer) {
@@ -87,9 +87,9 @@ fn needed(files: &[File]) -> Result<Vec<Vec<usize>>, SchemaError> {
     Ok(needed.collect())
 }
 
-fn public_imports(file: &File, places: &HashMap<&str, usize>) -> Vec<usize> {
+fn public_imports(file: &File, indices: &HashMap<&str, usize>) -> Vec<usize> {
     let names = file.public_dependency.iter().filter_map(|at| file.descriptor.dependency.get(usize::try_from(*at).ok()?));
-    names.filter_map(|name| places.get(name.as_str()).copied()).collect()
+    names.filter_map(|name| indices.get(name.as_str()).copied()).collect()
 }
 
 /// A set of files: one bit each.
@@ -113,12 +113,12 @@ impl Set {
     }
 }
 
-/// What each file passes on to those that import it, besides itself; `None`: nothing.
-fn passed_on(files: &[File], public: &[Vec<usize>]) -> Result<Vec<Option<Set>>, SchemaError> {
-    let mut passed_on: Vec<Option<Set>> = files.iter().map(|_| None).collect();
+/// For each file, the files that it re-exports transitively through `import public`. `None`: it has no public import.
+fn reexports(files: &[File], public: &[Vec<usize>]) -> Result<Vec<Option<Set>>, SchemaError> {
+    let mut reexports: Vec<Option<Set>> = files.iter().map(|_| None).collect();
     let mut state = vec![State::New; files.len()];
     for root in 0..files.len() {
-        // The way down to where we are: each file, and how many of its imports are done.
+        // The depth-first stack: each file, and how many of its imports are done.
         let mut way = vec![(root, 0)];
         while let Some((file, next)) = way.last_mut() {
             let (file, import) = (*file, public[*file].get(*next).copied());
@@ -138,9 +138,9 @@ fn passed_on(files: &[File], public: &[Vec<usize>]) -> Result<Vec<Option<Set>>, 
                         let mut all = Set::new(files.len());
                         for &import in &public[file] {
                             all.add(import);
-                            passed_on[import].iter().for_each(|more| all.add_all(more));
+                            reexports[import].iter().for_each(|more| all.add_all(more));
                         }
-                        passed_on[file] = Some(all);
+                        reexports[file] = Some(all);
                     }
                     state[file] = State::Done;
                     way.pop();
@@ -148,7 +148,7 @@ fn passed_on(files: &[File], public: &[Vec<usize>]) -> Result<Vec<Option<Set>>, 
             }
         }
     }
-    Ok(passed_on)
+    Ok(reexports)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -176,7 +176,7 @@ fn definitions(files: &[File]) -> HashMap<String, usize> {
     names
 }
 
-/// Every full name that a written one may stand for: from the innermost scope outwards.
+/// Calls `each` with every full name that `name` can resolve to, from the innermost scope outwards.
 pub fn for_each_meaning(scope: &str, name: &str, mut each: impl FnMut(&str)) {
     if let Some(full_name) = name.strip_prefix('.') {
         return each(full_name);
@@ -254,7 +254,7 @@ impl<F: FnMut(&str, &str)> References<'_, F> {
     }
 }
 
-/// The options of an options message that are there as they were written.
+/// The `uninterpreted_option` entries of an options message.
 pub(crate) fn uninterpreted(options: &[u8]) -> impl Iterator<Item = &[u8]> {
     RawFields::new(options).filter_map(|field| match field.value {
         RawValue::Bytes(option) if field.number == UNINTERPRETED_OPTION => Some(option),
@@ -287,7 +287,7 @@ mod tests {
             file("C.proto", &["D.proto"], &[0], "D"),
             file("B.proto", &["C.proto"], &[0], "p.C"),
             file("A.proto", &["B.proto"], &[], ".p.D"),
-            // C is passed on by B, which it does not import.
+            // B re-exports C, but E does not import B.
             file("E.proto", &["D.proto"], &[], "C"),
         ];
         assert_eq!(needed(&files), Ok(vec![vec![], vec![], vec![], vec![0], vec![]]));

@@ -1,4 +1,4 @@
-//! How large a new contract may be, so that taking it never holds a core or the memory for long.
+//! Size limits for a new contract. They bound the CPU time and the memory of a registration.
 //!
 //! The limits lie far above the largest public schemas. Contracts that are stored already are not measured. What is counted here are the
 //! things whose cost grows faster than the contract does, in our code or in `prost-reflect`; all else is linear, and bounded by the size of
@@ -35,7 +35,7 @@ const OPTION_DEPTH_MAX: usize = 100;
 /// How deep messages nest at most when they are decoded.
 const NESTING_MAX: u32 = 100;
 
-/// Most comparisons of a number with a range, a default with a value, or a place with an option. `prost-reflect` makes them one by one.
+/// Most comparisons of a number with a range, a default with a value, or a location with an option. `prost-reflect` searches linearly.
 const COMPARISONS_MAX: u64 = 100_000_000;
 
 /// Most custom options times the definitions that there are for their kind: `prost-reflect` looks through all of them for each option.
@@ -50,7 +50,7 @@ const REPEATED_OPTIONS_BYTES_MAX: u64 = 256 << 20;
 /// Measures the raw files of a new contract.
 ///
 /// # Errors
-/// [`SchemaError::TooMuch`], and bytes that are no files.
+/// [`SchemaError::TooMuch`], and bytes that do not decode as files.
 pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
     if let Some(raw) = raw_files.get(FILES_MAX) {
         let file = name_of(raw);
@@ -82,7 +82,7 @@ fn name_of(raw: &[u8]) -> String {
     }
 }
 
-/// A part of a descriptor that has definitions in it.
+/// A kind of descriptor message that contains definitions.
 #[derive(Clone, Copy)]
 enum Part {
     File,
@@ -120,7 +120,7 @@ fn definitions(raw: &[u8], part: Part, depth: u32) -> u64 {
     RawFields::new(raw).map(count).sum()
 }
 
-/// What there is too much of, and the limit.
+/// The quantity that is too large, and its limit.
 type TooMuch = (String, String);
 
 #[derive(Default)]
@@ -130,11 +130,11 @@ struct Size<'a> {
     comparisons: u64,
     repeated_options_bytes: u64,
     option_lookups: u64,
-    /// Options of the present file that are not interpreted.
+    /// Options of the current file that are not interpreted.
     uninterpreted: u64,
-    /// Length of the present file's name.
+    /// Length of the current file's name.
     file_name: u64,
-    /// Types of the present file.
+    /// Types of the current file.
     types: u64,
     /// The most ranges that a message of that short name has; how a name resolves is not known yet.
     ranges: HashMap<&'a str, u64>,
@@ -146,13 +146,13 @@ struct Size<'a> {
 
 impl<'a> Size<'a> {
     fn note_types(&mut self, file: &'a FileDescriptor) {
-        let mut waiting: Vec<&MessageDescriptor> = file.message_type.iter().collect();
+        let mut stack: Vec<&MessageDescriptor> = file.message_type.iter().collect();
         let mut enums: Vec<&EnumDescriptor> = file.enum_type.iter().collect();
         let mut extensions: Vec<&FieldDescriptor> = file.extension.iter().collect();
-        while let Some(message) = waiting.pop() {
+        while let Some(message) = stack.pop() {
             let ranges = self.ranges.entry(&message.name).or_default();
             *ranges = (*ranges).max(ranges_of(message));
-            waiting.extend(&message.nested_type);
+            stack.extend(&message.nested_type);
             enums.extend(&message.enum_type);
             extensions.extend(&message.extension);
         }
@@ -182,7 +182,7 @@ impl<'a> Size<'a> {
         for extension in &file.extension {
             self.field(file.package.len(), extension)?;
         }
-        // The parts of a package are names, each as long as all before it.
+        // Each prefix of a package name is a symbol, so their total length is quadratic.
         let parts = file.package.matches('.').count() as u64;
         self.names_bytes += parts * file.package.len() as u64 / 2;
         self.repeated_options_bytes += self.types * file.options.iter().map(|part| part.len() as u64).sum::<u64>();
@@ -321,7 +321,7 @@ fn short(name: &str) -> &str {
     name.rsplit('.').next().unwrap_or_default()
 }
 
-/// The number of places in a file's `source_code_info`.
+/// The number of locations in a file's `source_code_info`.
 fn locations(raw: &[u8]) -> u64 {
     let infos = RawFields::new(raw).filter_map(|field| match field.value {
         RawValue::Bytes(info) if field.number == 9 => Some(RawFields::new(info).count() as u64),

@@ -1,7 +1,6 @@
-//! Links a descriptor set: decodes the files, collects every symbol, resolves every type name, and refuses what does
-//! not hold together, naming file and symbol.
+//! Links a descriptor set: decodes the files, collects every symbol, and resolves every type name. An error names the file and the symbol.
 //!
-//! It never panics, whatever the bytes: the library that would otherwise do this work does (on editions, for one).
+//! It never panics on any input. `prost-reflect` does, for example on editions, so it is not used for this.
 
 use std::collections::{HashMap, HashSet, hash_map::Entry};
 
@@ -60,7 +59,7 @@ struct Linker<'a> {
 
 struct Collected<'a, T> {
     descriptor: &'a T,
-    /// Of an extension, the scope that it is declared in; else the definition's full name.
+    /// The definition's full name. For an extension, the scope that declares it.
     full_name: String,
     file: u32,
     features: Features,
@@ -134,7 +133,7 @@ impl<'a> Linker<'a> {
         Ok(())
     }
 
-    /// Enters a definition and gives back its full name.
+    /// Adds a definition to the symbol table, and returns its full name.
     fn define(&mut self, file: u32, scope: &str, name: &str, kind: SymbolKind) -> Result<String, SchemaError> {
         let full_name = join(scope, name);
         self.check_name(file, &full_name, name)?;
@@ -212,32 +211,33 @@ impl<'a> Linker<'a> {
         let mut names = HashSet::new();
         let mut numbers = HashSet::new();
         for field in &descriptor.field {
-            let place = Place {
+            let site = FieldSite {
                 file: collected.file,
                 scope: &collected.full_name,
                 symbol: join(&collected.full_name, &field.name),
-                // Those of a oneof do not count here: protoc refuses them, and stored contracts that have some keep their fingerprint.
+                // A oneof's features are not inherited: protoc refuses them, and stored contracts that have some must keep their
+                // fingerprint.
                 features: collected.features,
                 in_map_entry: map_entry,
                 number_max: FIELD_NUMBER_MAX,
             };
-            let linked = self.field(&place, field, field.name.clone())?;
+            let linked = self.field(&site, field, field.name.clone())?;
             if !names.insert(&field.name) {
-                return Err(self.invalid(place.file, &place.symbol, "the message has two fields of this name"));
+                return Err(self.invalid(site.file, &site.symbol, "the message has two fields of this name"));
             }
             if !numbers.insert(linked.number) {
                 let reason = format!("the message has two fields of the number {}", linked.number);
-                return Err(self.invalid(place.file, &place.symbol, &reason));
+                return Err(self.invalid(site.file, &site.symbol, &reason));
             }
             if let Some(oneof) = linked.oneof {
                 match message.oneofs.get_mut(oneof as usize) {
                     None => {
-                        return Err(self.invalid(place.file, &place.symbol, "its oneof does not exist"));
+                        return Err(self.invalid(site.file, &site.symbol, "its oneof does not exist"));
                     }
                     Some(oneof) => oneof.synthetic |= linked.proto3_optional,
                 }
                 if linked.label != Label::Optional {
-                    return Err(self.invalid(place.file, &place.symbol, "a member of a oneof is optional"));
+                    return Err(self.invalid(site.file, &site.symbol, "a member of a oneof is optional"));
                 }
             }
             message.fields.push(linked);
@@ -261,7 +261,7 @@ impl<'a> Linker<'a> {
             None => return Err(self.unknown_type(collected.file, &full_name, &field.extendee)),
         };
         let extended = extended.entry(index).or_insert_with(|| Extended::new(extendee));
-        let place = Place {
+        let site = FieldSite {
             file: collected.file,
             scope: &collected.full_name,
             symbol: full_name.clone(),
@@ -269,35 +269,35 @@ impl<'a> Linker<'a> {
             in_map_entry: false,
             number_max: if extended.message_set { i32::MAX - 1 } else { FIELD_NUMBER_MAX },
         };
-        let linked = self.field(&place, field, full_name)?;
+        let linked = self.field(&site, field, full_name)?;
         if !extended.is_open(field.number) {
             let reason = format!("`{}` has no extension range for the number {}", extendee.full_name, field.number);
-            return Err(self.invalid(place.file, &place.symbol, &reason));
+            return Err(self.invalid(site.file, &site.symbol, &reason));
         }
         if !extended.numbers.insert(linked.number) {
             let reason = format!("`{}` already has a field of the number {}", extendee.full_name, linked.number);
-            return Err(self.invalid(place.file, &place.symbol, &reason));
+            return Err(self.invalid(site.file, &site.symbol, &reason));
         }
         if linked.label == Label::Required || linked.oneof.is_some() {
-            return Err(self.invalid(place.file, &place.symbol, "an extension is optional or repeated"));
+            return Err(self.invalid(site.file, &site.symbol, "an extension is optional or repeated"));
         }
         extendee.extensions.push(Field { extension: true, ..linked });
         Ok(())
     }
 
-    fn field(&self, place: &Place<'_>, field: &FieldDescriptor, name: String) -> Result<Field, SchemaError> {
-        self.check_name(place.file, &place.symbol, &field.name)?;
-        if !(1..=place.number_max).contains(&field.number) {
-            let reason = format!("the number {} is not in 1 to {}", field.number, place.number_max);
-            return Err(self.invalid(place.file, &place.symbol, &reason));
+    fn field(&self, site: &FieldSite<'_>, field: &FieldDescriptor, name: String) -> Result<Field, SchemaError> {
+        self.check_name(site.file, &site.symbol, &field.name)?;
+        if !(1..=site.number_max).contains(&field.number) {
+            let reason = format!("the number {} is not in 1 to {}", field.number, site.number_max);
+            return Err(self.invalid(site.file, &site.symbol, &reason));
         }
         let options = joined(&field.options);
-        let features = place.features.overridden(&options, Options::Field);
+        let features = site.features.overridden(&options, Options::Field);
         let label = match field.label {
             // Members of oneofs, map entries and extensions are never required, whatever their scope's default is.
             0 | 1
                 if features.presence == Presence::Required
-                    && !place.in_map_entry
+                    && !site.in_map_entry
                     && field.oneof_index.is_none()
                     && field.extendee.is_empty() =>
             {
@@ -307,20 +307,20 @@ impl<'a> Linker<'a> {
             2 => Label::Required,
             3 => Label::Repeated,
             other => {
-                return Err(self.invalid(place.file, &place.symbol, &format!("there is no label {other}")));
+                return Err(self.invalid(site.file, &site.symbol, &format!("there is no label {other}")));
             }
         };
-        let mut kind = self.kind(place, field)?;
+        let mut kind = self.kind(site, field)?;
         if let FieldType::Message(target) = kind
             && features.delimited
-            && !place.in_map_entry
+            && !site.in_map_entry
             && !self.map_entries.contains(&target)
         {
             kind = FieldType::Group(target);
         }
         let oneof = match field.oneof_index {
             None => None,
-            Some(index) => Some(u32::try_from(index).map_err(|_| self.invalid(place.file, &place.symbol, "its oneof does not exist"))?),
+            Some(index) => Some(u32::try_from(index).map_err(|_| self.invalid(site.file, &site.symbol, "its oneof does not exist"))?),
         };
         Ok(Field {
             name,
@@ -337,14 +337,14 @@ impl<'a> Linker<'a> {
         })
     }
 
-    fn kind(&self, place: &Place<'_>, field: &FieldDescriptor) -> Result<FieldType, SchemaError> {
-        let target = || match self.resolve(place.scope, &field.type_name) {
+    fn kind(&self, site: &FieldSite<'_>, field: &FieldDescriptor) -> Result<FieldType, SchemaError> {
+        let target = || match self.resolve(site.scope, &field.type_name) {
             Some(Symbol { kind: kind @ (SymbolKind::Message(_) | SymbolKind::Enum(_)), .. }) => Ok(kind),
             Some(_) => {
                 let reason = format!("`{}` is not a message or enum", field.type_name);
-                Err(self.invalid(place.file, &place.symbol, &reason))
+                Err(self.invalid(site.file, &site.symbol, &reason))
             }
-            None => Err(self.unknown_type(place.file, &place.symbol, &field.type_name)),
+            None => Err(self.unknown_type(site.file, &site.symbol, &field.type_name)),
         };
         Ok(match field.r#type {
             1 => FieldType::Double,
@@ -362,23 +362,23 @@ impl<'a> Linker<'a> {
             16 => FieldType::Sfixed64,
             17 => FieldType::Sint32,
             18 => FieldType::Sint64,
-            // 0: the compiler left the type to the name.
+            // 0: the compiler did not set the type, so it follows from `type_name`.
             written @ (0 | 10 | 11 | 14) => match (written, target()?) {
                 (0 | 11, SymbolKind::Message(index)) => FieldType::Message(index),
                 (10, SymbolKind::Message(index)) => FieldType::Group(index),
                 (0 | 14, SymbolKind::Enum(index)) => FieldType::Enum(index),
                 _ => {
                     let reason = format!("`{}` is not of the kind that the field says", field.type_name);
-                    return Err(self.invalid(place.file, &place.symbol, &reason));
+                    return Err(self.invalid(site.file, &site.symbol, &reason));
                 }
             },
             other => {
-                return Err(self.invalid(place.file, &place.symbol, &format!("there is no type {other}")));
+                return Err(self.invalid(site.file, &site.symbol, &format!("there is no type {other}")));
             }
         })
     }
 
-    /// `.a.b.C` as it is; a relative name from the innermost scope outwards.
+    /// Resolves a fully qualified name such as `.a.b.C` directly, and a relative name from the innermost scope outwards.
     fn resolve(&self, scope: &str, name: &str) -> Option<Symbol> {
         if let Some(absolute) = name.strip_prefix('.') {
             return self.symbols.get(absolute).copied();
@@ -415,13 +415,13 @@ impl<'a> Linker<'a> {
     }
 }
 
-/// What is asked of an extended message for each of its extensions.
+/// An extended message, indexed for checking its extensions.
 struct Extended {
-    /// Its numbers go beyond those of tags.
+    /// It is a MessageSet, whose extension numbers may exceed the usual maximum.
     message_set: bool,
     /// Numbers that have a field.
     numbers: HashSet<u32>,
-    /// Start and end of what is open to extensions, in order and apart from each other.
+    /// The extension ranges, sorted and disjoint. The end is exclusive.
     open: Vec<(i32, i32)>,
 }
 
@@ -447,7 +447,7 @@ impl Extended {
 }
 
 /// Where a field is declared.
-struct Place<'a> {
+struct FieldSite<'a> {
     file: u32,
     scope: &'a str,
     symbol: String,

@@ -1,8 +1,8 @@
-//! Writes files of editions as the proto2 or proto3 files that say the same, for libraries that do not know editions.
+//! Lowers files in editions to equivalent proto2 or proto3 files, for libraries that do not support editions.
 //!
-//! Only what is on the wire and in JSON has to survive: explicit presence becomes `optional`, LEGACY_REQUIRED `required`,
-//! DELIMITED a group, packing explicit. The rewriting works on raw bytes, so that all else stays as it is, custom options
-//! included. Files of proto2 and proto3 are not touched, but for those whose names the library knows in proto2 only (`alike`).
+//! Only the wire format and the JSON mapping must be preserved: explicit presence becomes `optional`, LEGACY_REQUIRED `required`, DELIMITED
+//! a group, and packing explicit. It rewrites raw bytes, so everything else is kept, custom options included. Files in proto2 and proto3
+//! are unchanged, unless their field names conflict in `prost-reflect` (`name_conflicts`).
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,10 +10,10 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::{
-    alike::has_alike,
     descriptor_set,
     error::SchemaError,
     link::{self, join},
+    name_conflicts::has_name_conflict,
     schema::{Enum, Field, FieldType, Label, LinkedFiles, SymbolKind},
     split,
 };
@@ -24,7 +24,7 @@ use crate::raw_fields::{RawFields, RawValue, joined, put};
 /// A FileDescriptorSet without editions. A set that has none comes back as it is.
 ///
 /// # Errors
-/// When the set does not hold together.
+/// When the set does not link.
 pub fn lowered(set: &[u8]) -> Result<Vec<u8>, SchemaError> {
     let raw_files = split(Bytes::copy_from_slice(set))?;
     let schema = link::link(&raw_files)?;
@@ -34,9 +34,10 @@ pub fn lowered(set: &[u8]) -> Result<Vec<u8>, SchemaError> {
         .enumerate()
         .map(|(index, raw)| {
             let syntax = schema.files[index].syntax;
-            let has_alike = syntax != Syntax::Proto2 && FileDescriptor::decode(raw.clone()).is_ok_and(|file| has_alike(&file));
-            match syntax.is_edition() || has_alike {
-                true => Lower::new(&schema, &extensions, index, has_alike).file(raw).into(),
+            let has_name_conflict =
+                syntax != Syntax::Proto2 && FileDescriptor::decode(raw.clone()).is_ok_and(|file| has_name_conflict(&file));
+            match syntax.is_edition() || has_name_conflict {
+                true => Lower::new(&schema, &extensions, index, has_name_conflict).file(raw).into(),
                 false => raw.clone(),
             }
         })
@@ -49,15 +50,15 @@ struct Lower<'a> {
     /// Of all files, by full name.
     extensions: &'a HashMap<&'a str, &'a Field>,
     package: &'a str,
-    /// proto3 knows fields without presence; proto2 knows enums that do not begin at 0.
+    /// The target syntax. Only proto3 has fields without presence, and only proto2 has enums that do not begin at 0.
     proto3: bool,
 }
 
 impl<'a> Lower<'a> {
-    fn new(schema: &'a LinkedFiles, extensions: &'a HashMap<&'a str, &'a Field>, index: usize, has_alike: bool) -> Lower<'a> {
+    fn new(schema: &'a LinkedFiles, extensions: &'a HashMap<&'a str, &'a Field>, index: usize, has_name_conflict: bool) -> Lower<'a> {
         let of_file = |enumeration: &&Enum| enumeration.file as usize == index;
         let begins_at_zero = |enumeration: &Enum| enumeration.values.first().is_some_and(|value| value.number == 0);
-        let proto3 = !has_alike && schema.enums.iter().filter(of_file).all(begins_at_zero);
+        let proto3 = !has_name_conflict && schema.enums.iter().filter(of_file).all(begins_at_zero);
         Lower { schema, extensions, package: &schema.files[index].package, proto3 }
     }
 

@@ -1,10 +1,9 @@
-//! Descriptor sets: taken apart into files, linked, and written for libraries that know no editions.
+//! Descriptor sets: splits them into files, links them, and lowers them for libraries without editions.
 //!
-//! `link` resolves every name and makes the `schema`; `error` says why a set does not hold together. `lowered` has editions in the words of
-//! proto2 and proto3, and `pool` the types of `prost-reflect`. `rules` has what new contracts must keep besides. `imports` says which files a file sees, `limits` how large a new contract may
-//! be. `edition_files` is for the compiler of text in editions. Files stay raw bytes wherever they are kept, so that custom options survive.
+//! `link` resolves every name and builds the `schema`; `error` has its errors. `lowered` translates editions to proto2 and proto3, and
+//! `pool` builds a `prost-reflect` pool. `rules` and `limits` have the extra checks for new contracts. `imports` resolves public imports.
+//! `edition_files` supports compiling .proto text in editions. Files are kept as raw bytes, so that custom options survive.
 
-pub(crate) mod alike;
 pub(crate) mod edition_files;
 pub(crate) mod error;
 pub(crate) mod find;
@@ -12,6 +11,7 @@ pub(crate) mod imports;
 pub(crate) mod limits;
 pub(crate) mod link;
 pub(crate) mod lowered;
+pub(crate) mod name_conflicts;
 pub(crate) mod pool;
 pub(crate) mod rules;
 pub(crate) mod schema;
@@ -25,7 +25,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use self::error::SchemaError;
 use crate::descriptor_proto::FileDescriptorSet;
 
-/// The raw files of a descriptor set, in its order, a file that comes twice byte for byte once.
+/// The raw files of a descriptor set, in order. Exact duplicates are dropped.
 pub(crate) fn split(descriptor_set: Bytes) -> Result<Vec<Bytes>, SchemaError> {
     let set = FileDescriptorSet::decode(descriptor_set).map_err(not_a_set)?;
     if set.file.is_empty() {

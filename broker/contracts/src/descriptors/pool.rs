@@ -5,13 +5,13 @@ use std::panic;
 use bytes::Bytes;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 
-use super::{alike::told_apart, descriptor_set, error::SchemaError, imports::needed_imports, lowered::lowered, split};
+use super::{descriptor_set, error::SchemaError, imports::needed_imports, lowered::lowered, name_conflicts::told_apart, split};
 use crate::raw_fields::{RawFields, RawValue, put};
 
 /// Why `prost-reflect` has no descriptors of a set, or not the one that was asked for.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PoolError {
-    /// The set does not hold together.
+    /// The set does not link.
     #[error(transparent)]
     LinkedFiles(#[from] SchemaError),
     /// The library refuses it, with this reason.
@@ -25,20 +25,20 @@ pub enum PoolError {
 /// The descriptors of a `google.protobuf.FileDescriptorSet` that holds all imports. They are large and slow to make.
 ///
 /// # Errors
-/// A set that does not hold together, or that the library refuses.
+/// A set that does not link, or that the library refuses.
 pub fn descriptor_pool(descriptor_set: &[u8]) -> Result<DescriptorPool, PoolError> {
     pool(&split(lowered(descriptor_set)?.into())?, true)
 }
 
-/// Whether the library takes files that know no editions. It gets them without the places of definitions, which it looks up one by one
-/// when it finds mistakes.
+/// Checks that `prost-reflect` accepts files that use no editions. Source locations are removed first, because it searches them linearly
+/// for each error.
 pub(crate) fn check<'a>(raw_files: impl Iterator<Item = &'a Bytes>) -> Result<(), PoolError> {
     pool(&raw_files.cloned().collect::<Vec<_>>(), false).map(drop)
 }
 
 fn pool(raw_files: &[Bytes], with_places: bool) -> Result<DescriptorPool, PoolError> {
     let set = prepared(raw_files, with_places)?;
-    // The library is known to panic on some descriptors; a seat belt, not a control flow.
+    // `prost-reflect` panics on some descriptors. This is a safety net, not normal control flow.
     match panic::catch_unwind(|| DescriptorPool::decode(set.as_slice())) {
         Ok(decoded) => decoded.map_err(|error| PoolError::Refused(error.to_string())),
         Err(_) => Err(PoolError::Refused("the descriptor library gave up on it".to_owned())),
@@ -50,7 +50,8 @@ const DEPENDENCY: u32 = 3;
 const SOURCE_CODE_INFO: u32 = 9;
 const PUBLIC_DEPENDENCY: u32 = 10;
 
-/// The set with names that the library can tell apart, without public imports, which the library cannot follow, and without places unless they are wanted.
+/// Prepares the set for `prost-reflect`: renames conflicting fields, replaces public imports, and drops source locations unless
+/// `with_places`.
 fn prepared(raw_files: &[Bytes], with_places: bool) -> Result<Vec<u8>, SchemaError> {
     let needed = needed_imports(raw_files)?;
     let files: Vec<Bytes> = raw_files

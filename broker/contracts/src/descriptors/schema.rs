@@ -188,7 +188,7 @@ impl LinkedFiles {
     }
 }
 
-/// Adds what is met for the first time.
+/// Adds an index to `reached` on its first visit.
 fn reach(index: u32, seen: &mut [bool], reached: &mut Vec<u32>) {
     if !std::mem::replace(&mut seen[index as usize], true) {
         reached.push(index);

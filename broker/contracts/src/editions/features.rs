@@ -1,6 +1,6 @@
-//! Features: their names and values, and what a field has once file, message and oneof have handed theirs down.
+//! Editions features: their names, their values, and their inheritance from file, message and oneof to a field.
 //!
-//! Bytes that are no features are passed over, as everywhere in options.
+//! Unknown or malformed bytes are skipped, as everywhere in options.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +16,9 @@ use crate::raw_fields::{RawFields, RawValue, joined};
 pub struct Feature {
     /// Its name.
     pub name: &'static str,
-    /// It is there for compilers: descriptors in programs leave it out.
+    /// It has `RETENTION_SOURCE`, so runtime descriptors omit it.
     pub for_the_source: bool,
-    /// By number, from 0, which is never written; of a value without a name nothing was ever released.
+    /// The value names by number. 0 is never written, and an empty name marks a number that was never released.
     values: &'static [&'static str],
 }
 
@@ -59,7 +59,7 @@ impl Feature {
     }
 }
 
-/// Number, name and value of each known feature that a FeatureSet sets, as it comes.
+/// Number, name and value of each known feature that a FeatureSet sets, in wire order.
 fn set_in(feature_set: &[u8]) -> impl Iterator<Item = (u32, &'static str, &'static str)> {
     RawFields::new(feature_set).filter_map(|field| match field.value {
         RawValue::Varint(value) => Feature::of(field.number).and_then(|of| Some((field.number, of.name, of.value(value)?))),
@@ -86,29 +86,29 @@ pub(crate) fn own_feature(options: &[u8], of: Options, feature: &str) -> Option<
 /// The features that decide what is on the wire, resolved for one scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Features {
-    /// Whether a field knows that it was set.
+    /// Field presence: whether an unset field differs from one that is set to its default.
     pub presence: Presence,
     /// Numbers that the enum does not name are unknown fields.
     pub closed_enums: bool,
-    /// Repeated scalars are written in one piece.
+    /// Repeated scalars use the packed encoding.
     pub packed: bool,
     /// Messages are written as groups.
     pub delimited: bool,
 }
 
-/// Whether a field knows that it was set.
+/// Field presence: whether an unset field differs from one that is set to its default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {
-    /// It does.
+    /// `EXPLICIT`: presence is tracked.
     Explicit,
-    /// The default value is the same as none.
+    /// `IMPLICIT`: the default value means unset.
     Implicit,
-    /// It does, and must be.
+    /// `LEGACY_REQUIRED`: presence is tracked, and the field must be set.
     Required,
 }
 
 impl Features {
-    /// What an element has whose surroundings have `self`, by its own options.
+    /// Applies an element's own options to the features that it inherits.
     #[must_use]
     pub fn overridden(mut self, options: &[u8], of: Options) -> Features {
         for field in RawFields::new(options).filter(|field| field.number == of.features()) {
@@ -132,7 +132,7 @@ impl Features {
     }
 }
 
-/// What the fields of a file have: the messages in the order of the file.
+/// The resolved features of a file's fields. Messages are in declaration order.
 #[derive(Debug, PartialEq, Eq)]
 pub struct FileFeatures {
     /// `google.protobuf.Edition`; 0 in a file that has a syntax.
@@ -143,7 +143,7 @@ pub struct FileFeatures {
     pub extensions: Vec<Features>,
 }
 
-/// What the fields of a message have.
+/// The resolved features of a message's fields.
 #[derive(Debug, PartialEq, Eq)]
 pub struct MessageFeatures {
     /// One for each field.
@@ -155,10 +155,10 @@ pub struct MessageFeatures {
 }
 
 impl FileFeatures {
-    /// Reads a raw FileDescriptorProto. What is not known here counts as the newest edition.
+    /// Reads a raw FileDescriptorProto. An unknown syntax or edition counts as the newest edition.
     ///
     /// # Errors
-    /// Bytes that are none.
+    /// When the bytes do not decode.
     pub fn read(raw_file: Bytes) -> Result<FileFeatures, DecodeError> {
         let file = FileDescriptor::decode(raw_file)?;
         let syntax = Syntax::of(&file.syntax, file.edition).unwrap_or(Syntax::Edition2024);

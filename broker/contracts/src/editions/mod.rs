@@ -1,8 +1,8 @@
 //! Protobuf's syntaxes and editions: their numbers, what each means by default, and the features that override it.
 //!
-//! The numbers are those of `google/protobuf/descriptor.proto` of protobuf 35. Whoever reads descriptors asks here, but for the macros of the
-//! crate `qwerq`: they keep a small reader of their own, which is fast to compile. `features` has the features by name and how a file hands
-//! them down to its fields; `visibility` what edition 2024 can say besides, and `style` the names that it demands.
+//! The numbers are those of `google/protobuf/descriptor.proto` of protobuf 35. All code that reads descriptors uses this module, except the
+//! macros of the crate `qwerq`, which have a small reader that compiles faster. `features` has the features and their inheritance,
+//! `visibility` the new syntax of edition 2024, and `style` its naming style.
 
 mod features;
 pub(crate) mod style;
@@ -18,7 +18,7 @@ pub const EDITION_MAX: i32 = 1001;
 /// A comment with which a file in an edition keeps its options of `RETENTION_SOURCE`, as with `protoc --retain_options` and `buf build`.
 pub const RETAIN_OPTIONS: &str = "// qwer-q: retain_options";
 
-/// What a file is written in.
+/// The syntax or edition of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Syntax {
     /// `syntax = "proto2"`, or none at all.
@@ -72,7 +72,7 @@ impl Syntax {
         }
     }
 
-    /// What a file has that sets no feature.
+    /// The default features.
     #[must_use]
     pub fn features(self) -> Features {
         let proto2 = Features { presence: Presence::Explicit, closed_enums: true, packed: false, delimited: false };

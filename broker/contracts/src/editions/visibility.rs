@@ -1,4 +1,4 @@
-//! What edition 2024 can say and 2023 could not: `import option`, and `export` or `local` before a type.
+//! The syntax that edition 2024 adds: `import option`, and `export` or `local` before a type.
 //!
 //! The linker does not read these fields, so they cannot keep a stored contract from loading.
 
@@ -49,7 +49,7 @@ struct EnumType {
     visibility: i32,
 }
 
-/// What a file says that only edition 2024 can say.
+/// A file's option imports and visibility keywords.
 #[derive(Debug, Default)]
 pub(crate) struct Additions {
     /// The files of `import option`.

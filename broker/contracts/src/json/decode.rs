@@ -16,10 +16,10 @@ use super::tree::Json;
 use super::well_known::WellKnown;
 use super::wire::{Fields, put_bytes, put_double, put_group, put_varint};
 
-/// Messages inside each other, the root among them.
+/// The maximum nesting depth of messages, including the root.
 const DEPTH_MAX: usize = 100;
 
-/// Names that an error offers for one that is not there.
+/// Most field names that an unknown-field error lists.
 const NAMED_MAX: usize = 12;
 
 /// The key of an `Any` that names its type.
@@ -96,7 +96,7 @@ fn unknown(descriptor: &MessageDescriptor) -> JsonError {
     JsonError::new(format!("{} has no such field; it has {has}", descriptor.full_name()))
 }
 
-/// A field with its key, as often as it has values. `None`: it is not there.
+/// Encodes a field with its tags. `None`: the field is absent.
 fn encoded(field: &Field, json: &Json, depth: usize) -> Result<Option<Vec<u8>>, JsonError> {
     let null_is_a_value = field.shape == Shape::Single && (WellKnown::takes_null(&field.kind) || scalar::is_null_value(&field.kind));
     if *json == Json::Null && !null_is_a_value {
@@ -115,7 +115,7 @@ fn single(field: &Field, json: &Json, depth: usize) -> Result<Option<Vec<u8>>, J
     Ok((field.presence || !default).then_some(out))
 }
 
-/// Writes key and value, and says whether the value is its type's default.
+/// Writes tag and value, and returns whether the value is its type's default.
 fn put(number: u32, kind: &Kind, group: bool, json: &Json, depth: usize, out: &mut Vec<u8>) -> Result<bool, JsonError> {
     match kind {
         Kind::Message(descriptor) => {
@@ -249,7 +249,7 @@ pub(super) fn any_type(descriptor: &MessageDescriptor, type_url: &str) -> Result
     })
 }
 
-/// Of the types that hold each other, by the number of the field: descriptors were looked at by `WellKnown::of`.
+/// The message type of a field of `Struct`, `Value` or `ListValue`. `WellKnown::of` has checked that the field exists.
 fn inner(descriptor: &MessageDescriptor, number: u32) -> Result<MessageDescriptor, JsonError> {
     let kind = descriptor.get_field(number).map(|field| field.kind());
     kind.and_then(|kind| kind.as_message().cloned()).ok_or_else(|| JsonError::new(format!("{} is not what it was", descriptor.full_name())))
@@ -282,12 +282,12 @@ fn list_value(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Resu
     Ok(out)
 }
 
-/// Any JSON at all.
+/// Encodes any JSON value as a `google.protobuf.Value`.
 fn value(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Result<Vec<u8>, JsonError> {
     let mut out = Vec::new();
     match json {
         Json::Null => put_varint(1, 0, &mut out),
-        // Numbers of a tree are finite, and the largest integers have a nearest one.
+        // Parsed numbers are finite, and large integers round to the nearest `f64`.
         Json::Number(number) => put_double(2, number.as_f64().unwrap_or_default(), &mut out),
         Json::String(text) => put_bytes(3, text.as_bytes(), &mut out),
         Json::Bool(value) => put_varint(4, u64::from(*value), &mut out),

@@ -12,7 +12,7 @@ use super::tree::Json;
 use super::well_known::WellKnown;
 use super::{field_mask, scalar};
 
-/// Messages inside each other, those inside of an `Any` among them: a payload of the right depth may hold another one.
+/// The maximum nesting depth of messages. It is twice a payload's limit, because an `Any` can hold another payload.
 const DEPTH_MAX: usize = 200;
 
 pub(super) fn payload(descriptor: &MessageDescriptor, payload: &[u8], depth: usize) -> Result<Json, JsonError> {
@@ -50,7 +50,7 @@ fn entries(message: &DynamicMessage, depth: usize) -> Result<Vec<(String, Json)>
             by_number.insert(field.number, (field.json_name, json));
         }
     }
-    // The library takes minus zero for zero, and so for unset.
+    // `prost-reflect` treats -0.0 as zero, and therefore as unset.
     for field in descriptor.fields().filter(|field| matches!(field.kind(), Kind::Double | Kind::Float) && !field.supports_presence()) {
         let minus_zero = match message.get_field(&field).as_ref() {
             Value::F32(value) => *value == 0.0 && value.is_sign_negative(),
@@ -64,7 +64,7 @@ fn entries(message: &DynamicMessage, depth: usize) -> Result<Vec<(String, Json)>
     Ok(by_number.into_values().collect())
 }
 
-/// `None`: nothing of it is known, as with a number that a closed enum does not have.
+/// `None`: the field has no known value, for example a number that a closed enum does not define.
 fn field_json(field: &Field, value: &Value, depth: usize) -> Result<Option<Json>, JsonError> {
     match (value, field.shape) {
         (Value::Map(entries), _) => map(field, entries, depth),
@@ -149,7 +149,7 @@ fn list_value(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError>
     elements.map(|(index, element)| value(element, depth + 1).map_err(|error| error.at(index))).collect::<Result<_, _>>().map(Json::Array)
 }
 
-/// Any JSON at all; one of which nothing is set counts as null.
+/// Converts a `google.protobuf.Value`. One with no member set becomes null.
 fn value(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
     let Some((_, set)) = message.fields().next() else { return Ok(Json::Null) };
     Ok(match set {

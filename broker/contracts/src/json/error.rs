@@ -1,4 +1,4 @@
-//! Why JSON and a message do not go together: where, and what was expected there.
+//! An error of the JSON mapping: the path, and what was expected there.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ impl JsonError {
         JsonError { path: String::new(), message: message.into() }
     }
 
-    /// The same error, seen from the object that has it under this key.
+    /// Prepends an object key to the path.
     pub(super) fn under(self, key: &str) -> JsonError {
         let path = match self.path.chars().next() {
             None => key.to_owned(),
@@ -26,7 +26,7 @@ impl JsonError {
         JsonError { path, ..self }
     }
 
-    /// The same error, seen from the list or map that has it at this index or key.
+    /// Prepends a list index or a map key to the path.
     pub(super) fn at(self, index: impl fmt::Display) -> JsonError {
         self.under(&format!("[{index}]"))
     }

@@ -1,8 +1,8 @@
-//! A field or an extension, as the mapping sees both: what it is called in JSON, and what its value looks like.
+//! One view of fields and extensions for the JSON mapping: their JSON name, type and cardinality.
 
 use prost_reflect::{ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
-/// What the mapping asks of a field.
+/// The properties of a field that the JSON mapping needs.
 #[derive(Debug)]
 pub(super) struct Field {
     pub(super) number: u32,
@@ -10,10 +10,10 @@ pub(super) struct Field {
     pub(super) json_name: String,
     pub(super) kind: Kind,
     pub(super) shape: Shape,
-    /// Whether unset and default are two things.
+    /// Whether the field has explicit presence.
     pub(super) presence: bool,
     pub(super) group: bool,
-    /// The oneof that it is a member of, by its place in the message.
+    /// The name of its oneof.
     pub(super) oneof: Option<String>,
 }
 

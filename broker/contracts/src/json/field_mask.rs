@@ -2,7 +2,7 @@
 
 use super::error::JsonError;
 
-/// A path as JSON writes it. Only what comes back the same can be written.
+/// Converts a path to camelCase. It refuses a path that would not round-trip.
 pub(super) fn camel_case(path: &str) -> Result<String, JsonError> {
     let refused = |why| Err(JsonError::new(format!("the field mask {path:?} has no JSON form: {why}")));
     let mut camel = String::with_capacity(path.len());

@@ -1,8 +1,8 @@
 //! Messages as JSON: protobuf's JSON mapping, both ways, for whoever has no generated code (REST, dashboard, command line).
 //!
-//! It knows descriptors and bytes. It does not check payloads (`registry` does, by its own tables), so what comes out of `decode`
-//! may still lack a required field. `tests/json` holds it to Python's implementation; docs/json.md says where the two differ and why.
-//! Read on in `decode` (JSON to payload) and `encode` (payload to JSON).
+//! It does not validate payloads (`registry` does), so the output of `decode` may lack a required field. `tests/json` compares it with
+//! Python's implementation; docs/json.md says where the two differ and why. Start at `decode` (JSON to payload) and `encode` (payload to
+//! JSON).
 
 mod decode;
 mod encode;

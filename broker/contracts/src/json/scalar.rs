@@ -12,7 +12,7 @@ use prost_reflect::{EnumDescriptor, Kind, MapKey, Syntax, Value};
 use super::error::JsonError;
 use super::tree::Json;
 
-/// Padding is optional, and nobody looks at the bits that the last character has too many.
+/// Padding is optional, and the unused bits of the last character are ignored.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true).with_decode_padding_mode(DecodePaddingMode::Indifferent),
@@ -21,7 +21,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 /// The enum whose only value is `null`.
 const NULL_VALUE: &str = "google.protobuf.NullValue";
 
-/// Writes a value without its key, and says whether it is the default of its type (which is not that of the field, in proto2).
+/// Writes a value without its tag, and returns whether it is its type's default. A proto2 field's own default may differ.
 pub(super) fn put(kind: &Kind, json: &Json, out: &mut Vec<u8>) -> Result<bool, JsonError> {
     match kind {
         Kind::Double => {
@@ -87,7 +87,7 @@ pub(super) fn map_key(kind: &Kind, key: &str) -> Result<MapKey, JsonError> {
     })
 }
 
-/// Writes a key of a map as a value without its own key.
+/// Writes a map key without its tag.
 pub(super) fn put_map_key(kind: &Kind, key: &MapKey, out: &mut Vec<u8>) {
     match key {
         MapKey::Bool(value) => out.push(u8::from(*value)),
@@ -119,7 +119,7 @@ pub(super) fn json(kind: &Kind, value: &Value) -> Option<Json> {
         (Value::U32(value), _) => Json::Number((*value).into()),
         (Value::I64(value), _) => Json::string(value.to_string()),
         (Value::U64(value), _) => Json::string(value.to_string()),
-        // The shortest text that is the same of 32 bits, read as one of 64.
+        // Takes the shortest decimal that round-trips as an `f32`, so that 0.1 is written as 0.1.
         (Value::F32(value), _) if value.is_finite() => float_json(value.to_string().parse().unwrap_or_else(|_| f64::from(*value))),
         (Value::F32(value), _) => float_json(f64::from(*value)),
         (Value::F64(value), _) => float_json(*value),
@@ -145,7 +145,7 @@ fn float_json(value: f64) -> Json {
     })
 }
 
-/// Of names that share a number the first one counts.
+/// Among aliases, the first name is used.
 fn first_of_number(descriptor: &EnumDescriptor, number: i32) -> Option<String> {
     let values = &descriptor.enum_descriptor_proto().value;
     values.iter().find(|value| value.number() == number).map(|value| value.name().to_owned())
@@ -227,7 +227,7 @@ fn integer(kind: &Kind, json: &Json) -> Result<i128, JsonError> {
             .as_i64()
             .map(i128::from)
             .or_else(|| number.as_u64().map(i128::from))
-            // Integers below the range have been rounded to its end.
+            // An integer just below `i64::MIN` was rounded to it when parsed, so that value is excluded.
             .or_else(|| number.as_f64().filter(|number| *number > i64::MIN as f64).and_then(whole)),
         Json::String(text) => text.parse().ok().or_else(|| decimal(text).and_then(whole)),
         _ => None,

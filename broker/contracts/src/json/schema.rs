@@ -11,14 +11,14 @@ use serde_json::{Map, Value, json};
 /// Schemas of a message and all that it holds, by full name. `reference` writes how one refers to another.
 pub fn schemas(root: &MessageDescriptor, reference: &dyn Fn(&str) -> String) -> BTreeMap<String, Value> {
     let mut schemas = BTreeMap::new();
-    let mut waiting = vec![root.clone()];
-    while let Some(message) = waiting.pop() {
+    let mut stack = vec![root.clone()];
+    while let Some(message) = stack.pop() {
         if schemas.contains_key(message.full_name()) {
             continue;
         }
         let mut writer = Writer { reference, held: Vec::new() };
         let schema = well_known(&message).unwrap_or_else(|| writer.message(&message));
-        waiting.append(&mut writer.held);
+        stack.append(&mut writer.held);
         schemas.insert(message.full_name().to_owned(), schema);
     }
     schemas

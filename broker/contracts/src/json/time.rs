@@ -90,19 +90,19 @@ impl Time {
     }
 }
 
-/// A number of digits alone, too few for an overflow.
+/// Parses up to 18 ASCII digits, which cannot overflow.
 fn digits(text: &str) -> Option<i64> {
     let good = !text.is_empty() && text.len() <= 18 && text.bytes().all(|letter| letter.is_ascii_digit());
     good.then(|| text.parse().ok()).flatten()
 }
 
-/// The digits behind the point of a second.
+/// Converts the fractional digits of a second to nanoseconds.
 fn nanos(fraction: &str) -> Option<i32> {
     let value = i32::try_from(digits(fraction).filter(|_| fraction.len() <= 9)?).ok()?;
     Some(value * 10_i32.pow(9 - u32::try_from(fraction.len()).ok()?))
 }
 
-/// `Z`, or what the zone is ahead of it.
+/// Parses `Z` or `±hh:mm` as a UTC offset in seconds.
 pub(crate) fn zone_seconds(zone: &str) -> Option<i64> {
     if zone == "Z" {
         return Some(0);

@@ -27,12 +27,12 @@ pub enum Json {
     String(String),
     /// An array.
     Array(Vec<Json>),
-    /// An object, its keys in the order in which they came, and as often.
+    /// An object. Keys keep their order, and duplicates are kept.
     Object(Vec<(String, Json)>),
 }
 
 impl Json {
-    /// Reads one JSON value; nothing may stand behind it.
+    /// Parses one JSON value, and refuses trailing data.
     ///
     /// # Errors
     /// Text that is not JSON, or that nests too deep.
@@ -53,7 +53,7 @@ impl Json {
         Number::from_f64(number).map(Json::Number)
     }
 
-    /// What an error says was found.
+    /// Describes the value for an error message.
     pub(super) fn shown(&self) -> String {
         match self {
             Json::Null => "null".to_owned(),
@@ -107,7 +107,7 @@ impl<'de> Deserialize<'de> for Json {
     }
 }
 
-/// Reads a value that stands inside of so many arrays and objects.
+/// A deserializer that tracks the nesting depth of arrays and objects.
 #[derive(Clone, Copy)]
 struct Level(usize);
 

@@ -17,7 +17,7 @@ pub(super) enum WellKnown {
 }
 
 impl WellKnown {
-    /// By the type's full name, if it has the fields that the form takes: somebody may have written another one of that name.
+    /// Recognizes a type by its full name and its fields. A user may have defined a different type with the same name.
     pub(super) fn of(message: &MessageDescriptor) -> Option<WellKnown> {
         let name = message.full_name().strip_prefix("google.protobuf.")?;
         let known = match name {

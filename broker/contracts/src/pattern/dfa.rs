@@ -1,4 +1,4 @@
-//! A pattern as a table for ASCII text: each row is a set of states of the automaton, each column a set of bytes that it treats alike.
+//! A DFA for ASCII text, built by subset construction. Each row is a set of NFA states, and each column an equivalence class of bytes.
 
 use std::collections::HashMap;
 
@@ -10,7 +10,7 @@ use crate::values::{Evaluated, steps::Steps};
 /// Most steps for one table. A pattern that needs more gets none.
 const STEPS_MAX: u64 = 500_000;
 
-/// The row that every byte leads back to, because a match has been found.
+/// The accepting state. Every byte leads back to it.
 const MATCHED: u16 = 0;
 
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(super) struct Dfa {
 }
 
 impl Dfa {
-    /// `None` if the table would be too large, or if the pattern looks at the characters around a position.
+    /// `None` if the table would be too large, or if the pattern has an assertion other than the start or the end of the text.
     pub(super) fn of(nfa: &Nfa, steps: &mut Steps) -> Evaluated<Option<Dfa>> {
         if nfa.states.iter().any(|state| matches!(state, State::Look { look, .. } if !matches!(look, Look::Start | Look::End))) {
             return Ok(None);

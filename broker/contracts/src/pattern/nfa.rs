@@ -1,4 +1,4 @@
-//! A pattern as an automaton over characters, which follows all its paths at once (Thompson's construction).
+//! An NFA over characters (Thompson's construction). A search follows all paths at once, without backtracking.
 //!
 //! A class is one state however large it is, so `\pL{1,100}` is small. Nothing is captured: the only question is whether a text matches.
 
@@ -35,9 +35,9 @@ pub(super) struct Position {
     pub(super) after: Option<char>,
 }
 
-/// The memory of a search.
+/// The scratch buffers of a search.
 pub(super) struct Search {
-    /// The states to go on from.
+    /// The states that are still to be visited.
     pub(super) pending: Vec<usize>,
     /// The class and the next state of each state that waits for a character.
     waiting: Vec<(usize, usize)>,
@@ -73,7 +73,7 @@ impl Nfa {
         }
     }
 
-    /// Gives back whether a match ends at the position. If not, `pending` becomes the states after the next character.
+    /// Returns whether a match ends at the position. If not, `pending` becomes the states after the next character.
     pub(super) fn advance(&self, search: &mut Search, position: Position, steps: &mut Steps) -> Evaluated<bool> {
         search.round += 1;
         search.waiting.clear();
@@ -125,7 +125,7 @@ struct Builder<'s> {
 }
 
 impl Builder<'_> {
-    /// Adds the states of `hir`, which lead to `next`. Gives back the first one.
+    /// Adds the states of `hir`, which lead to `next`. Returns the first one.
     fn before(&mut self, hir: &Hir, mut next: usize) -> Result<usize, String> {
         self.steps.charge(4).map_err(|_| too_costly())?;
         match hir.kind() {

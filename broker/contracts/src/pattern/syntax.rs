@@ -114,7 +114,7 @@ impl Rewriter<'_> {
         self.wide_classes += usize::from(is_wide || self.wide_classes > wide_before);
     }
 
-    /// Writes one member of a class. Gives back whether it is a class itself, and so cannot begin a range.
+    /// Writes one member of a class. Returns whether it is a class itself, and so cannot begin a range.
     fn class_member(&mut self, c: char) -> bool {
         if c != '\\' {
             regex_syntax::escape_into(c.encode_utf8(&mut [0; 4]), &mut self.out);

@@ -115,7 +115,7 @@ pub(crate) fn quoted(bytes: &[u8]) -> String {
             b'\r' => text.push_str("\\r"),
             b'\t' => text.push_str("\\t"),
             0x20..0x7f => text.push(char::from(*byte)),
-            // Three digits, so that a digit behind it is not taken for one of them.
+            // Always three octal digits, so that a following digit does not become part of the escape.
             other => write!(text, "\\{other:03o}").expect("a String takes everything"),
         }
     }

@@ -1,7 +1,8 @@
 //! The features of editions that text must have so that it compiles to the same descriptors again.
 //!
-//! protoc leaves features for the source out of a descriptor set, but keeps the `features` that held them. Where names or imports need
-//! such a feature, it is written there again; the compiler then leaves it out again. `buf build` keeps them, and then the text says so.
+//! protoc strips `RETENTION_SOURCE` features from a descriptor set, but keeps the `features` message that held them. Where names or imports
+//! need such a feature, it is restored in the text, and the compiler strips it again. `buf build` keeps these features; the text then
+//! starts with the `retain_options` comment.
 
 use prost_reflect::{DynamicMessage, ReflectMessage as _, Value};
 
@@ -14,8 +15,8 @@ const EXPORT_ALL: i32 = 1;
 
 /// What the text of one file needs.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct ForTheSource {
-    /// The descriptor has its options for the source.
+pub(super) struct SourceFeatures {
+    /// The descriptor still has its `RETENTION_SOURCE` options.
     pub(super) is_retained: bool,
     /// It has names that are not in the style of edition 2024.
     needs_legacy_style: bool,
@@ -23,10 +24,10 @@ pub(super) struct ForTheSource {
     needs_export: bool,
 }
 
-impl ForTheSource {
-    pub(super) fn new(files: &EditionFiles, report: &Report, at: usize) -> ForTheSource {
+impl SourceFeatures {
+    pub(super) fn new(files: &EditionFiles, report: &Report, at: usize) -> SourceFeatures {
         let is_retained = files.schema.files[at].syntax.is_edition() && files.has_source_options(at);
-        ForTheSource {
+        SourceFeatures {
             is_retained,
             needs_legacy_style: !is_retained && report.unstyled.contains(&at),
             needs_export: !is_retained && report.hiding.contains(&at),
@@ -51,7 +52,7 @@ impl ForTheSource {
                 |name: &str, value: i32| features.try_set_field_by_name(name, Value::EnumNumber(value)).map_err(|error| error.to_string());
             if self.needs_legacy_style {
                 set("enforce_naming_style", STYLE_LEGACY)?;
-                // What the file sets holds for all in it.
+                // Everything in the file inherits a file-level feature.
                 self.needs_legacy_style = !is_of_file;
             }
             if self.needs_export && is_of_file {

@@ -1,7 +1,7 @@
-//! Descriptors as .proto text, for contracts that came without text: what protoc makes of it are the same descriptors.
+//! Prints descriptors as .proto text, for contracts that came without source. protoc compiles the text to the same descriptors.
 //!
-//! Comments are not in descriptors that nobody kept them in, so there are none. Types are written by their full names. Of files in editions
-//! `prost-reflect`, which reads options here, gets the lowered form; the structure is read from the descriptors as they are.
+//! The text has no comments, and uses fully qualified type names. Options are read with `prost-reflect`, which gets files in editions in
+//! lowered form. The structure is read from the original descriptors.
 
 mod constant;
 mod features;
@@ -18,7 +18,7 @@ use qwerq_proto::wire::SourceFile;
 
 use self::constant::Constants;
 pub(crate) use self::constant::quoted;
-use self::features::ForTheSource;
+use self::features::SourceFeatures;
 use self::nested::Nested;
 use crate::bundled::{self, is_bundled, needs_newer_descriptor};
 use crate::canonical::default_json_name;
@@ -28,13 +28,13 @@ use crate::descriptors::{edition_files::EditionFiles, link::is_identifier, rules
 use crate::editions::{Additions, Options, RETAIN_OPTIONS, Syntax, Visibility};
 use crate::raw_fields::joined;
 
-/// Highest field number, and what protoc calls it.
+/// The highest field number, which .proto text calls `max`.
 const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
 
 /// The files of a descriptor set, without those that every compiler brings with it and those that are bundled.
 ///
 /// # Errors
-/// A set that does not hold together, and what text cannot say.
+/// When the set does not link, or has something that .proto text cannot express.
 pub fn print(descriptor_set: &[u8]) -> Result<Vec<SourceFile>, String> {
     let raw_files = split(Bytes::copy_from_slice(descriptor_set)).map_err(text)?;
     let files = raw_files.iter().map(|raw| FileDescriptorProto::decode(raw.clone())).collect::<Result<Vec<_>, _>>().map_err(text)?;
@@ -62,10 +62,10 @@ pub fn print(descriptor_set: &[u8]) -> Result<Vec<SourceFile>, String> {
             syntax,
             additions: if syntax == Syntax::Edition2024 { Additions::read(raw).map_err(text)? } else { Additions::default() },
             ranges: ranges(&whole),
-            for_the_source: editions
+            source_features: editions
                 .as_ref()
                 .zip(report.as_ref())
-                .map(|(all, report)| ForTheSource::new(all, report, at))
+                .map(|(all, report)| SourceFeatures::new(all, report, at))
                 .unwrap_or_default(),
             unwritable: None,
         };
@@ -87,7 +87,7 @@ fn text(error: impl ToString) -> String {
     error.to_string()
 }
 
-/// What the file is written in, if text can say it.
+/// The file's syntax or edition, if .proto text can express it.
 fn syntax(file: &FileDescriptor) -> Result<Syntax, String> {
     match Syntax::of(&file.syntax, file.edition) {
         Some(syntax) if syntax.is_edition() == (file.syntax == "editions") => Ok(syntax),
@@ -98,9 +98,9 @@ fn syntax(file: &FileDescriptor) -> Result<Syntax, String> {
 /// The ranges of extensions, by the full name of their message.
 fn ranges(file: &FileDescriptor) -> HashMap<String, &[Range]> {
     let mut ranges = HashMap::new();
-    let mut waiting: Vec<_> = file.message_type.iter().map(|message| (join(&file.package, &message.name), message)).collect();
-    while let Some((name, message)) = waiting.pop() {
-        waiting.extend(message.nested_type.iter().map(|nested| (join(&name, &nested.name), nested)));
+    let mut stack: Vec<_> = file.message_type.iter().map(|message| (join(&file.package, &message.name), message)).collect();
+    while let Some((name, message)) = stack.pop() {
+        stack.extend(message.nested_type.iter().map(|nested| (join(&name, &nested.name), nested)));
         ranges.insert(name, message.extension_range.as_slice());
     }
     ranges
@@ -116,8 +116,8 @@ struct Writer<'a> {
     syntax: Syntax,
     additions: Additions,
     ranges: HashMap<String, &'a [Range]>,
-    for_the_source: ForTheSource,
-    /// What of it text cannot say.
+    source_features: SourceFeatures,
+    /// Why the file cannot be expressed as .proto text.
     unwritable: Option<String>,
 }
 
@@ -138,7 +138,7 @@ impl Writer<'_> {
     }
 
     fn file(&mut self, file: &FileDescriptorProto, options: &DynamicMessage) {
-        if self.for_the_source.is_retained {
+        if self.source_features.is_retained {
             self.line(RETAIN_OPTIONS);
         }
         self.line(match self.syntax {
@@ -199,7 +199,7 @@ impl Writer<'_> {
         self.block(&format!("{}message {}", self.visibility(&name), message.name()), |writer| writer.body(&name, message));
     }
 
-    /// The word before a type, with its space.
+    /// The visibility keyword of a type, with a trailing space.
     fn visibility(&self, full_name: &str) -> &'static str {
         match self.additions.visibility.get(full_name) {
             Some(Visibility::Local) => "local ",
@@ -236,10 +236,10 @@ impl Writer<'_> {
             match field.oneof_index.filter(|_| !field.proto3_optional()) {
                 None => self.field(name, field, options(field), &mut nested, false),
                 Some(index) => {
-                    // They are written at the place of the first.
+                    // The whole oneof is printed at the position of its first member.
                     let Some(members) = members.remove(&index) else { continue };
                     let oneof = &oneofs[usize::try_from(index).expect("an index")];
-                    // What stands before the members' own types must stand before the oneof.
+                    // Nested types that precede a member's group type must be printed before the oneof.
                     members.iter().for_each(|member| self.before_own_type(name, member, &mut nested));
                     self.block(&format!("oneof {}", oneof.name()), |writer| {
                         writer.options(&oneof.options(), &[]);
@@ -265,7 +265,7 @@ impl Writer<'_> {
             if let Some(name) = names.iter().find(|name| self.syntax.is_edition() && !is_identifier(name)) {
                 self.unwritable = Some(format!("the reserved name {name:?} is no identifier"));
             }
-            // Editions write them as what they are.
+            // Editions write reserved names as identifiers, not as strings.
             let written = |name: &String| if self.syntax.is_edition() { name.clone() } else { quoted(name.as_bytes()) };
             let names: Vec<_> = names.iter().map(written).collect();
             self.line(&format!("reserved {};", names.join(", ")));
@@ -327,7 +327,7 @@ impl Writer<'_> {
         let descriptor = self.pool.get_enum_by_name(&join(scope, enumeration.name())).expect("the pool holds the enums of its files");
         self.block(&format!("{}enum {}", self.visibility(descriptor.full_name()), enumeration.name()), |writer| {
             writer.options(&descriptor.options(), &[]);
-            // Values by number may be aliases of each other; by position they are not.
+            // Aliases share a number, so values are matched by name.
             let by_name: HashMap<String, _> = descriptor.values().map(|known| (known.name().to_owned(), known)).collect();
             for (value, known) in enumeration.value.iter().zip(descriptor.values()) {
                 let known = by_name.get(value.name()).cloned().unwrap_or(known);
@@ -344,9 +344,9 @@ impl Writer<'_> {
         if !self.syntax.is_edition() {
             return self.constants.settings(options);
         }
-        let completed = self.for_the_source.completed(options).map_err(|why| self.unwritable = Some(why));
+        let completed = self.source_features.completed(options).map_err(|why| self.unwritable = Some(why));
         let mut settings = self.constants.settings(completed.as_ref().unwrap_or(options));
-        // It is there for the lowered form alone; editions have a feature for it.
+        // Lowering added `packed`. Editions use a feature for it.
         settings.retain(|(name, _)| name != "packed");
         settings
     }

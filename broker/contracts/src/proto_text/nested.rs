@@ -11,7 +11,7 @@ use super::{is_entry, join};
 pub(super) struct Nested<'a> {
     /// `None`: written.
     waiting: Vec<Option<&'a DescriptorProto>>,
-    /// All before it are written, but for entries of maps.
+    /// All types before this index are written, except map entries.
     next: usize,
     /// By full name.
     places: HashMap<String, usize>,
@@ -23,14 +23,14 @@ impl<'a> Nested<'a> {
         Nested { waiting: types.iter().map(Some).collect(), next: 0, places }
     }
 
-    /// Where the type is that is written with the field: a map's entry or a group.
+    /// The index of the type that is written inline with the field: a map entry or a group.
     fn own_type(&self, field: &FieldDescriptorProto) -> Option<usize> {
         let at = *self.places.get(field.type_name().trim_start_matches('.'))?;
         let nested = self.waiting[at]?;
         (field.r#type() == Type::Group || is_entry(nested)).then_some(at)
     }
 
-    /// Takes the types that stand before the field's own one, and have to be written before it: so the order stays.
+    /// Takes the types that precede the field's inline type. Writing them first preserves the declaration order.
     pub(super) fn take_before_own_type(&mut self, field: &FieldDescriptorProto) -> Vec<&'a DescriptorProto> {
         let Some(at) = self.own_type(field).filter(|at| *at > self.next) else { return Vec::new() };
         let before = self.waiting[self.next..at].iter_mut().filter(|nested| nested.is_some_and(|nested| !is_entry(nested)));

@@ -1,4 +1,4 @@
-//! Which version of a queue's contract checks what a client sends: the one that the client was generated from, else the active one.
+//! Chooses the contract version that validates a client's payloads: the one that the client was generated from, else the active one.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use qwerq_proto::{ErrorCode, wire};
 use super::{ContractVersion, QueueContract};
 use crate::Unknown;
 
-/// The version that checks.
+/// The version that validates the client's payloads.
 #[derive(Debug)]
 pub struct Choice {
     /// None: the contract has been deleted.

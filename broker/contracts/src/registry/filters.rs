@@ -1,4 +1,4 @@
-//! The filters that were compiled last. A connection compiles the filter of a request on another thread, and the shard then finds it here.
+//! A cache of recently compiled filters. A connection compiles a request's filter on another thread, and the shard then finds it here.
 //! A search sends its expression with each step, and it is compiled once.
 
 use std::collections::VecDeque;
@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::Registry;
 use crate::{Contract, EXPRESSION_BYTES_MAX, ExpressionError, Filter, Fingerprint};
 
-/// So many are kept.
+/// The capacity of the cache.
 const KEPT_MAX: usize = 64;
 
 type Compiled = (Fingerprint, String, Result<Filter, ExpressionError>);
@@ -23,7 +23,7 @@ impl RecentFilters {
 }
 
 impl Registry {
-    /// What [`Registry::filter`] gives, if that needs no compiling.
+    /// The cached result of [`Registry::filter`], if there is one.
     #[must_use]
     pub fn compiled_filter(&self, contract: &Contract, expression: &str) -> Option<Result<Filter, ExpressionError>> {
         let recent = self.filters.lock();

@@ -44,7 +44,7 @@ pub struct QueueContract {
     by_fingerprint: HashMap<Fingerprint, Arc<ContractVersion>, FxBuildHasher>,
     /// Numbers of the versions whose publishers are refused.
     retired: Vec<u32>,
-    /// The queue's option. `None`: the registry was not told.
+    /// The queue's option `rules`. `None`: `set_rules` has not set it.
     rules: Option<Rules>,
 }
 
@@ -122,7 +122,7 @@ impl Registry {
         self.shards.iter().for_each(|shard| shard.store(Arc::default()));
     }
 
-    /// Adds or replaces a version of a queue's contract and, with `active`, makes it the active one. Gives back what
+    /// Adds or replaces a version of a queue's contract and, with `active`, makes it the active one. Returns what
     /// the queue has now.
     pub fn install(&self, queue: &str, version: u32, mut contract: Contract, active: bool) -> Arc<QueueContract> {
         let mut tables = self.lock();
@@ -141,7 +141,7 @@ impl Registry {
         })
     }
 
-    /// Makes a known version the active one, or none. Gives back whether the queue has that version.
+    /// Makes a known version the active one, or none. Returns whether the queue has that version.
     pub fn activate(&self, queue: &str, version: Option<u32>) -> bool {
         let _writer = self.lock();
         let Some(current) = self.get(queue) else {
@@ -160,7 +160,7 @@ impl Registry {
         }
     }
 
-    /// Has a version's publishers refused, until it is active again.
+    /// Retires a version: its publishers are refused until it is active again.
     pub fn retire(&self, queue: &str, version: u32) {
         let _writer = self.lock();
         self.update(queue, |queue| {
@@ -170,7 +170,7 @@ impl Registry {
         });
     }
 
-    /// Follows a queue's option `rules`. A queue without a contract is passed over.
+    /// Updates a queue's option `rules`. It does nothing for a queue without a contract.
     pub fn set_rules(&self, queue: &str, rules: Rules) {
         let _writer = self.lock();
         if self.get(queue).is_some_and(|contract| contract.rules() != rules) {
@@ -178,7 +178,7 @@ impl Registry {
         }
     }
 
-    /// Forgets a queue's contracts. Who holds them keeps them.
+    /// Removes a queue's contracts. Existing references stay valid.
     pub fn remove(&self, queue: &str) -> Option<Arc<QueueContract>> {
         let mut tables = self.lock();
         let shard = self.shard(queue);
@@ -205,7 +205,7 @@ impl Registry {
         &self.shards[usize::try_from(hash % SHARDS as u64).expect("below the number of shards")]
     }
 
-    /// A panic while writing leaves the maps as they were, so a poisoned lock is as good as any.
+    /// A panic while writing leaves the maps unchanged, so poisoning is ignored.
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<Fingerprint, Weak<Tables>>> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }

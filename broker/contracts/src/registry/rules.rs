@@ -13,7 +13,7 @@ use crate::{Unknown, ViolationKind};
 /// Most broken rules that a refusal names.
 const RULES_LISTED_MAX: usize = 20;
 
-/// It names no further ones when its details have so many bytes.
+/// A refusal lists no more rules once its details reach this size.
 const DETAILS_BYTES: usize = 32 << 10;
 
 /// Which type of a contract a payload has.
@@ -44,7 +44,8 @@ impl QueueContract {
         self.ruling().filter(|_| self.rules() == Rules::Enforce)
     }
 
-    /// Checks a payload's form by `version`, and its values by the active version. Returns the violation that the queue only warns of.
+    /// Checks the wire format against `version`, and the value rules of the active version. With `rules = warn` it returns the violation as
+    /// `Ok`.
     ///
     /// # Errors
     /// `schema-violation`.
@@ -75,7 +76,7 @@ impl QueueContract {
         };
         let Err(violation) = checked else { return Ok(None) };
         let error = violation.to_error(active.version);
-        // If the active version cannot read the payload of another version, nobody knows that it keeps the rules.
+        // If the active version cannot parse another version's payload, the rules cannot be checked. That counts as a rule violation.
         let is_about_rules = !is_active || violation.kind == ViolationKind::Rule;
         if is_about_rules && self.rules() == Rules::Warn { Ok(Some(error)) } else { Err(error) }
     }

@@ -1,5 +1,5 @@
-//! The exact walk over a payload that the fast one doubts: finds the first violation with its path and offset, or that
-//! there is none because the parts of a message complete each other.
+//! The slow path, for a payload that the fast walk cannot accept. It finds the first violation with its path and offset. There may be none,
+//! because the parts of a split message can supply each other's required fields.
 //!
 //! It keeps the merged state that the rules speak of (occurrences of repeated fields, oneof members, required fields
 //! of singular messages in several parts) and reads only the cold half of the tables. A wire violation goes before a
@@ -19,12 +19,12 @@ const KEY_CHARS_MAX: usize = 64;
 
 /// Checks a payload as a message of that index. `strict` refuses what the tables do not know.
 pub(crate) fn explain(tables: &Tables, message: u32, strict: bool, payload: &[u8]) -> Result<(), Violation> {
-    let mut walk = Walk { tables, payload, strict, path: Vec::new() };
-    let mut root = Node::default();
+    let mut walk = ExactWalk { tables, payload, strict, path: Vec::new() };
+    let mut root = MessageState::default();
     let found = match walk.fields(&mut root, message, Span { at: 0, end: payload.len() }, None, LEVELS_MAX) {
         Err(broken) => Some((broken, walk.path.clone())),
         Ok(_) => walk.missing(message, root).map(|missing| {
-            let broken = Broken { kind: ViolationKind::Required, offset: missing.offset, what: "is required and missing".to_owned() };
+            let broken = WireError { kind: ViolationKind::Required, offset: missing.offset, what: "is required and missing".to_owned() };
             (broken, missing.path.into_iter().rev().collect())
         }),
     };
@@ -34,17 +34,17 @@ pub(crate) fn explain(tables: &Tables, message: u32, strict: bool, payload: &[u8
     }
 }
 
-struct Walk<'a> {
+struct ExactWalk<'a> {
     tables: &'a Tables,
     payload: &'a [u8],
     strict: bool,
-    /// Where the walk is; at an error it stays as it was.
-    path: Vec<Step>,
+    /// The current field path. After an error it points at the violation.
+    path: Vec<PathSegment>,
 }
 
-/// One step of a path. Fields are indices into the tables.
+/// One segment of a field path. Fields are indices into the tables.
 #[derive(Debug, Clone, Copy)]
-enum Step {
+enum PathSegment {
     Field(u32),
     Element(u32, u32),
     /// A map value, with the span of its entry, which holds the key.
@@ -60,7 +60,7 @@ struct Span {
 }
 
 /// A violation without its path.
-struct Broken {
+struct WireError {
     kind: ViolationKind,
     offset: usize,
     /// The predicate: what the field does wrong.
@@ -76,7 +76,7 @@ struct Group {
 
 /// What has been read of one message, all its parts together.
 #[derive(Default)]
-struct Node {
+struct MessageState {
     /// Where its last part ended.
     end: usize,
     /// Required fields that are there.
@@ -84,25 +84,25 @@ struct Node {
     /// Occurrences of each repeated field whose path has an index.
     counts: BTreeMap<u32, u32>,
     /// Singular messages and groups by field.
-    children: BTreeMap<u32, Node>,
+    children: BTreeMap<u32, MessageState>,
     /// The field that each oneof holds.
     oneofs: BTreeMap<u32, u32>,
-    /// What finished elements lack: the first.
+    /// The first missing required field in the repeated elements that were read completely.
     missing: Option<Missing>,
-    /// What the present value of a map's key lacks, by field and key.
+    /// The missing required field in the current value of each map key, by field and key.
     missing_values: BTreeMap<(u32, String), Missing>,
 }
 
 /// A required field that is not there.
 struct Missing {
     offset: usize,
-    /// Innermost step first.
-    path: Vec<Step>,
+    /// Innermost segment first.
+    path: Vec<PathSegment>,
 }
 
-impl Walk<'_> {
-    /// Reads a message's fields to the end of `span`, or past the end tag of `group`; gives back where it stopped.
-    fn fields(&mut self, node: &mut Node, message: u32, span: Span, group: Option<Group>, levels: u32) -> Result<usize, Broken> {
+impl ExactWalk<'_> {
+    /// Reads a message's fields to the end of `span`, or past the end tag of `group`; returns where it stopped.
+    fn fields(&mut self, node: &mut MessageState, message: u32, span: Span, group: Option<Group>, levels: u32) -> Result<usize, WireError> {
         let mut at = span.at;
         while at < span.end {
             let tag_at = at;
@@ -113,7 +113,7 @@ impl Walk<'_> {
                 return Ok(at);
             }
             let Some(index) = self.tables.find_field(message, tag.number) else {
-                self.path.push(Step::Unknown(tag.number));
+                self.path.push(PathSegment::Unknown(tag.number));
                 at = self.unknown(tag, tag_at, Span { at, end: span.end }, levels)?;
                 self.path.pop();
                 continue;
@@ -125,25 +125,27 @@ impl Walk<'_> {
         node.end = at;
         match group {
             None => Ok(at),
-            Some(group) => Err(Broken { kind: ViolationKind::Group, offset: group.tag_at, what: "is a group that never ends".to_owned() }),
+            Some(group) => {
+                Err(WireError { kind: ViolationKind::Group, offset: group.tag_at, what: "is a group that never ends".to_owned() })
+            }
         }
     }
 
-    /// Counts an occurrence and gives its step.
-    fn step(&self, node: &mut Node, index: u32) -> Step {
+    /// Counts an occurrence, and returns its path segment.
+    fn step(&self, node: &mut MessageState, index: u32) -> PathSegment {
         let field = self.tables.field(index);
         let counted =
             field.label == Label::Repeated && !field.map && matches!(field.kind, FieldKind::String | FieldKind::Message | FieldKind::Group);
         if !counted {
-            return Step::Field(index);
+            return PathSegment::Field(index);
         }
         let count = node.counts.entry(index).or_default();
         *count += 1;
-        Step::Element(index, *count - 1)
+        PathSegment::Element(index, *count - 1)
     }
 
-    /// Reads one occurrence of a known field, its step on the path. Gives back where it ended.
-    fn known(&mut self, node: &mut Node, index: u32, tag: Tag, tag_at: usize, span: Span, levels: u32) -> Result<usize, Broken> {
+    /// Reads one occurrence of a known field, whose segment is already on the path. Returns the offset of its end.
+    fn known(&mut self, node: &mut MessageState, index: u32, tag: Tag, tag_at: usize, span: Span, levels: u32) -> Result<usize, WireError> {
         let tables = self.tables;
         let field = tables.field(index);
         if field.label == Label::Required && !node.present.contains(&index) {
@@ -157,7 +159,7 @@ impl Walk<'_> {
         }
         let packed = tag.wire == 2 && field.label == Label::Repeated && field.kind.packable();
         if tag.wire != field.kind.wire() && !packed {
-            return Err(Broken {
+            return Err(WireError {
                 kind: ViolationKind::WireType,
                 offset: tag_at,
                 what: format!(
@@ -179,7 +181,7 @@ impl Walk<'_> {
             FieldKind::String => {
                 let value = self.delimited(&mut at, span.end, tag_at)?;
                 if let Err(error) = std::str::from_utf8(&self.payload[value.at..value.end]) {
-                    return Err(Broken {
+                    return Err(WireError {
                         kind: ViolationKind::Utf8,
                         offset: tag_at,
                         what: format!("is not UTF-8 from byte {} of the payload on", value.at + error.valid_up_to()),
@@ -218,13 +220,13 @@ impl Walk<'_> {
     }
 
     /// Reads a part of a singular message, or an element, into its node.
-    fn message(&mut self, node: &mut Node, index: u32, span: Span, group: Option<Group>, levels: u32) -> Result<usize, Broken> {
+    fn message(&mut self, node: &mut MessageState, index: u32, span: Span, group: Option<Group>, levels: u32) -> Result<usize, WireError> {
         let field = self.tables.field(index);
         if field.label != Label::Repeated {
             let child = node.children.entry(index).or_default();
             return self.fields(child, field.target, span, group, levels);
         }
-        let mut element = Node::default();
+        let mut element = MessageState::default();
         let at = self.fields(&mut element, field.target, span, group, levels)?;
         if let Some(missing) = self.missing(field.target, element) {
             let missing = missing.below(*self.path.last().expect("the element's step is on the path"));
@@ -234,10 +236,10 @@ impl Walk<'_> {
     }
 
     /// Reads a map entry. The path ends at the map for everything but the value.
-    fn entry(&mut self, node: &mut Node, index: u32, span: Span, levels: u32) -> Result<(), Broken> {
+    fn entry(&mut self, node: &mut MessageState, index: u32, span: Span, levels: u32) -> Result<(), WireError> {
         let tables = self.tables;
         let message = tables.field(index).target;
-        let mut entry = Node::default();
+        let mut entry = MessageState::default();
         let mut at = span.at;
         while at < span.end {
             let tag_at = at;
@@ -248,14 +250,14 @@ impl Walk<'_> {
             }
             match tables.find_field(message, tag.number) {
                 None => {
-                    self.path.push(Step::Unknown(tag.number));
+                    self.path.push(PathSegment::Unknown(tag.number));
                     at = self.unknown(tag, tag_at, rest, levels)?;
                     self.path.pop();
                 }
                 Some(key) if tag.number == 1 => at = self.known(&mut entry, key, tag, tag_at, rest, levels)?,
                 Some(value) => {
                     let map = self.path.pop();
-                    self.path.push(Step::Value(index, span));
+                    self.path.push(PathSegment::Value(index, span));
                     at = self.known(&mut entry, value, tag, tag_at, rest, levels)?;
                     self.path.pop();
                     self.path.extend(map);
@@ -268,20 +270,20 @@ impl Walk<'_> {
             return Ok(());
         }
         // An entry without a value has a default one, which may lack what it requires.
-        let default = Node { end: span.end, ..Node::default() };
+        let default = MessageState { end: span.end, ..MessageState::default() };
         let value = entry.children.remove(&value).unwrap_or(default);
         let missing = self.missing(info.target, value);
         if missing.is_some() || !node.missing_values.is_empty() {
             let key = (index, self.key(message, span));
             match missing {
-                Some(missing) => node.missing_values.insert(key, missing.below(Step::Value(index, span))),
+                Some(missing) => node.missing_values.insert(key, missing.below(PathSegment::Value(index, span))),
                 None => node.missing_values.remove(&key),
             };
         }
         Ok(())
     }
 
-    fn packed(&self, field: &FieldInfo, run: Span, tag_at: usize) -> Result<(), Broken> {
+    fn packed(&self, field: &FieldInfo, run: Span, tag_at: usize) -> Result<(), WireError> {
         let mut at = run.at;
         while at < run.end {
             self.scalar(field, &mut at, run.end, tag_at)?;
@@ -289,14 +291,14 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn scalar(&self, field: &FieldInfo, at: &mut usize, end: usize, tag_at: usize) -> Result<(), Broken> {
+    fn scalar(&self, field: &FieldInfo, at: &mut usize, end: usize, tag_at: usize) -> Result<(), WireError> {
         match field.kind.wire() {
             0 => {
                 let value = self.varint(at, end, tag_at)?;
                 if self.strict && field.kind == FieldKind::Enum {
                     let number = enum_number(value);
                     if !self.tables.enum_has(field.target, number) {
-                        return Err(Broken {
+                        return Err(WireError {
                             kind: ViolationKind::UnknownEnumNumber,
                             offset: tag_at,
                             what: format!("has the number {number}, which its enum does not define"),
@@ -310,10 +312,10 @@ impl Walk<'_> {
         }
     }
 
-    /// Skips an unknown field, its step on the path.
-    fn unknown(&mut self, tag: Tag, tag_at: usize, span: Span, levels: u32) -> Result<usize, Broken> {
+    /// Skips an unknown field, whose segment is already on the path.
+    fn unknown(&mut self, tag: Tag, tag_at: usize, span: Span, levels: u32) -> Result<usize, WireError> {
         if self.strict {
-            return Err(Broken {
+            return Err(WireError {
                 kind: ViolationKind::UnknownField,
                 offset: tag_at,
                 what: format!("is not in the contract (field number {})", tag.number),
@@ -333,7 +335,11 @@ impl Walk<'_> {
                 let group = Group { number: tag.number, tag_at };
                 loop {
                     if at == span.end {
-                        return Err(Broken { kind: ViolationKind::Group, offset: tag_at, what: "is a group that never ends".to_owned() });
+                        return Err(WireError {
+                            kind: ViolationKind::Group,
+                            offset: tag_at,
+                            what: "is a group that never ends".to_owned(),
+                        });
                     }
                     let inner_at = at;
                     let inner = self.tag(&mut at, span.end)?;
@@ -341,7 +347,7 @@ impl Walk<'_> {
                         end_group(inner, inner_at, Some(group))?;
                         break;
                     }
-                    self.path.push(Step::Unknown(inner.number));
+                    self.path.push(PathSegment::Unknown(inner.number));
                     at = self.unknown(inner, inner_at, Span { at, end: span.end }, levels)?;
                     self.path.pop();
                 }
@@ -351,13 +357,13 @@ impl Walk<'_> {
         Ok(at)
     }
 
-    fn tag(&self, at: &mut usize, end: usize) -> Result<Tag, Broken> {
+    fn tag(&self, at: &mut usize, end: usize) -> Result<Tag, WireError> {
         let tag_at = *at;
-        let broken = |what: &str| Broken { kind: ViolationKind::Tag, offset: tag_at, what: what.to_owned() };
+        let broken = |what: &str| WireError { kind: ViolationKind::Tag, offset: tag_at, what: what.to_owned() };
         let tag = match self.short_varint(at, end) {
             Ok(tag) => tag,
-            Err(Short::Cut) => return Err(broken("has a tag that is cut")),
-            Err(Short::Long) => return Err(broken("has a tag over five bytes or above 2^32-1")),
+            Err(VarintError::Cut) => return Err(broken("has a tag that is cut")),
+            Err(VarintError::Long) => return Err(broken("has a tag over five bytes or above 2^32-1")),
         };
         let (number, wire) = (tag >> 3, (tag & 7) as u8);
         match wire {
@@ -368,14 +374,14 @@ impl Walk<'_> {
     }
 
     /// Reads a length and gives the span of its bytes.
-    fn delimited(&self, at: &mut usize, end: usize, tag_at: usize) -> Result<Span, Broken> {
-        let broken = |kind, what: &str| Broken { kind, offset: tag_at, what: what.to_owned() };
+    fn delimited(&self, at: &mut usize, end: usize, tag_at: usize) -> Result<Span, WireError> {
+        let broken = |kind, what: &str| WireError { kind, offset: tag_at, what: what.to_owned() };
         let len = match self.short_varint(at, end) {
             Ok(len) if len <= LENGTH_MAX => len as usize,
-            Ok(_) | Err(Short::Long) => {
+            Ok(_) | Err(VarintError::Long) => {
                 return Err(broken(ViolationKind::Length, "has a length over five bytes or above 2^31-1"));
             }
-            Err(Short::Cut) => {
+            Err(VarintError::Cut) => {
                 return Err(broken(ViolationKind::Truncated, "ends inside its length"));
             }
         };
@@ -389,24 +395,24 @@ impl Walk<'_> {
         Ok(span)
     }
 
-    fn short_varint(&self, at: &mut usize, end: usize) -> Result<u32, Short> {
+    fn short_varint(&self, at: &mut usize, end: usize) -> Result<u32, VarintError> {
         let mut value = 0u64;
         for i in 0..5 {
-            let byte = *self.payload[..end].get(*at).ok_or(Short::Cut)?;
+            let byte = *self.payload[..end].get(*at).ok_or(VarintError::Cut)?;
             *at += 1;
             value |= u64::from(byte & 0x7f) << (7 * i);
             if byte < 0x80 {
-                return u32::try_from(value).map_err(|_| Short::Long);
+                return u32::try_from(value).map_err(|_| VarintError::Long);
             }
         }
-        Err(Short::Long)
+        Err(VarintError::Long)
     }
 
-    fn varint(&self, at: &mut usize, end: usize, tag_at: usize) -> Result<u64, Broken> {
+    fn varint(&self, at: &mut usize, end: usize, tag_at: usize) -> Result<u64, WireError> {
         let mut value = 0u64;
         for i in 0..10 {
             let Some(byte) = self.payload[..end].get(*at) else {
-                return Err(Broken { kind: ViolationKind::Truncated, offset: tag_at, what: "ends inside a varint".to_owned() });
+                return Err(WireError { kind: ViolationKind::Truncated, offset: tag_at, what: "ends inside a varint".to_owned() });
             };
             *at += 1;
             value |= u64::from(byte & 0x7f) << (7 * i);
@@ -414,11 +420,11 @@ impl Walk<'_> {
                 return Ok(value);
             }
         }
-        Err(Broken { kind: ViolationKind::Varint, offset: tag_at, what: "has a varint over ten bytes".to_owned() })
+        Err(WireError { kind: ViolationKind::Varint, offset: tag_at, what: "has a varint over ten bytes".to_owned() })
     }
 
-    /// What a finished message lacks first: inner messages end before the message that holds them.
-    fn missing(&self, message: u32, node: Node) -> Option<Missing> {
+    /// The first missing required field of a message that was read completely. Inner messages come first, because they end earlier.
+    fn missing(&self, message: u32, node: MessageState) -> Option<Missing> {
         if !self.tables.info(message).checked {
             return None;
         }
@@ -428,13 +434,13 @@ impl Walk<'_> {
         }
         for (index, child) in node.children {
             let missing = self.missing(self.tables.field(index).target, child);
-            found = earlier(found, missing.map(|missing| missing.below(Step::Field(index))));
+            found = earlier(found, missing.map(|missing| missing.below(PathSegment::Field(index))));
         }
         let own = self
             .tables
             .field_range(message)
             .find(|index| self.tables.field(*index).label == Label::Required && !node.present.contains(index));
-        earlier(found, own.map(|index| Missing { offset: node.end, path: vec![Step::Field(index)] }))
+        earlier(found, own.map(|index| Missing { offset: node.end, path: vec![PathSegment::Field(index)] }))
     }
 
     /// The key of a map entry as text: the last one in the entry, or the default.
@@ -458,14 +464,14 @@ impl Walk<'_> {
         key
     }
 
-    fn skip(&self, tag: Tag, at: &mut usize, end: usize) -> Result<(), Broken> {
+    fn skip(&self, tag: Tag, at: &mut usize, end: usize) -> Result<(), WireError> {
         match tag.wire {
             0 => self.varint(at, end, *at).map(drop),
             1 => advance(at, end, 8, *at),
             2 => self.delimited(at, end, *at).map(drop),
             5 => advance(at, end, 4, *at),
             // A key beside a group is rare enough to be shown as the default.
-            _ => Err(Broken { kind: ViolationKind::Group, offset: *at, what: String::new() }),
+            _ => Err(WireError { kind: ViolationKind::Group, offset: *at, what: String::new() }),
         }
     }
 
@@ -497,17 +503,17 @@ impl Walk<'_> {
         }
     }
 
-    fn violation(&self, message: u32, broken: Broken, path: &[Step]) -> Violation {
+    fn violation(&self, message: u32, broken: WireError, path: &[PathSegment]) -> Violation {
         let message_type = self.tables.message_name(message).to_owned();
         let path_text = self.render(path);
         let subject = match path.last() {
             None => "the message".to_owned(),
             Some(_) if broken.kind == ViolationKind::Tag => format!("what is inside `{path_text}`"),
-            Some(Step::Unknown(_)) => format!("field `{path_text}`"),
-            Some(Step::Field(index) | Step::Element(index, _)) => {
+            Some(PathSegment::Unknown(_)) => format!("field `{path_text}`"),
+            Some(PathSegment::Field(index) | PathSegment::Element(index, _)) => {
                 format!("field `{path_text}` ({})", self.tables.type_name(self.tables.field(*index)))
             }
-            Some(Step::Value(index, _)) => {
+            Some(PathSegment::Value(index, _)) => {
                 let entry = self.tables.field(*index).target;
                 let value = self.tables.find_field(entry, 2).expect("linked map entries have a value");
                 format!("field `{path_text}` ({})", self.tables.type_name(self.tables.field(value)))
@@ -525,20 +531,20 @@ impl Walk<'_> {
         }
     }
 
-    fn render(&self, path: &[Step]) -> String {
+    fn render(&self, path: &[PathSegment]) -> String {
         let mut text = String::new();
         for step in path {
             if !text.is_empty() {
                 text.push('.');
             }
             match step {
-                Step::Unknown(number) => text.push_str(&number.to_string()),
-                Step::Field(index) => text.push_str(self.tables.field_name(self.tables.field(*index))),
-                Step::Element(index, element) => {
+                PathSegment::Unknown(number) => text.push_str(&number.to_string()),
+                PathSegment::Field(index) => text.push_str(self.tables.field_name(self.tables.field(*index))),
+                PathSegment::Element(index, element) => {
                     text.push_str(self.tables.field_name(self.tables.field(*index)));
                     text.push_str(&format!("[{element}]"));
                 }
-                Step::Value(index, span) => {
+                PathSegment::Value(index, span) => {
                     let field = self.tables.field(*index);
                     text.push_str(self.tables.field_name(field));
                     text.push_str(&format!("[{}]", shown(&self.key(field.target, *span))));
@@ -549,7 +555,7 @@ impl Walk<'_> {
     }
 }
 
-/// A tag that is one.
+/// A valid tag.
 #[derive(Clone, Copy)]
 struct Tag {
     number: u32,
@@ -557,19 +563,19 @@ struct Tag {
 }
 
 /// Why a tag or length cannot be read.
-enum Short {
+enum VarintError {
     Cut,
     Long,
 }
 
 impl Missing {
-    fn below(mut self, step: Step) -> Missing {
+    fn below(mut self, step: PathSegment) -> Missing {
         self.path.push(step);
         self
     }
 }
 
-/// The one that ends first; of two that end together the former.
+/// The one with the lower offset. `former` wins a tie.
 fn earlier(former: Option<Missing>, latter: Option<Missing>) -> Option<Missing> {
     match (former, latter) {
         (Some(former), Some(latter)) => Some(if latter.offset < former.offset { latter } else { former }),
@@ -577,27 +583,27 @@ fn earlier(former: Option<Missing>, latter: Option<Missing>) -> Option<Missing> 
     }
 }
 
-fn below(levels: u32, tag_at: usize) -> Result<u32, Broken> {
-    levels.checked_sub(1).ok_or_else(|| Broken {
+fn below(levels: u32, tag_at: usize) -> Result<u32, WireError> {
+    levels.checked_sub(1).ok_or_else(|| WireError {
         kind: ViolationKind::Depth,
         offset: tag_at,
         what: format!("is more than {LEVELS_MAX} levels below the root"),
     })
 }
 
-fn end_group(tag: Tag, tag_at: usize, group: Option<Group>) -> Result<(), Broken> {
+fn end_group(tag: Tag, tag_at: usize, group: Option<Group>) -> Result<(), WireError> {
     let what = match group {
         Some(group) if group.number == tag.number => return Ok(()),
         Some(group) => format!("has the group {} ended by the number {}", group.number, tag.number),
         None => format!("has an end of group {} without its start", tag.number),
     };
-    Err(Broken { kind: ViolationKind::Group, offset: tag_at, what })
+    Err(WireError { kind: ViolationKind::Group, offset: tag_at, what })
 }
 
-fn advance(at: &mut usize, end: usize, len: usize, tag_at: usize) -> Result<(), Broken> {
+fn advance(at: &mut usize, end: usize, len: usize, tag_at: usize) -> Result<(), WireError> {
     let left = end - *at;
     if len > left {
-        return Err(Broken { kind: ViolationKind::Truncated, offset: tag_at, what: format!("needs {len} bytes where {left} are left") });
+        return Err(WireError { kind: ViolationKind::Truncated, offset: tag_at, what: format!("needs {len} bytes where {left} are left") });
     }
     *at += len;
     Ok(())
@@ -622,7 +628,7 @@ fn default_key(kind: FieldKind) -> String {
     }
 }
 
-/// A key as a path shows it: without control characters, and not without end.
+/// Formats a map key for a path: escapes control characters, and truncates it.
 fn shown(key: &str) -> String {
     let mut shown = String::new();
     for (count, c) in key.chars().enumerate() {

@@ -1,7 +1,7 @@
 //! The validator's fast walk: wire bytes against tables, no allocation, no path, no offset.
 //!
-//! It only says whether a payload certainly keeps its contract. Whatever else it meets, a violation or a message part
-//! without its required fields, is checked again by `exact.rs`, which is exact and slow.
+//! It only decides whether a payload is certainly valid. A violation, or a message part without its required fields, makes the caller fall
+//! back to the slow `exact.rs`.
 
 use super::tables::{Shape, Slot, Tables};
 
@@ -11,33 +11,33 @@ pub(crate) const LEVELS_MAX: u32 = 100;
 /// A length may not go above this.
 pub(crate) const LENGTH_MAX: u32 = i32::MAX.unsigned_abs();
 
-/// Not certainly valid; `explain` knows why.
+/// The fast walk cannot accept the payload. The exact walk decides whether it is valid.
 #[derive(Debug)]
-pub(crate) struct Doubt;
+pub(crate) struct Inconclusive;
 
-/// Whether the payload certainly is a valid message of that index. With `STRICT` what the tables do not know is a doubt.
+/// Whether the payload is certainly a valid message of that index. With `STRICT`, unknown fields and enum numbers give `false`.
 #[inline]
 pub(crate) fn is_valid<const STRICT: bool>(tables: &Tables, message: u32, payload: &[u8]) -> bool {
-    Walk::<STRICT> { tables }.fields(message, payload, NO_GROUP, LEVELS_MAX).is_ok()
+    WireWalk::<STRICT> { tables }.fields(message, payload, NO_GROUP, LEVELS_MAX).is_ok()
 }
 
 /// The group number of a message that is not a group.
 pub(crate) const NO_GROUP: u32 = 0;
 
-pub(crate) struct Walk<'t, const STRICT: bool> {
+pub(crate) struct WireWalk<'t, const STRICT: bool> {
     pub(crate) tables: &'t Tables,
 }
 
-impl<const STRICT: bool> Walk<'_, STRICT> {
-    /// Walks a message's fields: to the end of `s`, or past the end tag of `group`. Gives back what follows.
-    pub(crate) fn fields<'a>(&self, message: u32, mut s: &'a [u8], group: u32, levels: u32) -> Result<&'a [u8], Doubt> {
+impl<const STRICT: bool> WireWalk<'_, STRICT> {
+    /// Walks a message's fields: to the end of `s`, or past the end tag of `group`. Returns what follows.
+    pub(crate) fn fields<'a>(&self, message: u32, mut s: &'a [u8], group: u32, levels: u32) -> Result<&'a [u8], Inconclusive> {
         let message = &self.tables.messages[message as usize];
         let dense = self.tables.dense_of(message);
         let mut seen = 0u64;
         loop {
             let Some((&first, rest)) = s.split_first() else {
                 if group != NO_GROUP {
-                    return Err(Doubt);
+                    return Err(Inconclusive);
                 }
                 break;
             };
@@ -58,7 +58,7 @@ impl<const STRICT: bool> Walk<'_, STRICT> {
                 s = self.value(slot, number, s, levels)?;
             } else if tag & 7 == 4 {
                 if number != group || group == NO_GROUP {
-                    return Err(Doubt);
+                    return Err(Inconclusive);
                 }
                 break;
             } else if slot.packable && tag & 7 == 2 {
@@ -68,49 +68,49 @@ impl<const STRICT: bool> Walk<'_, STRICT> {
             } else if slot.shape == Shape::Absent && !STRICT {
                 s = skip_unknown(s, tag, levels)?;
             } else {
-                return Err(Doubt);
+                return Err(Inconclusive);
             }
         }
-        if seen & message.need == message.need { Ok(s) } else { Err(Doubt) }
+        if seen & message.need == message.need { Ok(s) } else { Err(Inconclusive) }
     }
 
-    /// Walks one value whose tag has the wire type of its field. Gives back what follows.
+    /// Walks one value whose tag has the wire type of its field. Returns what follows.
     #[inline(always)]
-    pub(crate) fn value<'a>(&self, slot: Slot, number: u32, s: &'a [u8], levels: u32) -> Result<&'a [u8], Doubt> {
+    pub(crate) fn value<'a>(&self, slot: Slot, number: u32, s: &'a [u8], levels: u32) -> Result<&'a [u8], Inconclusive> {
         Ok(match slot.shape {
             Shape::Varint => skip_varint(s)?,
             Shape::Enum => self.enumeration(slot, s)?,
-            Shape::Fixed32 => s.get(4..).ok_or(Doubt)?,
-            Shape::Fixed64 => s.get(8..).ok_or(Doubt)?,
+            Shape::Fixed32 => s.get(4..).ok_or(Inconclusive)?,
+            Shape::Fixed64 => s.get(8..).ok_or(Inconclusive)?,
             Shape::String => {
                 let (value, rest) = delimited(s)?;
                 if !is_utf8(value) {
-                    return Err(Doubt);
+                    return Err(Inconclusive);
                 }
                 rest
             }
             Shape::Bytes => delimited(s)?.1,
             Shape::Message => {
                 let (value, rest) = delimited(s)?;
-                self.fields(slot.target, value, NO_GROUP, levels.checked_sub(1).ok_or(Doubt)?)?;
+                self.fields(slot.target, value, NO_GROUP, levels.checked_sub(1).ok_or(Inconclusive)?)?;
                 rest
             }
-            Shape::Group => self.fields(slot.target, s, number, levels.checked_sub(1).ok_or(Doubt)?)?,
-            Shape::Absent => return Err(Doubt),
+            Shape::Group => self.fields(slot.target, s, number, levels.checked_sub(1).ok_or(Inconclusive)?)?,
+            Shape::Absent => return Err(Inconclusive),
         })
     }
 
     #[inline]
-    fn enumeration<'a>(&self, slot: Slot, s: &'a [u8]) -> Result<&'a [u8], Doubt> {
+    fn enumeration<'a>(&self, slot: Slot, s: &'a [u8]) -> Result<&'a [u8], Inconclusive> {
         if STRICT {
             let (number, rest) = varint(s)?;
-            if self.tables.enum_has(slot.target, enum_number(number)) { Ok(rest) } else { Err(Doubt) }
+            if self.tables.enum_has(slot.target, enum_number(number)) { Ok(rest) } else { Err(Inconclusive) }
         } else {
             skip_varint(s)
         }
     }
 
-    pub(crate) fn packed(&self, slot: Slot, mut run: &[u8]) -> Result<(), Doubt> {
+    pub(crate) fn packed(&self, slot: Slot, mut run: &[u8]) -> Result<(), Inconclusive> {
         let whole = match slot.shape {
             Shape::Fixed32 => run.len().is_multiple_of(4),
             Shape::Fixed64 => run.len().is_multiple_of(8),
@@ -130,7 +130,7 @@ impl<const STRICT: bool> Walk<'_, STRICT> {
                 true
             }
         };
-        if whole { Ok(()) } else { Err(Doubt) }
+        if whole { Ok(()) } else { Err(Inconclusive) }
     }
 }
 
@@ -142,90 +142,90 @@ pub(crate) fn enum_number(value: u64) -> i32 {
 
 /// Skips a field that the tables do not know.
 #[inline(never)]
-pub(crate) fn skip_unknown(s: &[u8], tag: u32, levels: u32) -> Result<&[u8], Doubt> {
+pub(crate) fn skip_unknown(s: &[u8], tag: u32, levels: u32) -> Result<&[u8], Inconclusive> {
     if tag >> 3 == 0 {
-        return Err(Doubt);
+        return Err(Inconclusive);
     }
     match tag & 7 {
         0 => skip_varint(s),
-        1 => s.get(8..).ok_or(Doubt),
+        1 => s.get(8..).ok_or(Inconclusive),
         2 => Ok(delimited(s)?.1),
         3 => {
-            let levels = levels.checked_sub(1).ok_or(Doubt)?;
+            let levels = levels.checked_sub(1).ok_or(Inconclusive)?;
             let mut s = s;
             loop {
                 let (inner, rest) = long_tag(s)?;
                 if inner & 7 == 4 {
-                    return if inner >> 3 == tag >> 3 { Ok(rest) } else { Err(Doubt) };
+                    return if inner >> 3 == tag >> 3 { Ok(rest) } else { Err(Inconclusive) };
                 }
                 s = skip_unknown(rest, inner, levels)?;
             }
         }
-        5 => s.get(4..).ok_or(Doubt),
-        _ => Err(Doubt),
+        5 => s.get(4..).ok_or(Inconclusive),
+        _ => Err(Inconclusive),
     }
 }
 
 /// A tag of one to five bytes.
 #[inline]
-pub(crate) fn long_tag(s: &[u8]) -> Result<(u32, &[u8]), Doubt> {
+pub(crate) fn long_tag(s: &[u8]) -> Result<(u32, &[u8]), Inconclusive> {
     short_varint(s)
 }
 
 /// A varint of at most five bytes and 32 bits: a tag or a length.
 #[inline]
-fn short_varint(s: &[u8]) -> Result<(u32, &[u8]), Doubt> {
+fn short_varint(s: &[u8]) -> Result<(u32, &[u8]), Inconclusive> {
     let mut value = 0u64;
     for i in 0..5 {
-        let byte = *s.get(i).ok_or(Doubt)?;
+        let byte = *s.get(i).ok_or(Inconclusive)?;
         value |= u64::from(byte & 0x7f) << (7 * i);
         if byte < 0x80 {
-            return Ok((u32::try_from(value).map_err(|_| Doubt)?, &s[i + 1..]));
+            return Ok((u32::try_from(value).map_err(|_| Inconclusive)?, &s[i + 1..]));
         }
     }
-    Err(Doubt)
+    Err(Inconclusive)
 }
 
 /// A length and its bytes.
 #[inline]
-pub(crate) fn delimited(s: &[u8]) -> Result<(&[u8], &[u8]), Doubt> {
-    let (&first, rest) = s.split_first().ok_or(Doubt)?;
+pub(crate) fn delimited(s: &[u8]) -> Result<(&[u8], &[u8]), Inconclusive> {
+    let (&first, rest) = s.split_first().ok_or(Inconclusive)?;
     let (len, rest) = if first < 0x80 { (u32::from(first), rest) } else { short_varint(s)? };
     // A length above the limit is also above any payload's size on a 64-bit machine, save one of 2 GiB.
     if len > LENGTH_MAX {
-        return Err(Doubt);
+        return Err(Inconclusive);
     }
-    rest.split_at_checked(len as usize).ok_or(Doubt)
+    rest.split_at_checked(len as usize).ok_or(Inconclusive)
 }
 
 #[inline]
-fn skip_varint(s: &[u8]) -> Result<&[u8], Doubt> {
-    let (&first, rest) = s.split_first().ok_or(Doubt)?;
+fn skip_varint(s: &[u8]) -> Result<&[u8], Inconclusive> {
+    let (&first, rest) = s.split_first().ok_or(Inconclusive)?;
     if first < 0x80 { Ok(rest) } else { skip_long_varint(s) }
 }
 
 #[inline]
-fn skip_long_varint(s: &[u8]) -> Result<&[u8], Doubt> {
+fn skip_long_varint(s: &[u8]) -> Result<&[u8], Inconclusive> {
     if let Some(chunk) = s.first_chunk::<8>() {
         let ends = !u64::from_le_bytes(*chunk) & CONTINUATION;
         if ends != 0 {
             return Ok(&s[ends.trailing_zeros() as usize / 8 + 1..]);
         }
     }
-    let len = s.iter().take(10).position(|byte| *byte < 0x80).ok_or(Doubt)? + 1;
+    let len = s.iter().take(10).position(|byte| *byte < 0x80).ok_or(Inconclusive)? + 1;
     Ok(&s[len..])
 }
 
-fn varint(s: &[u8]) -> Result<(u64, &[u8]), Doubt> {
+fn varint(s: &[u8]) -> Result<(u64, &[u8]), Inconclusive> {
     let mut value = 0u64;
     for i in 0..10 {
-        let byte = *s.get(i).ok_or(Doubt)?;
+        let byte = *s.get(i).ok_or(Inconclusive)?;
         value |= u64::from(byte & 0x7f) << (7 * i);
         if byte < 0x80 {
             return Ok((value, &s[i + 1..]));
         }
     }
-    Err(Doubt)
+    Err(Inconclusive)
 }
 
 /// The high bit of every byte.

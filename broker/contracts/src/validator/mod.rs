@@ -1,7 +1,7 @@
 //! Checks payloads: wire bytes against the tables of a contract.
 //!
-//! `fast` walks every payload and says yes; only on doubt `exact` walks it again and says where and why. Both read `tables`, each its own
-//! half, so that each checks the other.
+//! `fast` walks every payload. Only if it cannot accept one does `exact` walk it again to find the violation. Each reads its own half of
+//! `tables`, so tests can compare them as independent implementations.
 
 pub(crate) mod exact;
 pub(crate) mod fast;
@@ -10,7 +10,7 @@ pub(crate) mod violation;
 
 use self::{exact::explain, fast::is_valid, tables::Tables, violation::Violation};
 
-/// What a validation says to field numbers and enum numbers that the contract does not know.
+/// How validation treats field numbers and enum numbers that the contract does not define.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Unknown {
     /// Permissive: they pass and stay in the payload.

@@ -18,8 +18,8 @@ pub(crate) struct Tables {
     /// The sparse parts of all messages, each ordered by number.
     pub(crate) sparse: Box<[(u32, Slot)]>,
     pub(crate) enums: Box<[EnumTable]>,
-    /// Runs of known enum numbers, both ends included, each enum's ordered.
-    pub(crate) runs: Box<[(i32, i32)]>,
+    /// Inclusive ranges of defined enum numbers, sorted within each enum.
+    pub(crate) enum_ranges: Box<[(i32, i32)]>,
     infos: Box<[MessageInfo]>,
     fields: Box<[FieldInfo]>,
     text: Box<str>,
@@ -69,7 +69,7 @@ pub(crate) enum Shape {
 
 /// `Slot::wire` of a number that is no field: no tag has it.
 const WIRE_NONE: u8 = 0xff;
-/// Needed by messages with more required fields than bits, and set by no field: they are always checked exactly.
+/// No field sets this bit. A message with more required fields than bits needs it, and so always takes the exact walk.
 const BIT_WIDE: u8 = 62;
 /// Set by every field that is not required, needed by no message.
 const BIT_OTHER: u8 = 63;
@@ -78,7 +78,7 @@ impl Slot {
     pub(crate) const ABSENT: Slot = Slot { shape: Shape::Absent, wire: WIRE_NONE, bit: BIT_OTHER, packable: false, target: 0 };
 }
 
-/// The runs of an enum's numbers in `Tables::runs`.
+/// The ranges of an enum's numbers in `Tables::enum_ranges`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct EnumTable {
     start: u32,
@@ -161,7 +161,7 @@ impl Tables {
             enum_index: index_of(&closure.enums),
             dense: Vec::new(),
             sparse: Vec::new(),
-            runs: Vec::new(),
+            enum_ranges: Vec::new(),
             fields: Vec::new(),
             text: String::new(),
         };
@@ -179,7 +179,7 @@ impl Tables {
             dense: compiler.dense.into(),
             sparse: compiler.sparse.into(),
             enums,
-            runs: compiler.runs.into(),
+            enum_ranges: compiler.enum_ranges.into(),
             infos: infos.into(),
             fields: compiler.fields.into(),
             text: compiler.text.into(),
@@ -206,11 +206,11 @@ impl Tables {
     /// Whether the enum has a value of that number.
     pub(crate) fn enum_has(&self, index: u32, number: i32) -> bool {
         let table = &self.enums[index as usize];
-        let runs = &self.runs[table.start as usize..][..table.len as usize];
-        match runs.binary_search_by_key(&number, |(first, _)| *first) {
+        let enum_ranges = &self.enum_ranges[table.start as usize..][..table.len as usize];
+        match enum_ranges.binary_search_by_key(&number, |(first, _)| *first) {
             Ok(_) => true,
             Err(0) => false,
-            Err(after) => number <= runs[after - 1].1,
+            Err(after) => number <= enum_ranges[after - 1].1,
         }
     }
 
@@ -287,7 +287,7 @@ impl Tables {
             + size_of_val(&*self.dense)
             + size_of_val(&*self.sparse)
             + size_of_val(&*self.enums)
-            + size_of_val(&*self.runs)
+            + size_of_val(&*self.enum_ranges)
             + size_of_val(&*self.infos)
             + size_of_val(&*self.fields)
             + self.text.len()
@@ -336,7 +336,7 @@ struct Compiler<'a> {
     enum_index: HashMap<u32, u32>,
     dense: Vec<Slot>,
     sparse: Vec<(u32, Slot)>,
-    runs: Vec<(i32, i32)>,
+    enum_ranges: Vec<(i32, i32)>,
     fields: Vec<FieldInfo>,
     text: String,
 }
@@ -346,14 +346,14 @@ impl Compiler<'_> {
         let mut numbers: Vec<i32> = enumeration.values.iter().map(|value| value.number).collect();
         numbers.sort_unstable();
         numbers.dedup();
-        let start = self.runs.len();
+        let start = self.enum_ranges.len();
         for number in numbers {
-            match self.runs[start..].last_mut() {
+            match self.enum_ranges[start..].last_mut() {
                 Some((_, last)) if last.checked_add(1) == Some(number) => *last = number,
-                _ => self.runs.push((number, number)),
+                _ => self.enum_ranges.push((number, number)),
             }
         }
-        let len = to_u32(self.runs.len() - start);
+        let len = to_u32(self.enum_ranges.len() - start);
         EnumTable { start: to_u32(start), len, name: self.intern(&enumeration.full_name) }
     }
 
@@ -491,7 +491,7 @@ fn checked(schema: &LinkedFiles, messages: &[u32], index: &HashMap<u32, u32>) ->
     checked
 }
 
-/// How many numbers from 0 get a slot of their own: all below 32 that matter, then as long as a quarter is used.
+/// The length of the dense table. It covers all field numbers below 32, and higher ones while a quarter of its slots is used.
 fn dense_len(numbers: impl Iterator<Item = u32>) -> u32 {
     let mut len = 0;
     for (count, number) in numbers.enumerate() {

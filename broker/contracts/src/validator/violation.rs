@@ -22,7 +22,7 @@ pub struct Violation {
     pub message: String,
     /// The id of the value rule, such as `string.email`. Empty for the other kinds.
     pub rule: String,
-    /// What else there is to say of a value rule.
+    /// The details of a violated value rule.
     pub detail: Option<Box<RuleDetail>>,
 }
 

@@ -1,11 +1,11 @@
-//! The exact walk over the rules: it merges each field as a decoder would, then judges it, and says what is broken and where.
+//! The exact walk over the rules: it merges each field as a decoder would, evaluates its rules, and reports each violation with its path.
 //!
 //! The wire format of the payload has been checked, so its messages nest 100 levels at most.
 
 use super::{
     Compiled,
     model::{Checks, FieldRules, Group, Label},
-    report::{Halt, Report, Step},
+    report::{Halt, Report, RuleSegment},
     standard::{Test, is_within, ordinal},
 };
 use crate::cel::functions::is_unique;
@@ -17,10 +17,10 @@ use crate::values::{
     value::Value,
 };
 
-/// With more fields than this to judge, the occurrences of a message are sorted once, and not searched for each field.
+/// With more fields than this to check, a message's occurrences are sorted once instead of scanned for each field.
 const SEARCHED_MAX: usize = 16;
 
-pub(super) struct Judge<'a> {
+pub(super) struct RuleChecker<'a> {
     rules: &'a Compiled,
     /// Nanoseconds since 1970.
     pub(super) now: i128,
@@ -34,24 +34,24 @@ enum Subject<'a> {
     Paths(Vec<&'a [u8]>),
 }
 
-type Judged = Result<(), Halt>;
+type RuleResult = Result<(), Halt>;
 
-impl<'a> Judge<'a> {
+impl<'a> RuleChecker<'a> {
     #[inline]
-    pub(super) fn new(rules: &'a Compiled, root: u32, now_ms: u64, violations_max: usize) -> Judge<'a> {
+    pub(super) fn new(rules: &'a Compiled, root: u32, now_ms: u64, violations_max: usize) -> RuleChecker<'a> {
         let report = Report { tables: &rules.tables, root, path: Vec::new(), violations: Vec::new(), violations_max };
-        Judge { rules, now: i128::from(now_ms) * 1_000_000, report }
+        RuleChecker { rules, now: i128::from(now_ms) * 1_000_000, report }
     }
 
     pub(super) fn payload(mut self, reader: &mut Reader<'a>, payload: &'a [u8]) -> Vec<Violation> {
         if let Err(Halt::Failed(error)) = self.message(reader, &Message::new(self.report.root, payload)) {
-            // The walk ends here, whatever the report answers.
+            // The walk ends here anyway, so the result is ignored.
             drop(self.report.unevaluated(&Label::new("steps", "", ""), error));
         }
         self.report.violations
     }
 
-    pub(super) fn message(&mut self, reader: &mut Reader<'a>, message: &Message<'a>) -> Judged {
+    pub(super) fn message(&mut self, reader: &mut Reader<'a>, message: &Message<'a>) -> RuleResult {
         let Some(rules) = &self.rules.messages[message.index as usize] else { return Ok(()) };
         self.own_expressions(reader, &rules.own, message)?;
         let searches = rules.fields.len() + rules.groups.iter().map(|group| group.members.len()).sum::<usize>();
@@ -66,25 +66,25 @@ impl<'a> Judge<'a> {
             self.group(group, set)?;
         }
         for field in &rules.fields {
-            self.at(Step::Field(field.index), |judge| judge.field(reader, field, &narrowed(field.index)))?;
+            self.at(RuleSegment::Field(field.index), |checker| checker.field(reader, field, &narrowed(field.index)))?;
         }
         Ok(())
     }
 
-    fn at(&mut self, step: Step<'a>, judge: impl FnOnce(&mut Self) -> Judged) -> Judged {
-        self.report.path.push(step);
-        judge(self)?;
+    fn at(&mut self, segment: RuleSegment<'a>, check: impl FnOnce(&mut Self) -> RuleResult) -> RuleResult {
+        self.report.path.push(segment);
+        check(self)?;
         self.report.path.pop();
         Ok(())
     }
 
-    fn group(&mut self, group: &'a Group, set: usize) -> Judged {
+    fn group(&mut self, group: &'a Group, set: usize) -> RuleResult {
         if set == 1 || set == 0 && !group.required {
             return Ok(());
         }
         if let Some(name) = &group.oneof {
-            return self.at(Step::Oneof(name), |judge| {
-                judge.report.broken(&Label::new("required", "", ""), "exactly one field is required in oneof")
+            return self.at(RuleSegment::Oneof(name), |checker| {
+                checker.report.broken(&Label::new("required", "", ""), "exactly one field is required in oneof")
             });
         }
         let tables = &self.rules.tables;
@@ -93,7 +93,7 @@ impl<'a> Judge<'a> {
         self.report.broken(&Label::new("message.oneof", "", ""), &message)
     }
 
-    fn field(&mut self, reader: &mut Reader<'a>, rules: &'a FieldRules, message: &Message<'a>) -> Judged {
+    fn field(&mut self, reader: &mut Reader<'a>, rules: &'a FieldRules, message: &Message<'a>) -> RuleResult {
         let (index, tables) = (rules.index, reader.tables);
         let field = tables.field(index);
         let count = if field.is_repeated() { reader.count(message, index)? } else { 0 };
@@ -117,20 +117,22 @@ impl<'a> Judge<'a> {
         if field.map { self.entries(reader, rules, message) } else { self.elements(reader, rules, message) }
     }
 
-    fn elements(&mut self, reader: &mut Reader<'a>, rules: &'a FieldRules, message: &Message<'a>) -> Judged {
+    fn elements(&mut self, reader: &mut Reader<'a>, rules: &'a FieldRules, message: &Message<'a>) -> RuleResult {
         let mut position = 0;
         reader.elements(message, rules.index, |reader, element| {
             position += 1;
-            self.at(Step::Element(position - 1), |judge| judge.value_and_inner(reader, &rules.items, rules.inner, rules.index, element))
+            self.at(RuleSegment::Element(position - 1), |checker| {
+                checker.value_and_inner(reader, &rules.items, rules.inner, rules.index, element)
+            })
         })
     }
 
-    fn entries(&mut self, reader: &mut Reader<'a>, rules: &'a FieldRules, message: &Message<'a>) -> Judged {
+    fn entries(&mut self, reader: &mut Reader<'a>, rules: &'a FieldRules, message: &Message<'a>) -> RuleResult {
         let (key_index, value_index) = entry_fields(reader.tables, rules.index);
         for (key, value) in reader.entries(message, rules.index)? {
             let shown = Key::of(reader.tables.field(key_index).kind, &key);
-            self.at(Step::Key(shown), |judge| judge.value(reader, &rules.keys, key_index, &key))?;
-            self.at(Step::Value(shown), |judge| judge.value_and_inner(reader, &rules.items, rules.inner, value_index, value))?;
+            self.at(RuleSegment::Key(shown), |checker| checker.value(reader, &rules.keys, key_index, &key))?;
+            self.at(RuleSegment::Value(shown), |checker| checker.value_and_inner(reader, &rules.items, rules.inner, value_index, value))?;
         }
         Ok(())
     }
@@ -142,7 +144,7 @@ impl<'a> Judge<'a> {
         inner: Option<u32>,
         index: u32,
         value: Stored<'a>,
-    ) -> Judged {
+    ) -> RuleResult {
         self.value(reader, checks, index, &value)?;
         match value {
             Stored::Message(message) if inner.is_some() => self.message(reader, &message),
@@ -150,8 +152,8 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// Judges one value of a field, but not the fields of a message.
-    pub(super) fn value(&mut self, reader: &mut Reader<'a>, checks: &'a Checks, index: u32, value: &Stored<'a>) -> Judged {
+    /// Checks one value of a field, but not the fields of a nested message.
+    pub(super) fn value(&mut self, reader: &mut Reader<'a>, checks: &'a Checks, index: u32, value: &Stored<'a>) -> RuleResult {
         if checks.ignores_zero && value.is_zero(reader.tables.field(index).kind) {
             return Ok(());
         }
@@ -165,7 +167,7 @@ impl<'a> Judge<'a> {
         self.expressions(reader, checks, |reader| reader.value(index, value.clone()))
     }
 
-    /// Judges a list or a map as a whole. It has `count` elements or keys.
+    /// Checks a list or a map as a whole. It has `count` elements or keys.
     pub(super) fn collection(
         &mut self,
         reader: &mut Reader<'a>,
@@ -173,7 +175,7 @@ impl<'a> Judge<'a> {
         message: &Message<'a>,
         index: u32,
         count: usize,
-    ) -> Judged {
+    ) -> RuleResult {
         for (test, label) in checks.tests.iter().zip(&checks.labels) {
             let passes = match test {
                 Test::Unique if count < 2 => Ok(true),
@@ -188,7 +190,7 @@ impl<'a> Judge<'a> {
         self.expressions(reader, checks, |reader| reader.field(message, index))
     }
 
-    pub(super) fn own_expressions(&mut self, reader: &mut Reader<'a>, checks: &'a Checks, message: &Message<'a>) -> Judged {
+    pub(super) fn own_expressions(&mut self, reader: &mut Reader<'a>, checks: &'a Checks, message: &Message<'a>) -> RuleResult {
         self.expressions(reader, checks, |reader| reader.message(message.clone()))
     }
 
@@ -197,7 +199,7 @@ impl<'a> Judge<'a> {
         reader: &mut Reader<'a>,
         checks: &'a Checks,
         this: impl FnOnce(&mut Reader<'a>) -> Evaluated<Value<'a>>,
-    ) -> Judged {
+    ) -> RuleResult {
         if checks.expressions.is_empty() {
             return Ok(());
         }
@@ -214,7 +216,7 @@ impl<'a> Judge<'a> {
         Ok(())
     }
 
-    fn verdict(&mut self, label: &Label, passes: Evaluated<bool>) -> Judged {
+    fn verdict(&mut self, label: &Label, passes: Evaluated<bool>) -> RuleResult {
         match passes {
             Ok(true) => Ok(()),
             Ok(false) => self.report.broken(label, &label.message),

@@ -1,17 +1,17 @@
 //! The fast walk for a contract with rules: it checks the wire format and the rules in one pass, and standard rules allocate nothing.
 //!
-//! It only says whether a payload is certainly valid. A broken rule is a doubt, and so is a field that would have to be merged. Parts of a
-//! payload without rules go to the validator's own fast walk.
+//! It only decides whether a payload is certainly valid. A broken rule, or a field that would have to be merged, makes the caller fall back
+//! to the exact walk. Parts of a payload without rules go to the validator's own fast walk.
 
 use super::{
     Compiled,
-    exact::Judge,
+    exact::RuleChecker,
     plan::{COUNTERS, Plan, Watch},
     report::Halt,
     standard::{Test, ordinal},
 };
 use crate::validator::{
-    fast::{Doubt, LEVELS_MAX, NO_GROUP, Walk as WireWalk, delimited, enum_number, is_utf8, long_tag, skip_unknown},
+    fast::{Inconclusive, LEVELS_MAX, NO_GROUP, WireWalk, delimited, enum_number, is_utf8, long_tag, skip_unknown},
     tables::{Shape, Slot},
 };
 use crate::values::{
@@ -24,18 +24,18 @@ pub(super) fn is_valid<const STRICT: bool>(rules: &Compiled, message: u32, paylo
     let Some(plan) = &rules.plans[message as usize] else {
         return WireWalk::<STRICT> { tables: &rules.tables }.fields(message, payload, NO_GROUP, LEVELS_MAX).is_ok();
     };
-    let mut walk = Walk::<STRICT> { rules, reader: rules.reader(payload), judge: Judge::new(rules, message, now_ms, 0) };
+    let mut walk = RuleWalk::<STRICT> { rules, reader: rules.reader(payload), checker: RuleChecker::new(rules, message, now_ms, 0) };
     walk.fields(plan, payload, NO_GROUP, LEVELS_MAX).is_ok()
 }
 
-struct Walk<'a, const STRICT: bool> {
+struct RuleWalk<'a, const STRICT: bool> {
     rules: &'a Compiled,
     reader: Reader<'a>,
-    /// Judges what is more than a number or a text with standard rules.
-    judge: Judge<'a>,
+    /// Evaluates everything except standard rules on numbers and strings.
+    checker: RuleChecker<'a>,
 }
 
-/// What has occurred in one message, by watch.
+/// The fields that have occurred in one message, with one bit for each watch.
 #[derive(Default)]
 struct Seen {
     occurred: u64,
@@ -43,9 +43,9 @@ struct Seen {
     counts: [u32; COUNTERS],
 }
 
-impl<'a, const STRICT: bool> Walk<'a, STRICT> {
-    /// Walks a message's fields: to the end of `s`, or past the end tag of `group`. Gives back what follows.
-    fn fields(&mut self, plan: &'a Plan, all: &'a [u8], group: u32, levels: u32) -> Result<&'a [u8], Doubt> {
+impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
+    /// Walks a message's fields: to the end of `s`, or past the end tag of `group`. Returns what follows.
+    fn fields(&mut self, plan: &'a Plan, all: &'a [u8], group: u32, levels: u32) -> Result<&'a [u8], Inconclusive> {
         let tables = self.reader.tables;
         let message = &tables.messages[plan.message as usize];
         let dense = tables.dense_of(message);
@@ -75,11 +75,11 @@ impl<'a, const STRICT: bool> Walk<'a, STRICT> {
             } else if slot.shape == Shape::Absent && !STRICT {
                 s = skip_unknown(s, tag, levels)?;
             } else {
-                return Err(Doubt);
+                return Err(Inconclusive);
             }
         };
         if present & message.need != message.need || seen.set & plan.required != plan.required {
-            return Err(Doubt);
+            return Err(Inconclusive);
         }
         if plan.defaults & !seen.occurred != 0 || plan.has_more {
             self.finish(plan, &seen, body)?;
@@ -92,7 +92,7 @@ impl<'a, const STRICT: bool> Walk<'a, STRICT> {
         WireWalk { tables: self.reader.tables }
     }
 
-    /// Checks one occurrence of a field with rules. Gives back what follows.
+    /// Checks one occurrence of a field with rules. Returns what follows.
     #[inline]
     fn watched(
         &mut self,
@@ -102,62 +102,70 @@ impl<'a, const STRICT: bool> Walk<'a, STRICT> {
         number: u32,
         mut s: &'a [u8],
         levels: u32,
-    ) -> Result<&'a [u8], Doubt> {
+    ) -> Result<&'a [u8], Inconclusive> {
         match slot.shape {
             Shape::String | Shape::Bytes => {
                 let (text, rest) = delimited(s)?;
                 if slot.shape == Shape::String && !is_utf8(text) {
-                    return Err(Doubt);
+                    return Err(Inconclusive);
                 }
                 self.text(watch, seen, text).map(|()| rest)
             }
-            Shape::Message | Shape::Group => self.message(watch, seen, slot, number, s, levels.checked_sub(1).ok_or(Doubt)?),
+            Shape::Message | Shape::Group => self.message(watch, seen, slot, number, s, levels.checked_sub(1).ok_or(Inconclusive)?),
             _ => {
-                let bits = take_number(watch.kind, &mut s).ok_or(Doubt)?;
+                let bits = take_number(watch.kind, &mut s).ok_or(Inconclusive)?;
                 self.number(watch, seen, slot, bits).map(|()| s)
             }
         }
     }
 
-    fn packed(&mut self, watch: Option<&'a Watch>, seen: &mut Seen, slot: Slot, mut run: &'a [u8]) -> Result<(), Doubt> {
+    fn packed(&mut self, watch: Option<&'a Watch>, seen: &mut Seen, slot: Slot, mut run: &'a [u8]) -> Result<(), Inconclusive> {
         let Some(watch) = watch else { return self.wire().packed(slot, run) };
         while !run.is_empty() {
-            let bits = take_number(watch.kind, &mut run).ok_or(Doubt)?;
+            let bits = take_number(watch.kind, &mut run).ok_or(Inconclusive)?;
             self.number(watch, seen, slot, bits)?;
         }
         Ok(())
     }
 
     #[inline]
-    fn number(&mut self, watch: &'a Watch, seen: &mut Seen, slot: Slot, bits: u64) -> Result<(), Doubt> {
+    fn number(&mut self, watch: &'a Watch, seen: &mut Seen, slot: Slot, bits: u64) -> Result<(), Inconclusive> {
         let tables = self.reader.tables;
         if slot.shape == Shape::Enum && (STRICT || watch.is_closed_enum) && !tables.enum_has(slot.target, enum_number(bits)) {
-            return Err(Doubt);
+            return Err(Inconclusive);
         }
         if !seen.note(watch, integer(watch.kind, bits) == 0)? {
             return Ok(());
         }
         if !watch.checks.expressions.is_empty() {
-            return self.judged(watch, &Stored::Number(bits));
+            return self.evaluate_value(watch, &Stored::Number(bits));
         }
-        let (number, now) = (ordinal(watch.kind, bits), self.judge.now);
+        let (number, now) = (ordinal(watch.kind, bits), self.checker.now);
         let passes = |test: &Test| matches!(test, Test::Number(test) if test.passes(number, tables, now));
-        if watch.checks.tests.iter().all(passes) { Ok(()) } else { Err(Doubt) }
+        if watch.checks.tests.iter().all(passes) { Ok(()) } else { Err(Inconclusive) }
     }
 
     #[inline]
-    fn text(&mut self, watch: &'a Watch, seen: &mut Seen, text: &'a [u8]) -> Result<(), Doubt> {
+    fn text(&mut self, watch: &'a Watch, seen: &mut Seen, text: &'a [u8]) -> Result<(), Inconclusive> {
         if !seen.note(watch, text.is_empty())? {
             return Ok(());
         }
         if !watch.checks.expressions.is_empty() {
-            return self.judged(watch, &Stored::Bytes(text));
+            return self.evaluate_value(watch, &Stored::Bytes(text));
         }
         let passes = |test: &Test| matches!(test, Test::Text(test) if matches!(test.passes(text, &mut self.reader.steps), Ok(true)));
-        if watch.checks.tests.iter().all(passes) { Ok(()) } else { Err(Doubt) }
+        if watch.checks.tests.iter().all(passes) { Ok(()) } else { Err(Inconclusive) }
     }
 
-    fn message(&mut self, watch: &'a Watch, seen: &mut Seen, slot: Slot, number: u32, s: &'a [u8], levels: u32) -> Result<&'a [u8], Doubt> {
+    fn message(
+        &mut self,
+        watch: &'a Watch,
+        seen: &mut Seen,
+        slot: Slot,
+        number: u32,
+        s: &'a [u8],
+        levels: u32,
+    ) -> Result<&'a [u8], Inconclusive> {
         seen.note(watch, false)?;
         let plan = watch.inner.and_then(|inner| self.rules.plans[inner].as_ref());
         let mut inner = |s, group| match plan {
@@ -166,38 +174,38 @@ impl<'a, const STRICT: bool> Walk<'a, STRICT> {
         };
         let (body, rest) = if slot.shape == Shape::Group {
             let rest = inner(s, number)?;
-            (without_end_tag(&s[..s.len() - rest.len()], number).ok_or(Doubt)?, rest)
+            (without_end_tag(&s[..s.len() - rest.len()], number).ok_or(Inconclusive)?, rest)
         } else {
             let (body, rest) = delimited(s)?;
             inner(body, NO_GROUP)?;
             (body, rest)
         };
         if !watch.checks.is_empty() {
-            self.judged(watch, &Stored::Message(Message::new(slot.target, body)))?;
+            self.evaluate_value(watch, &Stored::Message(Message::new(slot.target, body)))?;
         }
         Ok(rest)
     }
 
     #[inline(never)]
-    fn judged(&mut self, watch: &'a Watch, value: &Stored<'a>) -> Result<(), Doubt> {
-        Ok(self.judge.value(&mut self.reader, &watch.checks, watch.index, value)?)
+    fn evaluate_value(&mut self, watch: &'a Watch, value: &Stored<'a>) -> Result<(), Inconclusive> {
+        Ok(self.checker.value(&mut self.reader, &watch.checks, watch.index, value)?)
     }
 
-    /// Checks what is known only at the end of a message. If the message has another part, the walk doubts that one.
+    /// Runs the checks that need the whole message. If the message has a later part, that part forces the exact walk.
     #[inline(never)]
-    fn finish(&mut self, plan: &'a Plan, seen: &Seen, body: &'a [u8]) -> Result<(), Doubt> {
+    fn finish(&mut self, plan: &'a Plan, seen: &Seen, body: &'a [u8]) -> Result<(), Inconclusive> {
         let message = Message::new(plan.message, body);
         if plan.is_wide {
-            return Ok(self.judge.message(&mut self.reader, &message)?);
+            return Ok(self.checker.message(&mut self.reader, &message)?);
         }
         self.reader.steps.charge(plan.groups.len() + plan.collections.len())?;
         if plan.groups.iter().any(|(members, required)| !(u32::from(*required)..=1).contains(&(seen.set & members).count_ones())) {
-            return Err(Doubt);
+            return Err(Inconclusive);
         }
         let mut absent = plan.defaults & !seen.occurred;
         while absent != 0 {
             let watch = &plan.watches[absent.trailing_zeros() as usize];
-            self.judged(watch, &self.reader.default(watch.index))?;
+            self.evaluate_value(watch, &self.reader.default(watch.index))?;
             absent &= absent - 1;
         }
         for collection in plan.collections.iter().filter(|collection| !collection.only_if_set || seen.set & collection.bit != 0) {
@@ -205,23 +213,23 @@ impl<'a, const STRICT: bool> Walk<'a, STRICT> {
                 Some(counter) => seen.counts[counter] as usize,
                 None => self.reader.count(&message, collection.index)?,
             };
-            self.judge.collection(&mut self.reader, &collection.checks, &message, collection.index, count)?;
+            self.checker.collection(&mut self.reader, &collection.checks, &message, collection.index, count)?;
         }
-        plan.own.iter().try_for_each(|own| Ok(self.judge.own_expressions(&mut self.reader, own, &message)?))
+        plan.own.iter().try_for_each(|own| Ok(self.checker.own_expressions(&mut self.reader, own, &message)?))
     }
 }
 
-/// The fields of a group. `None` if its end tag has more bytes than it needs: the last one is 0 then.
+/// Strips a group's end tag. `None` if the tag is an overlong varint, whose last byte is 0.
 fn without_end_tag(group: &[u8], number: u32) -> Option<&[u8]> {
     (group.last() != Some(&0)).then(|| &group[..group.len() - prost::encoding::key_len(number)])
 }
 
 impl Seen {
-    /// Notes an occurrence. Gives back whether its value must be judged.
+    /// Records an occurrence. Returns whether its value must be checked.
     #[inline]
-    fn note(&mut self, watch: &Watch, is_zero: bool) -> Result<bool, Doubt> {
-        if self.occurred & watch.rivals != 0 {
-            return Err(Doubt);
+    fn note(&mut self, watch: &Watch, is_zero: bool) -> Result<bool, Inconclusive> {
+        if self.occurred & watch.conflicts != 0 {
+            return Err(Inconclusive);
         }
         self.occurred |= watch.bit;
         self.set |= if is_zero && watch.zero_is_unset { 0 } else { watch.bit };
@@ -231,14 +239,14 @@ impl Seen {
     }
 }
 
-impl From<Halt> for Doubt {
-    fn from(_: Halt) -> Doubt {
-        Doubt
+impl From<Halt> for Inconclusive {
+    fn from(_: Halt) -> Inconclusive {
+        Inconclusive
     }
 }
 
-impl From<EvaluationError> for Doubt {
-    fn from(_: EvaluationError) -> Doubt {
-        Doubt
+impl From<EvaluationError> for Inconclusive {
+    fn from(_: EvaluationError) -> Inconclusive {
+        Inconclusive
     }
 }

@@ -1,9 +1,9 @@
 //! The value rules of a contract: the options of protovalidate, compiled, and the verdict on a payload.
 //!
-//! `compile` reads the options into the `model`, whose standard rules are those of `standard`. `fast` checks the wire format and the rules
-//! in one walk, and only says yes. On any doubt the validator checks the wire format, and `exact` merges the message and lists what it
-//! breaks. `stricter` compares two versions, and `warnings` has what an author must know. This module does
-//! not know whether a queue enforces its rules.
+//! `compile` reads the options into the `model`; `standard` has the tests of the standard rules. `fast` checks the wire format and the
+//! rules in one walk. If it cannot accept a payload, the validator checks the wire format, and `exact` merges the message and lists its
+//! violations. `stricter` compares two versions, and `warnings` builds warnings for the contract's author. This module does not know
+//! whether a queue enforces its rules.
 
 mod compile;
 mod exact;
@@ -23,7 +23,7 @@ use std::{
 use bytes::Bytes;
 
 pub(crate) use self::compile::field_rules;
-use self::{exact::Judge, model::MessageRules, plan::Plan};
+use self::{exact::RuleChecker, model::MessageRules, plan::Plan};
 use crate::descriptors::schema::LinkedFiles;
 use crate::validator::{Unknown, check, tables::Tables, violation::Violation};
 use crate::values::{reader::Reader, steps::Steps};
@@ -74,7 +74,7 @@ impl fmt::Display for SenselessRule {
 }
 
 impl ValueRules {
-    /// Compiles the rules of what `roots` reach. It never fails: what makes no sense is left out.
+    /// Compiles the rules of the types that `roots` reach. It never fails: invalid rules are left out.
     pub(crate) fn of(schema: &LinkedFiles, raw_files: &[Bytes], roots: &[u32], tables: &Arc<Tables>) -> Arc<ValueRules> {
         static NONE: LazyLock<Arc<ValueRules>> = LazyLock::new(Arc::default);
         let (rules, older) = (compile::compile(schema, raw_files, roots, tables), warnings::of_older_rules(schema, roots));
@@ -106,7 +106,7 @@ impl ValueRules {
     }
 
     /// Whether other files with the same fingerprint can give other rules: the fingerprint lacks the expressions of predefined rules,
-    /// and the places of senseless ones.
+    /// and the source locations of invalid ones.
     #[must_use]
     pub fn depends_on_files(&self) -> bool {
         self.depends_on_files
@@ -143,7 +143,7 @@ impl ValueRules {
     #[inline]
     pub(crate) fn broken(&self, message: u32, payload: &[u8], now_ms: u64, violations_max: usize) -> Vec<Violation> {
         let Some(rules) = &self.compiled else { return Vec::new() };
-        Judge::new(rules, message, now_ms, violations_max).payload(&mut rules.reader(payload), payload)
+        RuleChecker::new(rules, message, now_ms, violations_max).payload(&mut rules.reader(payload), payload)
     }
 }
 

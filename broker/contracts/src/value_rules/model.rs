@@ -30,7 +30,7 @@ pub(super) struct FieldRules {
     /// The field in the tables.
     pub(super) index: u32,
     pub(super) required: bool,
-    /// Whether the rules hold only for a field that is set. Otherwise they judge its default, or the empty list.
+    /// Whether the rules apply only to a field that is set. Otherwise they also check its default, or the empty list.
     pub(super) only_if_set: bool,
     /// For the value of a singular field, or for a list or a map as a whole.
     pub(super) whole: Arc<Checks>,
@@ -46,13 +46,13 @@ pub(super) struct FieldRules {
 pub(super) struct Checks {
     /// Whether zero and the empty text pass anyway.
     pub(super) ignores_zero: bool,
-    /// The labels stand apart, because the fast walk reads only the tests.
+    /// The labels are in a parallel vector, because the fast walk reads only the tests.
     pub(super) tests: Vec<Test>,
     pub(super) labels: Vec<Label>,
     pub(super) expressions: Vec<(Program, Label)>,
 }
 
-/// What a violation says of its rule.
+/// The id, path and message that a violation of the rule reports.
 #[derive(Debug, Clone)]
 pub(super) struct Label {
     pub(super) id: String,

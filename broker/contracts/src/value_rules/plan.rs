@@ -1,4 +1,4 @@
-//! The rules of a message as the fast walk needs them: which fields it watches, and what it checks at the end. A watch is a bit in a set.
+//! The rules of a message, laid out for the fast walk. Each field that it must inspect has a `Watch`, and one bit in the plan's bitsets.
 
 use std::sync::Arc;
 
@@ -30,14 +30,14 @@ pub(super) struct Plan {
     dense: Vec<Option<u8>>,
     /// The watches that must be set.
     pub(super) required: u64,
-    /// The watches whose default must be judged if they do not occur.
+    /// The watches whose default must be checked if they do not occur.
     pub(super) defaults: u64,
     /// The members of each group, and whether one must be set.
     pub(super) groups: Vec<(u64, bool)>,
     pub(super) collections: Vec<Collection>,
     /// The message's own expressions, if it has some.
     pub(super) own: Option<Arc<Checks>>,
-    /// The message has too many rules for the sets, so the exact walk judges it.
+    /// The message has too many rules for the bitsets, so the exact walk checks it.
     pub(super) is_wide: bool,
     /// Whether it is wide, or has groups, collections or expressions of its own.
     pub(super) has_more: bool,
@@ -47,15 +47,15 @@ pub(super) struct Plan {
 #[derive(Debug)]
 pub(super) struct Watch {
     pub(super) bit: u64,
-    /// If one of these has occurred before, the fields must be merged first.
-    pub(super) rivals: u64,
+    /// The watches that this field would replace or merge with. If one has already occurred, the exact walk is needed.
+    pub(super) conflicts: u64,
     number: u32,
     /// The field in the tables.
     pub(super) index: u32,
     pub(super) kind: FieldKind,
     /// Whether zero and the empty text mean that the field is not set.
     pub(super) zero_is_unset: bool,
-    /// Whether they pass.
+    /// Whether zero and the empty text pass without a check.
     pub(super) zero_passes: bool,
     pub(super) is_closed_enum: bool,
     pub(super) counter: usize,
@@ -134,7 +134,7 @@ impl Plan {
         plan
     }
 
-    /// If all entries pass, then so do those that stay when a key comes twice.
+    /// The plan for a map's entries. It checks all of them, so it also covers those that survive when a key occurs twice.
     fn of_entry(tables: &Tables, field: &FieldRules) -> Plan {
         let (key, value) = entry_fields(tables, field.index);
         let mut plan = Plan::watching(tables, tables.field(field.index).target, &[key, value]);
@@ -157,7 +157,7 @@ impl Plan {
                 |other: u32| other == index && !field.is_repeated() || field.oneof.is_some() && tables.field(other).oneof == field.oneof;
             plan.watches.push(Watch {
                 bit: 1 << at,
-                rivals: (0..).zip(watched).map(|(at, other): (u32, _)| u64::from(is_rival(*other)) << at).sum(),
+                conflicts: (0..).zip(watched).map(|(at, other): (u32, _)| u64::from(is_rival(*other)) << at).sum(),
                 number: field.number,
                 index,
                 kind: field.kind,

@@ -27,14 +27,14 @@ impl From<EvaluationError> for Halt {
     }
 }
 
-/// One step of a path. Fields are indices in the tables.
+/// One segment of a field path. Fields are indices in the tables.
 #[derive(Clone, Copy)]
-pub(super) enum Step<'a> {
+pub(super) enum RuleSegment<'a> {
     Field(u32),
     Oneof(&'a str),
     Element(usize),
     Value(Key<'a>),
-    /// The key itself is judged, not its value.
+    /// The key itself is checked, not its value.
     Key(Key<'a>),
 }
 
@@ -42,8 +42,8 @@ pub(super) struct Report<'a> {
     pub(super) tables: &'a Tables,
     /// The type of the payload.
     pub(super) root: u32,
-    /// Where the walk is.
-    pub(super) path: Vec<Step<'a>>,
+    /// The current field path.
+    pub(super) path: Vec<RuleSegment<'a>>,
     pub(super) violations: Vec<Violation>,
     /// With 0 the first violation ends the walk, and nothing is written.
     pub(super) violations_max: usize,
@@ -63,11 +63,11 @@ impl Report<'_> {
     fn add(&mut self, label: &Label, message: &str, unevaluated: bool) -> Result<(), Halt> {
         if self.violations.len() < self.violations_max {
             let (path, message) = (self.path_text(), printable(message, Label::MESSAGE_CHARS_MAX));
-            let for_key = matches!(self.path.last(), Some(Step::Key(_)));
+            let for_key = matches!(self.path.last(), Some(RuleSegment::Key(_)));
             let subject = match self.path.last() {
                 None => "the message".to_owned(),
-                Some(Step::Key(_)) => format!("the key of `{path}`"),
-                Some(Step::Oneof(_)) => format!("oneof `{path}`"),
+                Some(RuleSegment::Key(_)) => format!("the key of `{path}`"),
+                Some(RuleSegment::Oneof(_)) => format!("oneof `{path}`"),
                 Some(_) => format!("field `{path}`"),
             };
             let rule = if label.id.is_empty() { "a rule".to_owned() } else { format!("the rule `{}`", label.id) };
@@ -90,10 +90,10 @@ impl Report<'_> {
             let dot = if text.is_empty() { "" } else { "." };
             text += &match *step {
                 _ if text.len() > PATH_CHARS_MAX => break,
-                Step::Field(index) => format!("{dot}{}", self.tables.field_name(self.tables.field(index))),
-                Step::Oneof(name) => format!("{dot}{name}"),
-                Step::Element(index) => format!("[{index}]"),
-                Step::Key(key) | Step::Value(key) => match key {
+                RuleSegment::Field(index) => format!("{dot}{}", self.tables.field_name(self.tables.field(index))),
+                RuleSegment::Oneof(name) => format!("{dot}{name}"),
+                RuleSegment::Element(index) => format!("[{index}]"),
+                RuleSegment::Key(key) | RuleSegment::Value(key) => match key {
                     Key::Bool(key) => format!("[{key}]"),
                     Key::Number(key) => format!("[{key}]"),
                     Key::Text(key) => {

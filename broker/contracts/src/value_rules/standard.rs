@@ -15,7 +15,7 @@ use crate::values::{
 /// The ordinal of NaN. It is in no range and in no list.
 pub(super) const NAN: i128 = i128::MIN;
 
-/// The ends of a range that is open. They lie beyond all values, and leave room for adding 1.
+/// The bounds of an unbounded range. They lie beyond all values, and adding 1 does not overflow.
 pub(super) const LOWEST: i128 = -HIGHEST;
 pub(super) const HIGHEST: i128 = 1 << 120;
 
@@ -68,7 +68,7 @@ pub(super) enum TextTest {
     FormatOrEmpty(fn(&[u8]) -> bool),
 }
 
-/// A stored number as an integer of the same order. `0.0` and `-0.0` are the same.
+/// Maps a wire value to an integer with the same ordering. `0.0` and `-0.0` map to the same one.
 #[inline]
 pub(super) fn ordinal(kind: FieldKind, bits: u64) -> i128 {
     if !matches!(kind, FieldKind::Float | FieldKind::Double) {

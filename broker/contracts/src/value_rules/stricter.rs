@@ -14,7 +14,7 @@ use super::{
     model::{Checks, FieldRules, Group, MessageRules},
     standard::{NumberTest, Test},
 };
-use crate::cel::meaning::OTHER_MEANING;
+use crate::cel::equivalence::OTHER_MEANING;
 use crate::descriptors::schema::LinkedFiles;
 use crate::validator::tables::{FieldKind, Tables};
 use crate::values::{
@@ -170,7 +170,7 @@ impl<'r> RuleComparison<'r> {
         }
     }
 
-    /// Each condition of the new expressions must be one of the old. `this` compares the value that they judge.
+    /// Each conjunct of the new expressions must equal one of the old. `this` compares the value that they check.
     fn expressions(&mut self, old: Option<&Checks>, new: &Checks, this: impl Fn(&mut Versions<'_>, Use) -> Alike) -> Option<Stricter> {
         'new: for (condition, label) in
             new.expressions.iter().flat_map(|(program, label)| program.conditions().map(move |part| (part, label)))
@@ -204,7 +204,7 @@ impl<'r> RuleComparison<'r> {
     fn group(&mut self, old_message: u32, old: &[Group], new: &Group) -> Result<(), Option<String>> {
         let (old_tables, new_tables) = (self.versions.old, self.versions.new);
         self.versions.charge(old.iter().map(|group| group.members.len() + new.members.len()).sum())?;
-        // The new index of each member that old payloads can have, by its old one.
+        // Maps the old index of each member that old payloads can have to its new index.
         let paired = |member: &u32| Some((old_tables.find_field(old_message, new_tables.field(*member).number)?, *member));
         let members: HashMap<u32, u32> = new.members.iter().filter_map(paired).collect();
         let shared = |group: &Group| group.members.iter().filter(|member| members.contains_key(member)).count();
@@ -227,7 +227,7 @@ impl<'r> RuleComparison<'r> {
     }
 }
 
-/// A range that has all numbers which pass.
+/// A range that contains every number that passes the checks.
 fn numbers_within(checks: Option<&Checks>) -> RangeInclusive<i128> {
     checks.iter().flat_map(|checks| &checks.tests).fold(ANY_NUMBER, |range, test| {
         let (low, high) = match test {

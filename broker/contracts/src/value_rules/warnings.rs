@@ -1,5 +1,4 @@
-//! What the author of a contract must know about rules that make sense: those that the broker does not check, and those that can run out
-//! of steps.
+//! Warnings about valid rules: those that the broker does not check, and those that can run out of steps.
 
 use std::collections::HashMap;
 
@@ -21,7 +20,7 @@ const OLDER_RULES: u32 = 1071;
 
 /// Names the fields and oneofs that have rules of protoc-gen-validate.
 pub(super) fn of_older_rules(schema: &LinkedFiles, roots: &[u32]) -> Option<String> {
-    // Without its file, an option of that number is somebody else's.
+    // Without protoc-gen-validate's file, an option with that number is an unrelated extension.
     schema.find_message("validate.FieldRules")?;
     let mut names = Vec::new();
     for message in schema.closure(roots).messages.into_iter().map(|index| schema.message(index)) {
@@ -41,7 +40,7 @@ pub(super) fn of_older_rules(schema: &LinkedFiles, roots: &[u32]) -> Option<Stri
     })
 }
 
-/// Names the expressions with a loop in a loop, unless the rules keep their lists short.
+/// Warns of expressions with nested loops, unless rules keep their lists short.
 pub(super) fn of_nested_loops(compiled: &Compiled) -> Vec<String> {
     let tables = &*compiled.tables;
     let messages = || (0..).zip(&compiled.messages).filter_map(|(index, rules)| Some((tables.message_name(index), rules.as_ref()?)));
@@ -52,7 +51,7 @@ pub(super) fn of_nested_loops(compiled: &Compiled) -> Vec<String> {
         max: field.filter(|field| tables.field(*field).is_repeated()).and_then(|field| longest.get(&field).copied()),
     };
     let mut warnings = Vec::new();
-    // `this` is the field whose whole value the checks judge.
+    // `this` is the field whose whole value the checks apply to.
     let mut look_at = |checks: &Checks, this: Option<u32>, place: &dyn Fn() -> String| {
         for (program, label) in &checks.expressions {
             if warnings.len() < NAMED_MAX && program.nested_steps(&|field| collection(field.or(this))) > STEPS_BASE {

@@ -1,4 +1,4 @@
-//! Makes the value of an expression from a field. Well-known types become what they stand for: a time, a scalar, JSON.
+//! Converts a field to a CEL value. Well-known types become times, scalars or JSON values.
 
 use std::rc::Rc;
 

@@ -9,7 +9,7 @@ use crate::editions::Presence;
 
 #[derive(Debug)]
 pub(crate) struct Declarations {
-    /// By field: whether it knows that it was set.
+    /// For each field, whether it has explicit presence.
     presence: Box<[bool]>,
     /// The defaults that are not zero, ordered by field.
     defaults: Box<[(usize, DefaultValue)]>,
@@ -22,7 +22,7 @@ pub(crate) struct Declarations {
 
 #[derive(Debug)]
 enum DefaultValue {
-    /// As the wire would have it.
+    /// The value as it is encoded on the wire.
     Number(u64),
     Bytes(Box<[u8]>),
 }

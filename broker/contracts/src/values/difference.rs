@@ -1,6 +1,6 @@
 //! Whether a field of a new version reads the payloads of an old version as the old field did.
 //!
-//! It compares all that `reader` and `convert` take from a declaration. It knows no expression and no rule: `cel/meaning.rs` and
+//! It compares all that `reader` and `convert` take from a declaration. It knows no expression and no rule: `cel/equivalence.rs` and
 //! `value_rules/stricter.rs` say which fields matter.
 
 use std::collections::{HashMap, HashSet};
@@ -114,7 +114,7 @@ impl<'t> Versions<'t> {
             (FieldKind::Enum, FieldKind::Enum) => {
                 self.enumeration([old.target, new.target]).map_err(|why| why.replace('#', self.name(fields)))
             }
-            // A well-known message is one value.
+            // A well-known type is compared as a whole, because it converts to one value.
             _ if old.is_message() && (used > Use::Selects || well_known(self.old, old) != Some(WellKnown::No)) => {
                 self.message([old.target, new.target], used)
             }
@@ -171,7 +171,7 @@ impl<'t> Versions<'t> {
         alike
     }
 
-    /// A member of a oneof removes the others, so an old payload loses a field that could stand beside one of them.
+    /// Setting a oneof member clears the others. So an old payload loses data if two fields that it could both set now share a oneof.
     fn rivals(&mut self, fields: [u32; 2]) -> Alike {
         let (old, new) = (self.old.field(fields[0]), self.new.field(fields[1]));
         if new.oneof.is_none() {

@@ -1,4 +1,4 @@
-//! The values in a payload, read from its wire bytes when somebody asks for them.
+//! Reads the values in a payload lazily from its wire bytes.
 //!
 //! `reader` finds a field and merges its occurrences as protobuf does. `value` has the values of expressions, and `convert` makes them of
 //! fields. `declarations` has what the validator's tables lack for this. `difference` compares how two versions read a field. All work is

@@ -37,7 +37,7 @@ impl<'a> Reader<'a> {
 }
 
 impl<'a> Sorted<'a> {
-    /// A message that has the same value in this field, and little else.
+    /// A message with only the occurrences of this field, or of its oneof.
     pub(crate) fn narrowed_to(&self, index: u32) -> Message<'a> {
         let wanted = owner(self.tables, index);
         let from = self.occurrences.partition_point(|(owner, _)| *owner < wanted);

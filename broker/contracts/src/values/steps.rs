@@ -1,4 +1,4 @@
-//! The bound on the work and the memory that one payload, or the compilation of expressions, may take.
+//! The cost budget, in steps, that bounds the work and the memory for one payload or for compiling expressions.
 //!
 //! A step is some nanoseconds of work, or a few bytes of memory. Steps are counted and not timed, so every node comes to the same result.
 

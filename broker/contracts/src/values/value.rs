@@ -178,7 +178,7 @@ impl<'a> Reader<'a> {
         Ok(true)
     }
 
-    /// Fields that the contract does not know do not count.
+    /// Unknown fields are ignored.
     fn messages_equal(&mut self, a: &Message<'a>, b: &Message<'a>, levels: u32) -> Evaluated<bool> {
         for index in self.tables.field_range(a.index) {
             let is_set = self.has(a, index)?;

@@ -1,12 +1,11 @@
-//! The types that functions and macros take and give.
+//! Type-checks calls of functions and macros.
 
 use super::{
-    Checker, Local, Origin, Typed,
-    advice::{no_duration, no_timestamp},
-    element_type,
+    Checker, Local, Origin, Typed, element_type,
+    suggestions::{no_duration, no_timestamp},
 };
 use crate::cel::{
-    error::{Compiled, mistake},
+    error::{Compiled, diagnostic},
     parser::{Form, Syntax},
     program::{Constant, Loop, LoopKind, Node},
     signatures::{Conversion, Function, SIGNATURES, Style},
@@ -21,9 +20,9 @@ impl Checker<'_> {
     pub(super) fn function(&mut self, at: usize, name: &str, parts: &[Syntax<'_>]) -> Compiled<Typed> {
         match (name, parts) {
             ("has", [operand]) => self.has(operand),
-            ("has", _) => Err(mistake(at, "`has` takes one field").suggest("write `has(a.b)`")),
+            ("has", _) => Err(diagnostic(at, "`has` takes one field").suggest("write `has(a.b)`")),
             ("getField", [target, name]) => self.get_field(at, target, name),
-            ("getField", _) => Err(mistake(at, "`getField` takes a message and a name").suggest("write `getField(message, \"name\")`")),
+            ("getField", _) => Err(diagnostic(at, "`getField` takes a message and a name").suggest("write `getField(message, \"name\")`")),
             _ => self.call(at, name, Style::Function, parts),
         }
     }
@@ -40,7 +39,7 @@ impl Checker<'_> {
         let (target, name) = match operand.form {
             Form::Select(name) => (self.check(&operand.parts[0])?, name),
             Form::Name(name) if self.is_filter() && self.locals.iter().all(|local| local.name != name) => (self.this(), name),
-            _ => return Err(mistake(operand.at, "`has` takes a field").suggest("write `has(a.b)`, or `\"key\" in map`")),
+            _ => return Err(diagnostic(operand.at, "`has` takes a field").suggest("write `has(a.b)`, or `\"key\" in map`")),
         };
         self.select(operand.at, target, name, true)
     }
@@ -52,7 +51,7 @@ impl Checker<'_> {
             _ if name.kind.fits(&Type::String) && matches!(target.kind, Type::Message(_) | Type::Dyn) => {
                 Ok(Typed::new(Node::Member(target.node.into(), name.node.into()), Type::Dyn))
             }
-            _ => Err(mistake(at, "`getField` takes a message and a name")),
+            _ => Err(diagnostic(at, "`getField` takes a message and a name")),
         }
     }
 
@@ -71,18 +70,18 @@ impl Checker<'_> {
         self.called(at, signature.function, signature.result(), operands, parts.last().map_or(at, |last| last.at))
     }
 
-    /// Makes the node of a call, and refuses a constant that the function can never take. `last_at` is the place of the last operand.
+    /// Builds the node of a call, and rejects constant arguments that are never valid. `last_at` is the offset of the last argument.
     fn called(&mut self, at: usize, function: Function, kind: Type, mut operands: Vec<Typed>, last_at: usize) -> Compiled<Typed> {
         let is_constant = operands.iter().all(Typed::is_constant);
         match (function, operands.get(1).map(|operand| &operand.node)) {
             (Function::Matches, Some(Node::Constant(Constant::String(text)))) => {
                 let pattern =
-                    Pattern::compile(text, self.steps).map_err(|why| mistake(last_at, format!("the pattern is not valid: {why}")))?;
+                    Pattern::compile(text, self.steps).map_err(|why| diagnostic(last_at, format!("the pattern is not valid: {why}")))?;
                 return Ok(Typed::new(Node::Matches(operands.swap_remove(0).node.into(), pattern.into()), kind));
             }
             (Function::Get(_), Some(Node::Constant(Constant::String(zone)))) if !is_zone(zone) => {
                 return Err(
-                    mistake(last_at, "this time zone does not exist").suggest("write a name such as \"Europe/Berlin\", or \"+02:00\"")
+                    diagnostic(last_at, "this time zone does not exist").suggest("write a name such as \"Europe/Berlin\", or \"+02:00\"")
                 );
             }
             _ => {}
@@ -96,7 +95,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Checks `range.name(variable, ...)`.
+    /// Checks a comprehension macro: `range.name(variable, ...)`.
     fn each(&mut self, at: usize, name: &str, parts: &[Syntax<'_>]) -> Compiled<Typed> {
         let (variable, condition, result) = match (name, &parts[1..]) {
             ("map", [variable, result]) => (&variable.form, None, Some(result)),
@@ -106,14 +105,14 @@ impl Checker<'_> {
         };
         let Form::Name(variable) = *variable else {
             return Err(
-                mistake(at, format!("`{name}` takes a variable and an expression")).suggest(format!("write `list.{name}(x, x > 0)`"))
+                diagnostic(at, format!("`{name}` takes a variable and an expression")).suggest(format!("write `list.{name}(x, x > 0)`"))
             );
         };
         let range = self.check(&parts[0])?;
         let element = match &range.kind {
             Type::List(element) | Type::Map(element, _) => Type::clone(element),
             Type::Dyn => Type::Dyn,
-            other => return Err(mistake(at, format!("`{name}` needs a list or a map, but this has the type {}", self.name_of(other)))),
+            other => return Err(diagnostic(at, format!("`{name}` needs a list or a map, but this has the type {}", self.name_of(other)))),
         };
         let local = self.locals.len();
         self.locals.push(Local { name: variable.to_owned(), kind: element.clone(), origin: range.origin.clone() });

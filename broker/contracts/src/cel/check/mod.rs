@@ -1,12 +1,12 @@
-//! Checks an expression against the types of a contract, and makes a program of it.
+//! The type checker: checks a syntax tree against a contract's types, and lowers it to a `Program`.
 //!
-//! This file has the walk over the tree. `names` resolves variables, fields and enum values, `operators` and `calls` have the rules of
-//! types, and `advice` finds what the author may have meant.
+//! This file walks the tree. `names` resolves variables, fields and enum values, `operators` and `calls` have the typing rules, and
+//! `suggestions` builds the "did you mean" errors.
 
-mod advice;
 mod calls;
 mod names;
 mod operators;
+mod suggestions;
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use bytes::Bytes;
 pub(super) use self::calls::MACROS;
 use super::{
     DEPTH_MAX,
-    error::{Compiled, ExpressionError, mistake},
+    error::{Compiled, ExpressionError, diagnostic},
     evaluate::evaluate_constant,
     guards::{Lookup, unguarded},
     parser::{Form, Syntax, parse},
@@ -25,7 +25,7 @@ use super::{
 use crate::validator::tables::Tables;
 use crate::values::{Evaluated, steps::Steps};
 
-/// Steps for compiling one byte of an expression. They also stand for the memory of its program.
+/// The steps charged for each byte of an expression. They also cover the memory of its program.
 const BYTE_STEPS: usize = 100;
 
 /// What an expression is for, which decides its variables and its result.
@@ -33,7 +33,7 @@ const BYTE_STEPS: usize = 100;
 pub(crate) enum Purpose {
     /// The fields of the message with this index are variables. The result is a bool.
     Filter(u32),
-    /// `this` is the value that the rule judges. The result is a bool or a string.
+    /// `this` is the value that the rule validates. The result is a bool or a string.
     Rule { this: Type, predefined: Option<Predefined> },
 }
 
@@ -52,14 +52,14 @@ pub(crate) struct Checked {
     pub(crate) program: Program,
     /// The paths of the fields that it reads.
     pub(crate) paths: Vec<String>,
-    /// Of a filter: a sentence for each key and index that it reads without a guard.
+    /// For a filter: one warning for each map key and list index that it reads without a guard.
     pub(crate) warnings: Vec<String>,
 }
 
 pub(crate) fn compile(tables: &Tables, text: &str, purpose: &Purpose, steps: &mut Steps) -> Result<Checked, ExpressionError> {
     let mut checker =
         Checker { tables, purpose, steps, locals: Vec::new(), memos: 0, uses_now: false, paths: BTreeSet::new(), lookups: Vec::new() };
-    let (syntax, root) = checker.root(text).map_err(|mistake| mistake.placed(text))?;
+    let (syntax, root) = checker.root(text).map_err(|diagnostic| diagnostic.placed(text))?;
     let is_inner = |path: &str| checker.paths.iter().any(|other| other.strip_prefix(path).is_some_and(|rest| rest.starts_with('.')));
     let paths = checker.paths.iter().filter(|path| !is_inner(path)).cloned().collect();
     let warnings = if checker.is_filter() { unguarded(&syntax, &checker.lookups) } else { Vec::new() };
@@ -70,7 +70,7 @@ struct Checker<'c> {
     tables: &'c Tables,
     purpose: &'c Purpose,
     steps: &'c mut Steps,
-    /// The variables of the loops around the present place, the outermost first.
+    /// The variables of the enclosing loops, the outermost first.
     locals: Vec<Local>,
     memos: usize,
     uses_now: bool,
@@ -84,7 +84,7 @@ struct Local {
     origin: Origin,
 }
 
-/// A part of an expression that is checked.
+/// A type-checked subexpression.
 struct Typed {
     node: Node,
     kind: Type,
@@ -94,11 +94,11 @@ struct Typed {
 /// Where a value comes from.
 #[derive(Clone, Default)]
 struct Origin {
-    /// The path of its field, without indices and keys. That of the payload is empty.
+    /// The field path, without indices and keys. It is empty for the payload itself.
     path: Option<String>,
     /// Its field in the tables.
     field: Option<u32>,
-    /// If it is a variable or a field of one: on how many loops it depends.
+    /// For a variable or one of its fields: how many enclosing loops it depends on.
     loops: Option<usize>,
 }
 
@@ -141,7 +141,8 @@ impl Checker<'_> {
         if fits {
             return Ok((syntax, typed.node));
         }
-        Err(mistake(0, format!("{wanted}, but this has the type {}", self.name_of(&typed.kind))).maybe_suggest(self.as_condition(&typed)))
+        Err(diagnostic(0, format!("{wanted}, but this has the type {}", self.name_of(&typed.kind)))
+            .maybe_suggest(self.as_condition(&typed)))
     }
 
     fn check(&mut self, syntax: &Syntax<'_>) -> Compiled<Typed> {
@@ -162,14 +163,14 @@ impl Checker<'_> {
         }
     }
 
-    /// Checks a part that must be true or false.
+    /// Checks a subexpression that must be a bool.
     fn condition(&mut self, syntax: &Syntax<'_>) -> Compiled<Node> {
         let typed = self.check(syntax)?;
         if typed.kind.fits(&Type::Bool) {
             return Ok(typed.node);
         }
         let message = format!("expected true or false, but this has the type {}", self.name_of(&typed.kind));
-        Err(mistake(syntax.at, message).maybe_suggest(self.as_condition(&typed)))
+        Err(diagnostic(syntax.at, message).maybe_suggest(self.as_condition(&typed)))
     }
 
     /// `like` is the value that the elements are compared with.
@@ -191,7 +192,7 @@ impl Checker<'_> {
         for (position, part) in parts.iter().enumerate() {
             let typed = self.check(part)?;
             if position % 2 == 0 && ![Type::Bool, Type::Int, Type::Uint, Type::String].iter().any(|key| typed.kind.fits(key)) {
-                return Err(mistake(part.at, format!("a key cannot have the type {}", self.name_of(&typed.kind))));
+                return Err(diagnostic(part.at, format!("a key cannot have the type {}", self.name_of(&typed.kind))));
             }
             let kind = &mut kinds[position % 2];
             *kind = Some(kind.as_ref().map_or_else(|| typed.kind.clone(), |kind| kind.joined(&typed.kind)));
@@ -201,7 +202,7 @@ impl Checker<'_> {
         Ok(Typed::new(Node::Map(nodes), Type::Map(key.into(), element_type(at, value)?.into())))
     }
 
-    /// Replaces a node whose operands are constants by its value, if that is a scalar.
+    /// Constant folding: replaces a node with constant operands by its value, if that is a scalar.
     fn fold(&mut self, typed: &mut Typed) -> Evaluated<()> {
         if let Some(constant) = evaluate_constant(self.tables, &typed.node, self.steps)? {
             typed.node = Node::Constant(constant);
@@ -210,7 +211,7 @@ impl Checker<'_> {
     }
 
     fn charge(&mut self, at: usize, steps: usize) -> Compiled<()> {
-        self.steps.charge(steps).map_err(|_| mistake(at, "the expression takes too many steps to compile"))
+        self.steps.charge(steps).map_err(|_| diagnostic(at, "the expression takes too many steps to compile"))
     }
 
     fn name_of(&self, kind: &Type) -> String {
@@ -227,6 +228,6 @@ fn element_type(at: usize, element: Type) -> Compiled<Type> {
     if element.depth() < DEPTH_MAX {
         Ok(element)
     } else {
-        Err(mistake(at, format!("lists and maps nest more than {DEPTH_MAX} levels deep")))
+        Err(diagnostic(at, format!("lists and maps nest more than {DEPTH_MAX} levels deep")))
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Checker, Origin, Purpose, Typed};
 use crate::cel::{
-    error::{Compiled, mistake},
+    error::{Compiled, diagnostic},
     guards::Lookup,
     parser::{Form, Syntax},
     program::{Constant, Node},
@@ -71,7 +71,7 @@ impl Checker<'_> {
         Ok(self.tables.field_named(message, name))
     }
 
-    /// The text of a chain such as `a.b.c`, if it does not begin with a variable or a field.
+    /// The dotted name `a.b.c`, unless its first part resolves to a variable or a field.
     pub(super) fn free_name(&mut self, syntax: &Syntax<'_>) -> Compiled<Option<String>> {
         let (mut names, mut root) = (Vec::new(), syntax);
         while let Form::Select(name) = root.form {
@@ -100,7 +100,7 @@ impl Checker<'_> {
         self.select(syntax.at, target, name, false)
     }
 
-    /// The type or the value of an enum that a name with dots stands for.
+    /// Resolves a qualified name to a type or an enum value.
     fn qualified(&mut self, at: usize, full_name: &str) -> Compiled<Option<Typed>> {
         let tables = self.tables;
         self.charge(at, tables.messages.len() + tables.enums.len())?;
@@ -116,7 +116,7 @@ impl Checker<'_> {
             (Some((index, _)), ..) | (None, Some((index, _)), None) => self.enum_value(at, index, value).map(Some),
             (None, Some((_, first)), Some((_, second))) => {
                 let advice = format!("write `{}.{value}` or `{}.{value}`", first.full_name, second.full_name);
-                Err(mistake(at, format!("more than one enum is called `{scope}`")).suggest(advice))
+                Err(diagnostic(at, format!("more than one enum is called `{scope}`")).suggest(advice))
             }
             (None, None, _) => Ok(None),
         }
@@ -131,7 +131,7 @@ impl Checker<'_> {
         }
     }
 
-    /// The member `name` of a message or a map. With `tests`, whether it is there.
+    /// Selects the member `name` of a message or a map. With `tests`, it builds the presence test of `has()` instead.
     pub(super) fn select(&mut self, at: usize, target: Typed, name: &str, tests: bool) -> Compiled<Typed> {
         let kind = match &target.kind {
             Type::Message(message) => {
@@ -168,14 +168,14 @@ impl Checker<'_> {
             return typed;
         }
         if let Some(loops) = loops.filter(|loops| *loops < self.locals.len()) {
-            typed.node = Node::Remembered { memo: self.memos, loops, node: typed.node.into() };
+            typed.node = Node::Memoized { memo: self.memos, loops, node: typed.node.into() };
             self.memos += 1;
         }
         typed
     }
 }
 
-/// Whether `name` is a full name or its last parts.
+/// Whether `name` is `full_name`, or a suffix of it that starts after a dot.
 pub(super) fn is_called(full_name: &str, name: &str) -> bool {
     full_name.strip_suffix(name).is_some_and(|scope| scope.is_empty() || scope.ends_with('.'))
 }

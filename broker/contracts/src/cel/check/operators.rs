@@ -1,8 +1,8 @@
-//! The types that operators take and give, and how a literal adapts to the value beside it.
+//! Type-checks operators, and coerces a literal to the type of the other operand.
 
 use super::{Checker, Origin, Typed, names::is_called};
 use crate::cel::{
-    error::{Compiled, mistake},
+    error::{Compiled, diagnostic},
     guards::Lookup,
     parser::{Form, Syntax},
     program::{Arithmetic, Comparison, Constant, Node},
@@ -44,17 +44,17 @@ impl Checker<'_> {
         if !matches!(comparison, Comparison::Equal | Comparison::NotEqual)
             && let Some(unordered) = [&left, &right].into_iter().find(|typed| !has_order(&typed.kind))
         {
-            return Err(mistake(at, format!("values of the type {} have no order", self.name_of(&unordered.kind))));
+            return Err(diagnostic(at, format!("values of the type {} have no order", self.name_of(&unordered.kind))));
         }
         Ok(Typed::new(Node::Compare(comparison, left.node.into(), right.node.into()), Type::Bool))
     }
 
-    /// Whether a part takes its meaning from the value that it is compared with: a literal, or the name of an enum's value.
+    /// Whether an operand's type is inferred from the other operand. That holds for literals and names of enum values.
     fn adapts(&mut self, syntax: &Syntax<'_>) -> Compiled<bool> {
         Ok(matches!(syntax.form, Form::Literal(_)) || self.free_name(syntax)?.is_some())
     }
 
-    /// Checks a part that is compared with `other`.
+    /// Checks an operand that is compared with `other`.
     pub(super) fn compared_with(&mut self, syntax: &Syntax<'_>, other: &Typed) -> Compiled<Typed> {
         if let Some(name) = self.free_name(syntax)? {
             let (scope, value) = name.rsplit_once('.').unwrap_or(("", &name));
@@ -67,7 +67,7 @@ impl Checker<'_> {
             }
         }
         let typed = match (&syntax.form, &other.kind) {
-            (Form::List, Type::List(element)) => self.list(syntax.at, &syntax.parts, Some(&stand_in(element, &other.origin)))?,
+            (Form::List, Type::List(element)) => self.list(syntax.at, &syntax.parts, Some(&placeholder(element, &other.origin)))?,
             _ => self.check(syntax)?,
         };
         let typed = self.adapted(syntax.at, typed, other)?;
@@ -80,17 +80,17 @@ impl Checker<'_> {
         if comparable { Ok(typed) } else { Err(self.incomparable(syntax.at, other, &typed)) }
     }
 
-    /// Gives a constant the type of the value that it is compared with, where it can mean only one thing.
+    /// Coerces a constant to the type of the other operand, where that is unambiguous.
     #[expect(clippy::cast_possible_truncation, reason = "the literal is rounded as the field's value was")]
     fn adapted(&mut self, at: usize, typed: Typed, other: &Typed) -> Compiled<Typed> {
         let Node::Constant(constant) = &typed.node else { return Ok(typed) };
         Ok(Typed::constant(match (constant, &other.kind) {
             (Constant::String(name), Type::Enum(index)) => return self.enum_value(at, *index, name),
             (Constant::String(text), Type::Timestamp) => {
-                Constant::Timestamp(parse_timestamp(text).ok_or_else(|| super::advice::no_timestamp(at))?)
+                Constant::Timestamp(parse_timestamp(text).ok_or_else(|| super::suggestions::no_timestamp(at))?)
             }
             (Constant::String(text), Type::Duration) => {
-                Constant::Duration(parse_duration(text).ok_or_else(|| super::advice::no_duration(at))?)
+                Constant::Duration(parse_duration(text).ok_or_else(|| super::suggestions::no_duration(at))?)
             }
             // The float 0.1 is not the double 0.1. A rule keeps that difference, because other validators do.
             (Constant::Double(number), Type::Double) if self.is_filter() && self.is_float(other) => {
@@ -106,7 +106,7 @@ impl Checker<'_> {
         field.kind == FieldKind::Float || field.is_message() && self.tables.message_name(field.target) == "google.protobuf.FloatValue"
     }
 
-    /// Only wrappers and JSON values are ever null. A filter that asks this of another field has a mistake. A rule may ask, as in CEL.
+    /// Only wrappers and JSON values can be null. In a filter, comparing another field with null is an error. A rule may do it, as in CEL.
     fn may_be_null(&self, typed: &Typed) -> bool {
         let field = typed.origin.field.map(|index| self.tables.field(index));
         let is_wrapper =
@@ -122,14 +122,13 @@ impl Checker<'_> {
         } else {
             let collection = self.check(right)?;
             let like = match &collection.kind {
-                Type::List(element) | Type::Map(element, _) => stand_in(element, &collection.origin),
-                Type::Dyn => stand_in(&Type::Dyn, &collection.origin),
+                Type::List(element) | Type::Map(element, _) => placeholder(element, &collection.origin),
+                Type::Dyn => placeholder(&Type::Dyn, &collection.origin),
                 other => {
                     let advice =
                         if *other == Type::String { "write `text.contains(\"part\")`" } else { "write a list, as in `a in [1, 2]`" };
-                    return Err(
-                        mistake(at, format!("`in` needs a list or a map, but this has the type {}", self.name_of(other))).suggest(advice)
-                    );
+                    return Err(diagnostic(at, format!("`in` needs a list or a map, but this has the type {}", self.name_of(other)))
+                        .suggest(advice));
                 }
             };
             (self.compared_with(left, &like)?, collection)
@@ -145,10 +144,10 @@ impl Checker<'_> {
             Type::Dyn => (&Type::Dyn, Type::Dyn),
             other => {
                 let advice = matches!(other, Type::Message(_)).then(|| "write a dot before the name of a field".to_owned());
-                return Err(mistake(at, format!("a value of the type {} has no index", self.name_of(other))).maybe_suggest(advice));
+                return Err(diagnostic(at, format!("a value of the type {} has no index", self.name_of(other))).maybe_suggest(advice));
             }
         };
-        let index = self.compared_with(index, &stand_in(key, &Origin::default()))?;
+        let index = self.compared_with(index, &placeholder(key, &Origin::default()))?;
         let is_list = matches!(target.kind, Type::List(_)) || target.kind == Type::Dyn && index.kind.is_number();
         self.lookups.push(Lookup { at, is_list });
         Ok(Typed { node: Node::Index(target.node.into(), index.node.into()), kind, origin: Origin { loops: None, ..target.origin } })
@@ -167,7 +166,7 @@ impl Checker<'_> {
         let right = widened(right, &left.kind);
         let Some(kind) = result_of(operation, left.kind.plain(), right.kind.plain()) else {
             let message = format!("`{symbol}` does not take {} and {}", self.name_of(&left.kind), self.name_of(&right.kind));
-            return Err(mistake(at, message).maybe_suggest(super::advice::conversion(&left.kind, &right.kind)));
+            return Err(diagnostic(at, message).maybe_suggest(super::suggestions::conversion(&left.kind, &right.kind)));
         };
         let is_constant = left.is_constant() && right.is_constant();
         self.folded(at, Typed::new(Node::Arithmetic(operation, left.node.into(), right.node.into()), kind), is_constant)
@@ -176,7 +175,7 @@ impl Checker<'_> {
     pub(super) fn negate(&mut self, at: usize, operand: &Syntax<'_>) -> Compiled<Typed> {
         let operand = self.check(operand)?;
         if !matches!(operand.kind.plain(), Type::Int | Type::Double | Type::Duration | Type::Dyn) {
-            return Err(mistake(at, format!("a value of the type {} cannot be negative", self.name_of(&operand.kind))));
+            return Err(diagnostic(at, format!("a value of the type {} cannot be negative", self.name_of(&operand.kind))));
         }
         let is_constant = operand.is_constant();
         self.folded(at, Typed::new(Node::Negate(operand.node.into()), operand.kind.plain().clone()), is_constant)
@@ -194,19 +193,19 @@ impl Checker<'_> {
         let (condition, then, otherwise) = (self.condition(&parts[0])?, self.check(&parts[1])?, self.check(&parts[2])?);
         if !then.kind.is_comparable(&otherwise.kind) && then.kind != Type::Null && otherwise.kind != Type::Null {
             let message = format!("the two results have the types {} and {}", self.name_of(&then.kind), self.name_of(&otherwise.kind));
-            return Err(mistake(at, message).suggest("give both the same type"));
+            return Err(diagnostic(at, message).suggest("give both the same type"));
         }
         let kind = then.kind.joined(&otherwise.kind);
         Ok(Typed::new(Node::Conditional([condition, then.node, otherwise.node].into()), kind))
     }
 }
 
-/// Stands for an element or a key, to check what is compared with it.
-fn stand_in(kind: &Type, origin: &Origin) -> Typed {
+/// A placeholder for an element or a key, used to check the operand that is compared with it.
+fn placeholder(kind: &Type, origin: &Origin) -> Typed {
     Typed { node: Node::This, kind: kind.clone(), origin: origin.clone() }
 }
 
-/// An int literal beside a uint or a double becomes one, so that `price * 2` works.
+/// Promotes an int literal to the other operand's uint or double type, so that `price * 2` works.
 fn widened(typed: Typed, beside: &Type) -> Typed {
     match (&typed.node, &typed.kind, beside) {
         (Node::Constant(Constant::Int(number @ 0..)), Type::Int, Type::Uint) => Typed::constant(Constant::Uint(number.cast_unsigned())),

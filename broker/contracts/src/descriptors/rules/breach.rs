@@ -1,4 +1,4 @@
-//! A rule that a file breaks, with the place in its text.
+//! A violation of one of protoc's rules, with its source location.
 
 use std::collections::HashMap;
 use std::{cmp::Reverse, fmt};
@@ -20,9 +20,9 @@ const SOURCE_CODE_INFO: u32 = 9;
 pub struct Breach {
     /// The name that imports use.
     pub file: String,
-    /// Line and column, from 1; `None` when the descriptors came without places.
+    /// Line and column, from 1. `None`: the descriptors have no source locations.
     pub place: Option<(usize, usize)>,
-    /// What is wrong, and how it would be right.
+    /// What is wrong, and how to fix it.
     pub message: String,
 }
 
@@ -36,7 +36,7 @@ impl fmt::Display for Breach {
     }
 }
 
-/// Where a part of a file stands in its text: line and column, from 1. A part that has no place of its own is where the part around it is.
+/// The line and column, from 1, of a descriptor path. A path without a location gets that of its closest ancestor.
 #[must_use]
 pub fn place(info: &SourceCodeInfo, path: &[i32]) -> Option<(usize, usize)> {
     let around = info.location.iter().filter(|location| path.starts_with(&location.path));
@@ -44,13 +44,13 @@ pub fn place(info: &SourceCodeInfo, path: &[i32]) -> Option<(usize, usize)> {
     Some((usize::try_from(line).ok()? + 1, usize::try_from(column).ok()? + 1))
 }
 
-/// Most breaches of a file that are told.
+/// Most violations that are reported for one file.
 const BREACHES_MAX: usize = 100;
 
-/// What was found in a file, by the path of the part.
+/// The violations in one file, each with its descriptor path.
 #[derive(Default)]
 pub(super) struct Findings {
-    /// Where the walk is.
+    /// The descriptor path of the current element.
     path: Vec<i32>,
     found: Vec<(Vec<i32>, String)>,
 }
@@ -64,7 +64,7 @@ impl Findings {
         self.path.truncate(self.path.len() - steps);
     }
 
-    /// Notes what is wrong with a part of what the walk is at.
+    /// Records a violation. `part` is relative to the current path.
     pub(super) fn add(&mut self, part: &[i32], message: impl Into<String>) {
         if self.found.len() < BREACHES_MAX {
             self.found.push(([&self.path, part].concat(), message.into()));
@@ -92,7 +92,7 @@ fn places(raw_file: &Bytes) -> Option<SourceCodeInfo> {
     })
 }
 
-/// What the linker says of a definition, with the definition's place; `None`: it speaks of something else.
+/// Converts a linker error into a violation with a source location. `None`: the error is not about a definition.
 pub(super) fn of_error(raw_files: &[Bytes], error: &SchemaError) -> Option<Breach> {
     let (file, symbol, message) = match error {
         SchemaError::Invalid { file, symbol, reason } => (file, symbol, format!("`{symbol}`: {reason}")),
@@ -107,7 +107,7 @@ pub(super) fn of_error(raw_files: &[Bytes], error: &SchemaError) -> Option<Breac
 }
 
 /// Finds the lines of options. It decodes each file once.
-pub(crate) struct Places<'a> {
+pub(crate) struct OptionLines<'a> {
     raw_files: &'a [Bytes],
     /// The descriptor of each file that was asked for, and the line of each path in it.
     files: HashMap<u32, Option<(FileDescriptor, Lines)>>,
@@ -115,18 +115,18 @@ pub(crate) struct Places<'a> {
 
 type Lines = HashMap<Vec<i32>, i32>;
 
-impl<'a> Places<'a> {
-    pub(crate) fn new(raw_files: &'a [Bytes]) -> Places<'a> {
-        Places { raw_files, files: HashMap::new() }
+impl<'a> OptionLines<'a> {
+    pub(crate) fn new(raw_files: &'a [Bytes]) -> OptionLines<'a> {
+        OptionLines { raw_files, files: HashMap::new() }
     }
 
-    /// The line, from 1, of a part of a definition: `part` leads there from the descriptor of `symbol`.
+    /// The line, from 1, of the element at path `part` below the descriptor of `symbol`.
     pub(crate) fn line(&mut self, file: u32, symbol: &str, part: &[u32]) -> Option<usize> {
         let raw = self.raw_files.get(file as usize)?;
         let decoded = || {
             let mut lines = Lines::new();
             for location in places(raw)?.location {
-                // An option such as `int64.gte` has a place, and `int64` has none of its own.
+                // An option such as `int64.gte` has a location, but `int64` has none of its own.
                 let around = location.path.split_last().map(|(_, around)| around.to_vec());
                 let line = *location.span.first()?;
                 lines.entry(around.unwrap_or_default()).or_insert(line);
@@ -142,7 +142,7 @@ impl<'a> Places<'a> {
     }
 }
 
-/// The path of a definition, or of what is around it.
+/// The descriptor path of a definition, or of the closest one that encloses it.
 fn path_of(file: &FileDescriptor, symbol: &str) -> Vec<i32> {
     fn fields(kind: i32, scope: &str, fields: &[FieldDescriptor], symbol: &str) -> Option<Vec<i32>> {
         (0..).zip(fields).find(|(_, field)| join(scope, &field.name) == symbol).map(|(at, _)| vec![kind, at])

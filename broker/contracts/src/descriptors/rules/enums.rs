@@ -25,7 +25,7 @@ pub(super) fn reserved(found: &mut Findings, enumeration: &EnumDescriptor) {
     }
 }
 
-/// `allow_alias` says that two values have one number: then, and only then.
+/// `allow_alias` must be set if and only if two values have the same number.
 pub(super) fn aliases(found: &mut Findings, enumeration: &EnumDescriptor, options: &[u8]) {
     let mut numbers = HashSet::new();
     let alias = (0..).zip(&enumeration.value).find(|(_, value)| !numbers.insert(value.number));
@@ -40,14 +40,14 @@ pub(super) fn aliases(found: &mut Findings, enumeration: &EnumDescriptor, option
     }
 }
 
-/// What a field has that was never set.
+/// The first value of an open enum must be 0, because it is the default.
 pub(super) fn first(found: &mut Findings, enumeration: &EnumDescriptor, linked: &Enum) {
     if !linked.closed && enumeration.value.first().is_some_and(|value| value.number != 0) {
         found.add(&[part::VALUE, 0, 2], "the first value of this enum must have the number 0");
     }
 }
 
-/// Generated code leaves out the enum's name in front of a value, and writes capitals as its language does.
+/// Finds values whose names collide in generated code, which strips the enum's name as a prefix and changes the case.
 pub(super) fn names(found: &mut Findings, enumeration: &EnumDescriptor, tolerated: bool) {
     if tolerated {
         return;
@@ -64,7 +64,7 @@ pub(super) fn names(found: &mut Findings, enumeration: &EnumDescriptor, tolerate
     }
 }
 
-/// The value's name behind the name of its enum, in whatever case and with whatever underscores that stands there.
+/// Strips the enum's name from the front of a value's name, ignoring case and underscores.
 fn without_prefix<'a>(name: &'a str, prefix: &str) -> &'a str {
     let mut left = prefix.chars();
     let mut wanted = left.next();

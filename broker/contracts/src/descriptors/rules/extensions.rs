@@ -12,7 +12,7 @@ use crate::descriptors::schema::{Field, FieldType, Label, LinkedFiles, Message};
 use crate::editions::{Options, Syntax};
 use crate::raw_fields::{flag, joined};
 
-/// Of `google.protobuf.ExtensionRangeOptions` what speaks of declarations.
+/// The fields of `google.protobuf.ExtensionRangeOptions` that concern declarations.
 #[derive(Clone, PartialEq, prost::Message)]
 struct RangeOptions {
     #[prost(message, repeated, tag = "2")]
@@ -42,7 +42,7 @@ fn options_of(range: &Range) -> RangeOptions {
     RangeOptions::decode(options).unwrap_or_default()
 }
 
-/// The declarations of a message, without what is declared.
+/// Checks a message's extension declarations themselves, not the extensions.
 pub(super) fn declarations(found: &mut Findings, message: &MessageDescriptor) {
     let (mut numbers, mut names) = (HashSet::new(), HashSet::new());
     for (at, range) in (0..).zip(&message.extension_range) {
@@ -109,7 +109,7 @@ pub(super) fn extension(
     declared(found, schema, extendee, linked);
 }
 
-/// Whether the extension is as the message declares it.
+/// Checks that an extension matches its declaration in the extended message.
 fn declared(found: &mut Findings, schema: &LinkedFiles, extendee: &Message, extension: &Field) {
     let Ok(number) = i32::try_from(extension.number) else { return };
     let Some(range) = extendee.extension_ranges.iter().find(|range| (range.start..range.end).contains(&number)) else { return };

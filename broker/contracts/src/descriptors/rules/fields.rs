@@ -1,4 +1,4 @@
-//! What a field's options say against its type, and what a message's options say against its fields.
+//! Checks a field's options against its type, and a message's options against its fields.
 
 use std::collections::HashSet;
 
@@ -70,7 +70,7 @@ pub(super) fn entries(message: &MessageDescriptor) -> HashSet<String> {
     maps.filter(|(entry, kind)| kind.rsplit('.').next() == Some(entry)).map(|(entry, _)| entry).collect()
 }
 
-/// `is_made`: by the compiler, as the entry of a map.
+/// `is_made`: the compiler generated the message as a map entry.
 pub(super) fn map_entry(found: &mut Findings, message: &Message, is_made: bool) {
     if varint(&message.options, MAP_ENTRY).is_some_and(|value| value == 0 || !is_made) {
         found.add(&[part::MESSAGE_OPTIONS], "only the compiler sets `map_entry`; write the field as `map<KEY, VALUE>`");

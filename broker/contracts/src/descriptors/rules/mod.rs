@@ -1,8 +1,8 @@
-//! The rules of protobuf that protoc keeps and the linker does not need: what breaks one has a meaning all the same.
+//! The rules that protoc enforces but the linker does not need. A file that breaks one is still usable.
 //!
-//! New contracts must keep them. Contracts that were accepted before a rule was known here are served as ever, so nothing in this folder is
-//! asked when they are loaded. This file walks over the files of a set; `ranges`, `names`, `enums`, `fields`, `extensions` and `options` have
-//! the rules, `breach` says where one is broken. `editions` has a walk of its own, which only the compiler of text asks.
+//! New contracts must satisfy them. Stored contracts are not checked when they load, so a rule that is added later does not affect them.
+//! This file walks the files of a set. `ranges`, `names`, `enums`, `fields`, `extensions` and `options` have the rules, and `breach`
+//! locates a violation. `editions` has its own walk, which runs only for .proto text.
 
 mod breach;
 pub(crate) mod editions;
@@ -18,7 +18,7 @@ use std::collections::{HashMap, HashSet};
 use bytes::Bytes;
 use prost::Message as _;
 
-pub(crate) use self::breach::Places;
+pub(crate) use self::breach::OptionLines;
 pub use self::breach::{Breach, place};
 use self::{breach::Findings, options::Targets};
 use super::{
@@ -31,7 +31,7 @@ use crate::descriptor_proto::{EnumDescriptor, FieldDescriptor, FileDescriptor, M
 use crate::editions::{Options, Syntax};
 use crate::raw_fields::{flag, joined, varint};
 
-/// Numbers of parts in descriptors, as places have them.
+/// Field numbers of descriptor.proto, as they appear in the path of a source location.
 mod part {
     pub(super) const NAME: i32 = 1;
     pub(super) const DEPENDENCY: i32 = 3;
@@ -64,7 +64,7 @@ mod part {
     pub(super) const METHOD: i32 = 2;
 }
 
-/// `optimize_for` of a file, and its value for files that need the small runtime only.
+/// The number of the file option `optimize_for`, and its value `LITE_RUNTIME`.
 const OPTIMIZE_FOR: u32 = 9;
 const LITE_RUNTIME: u64 = 3;
 
@@ -75,10 +75,10 @@ struct Services {
     service: Vec<ServiceWithMethods>,
 }
 
-/// What the raw files of a descriptor set break, in their order.
+/// The violations in the raw files of a descriptor set, in file order.
 ///
 /// # Errors
-/// When an import is missing, and for bytes that are no files.
+/// When an import is missing, and for bytes that do not decode as files.
 pub fn breaches(raw_files: &[Bytes]) -> Result<Vec<Breach>, SchemaError> {
     match link(raw_files) {
         Ok(schema) => of_schema(raw_files, &schema),
@@ -86,7 +86,7 @@ pub fn breaches(raw_files: &[Bytes]) -> Result<Vec<Breach>, SchemaError> {
     }
 }
 
-/// The same of files that are linked already.
+/// The same for files that are already linked.
 pub(crate) fn of_schema(raw_files: &[Bytes], schema: &LinkedFiles) -> Result<Vec<Breach>, SchemaError> {
     let all = All {
         targets: Targets::new(schema),
@@ -113,7 +113,7 @@ fn is_lite(file_options: &[u8]) -> bool {
     varint(file_options, OPTIMIZE_FOR) == Some(LITE_RUNTIME)
 }
 
-/// What is known of all files together.
+/// Lookup tables over all files.
 struct All<'a> {
     schema: &'a LinkedFiles,
     targets: Targets,
@@ -161,7 +161,7 @@ impl<'a> Checker<'a> {
         self.options(&[part::MESSAGE_OPTIONS], Options::Message, &linked.options);
         fields::map_entry(&mut self.found, linked, entries.contains(&message.name));
         if linked.map_entry {
-            // Made by the compiler of a field, where its rules are asked.
+            // The compiler generated it for a map field, and that field is checked instead.
             return;
         }
         ranges::of_message(&mut self.found, message, self.syntax);
@@ -209,7 +209,7 @@ impl<'a> Checker<'a> {
         options::check(&mut self.found, place, of, options, &self.all.targets, self.syntax);
     }
 
-    /// Visits parts of one kind, each at its own place.
+    /// Visits the elements of one repeated descriptor field, and tracks their path.
     fn each<T>(&mut self, kind: i32, parts: &[T], mut visit: impl FnMut(&mut Checker<'a>, &T)) {
         for (at, part) in (0..).zip(parts) {
             self.found.enter(&[kind, at]);

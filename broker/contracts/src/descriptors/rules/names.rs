@@ -19,7 +19,7 @@ pub(super) fn reserved(found: &mut Findings, message: &MessageDescriptor) {
     }
 }
 
-/// The reserved names, of which each stands once.
+/// Returns the reserved names, and reports duplicates.
 pub(super) fn names<'a>(found: &mut Findings, list: i32, reserved: &'a [String]) -> HashSet<&'a str> {
     let mut names = HashSet::new();
     for (at, name) in (0..).zip(reserved) {
@@ -37,7 +37,7 @@ struct JsonName<'a> {
     is_custom: bool,
 }
 
-/// The names that fields have in JSON, given and by default.
+/// Checks the custom and the default JSON names of a message's fields for conflicts.
 pub(super) fn in_json(found: &mut Findings, message: &MessageDescriptor, linked: &Message, schema: &LinkedFiles) {
     let defaults: Vec<String> = message.field.iter().map(|field| default_json_name(&field.name)).collect();
     let custom = |at: usize| message.field[at].json_name.as_deref().filter(|name| *name != defaults[at]);
@@ -54,7 +54,7 @@ pub(super) fn in_json(found: &mut Findings, message: &MessageDescriptor, linked:
         return;
     }
     let lenient = is_lenient(linked, schema);
-    // Field masks know the names by default only.
+    // Default names are also checked on their own, because field masks use only those.
     for with_custom in [false, true] {
         let mut names: HashMap<&str, JsonName<'_>> = HashMap::new();
         for (at, field) in message.field.iter().enumerate() {
@@ -81,7 +81,7 @@ pub(super) fn in_json(found: &mut Findings, message: &MessageDescriptor, linked:
     }
 }
 
-/// Whether names by default may be equal: in proto2 they always could.
+/// Whether default JSON names may conflict. proto2 has always allowed that.
 fn is_lenient(message: &Message, schema: &LinkedFiles) -> bool {
     const FEATURE: &str = "json_format";
     let file = schema.file(message.file);

@@ -31,7 +31,7 @@ const KINDS: [Options; 9] = [
     Options::Method,
 ];
 
-/// The number by which `targets` calls this kind.
+/// The `OptionTargetType` number of this kind of options.
 pub(super) fn number(of: Options) -> u32 {
     (1..).zip(KINDS).find(|(_, kind)| *kind == of).map_or(0, |(number, _)| number)
 }
@@ -57,7 +57,7 @@ impl Targets {
     }
 }
 
-/// `place` is that of the options, below what they are set on.
+/// `place` is the path of the options, relative to the element that has them.
 pub(super) fn check(found: &mut Findings, place: &[i32], of: Options, options: &[u8], targets: &Targets, syntax: Syntax) {
     for field in RawFields::new(options) {
         if field.number == of.features() && !syntax.is_edition() {

@@ -1,4 +1,4 @@
-//! Ranges of numbers: those that are reserved, and those that are open to extensions. They go upwards and have no number in common.
+//! Checks reserved ranges and extension ranges: each must ascend, and no two may overlap.
 
 use super::{breach::Findings, part};
 use crate::descriptor_proto::{EnumDescriptor, MessageDescriptor};
@@ -10,12 +10,12 @@ enum RangeKind {
     Extensions,
 }
 
-/// Both ends belong to it.
+/// An inclusive range.
 struct Range {
     first: i32,
     last: i32,
     kind: RangeKind,
-    /// Number of the list in the descriptor, and its place in there.
+    /// Its descriptor path: the field number of the list, and the index in it.
     path: [i32; 2],
 }
 
@@ -68,7 +68,7 @@ fn check(found: &mut Findings, mut ranges: Vec<Range>) {
     let mut highest: Option<&Range> = None;
     for range in &ranges {
         if let Some(before) = highest.filter(|before| range.first <= before.last) {
-            // The one that was written later is told.
+            // The error points at the range that was declared later.
             let (later, earlier) =
                 if (before.kind as u8, before.path[1]) > (range.kind as u8, range.path[1]) { (before, range) } else { (range, before) };
             found.add(&later.path, format!("`{}` has numbers in common with `{}`", later.shown(), earlier.shown()));

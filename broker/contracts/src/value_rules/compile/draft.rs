@@ -1,4 +1,4 @@
-//! The standard rules of one type while they are read, such as those in a `StringRules`. It notes which fields were read: the others are
+//! A builder for the standard rules of one type, such as those in a `StringRules`. It records which fields were read; the others are
 //! predefined rules.
 
 use super::options::{each, present};

@@ -17,15 +17,15 @@ use crate::descriptors::schema::{Field, FieldType};
 use crate::value_rules::model::{Checks, Label};
 
 /// A `buf.validate.Rule`.
-struct Written {
+struct CelRule {
     id: String,
     message: String,
     expression: String,
 }
 
-impl Written {
-    fn read(rule: &[u8]) -> Written {
-        Written { id: text(rule, 1), message: text(rule, 2), expression: text(rule, 3) }
+impl CelRule {
+    fn read(rule: &[u8]) -> CelRule {
+        CelRule { id: text(rule, 1), message: text(rule, 2), expression: text(rule, 3) }
     }
 }
 
@@ -35,11 +35,11 @@ impl<'s> Compiler<'s> {
         let purpose = Purpose::Rule { this: this.clone(), predefined: None };
         let path = |name: &str, at: u32| prefix.map(|prefix| format!("{prefix}{name}[{at}]")).unwrap_or_default();
         for (at, expression) in (0..).zip(each(options, short).map(String::from_utf8_lossy)) {
-            let rule = Written { id: expression.to_string(), message: String::new(), expression: expression.into_owned() };
+            let rule = CelRule { id: expression.to_string(), message: String::new(), expression: expression.into_owned() };
             self.expression(checks, &rule, &path("cel_expression", at), &[short, at], &purpose);
         }
         for (at, rule) in (0..).zip(each(options, long)) {
-            self.expression(checks, &Written::read(rule), &path("cel", at), &[long, at], &purpose);
+            self.expression(checks, &CelRule::read(rule), &path("cel", at), &[long, at], &purpose);
         }
     }
 
@@ -68,7 +68,7 @@ impl<'s> Compiler<'s> {
                 self.unknown_rule(number);
             }
             for rule in each(&rules, 1) {
-                self.expression(checks, &Written::read(rule), &path, &[number], &purpose);
+                self.expression(checks, &CelRule::read(rule), &path, &[number], &purpose);
             }
         }
     }
@@ -84,7 +84,7 @@ impl<'s> Compiler<'s> {
         Some((message, self.tables.find_field(message, number)?, field))
     }
 
-    fn expression(&mut self, checks: &mut Checks, rule: &Written, path: &str, options: &[u32], purpose: &Purpose) {
+    fn expression(&mut self, checks: &mut Checks, rule: &CelRule, path: &str, options: &[u32], purpose: &Purpose) {
         if self.afford(options, super::RULE_STEPS).is_none() {
             return;
         }

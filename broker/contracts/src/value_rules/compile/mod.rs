@@ -1,4 +1,4 @@
-//! Compiles the options of a contract's messages into rules. Whatever the options hold, this ends soon and does not fail.
+//! Compiles the options of a contract's messages into rules. It takes bounded time and never fails: invalid rules are left out.
 //!
 //! This file has messages and oneofs, `field` has fields, and `expression` the rules in CEL. `numbers` and `texts` read the standard rules
 //! into a `Draft`.
@@ -22,7 +22,7 @@ use super::{
 };
 use crate::cel::{error::printable, types::Type};
 use crate::descriptors::{
-    rules::Places,
+    rules::OptionLines,
     schema::{Field, LinkedFiles, Message},
 };
 use crate::pattern::Pattern;
@@ -33,10 +33,10 @@ use crate::values::steps::Steps;
 /// Most steps for compiling the rules of a contract: about 100,000 standard rules, or 500 KB of expressions.
 const STEPS_MAX: u64 = 50_000_000;
 
-/// Steps for one rule. They also stand for its memory.
+/// The steps charged for one rule. They also cover its memory.
 const RULE_STEPS: usize = 500;
 
-/// How many senseless rules are kept, and how many get a line: finding one takes a search through its file.
+/// How many invalid rules are recorded, and how many get a line number, which takes a search through the file.
 const SENSELESS_MAX: usize = 1_000;
 const PLACED_MAX: usize = 50;
 
@@ -52,7 +52,7 @@ const FIELD_OPTIONS: u32 = 8;
 
 /// `None`: the contract has no rules.
 pub(super) fn compile(schema: &LinkedFiles, raw_files: &[Bytes], roots: &[u32], tables: &Arc<Tables>) -> Option<ValueRules> {
-    // Without validate.proto, an option of that number is somebody else's.
+    // Without validate.proto, an option with that number is an unrelated extension.
     let field_rules = field_rules(schema)?;
     let reached = schema.closure(roots).messages;
     if !reached.iter().any(|message| has_options(schema.message(*message))) {
@@ -70,7 +70,7 @@ pub(super) fn compile(schema: &LinkedFiles, raw_files: &[Bytes], roots: &[u32], 
         compiler = Compiler { has_rule_types: true, ..Compiler::new(schema, tables, &order, &reached) };
         messages = compiler.messages();
     }
-    let mut places = Places::new(raw_files);
+    let mut places = OptionLines::new(raw_files);
     let placed = |(at, (site, why)): (usize, &(Site, String))| SenselessRule {
         file: printable(&schema.file(site.file).name, 200),
         line: if at < PLACED_MAX { places.line(site.file, &site.symbol, &site.options) } else { None },
@@ -109,12 +109,12 @@ struct Compiler<'s> {
     no_checks: Arc<Checks>,
     steps: Steps,
     count: usize,
-    /// Where the compiler is.
+    /// The definition that is being compiled.
     site: Site,
     senseless: Vec<(Site, String)>,
 }
 
-/// Where a rule stands.
+/// The location of a rule in the descriptors.
 #[derive(Clone, Default)]
 struct Site {
     file: u32,
@@ -147,7 +147,7 @@ impl<'s> Compiler<'s> {
     /// The rules of each message in the tables.
     fn messages(&mut self) -> Vec<Option<MessageRules>> {
         let mut messages: Vec<MessageRules> = self.tables.messages.iter().map(|_| MessageRules::default()).collect();
-        // By name, so that the same rules are left out if the steps end, in whichever order a file has its types.
+        // Sorted by name, so that the rules left out when the steps run out do not depend on declaration order.
         let mut reached: Vec<(&Message, u32)> =
             self.reached.iter().map(|index| (self.schema.message(*index), self.indices[index])).collect();
         reached.sort_unstable_by_key(|(message, _)| &message.full_name);
@@ -188,7 +188,7 @@ impl<'s> Compiler<'s> {
         MessageRules { own: self.shared(own), groups, fields }
     }
 
-    /// The oneofs that need a member.
+    /// The oneofs with `required = true`.
     fn oneofs(&mut self, message: &Message, index: u32) -> Vec<Group> {
         let mut members = vec![Vec::new(); message.oneofs.len()];
         for field in self.tables.field_range(index) {
@@ -242,7 +242,7 @@ impl<'s> Compiler<'s> {
         self.leave_out(&[number], format!("this version of the broker does not know the rule with the number {number}"));
     }
 
-    /// Notes a senseless rule. `options` lead to it from the present site.
+    /// Records an invalid rule. `options` is its path from the current site.
     fn leave_out(&mut self, options: &[u32], why: String) {
         if self.senseless.len() < SENSELESS_MAX {
             let why = printable(&why, 1_000);

@@ -50,13 +50,13 @@ pub(super) fn string_or_bytes(draft: &mut Draft<'_>) {
 
 fn string(draft: &mut Draft<'_>) {
     let quoted = |text: &[u8]| format!("`{}`", lossy(text));
-    text(draft, (1, "const"), "must equal", quoted, equal);
+    text(draft, 1, "const", "must equal", quoted, equal);
     lengths(draft, [(19, "len"), (2, "min_len"), (3, "max_len")], "characters", TextTest::Chars);
     lengths(draft, [(20, "len_bytes"), (4, "min_bytes"), (5, "max_bytes")], "bytes", TextTest::Bytes);
-    text(draft, (7, "prefix"), "does not have prefix", quoted, |prefix| TextTest::Prefix(prefix.into()));
-    text(draft, (8, "suffix"), "does not have suffix", quoted, |suffix| TextTest::Suffix(suffix.into()));
-    text(draft, (9, "contains"), "does not contain substring", quoted, |part| contains(part, true));
-    text(draft, (23, "not_contains"), "contains substring", quoted, |part| contains(part, false));
+    text(draft, 7, "prefix", "does not have prefix", quoted, |prefix| TextTest::Prefix(prefix.into()));
+    text(draft, 8, "suffix", "does not have suffix", quoted, |suffix| TextTest::Suffix(suffix.into()));
+    text(draft, 9, "contains", "does not contain substring", quoted, |part| contains(part, true));
+    text(draft, 23, "not_contains", "contains substring", quoted, |part| contains(part, false));
     lists(draft, [10, 11]);
     formats(draft, &STRING_FORMATS);
     if draft.flag(18) {
@@ -67,11 +67,11 @@ fn string(draft: &mut Draft<'_>) {
 }
 
 fn bytes(draft: &mut Draft<'_>) {
-    text(draft, (1, "const"), "must be", hex, equal);
+    text(draft, 1, "const", "must be", hex, equal);
     lengths(draft, [(13, "len"), (2, "min_len"), (3, "max_len")], "bytes", TextTest::Bytes);
-    text(draft, (5, "prefix"), "does not have prefix", hex, |prefix| TextTest::Prefix(prefix.into()));
-    text(draft, (6, "suffix"), "does not have suffix", hex, |suffix| TextTest::Suffix(suffix.into()));
-    text(draft, (7, "contains"), "does not contain", hex, |part| contains(part, true));
+    text(draft, 5, "prefix", "does not have prefix", hex, |prefix| TextTest::Prefix(prefix.into()));
+    text(draft, 6, "suffix", "does not have suffix", hex, |suffix| TextTest::Suffix(suffix.into()));
+    text(draft, 7, "contains", "does not contain", hex, |part| contains(part, true));
     lists(draft, [8, 9]);
     formats(draft, &BYTES_FORMATS);
     draft.knows(&[14]);
@@ -107,7 +107,7 @@ pub(super) fn field_mask(draft: &mut Draft<'_>) {
 }
 
 /// A rule whose value is a text.
-fn text(draft: &mut Draft<'_>, (number, name): (u32, &'static str), words: &str, show: fn(&[u8]) -> String, test: fn(&[u8]) -> TextTest) {
+fn text(draft: &mut Draft<'_>, number: u32, name: &'static str, words: &str, show: fn(&[u8]) -> String, test: fn(&[u8]) -> TextTest) {
     if let Some(value) = draft.bytes(number) {
         draft.add(number, name, Test::Text(test(value)), format!("{words} {}", show(value)));
     }
@@ -140,7 +140,7 @@ fn formats(draft: &mut Draft<'_>, formats: &[Format]) {
     }
 }
 
-/// The empty text breaks a rule with an id of its own.
+/// An empty value is reported with a separate rule id, which ends in `_empty`.
 fn format_tests(id: &str, called: &str, has_format: fn(&[u8]) -> bool) -> Vec<(Test, String, String)> {
     let short = called.replace(" (hostname or IP address)", "");
     vec![

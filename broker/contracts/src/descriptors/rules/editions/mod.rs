@@ -1,7 +1,7 @@
-//! The rules that protoc keeps for files in editions.
+//! The rules that protoc enforces for files in editions.
 //!
-//! They are asked of text only. Some depend on features that protoc leaves out of a descriptor set, such as the style of names, so a set
-//! cannot be judged by them. This file has the walk and the names; `fields`, `options` and `references` have the other rules.
+//! They apply only to .proto text. Some depend on features that protoc strips from a descriptor set, such as the naming style. This file
+//! has the walk and the naming rules; `fields`, `options` and `references` have the others.
 
 mod fields;
 mod options;
@@ -59,7 +59,7 @@ struct Method {
     options: Vec<Bytes>,
 }
 
-/// What the walk has found. Files are given by their place.
+/// The result of the check. Files are identified by their index.
 #[derive(Default)]
 pub(crate) struct Report {
     pub(crate) breaches: Vec<Breach>,
@@ -77,7 +77,7 @@ pub(crate) fn check(files: &EditionFiles) -> Result<Report, SchemaError> {
         let file = FileDescriptor::decode(raw.clone()).map_err(not_a_set)?;
         let services = Services::decode(raw.clone()).map_err(not_a_set)?.service;
         let (syntax, found) = (linked.syntax, Findings::default());
-        let mut walk = Walk { files, references: &references, extensions: &extensions, report: &mut report, at, syntax, found };
+        let mut walk = EditionWalk { files, references: &references, extensions: &extensions, report: &mut report, at, syntax, found };
         walk.file(&file, &services);
         let breaches = walk.found.into_breaches(&file.name, raw);
         report.breaches.extend(breaches);
@@ -85,8 +85,8 @@ pub(crate) fn check(files: &EditionFiles) -> Result<Report, SchemaError> {
     Ok(report)
 }
 
-/// The walk over one file. `styled` is handed down: whether names must be in the style of edition 2024.
-struct Walk<'a> {
+/// The walk over one file. `styled` is inherited: whether names must follow the style of edition 2024.
+struct EditionWalk<'a> {
     files: &'a EditionFiles,
     references: &'a References<'a>,
     /// By full name.
@@ -97,7 +97,7 @@ struct Walk<'a> {
     found: Findings,
 }
 
-impl Walk<'_> {
+impl EditionWalk<'_> {
     fn file(&mut self, file: &FileDescriptor, services: &[Service]) {
         let styled = self.options(part::OPTIONS, Options::File, &file.options, self.syntax == Syntax::Edition2024);
         let options = joined(&file.options);
@@ -127,7 +127,7 @@ impl Walk<'_> {
 
     fn message(&mut self, scope: &str, message: &MessageDescriptor, styled: bool) {
         let (full_name, schema) = (join(scope, &message.name), &self.files.schema);
-        // The entry of a map is judged with its field.
+        // A map entry is checked with its field.
         let Some(linked) = schema.find_message(&full_name).map(|at| schema.message(at)) else { return };
         let styled = self.options(part::MESSAGE_OPTIONS, Options::Message, &message.options, styled);
         self.name(part::NAME, &message.name, Style::Title, styled);
@@ -205,7 +205,7 @@ impl Walk<'_> {
         }
     }
 
-    /// A use of the message or enum of that full name.
+    /// Checks a reference to the message or enum with this full name.
     fn reference(&mut self, place: i32, name: &str) {
         let name = name.trim_start_matches('.');
         let Some(symbol) = self.files.schema.symbols.get(name) else { return };
@@ -231,7 +231,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Visits parts of one kind, each at its own place.
+    /// Visits the elements of one repeated descriptor field, and tracks their path.
     fn each<T>(&mut self, kind: i32, parts: impl IntoIterator<Item = T>, mut visit: impl FnMut(&mut Self, T)) {
         for (at, part) in (0..).zip(parts) {
             self.found.enter(&[kind, at]);

@@ -10,7 +10,7 @@ use crate::raw_fields::{RawFields, RawValue};
 const TARGETS: [&str; 9] =
     ["a file", "a range of extensions", "a message", "a field", "a oneof", "an enum", "a value of an enum", "a service", "a method"];
 
-/// `found` is at the options.
+/// The current path of `found` must be that of the options.
 pub(super) fn check(found: &mut Findings, files: &EditionFiles, of: Options, options: &[u8], syntax: Syntax) {
     if let Some(message) = files.schema.find_message(of.full_name()) {
         Check { found, files, target: number(of), syntax }.message(message, options, DEPTH_MAX);

@@ -46,12 +46,12 @@ impl<'a> References<'a> {
         files.schema.files.iter().enumerate().map(file).collect::<Result<_, _>>().map(References)
     }
 
-    /// Whether the file at that place imports more of `definer` than its options.
+    /// Whether the file at index `at` imports the types of `definer`, and not only its options.
     pub(super) fn imports_types(&self, at: usize, definer: &str) -> bool {
         self.0[at].imports.as_ref().is_none_or(|imports| imports.contains(definer))
     }
 
-    /// Whether only the file at that place, which defines the type, can use it.
+    /// Whether a type is local to its defining file, which has index `at`.
     pub(super) fn is_local(&self, at: usize, full_name: &str) -> bool {
         let file = &self.0[at];
         match (file.additions.visibility.get(full_name), file.default) {

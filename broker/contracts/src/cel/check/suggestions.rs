@@ -1,9 +1,9 @@
-//! The errors of the checker that say what the author may have meant.
+//! Type errors with "did you mean" suggestions.
 
 use super::{Checker, Purpose, Typed, calls::MACROS};
 use crate::canonical::default_json_name;
 use crate::cel::{
-    error::{Mistake, mistake},
+    error::{Diagnostic, diagnostic},
     program::{Constant, Node},
     signatures::{SIGNATURES, Signature, Style},
     types::Type,
@@ -31,7 +31,7 @@ const FOREIGN: [(&str, &str); 12] = [
 ];
 
 impl Checker<'_> {
-    pub(super) fn unknown_name(&mut self, at: usize, name: &str) -> Box<Mistake> {
+    pub(super) fn unknown_name(&mut self, at: usize, name: &str) -> Box<Diagnostic> {
         let keyword = match name {
             "True" | "TRUE" => Some("true"),
             "False" | "FALSE" => Some("false"),
@@ -43,14 +43,14 @@ impl Checker<'_> {
         match self.purpose {
             Purpose::Filter(message) if meant.is_none() => self.unknown_field(at, *message, name),
             Purpose::Rule { this: Type::Message(message), .. } if self.tables.field_named(*message, name).is_some() => {
-                mistake(at, format!("there is no variable `{name}`")).suggest(format!("did you mean `this.{name}`?"))
+                diagnostic(at, format!("there is no variable `{name}`")).suggest(format!("did you mean `this.{name}`?"))
             }
-            _ => mistake(at, format!("there is no variable `{name}`"))
+            _ => diagnostic(at, format!("there is no variable `{name}`"))
                 .suggest(meant.unwrap_or_else(|| "the value is called `this`".to_owned())),
         }
     }
 
-    pub(super) fn unknown_field(&mut self, at: usize, message: u32, name: &str) -> Box<Mistake> {
+    pub(super) fn unknown_field(&mut self, at: usize, message: u32, name: &str) -> Box<Diagnostic> {
         let tables = self.tables;
         let name_of = |field: u32| tables.field_name(tables.field(field));
         let fields = || tables.field_range(message).take(COMPARED_MAX);
@@ -70,10 +70,10 @@ impl Checker<'_> {
             format!("its fields are {}", listed(fields().map(name_of)))
         };
         self.charge_search(name, fields().len());
-        mistake(at, format!("{} has no field `{name}`", tables.message_name(message))).suggest(advice)
+        diagnostic(at, format!("{} has no field `{name}`", tables.message_name(message))).suggest(advice)
     }
 
-    pub(super) fn unknown_enum_value(&mut self, at: usize, index: u32, name: &str) -> Box<Mistake> {
+    pub(super) fn unknown_enum_value(&mut self, at: usize, index: u32, name: &str) -> Box<Diagnostic> {
         let enumeration = &self.tables.declarations.enums[index as usize];
         let names = || enumeration.values().map(|(name, _)| name).take(COMPARED_MAX);
         let without_prefix = format!("_{}", name.to_ascii_uppercase());
@@ -82,16 +82,16 @@ impl Checker<'_> {
             None => format!("its values are {}", listed(names())),
         };
         self.charge_search(name, names().count());
-        mistake(at, format!("the enum {} has no value `{name}`", enumeration.full_name)).suggest(advice)
+        diagnostic(at, format!("the enum {} has no value `{name}`", enumeration.full_name)).suggest(advice)
     }
 
-    /// A contract can have many wrong rules, so the search for a suggestion counts too. The next charge notices if nothing is left.
+    /// Charges steps for the search, because a contract can have many invalid rules. If they run out, the next charge fails.
     fn charge_search(&mut self, name: &str, candidates: usize) {
         self.steps.charge(candidates * (100 + name.len().min(128).pow(2))).unwrap_or_default();
     }
 
-    /// For a name that is compared with a string.
-    pub(super) fn unquoted(&mut self, at: usize, name: &str) -> Box<Mistake> {
+    /// The error for an unknown identifier that is compared with a string. The quotes are probably missing.
+    pub(super) fn unquoted(&mut self, at: usize, name: &str) -> Box<Diagnostic> {
         let tables = self.tables;
         let is_misspelt = match self.purpose {
             Purpose::Filter(message) => {
@@ -103,7 +103,7 @@ impl Checker<'_> {
         if is_misspelt { error } else { error.suggest(format!("if you mean the text, write `\"{name}\"`")) }
     }
 
-    pub(super) fn unknown_function(&self, at: usize, name: &str) -> Box<Mistake> {
+    pub(super) fn unknown_function(&self, at: usize, name: &str) -> Box<Diagnostic> {
         let known = SIGNATURES.iter().map(|signature| signature.name).chain(MACROS).chain(["has", "getField"]);
         let advice = match FOREIGN.iter().find(|(foreign, _)| *foreign == name).map(|(_, ours)| *ours).or_else(|| closest(name, known)) {
             _ if name == "now" => Some("write `now` without parentheses".to_owned()),
@@ -112,10 +112,10 @@ impl Checker<'_> {
             Some(meant @ ("has" | "getField")) if meant == name => Some(format!("write `{meant}(...)` without a value before it")),
             meant => meant.map(|meant| format!("did you mean `{meant}`?")),
         };
-        mistake(at, format!("there is no function `{name}`")).maybe_suggest(advice)
+        diagnostic(at, format!("there is no function `{name}`")).maybe_suggest(advice)
     }
 
-    pub(super) fn wrong_call(&self, at: usize, signature: &Signature, style: Style, operands: &[Typed]) -> Box<Mistake> {
+    pub(super) fn wrong_call(&self, at: usize, signature: &Signature, style: Style, operands: &[Typed]) -> Box<Diagnostic> {
         let kinds: Vec<String> = operands.iter().take(LISTED_MAX).map(|operand| self.name_of(&operand.kind)).collect();
         let written = match style {
             Style::Method => format!("{}.{}({})", kinds[0], signature.name, kinds[1..].join(", ")),
@@ -125,10 +125,10 @@ impl Checker<'_> {
             Some(Type::List(_) | Type::Map(..)) if signature.name == "contains" => "write `element in list`".to_owned(),
             _ => format!("write {}", signature.usage()),
         };
-        mistake(at, format!("there is no function `{written}`")).suggest(advice)
+        diagnostic(at, format!("there is no function `{written}`")).suggest(advice)
     }
 
-    pub(super) fn no_fields(&self, at: usize, target: &Typed, name: &str) -> Box<Mistake> {
+    pub(super) fn no_fields(&self, at: usize, target: &Typed, name: &str) -> Box<Diagnostic> {
         let shown = self.shown(target);
         let advice = match (&target.kind, name) {
             (Type::List(_) | Type::String | Type::Bytes, "length" | "size" | "len" | "count") => Some(format!("write `{shown}.size()`")),
@@ -138,10 +138,10 @@ impl Checker<'_> {
             (_, "value") => Some("a wrapper stands for its value, so leave out `.value`".to_owned()),
             _ => None,
         };
-        mistake(at, format!("a value of the type {} has no field `{name}`", self.name_of(&target.kind))).maybe_suggest(advice)
+        diagnostic(at, format!("a value of the type {} has no field `{name}`", self.name_of(&target.kind))).maybe_suggest(advice)
     }
 
-    pub(super) fn incomparable(&self, at: usize, value: &Typed, other: &Typed) -> Box<Mistake> {
+    pub(super) fn incomparable(&self, at: usize, value: &Typed, other: &Typed) -> Box<Diagnostic> {
         let shown = self.shown(value);
         let constant = if let Node::Constant(constant) = &other.node { Some(constant) } else { None };
         let advice = match (&value.kind, constant) {
@@ -163,10 +163,10 @@ impl Checker<'_> {
             Some(_) => format!("`{shown}` has the type {}, and", self.name_of(&value.kind)),
             None => format!("a value of the type {}", self.name_of(&value.kind)),
         };
-        mistake(at, format!("{subject} cannot be compared with {}", self.name_of(&other.kind))).maybe_suggest(advice)
+        diagnostic(at, format!("{subject} cannot be compared with {}", self.name_of(&other.kind))).maybe_suggest(advice)
     }
 
-    /// How to make a condition of a value that is none.
+    /// Suggests how to turn a value that is not a bool into a condition.
     pub(super) fn as_condition(&self, typed: &Typed) -> Option<String> {
         let shown = self.shown(typed);
         match typed.kind {
@@ -179,7 +179,7 @@ impl Checker<'_> {
         }
     }
 
-    /// How the expression names a value.
+    /// The path of a value as the expression spells it.
     fn shown(&self, typed: &Typed) -> String {
         match typed.origin.path.as_deref() {
             None => "value".to_owned(),
@@ -190,15 +190,15 @@ impl Checker<'_> {
     }
 }
 
-pub(super) fn no_timestamp(at: usize) -> Box<Mistake> {
-    mistake(at, "this is not a timestamp").suggest("write the date, the time and the zone, as in `\"2026-01-31T12:00:00Z\"`")
+pub(super) fn no_timestamp(at: usize) -> Box<Diagnostic> {
+    diagnostic(at, "this is not a timestamp").suggest("write the date, the time and the zone, as in `\"2026-01-31T12:00:00Z\"`")
 }
 
-pub(super) fn no_duration(at: usize) -> Box<Mistake> {
-    mistake(at, "this is not a duration").suggest("write it as in `\"90s\"` or `\"1h30m\"`; the units are h, m, s, ms, us and ns")
+pub(super) fn no_duration(at: usize) -> Box<Diagnostic> {
+    diagnostic(at, "this is not a duration").suggest("write it as in `\"90s\"` or `\"1h30m\"`; the units are h, m, s, ms, us and ns")
 }
 
-/// How to give two operands one type.
+/// Suggests a conversion that gives both operands the same type.
 pub(super) fn conversion(left: &Type, right: &Type) -> Option<String> {
     let advice = match (left.plain(), right.plain()) {
         (left, right) if left == right => return None,

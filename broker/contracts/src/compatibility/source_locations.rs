@@ -1,4 +1,4 @@
-//! Where definitions stand in their authors' files, from the source locations of a descriptor set.
+//! The source locations of definitions, from the `source_code_info` of a descriptor set.
 //!
 //! It is read only when there is something to report. A set that was made without locations gives file names alone.
 
@@ -9,16 +9,16 @@ use bytes::Bytes;
 use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 
-/// A place in a file, as editors count: from 1.
+/// A position in a .proto file. Lines and columns start at 1.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct SourceLocation {
     /// The name that imports use.
     pub file: String,
     /// Line and column.
     pub line_column: Option<(u32, u32)>,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for SourceLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.file)?;
         match self.line_column {
@@ -28,9 +28,9 @@ impl fmt::Display for Place {
     }
 }
 
-/// The places of all messages, fields, extensions, enums and enum values of a descriptor set.
+/// The source locations of all messages, fields, extensions, enums and enum values of a descriptor set.
 #[derive(Debug, Default)]
-pub struct Places {
+pub struct SourceLocations {
     files: Vec<String>,
     symbols: HashMap<String, (usize, Option<(u32, u32)>)>,
 }
@@ -45,10 +45,10 @@ const MESSAGE_ENUM: i32 = 4;
 const MESSAGE_EXTENSION: i32 = 6;
 const ENUM_VALUE: i32 = 2;
 
-impl Places {
+impl SourceLocations {
     /// Reads the locations of raw files; a file that does not decode has none.
-    pub(super) fn read(raw_files: &[Bytes]) -> Places {
-        let mut places = Places::default();
+    pub(super) fn read(raw_files: &[Bytes]) -> SourceLocations {
+        let mut places = SourceLocations::default();
         for raw in raw_files {
             if let Ok(file) = FileDescriptorProto::decode(raw.as_ref()) {
                 let number = places.files.len();
@@ -59,10 +59,10 @@ impl Places {
         places
     }
 
-    /// The place of a symbol as `Change` names it.
-    pub(super) fn of(&self, symbol: &str) -> Option<Place> {
+    /// The source location of a symbol as `Change` names it.
+    pub(super) fn of(&self, symbol: &str) -> Option<SourceLocation> {
         let (file, line_column) = self.symbols.get(symbol)?;
-        Some(Place { file: self.files[*file].clone(), line_column: *line_column })
+        Some(SourceLocation { file: self.files[*file].clone(), line_column: *line_column })
     }
 }
 
@@ -80,7 +80,7 @@ fn locations(file: &FileDescriptorProto) -> HashMap<&[i32], (u32, u32)> {
 }
 
 struct FileWalk<'a> {
-    places: &'a mut Places,
+    places: &'a mut SourceLocations,
     file: usize,
     locations: HashMap<&'a [i32], (u32, u32)>,
     path: Vec<i32>,

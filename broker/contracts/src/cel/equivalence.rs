@@ -1,7 +1,7 @@
-//! Whether two programs, compiled for two versions of a contract, say the same of the old version's payloads.
+//! Checks that two programs, compiled for two versions of a contract, give the same results on the old version's payloads.
 //!
-//! It walks both programs in step. Spelling and the names of fields and variables are gone by then. `values/difference.rs` compares the
-//! fields that they read.
+//! It walks both programs in lockstep. They no longer contain spelling or the names of fields and variables. `values/difference.rs`
+//! compares the fields that they read.
 
 use super::{
     program::{Constant, Loop, LoopKind, Node, Program},
@@ -16,7 +16,7 @@ pub(crate) const OTHER_MEANING: &str = "a name or a constant of the expression m
 impl Program {
     /// Checks that `new` gives the same result. The caller compares `this`, for the use that is returned.
     pub(crate) fn means_the_same(&self, new: &Program, versions: &mut Versions<'_>) -> Result<Use, String> {
-        let mut walk = Walk::new(versions);
+        let mut walk = EquivalenceWalk::new(versions);
         walk.node(&self.root, &new.root, Use::Compares).and_then(|()| walk.end())
     }
 
@@ -29,37 +29,37 @@ impl Program {
     }
 }
 
-/// A part of a rule that every accepted value keeps.
+/// One conjunct of a rule. Every accepted value satisfies it.
 #[derive(Clone, Copy)]
 pub(crate) struct Condition<'p>(&'p Node);
 
 impl Condition<'_> {
     /// Checks that `new` accepts the same values. The caller compares `this`, for the use that is returned.
     pub(crate) fn accepts_the_same(self, new: Condition<'_>, versions: &mut Versions<'_>) -> Result<Use, String> {
-        let mut walk = Walk::new(versions);
+        let mut walk = EquivalenceWalk::new(versions);
         walk.verdict(self.0, new.0).and_then(|()| walk.end())
     }
 }
 
-struct Walk<'w, 't> {
+struct EquivalenceWalk<'w, 't> {
     versions: &'w mut Versions<'t>,
     this: Use,
     /// How the variables of the loops are used, the outermost first.
     locals: Vec<Use>,
-    /// The walk goes on after two constants that differ, because a field may say why they do.
+    /// Two constants differ. The walk continues, because a changed field may give a more precise reason.
     has_other_constant: bool,
 }
 
-impl<'w, 't> Walk<'w, 't> {
-    fn new(versions: &'w mut Versions<'t>) -> Walk<'w, 't> {
-        Walk { versions, this: Use::Selects, locals: Vec::new(), has_other_constant: false }
+impl<'w, 't> EquivalenceWalk<'w, 't> {
+    fn new(versions: &'w mut Versions<'t>) -> EquivalenceWalk<'w, 't> {
+        EquivalenceWalk { versions, this: Use::Selects, locals: Vec::new(), has_other_constant: false }
     }
 
     fn end(&self) -> Result<Use, String> {
         if self.has_other_constant { Err(OTHER_MEANING.to_owned()) } else { Ok(self.this) }
     }
 
-    /// Compares the results of two rules. Each text but the empty one is a refusal, whatever it says.
+    /// Compares the results of two rules. Any non-empty string is a violation, whatever its text.
     fn verdict(&mut self, old: &Node, new: &Node) -> Alike {
         match (old, new) {
             (Node::Constant(Constant::String(old)), Node::Constant(Constant::String(new))) if old.is_empty() == new.is_empty() => Ok(()),
@@ -74,8 +74,8 @@ impl<'w, 't> Walk<'w, 't> {
     fn node(&mut self, old: &Node, new: &Node, used: Use) -> Alike {
         self.versions.charge(10)?;
         match (old, new) {
-            (Node::Remembered { node, .. }, _) => self.node(node, new, used),
-            (_, Node::Remembered { node, .. }) => self.node(old, node, used),
+            (Node::Memoized { node, .. }, _) => self.node(node, new, used),
+            (_, Node::Memoized { node, .. }) => self.node(old, node, used),
             (Node::Constant(old), Node::Constant(new)) => {
                 self.has_other_constant |= old != new && format!("{old:?}") != format!("{new:?}");
                 Ok(())
@@ -94,7 +94,7 @@ impl<'w, 't> Walk<'w, 't> {
                 self.field(old, new, [*before, *after], Use::Selects).and_then(|()| self.versions.presence([*before, *after]))
             }
             (Node::Member(old, before), Node::Member(new, after)) | (Node::HasMember(old, before), Node::HasMember(new, after)) => {
-                // A name that is known only then can be that of any field.
+                // A name that is computed at run time can select any field.
                 self.node(old, new, if matches!(**before, Node::Constant(_)) { used } else { Use::Calculates })?;
                 self.node(before, after, Use::Compares)
             }
@@ -111,7 +111,7 @@ impl<'w, 't> Walk<'w, 't> {
                 self.node(left, new_left, Use::Compares).and_then(|()| self.node(right, new_right, Use::Compares))
             }
             (Node::In(left, right), Node::In(new_left, new_right)) => {
-                // A constant is never a message, so it is looked for among keys or scalars.
+                // A constant is never a message, so `in` compares it only with keys or scalars.
                 let searches = if matches!(**left, Node::Constant(_)) { Use::Selects } else { Use::Compares };
                 self.node(left, new_left, Use::Compares).and_then(|()| self.node(right, new_right, searches))
             }

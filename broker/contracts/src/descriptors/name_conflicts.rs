@@ -1,8 +1,8 @@
-//! Fields with names that `prost-reflect` takes for one, and protobuf does not: `user_id` beside `userId` in proto2, `fooBar` beside
-//! `FOO_BAR` in proto3.
+//! Field names that conflict in `prost-reflect` but are legal in protobuf: `user_id` and `userId` in proto2, `fooBar` and `FOO_BAR` in
+//! proto3.
 //!
-//! The library gets such files with other names in JSON, and as proto2, in which it does not compare names. What is stored and sent to
-//! others has the names that were written.
+//! The library gets such a file with distinct JSON names and as proto2, where it does not compare field names. Stored and exported files
+//! keep the original names.
 
 use std::collections::HashSet;
 
@@ -23,30 +23,30 @@ const NESTED: u32 = 3;
 const JSON_NAME: u32 = 10;
 
 /// Whether the file has such names.
-pub(crate) fn has_alike(file: &FileDescriptor) -> bool {
-    let mut waiting: Vec<&MessageDescriptor> = file.message_type.iter().collect();
-    while let Some(message) = waiting.pop() {
+pub(crate) fn has_name_conflict(file: &FileDescriptor) -> bool {
+    let mut stack: Vec<&MessageDescriptor> = file.message_type.iter().collect();
+    while let Some(message) = stack.pop() {
         let (mut names, mut json_names) = (HashSet::new(), HashSet::new());
         let letters = |field: &FieldDescriptor| field.name.replace('_', "").to_ascii_lowercase();
         if message.field.iter().any(|field| !names.insert(letters(field)) || !json_names.insert(json_name(field))) {
             return true;
         }
-        waiting.extend(&message.nested_type);
+        stack.extend(&message.nested_type);
     }
     false
 }
 
-/// A raw file as the library takes it; `None`: it takes the file as it is.
+/// Rewrites a raw file so that `prost-reflect` accepts its names. `None`: it needs no rewriting.
 #[must_use]
 pub fn told_apart(raw_file: &Bytes) -> Option<Bytes> {
-    // What is no file is refused where files are read.
-    let file = FileDescriptor::decode(raw_file.clone()).ok().filter(has_alike)?;
+    // Bytes that do not decode are reported by the linker.
+    let file = FileDescriptor::decode(raw_file.clone()).ok().filter(has_name_conflict)?;
     let out = rewritten(raw_file, &file, &|message| names_apart(message));
     let out = out.into_iter().filter(|(number, _)| *number != SYNTAX);
     Some(joined(out))
 }
 
-/// A raw file that was linked as [`told_apart`] has it, with the syntax and the names that `original` has.
+/// Undoes [`told_apart`] on a linked raw file: restores the syntax and the JSON names of `original`.
 #[must_use]
 pub fn with_names_of(raw_file: &Bytes, original: &Bytes) -> Bytes {
     let Ok(file) = FileDescriptor::decode(original.clone()) else { return raw_file.clone() };
@@ -67,7 +67,7 @@ fn json_name(field: &FieldDescriptor) -> String {
     field.json_name.clone().unwrap_or_else(|| default_json_name(&field.name))
 }
 
-/// Names in JSON of which each stands once; fields that have one in common go by the names that they have in the text.
+/// Unique JSON names for a message's fields. Fields whose JSON names conflict use their .proto names.
 fn names_apart(message: &MessageDescriptor) -> Vec<String> {
     let names: Vec<String> = message.field.iter().map(json_name).collect();
     let mut seen = HashSet::new();
