@@ -224,6 +224,30 @@ fn others_publish_while_a_message_is_looked_for() {
 }
 
 #[test]
+fn the_searches_of_a_client_that_has_left_stop() {
+    const STEPS: &str = "qwerq_job_steps_total";
+    let broker = Broker::start(&["--durability", "none"]);
+    let (mut leaving, mut other) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    for _ in 0..5 {
+        other.publish_payloads(QUEUE, &[b"x".as_slice(); 20_000]);
+    }
+    // No message has this id. Each search needs 100 steps or more, so all of them need 30,000.
+    let explain = wire::Explain { queue: QUEUE.to_owned(), id: vec![7; 16].into(), ..wire::Explain::default() };
+    (0..300).for_each(|number| leaving.send(Opcode::Explain, Some(number), &explain));
+    until("the searches begin", || broker.metric(STEPS) > 0.0);
+    drop(leaving);
+    // Each turn of the shard takes a step while there is a job, and a request needs a turn.
+    until("the steps stop", || {
+        let before = broker.metric(STEPS);
+        (0..3).for_each(|_| drop(other.info(QUEUE)));
+        broker.metric(STEPS) <= before
+    });
+    assert!(broker.metric(STEPS) < 30_000.0, "the searches have run to their end");
+    other.send(Opcode::Explain, Some(1), &explain);
+    assert_eq!(other.expect::<wire::Explained>(Opcode::Explained).explanations.len(), 1);
+}
+
+#[test]
 fn an_idle_group_is_told_of_what_is_still_delayed() {
     let broker = Broker::start(&[]);
     publish(&mut Raw::hello(broker.address), wire::PublishItem { delay_ms: Some(3_600_000), ..item(b"later", "") });

@@ -15,7 +15,7 @@ use super::{DoctorError, on};
 use crate::cluster;
 use crate::files::DiskFiles;
 use crate::journal::{Position, Salvage};
-use crate::shard::{Lost, Step, apply_entry, checkpoint_of, dead_letter_steps};
+use crate::shard::{DamageEntry, Lost, apply_entry, checkpoint_of, replacing_entries};
 use crate::store::{Applied, Builder, Location, Payloads, Piece, Purpose, Replacement, Store};
 
 /// The number of a segment that is none: where new dead letters are.
@@ -72,17 +72,17 @@ fn dead_letter(found: &mut Examination) -> Vec<u8> {
     let (now, index) = (found.state.clock(), Index::of(&found.state));
     for ((queue, space, number), damage) in std::mem::take(&mut found.damages) {
         let lost = if space == Space::Live { Some(Lost::Live(number)) } else { index.delayed(queue, number).map(Lost::Delayed) };
-        for step in lost.map(|lost| dead_letter_steps(&found.state, found.wall(now), queue, lost, &damage)).unwrap_or_default() {
+        for step in lost.map(|lost| replacing_entries(&found.state, found.wall(now), queue, lost, &damage)).unwrap_or_default() {
             let start = dead_letters.len();
             let body = match step {
-                Step::Move(origin, dead_letter) if u32::try_from(start + 2 * dead_letter.stored.len()).is_ok() => {
+                DamageEntry::Move(origin, dead_letter) if u32::try_from(start + 2 * dead_letter.stored.len()).is_ok() => {
                     let mut writer = ItemWriter::begin_moved(&mut dead_letters, now, &origin);
                     writer.item(&mut dead_letters, dead_letter.head, |out| out.extend_from_slice(&dead_letter.stored));
                     Body::Moved(Moved { origin, items: writer.finish() })
                 }
                 // After 4 GiB of dead letters the broker makes the others, when their turn comes.
-                Step::Move(..) => return dead_letters,
-                Step::Remove(queue, seq) => Body::Removed { queue, seqs: vec![seq] },
+                DamageEntry::Move(..) => return dead_letters,
+                DamageEntry::Remove(queue, seq) => Body::Removed { queue, seqs: vec![seq] },
             };
             let place = Position { segment: DEAD_LETTERS, offset: u32::try_from(start).unwrap_or(u32::MAX) };
             apply_entry(&mut found.state, &mut found.locations, now, body, |range| Location::within(place, &dead_letters[start..], range));

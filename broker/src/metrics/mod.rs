@@ -81,6 +81,8 @@ pub struct Metrics {
     pub filtered: Counter,
     /// Messages that the filter of a group could not evaluate, for each such group.
     pub unevaluated: Counter,
+    /// Steps of long requests, such as EXPLAIN.
+    pub job_steps: Counter,
     /// Messages that the disk has damaged.
     pub damaged: Counter,
     /// Accepted messages of clients whose contract the queue does not have.
@@ -151,6 +153,7 @@ impl Default for Metrics {
             expired: Counter::default(),
             filtered: Counter::default(),
             unevaluated: Counter::default(),
+            job_steps: Counter::default(),
             damaged: Counter::default(),
             unknown_contracts: Warnings::default(),
             rule_warnings: Warnings::default(),

@@ -86,7 +86,7 @@ impl Clock {
         self.ahead.last().expect("there is one from the start").1
     }
 
-    /// Takes in what the wall clock shows; gives how far it is ahead now, if it was set.
+    /// Compares the wall clock with the last offset. Returns the new offset if the clock was set.
     fn follow(&mut self, now: Millis, wall: Millis) -> Option<i64> {
         let ahead = difference(wall, now);
         let is_set = ahead.abs_diff(self.is_ahead()) >= STEP_MS;
@@ -115,7 +115,7 @@ fn difference(wall: Millis, logical: Millis) -> i64 {
 }
 
 impl Shard {
-    /// Takes note of a wall clock that was set.
+    /// Records a wall clock that was set.
     pub(super) fn follow_wall_clock(&mut self) {
         // A skip between the readings of the two clocks would look like a step.
         if !past::behind().is_zero() {

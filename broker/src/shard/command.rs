@@ -193,7 +193,7 @@ pub enum Command {
         client: Excerpt,
         /// The version that it gives itself; empty: none.
         client_version: Excerpt,
-        /// It wants to hear of contracts that change.
+        /// It wants an event when a contract changes.
         schema_events: bool,
         /// It only sends requests about the cluster, which any node answers.
         any_node: bool,
@@ -206,7 +206,7 @@ pub enum Command {
         /// cannot tell it from a client that was killed.
         graceful: bool,
     },
-    /// A sign of life.
+    /// The client has sent or read something.
     Heartbeat(SessionId),
     /// The broker does not read from the connection for now, since there is no room for what it sends or asks for.
     Unheard(SessionId),
@@ -264,7 +264,7 @@ pub enum Command {
     FormatNoted(qwerq_core::Format),
     /// These stored messages of a queue can be read without waiting for the disk.
     Prefetched(qwerq_core::QueueId, super::storage::prefetch::Prefetched),
-    /// Something is committed: by the cluster, or a batch that was under way to the disk.
+    /// Something is committed: by the cluster, or a batch that was in flight.
     Committed,
     /// Commit what there is and end.
     Stop,

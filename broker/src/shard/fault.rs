@@ -1,9 +1,9 @@
-//! Why a shard stops. Nothing of the batch at hand is acknowledged, the process logs and exits non-zero.
+//! Why a shard stops. The current batch is not acknowledged. The process logs the error and exits non-zero.
 
 use crate::journal::JournalError;
 use crate::store::StoreError;
 
-/// A failure that the broker cannot go on from.
+/// A failure that the broker cannot recover from.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
     /// The journal failed.
@@ -55,7 +55,7 @@ pub enum Fault {
     /// The shard cannot start again: after a snapshot from the cluster, or after the other nodes have said whether a cluster exists.
     #[error("the node cannot go on with its data directory")]
     Restart(#[source] Box<super::StartError>),
-    /// This node does not lead any more. The shard takes care of that itself; nobody else sees it.
+    /// This node does not lead any more. The shard handles this itself, so no caller sees it.
     #[error("this node does not lead any more")]
     Deposed,
 }

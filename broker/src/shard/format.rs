@@ -1,4 +1,4 @@
-//! Whether the shard may store something in a new format, and who hears that it has. In a cluster it may only if every node reads it.
+//! Whether the shard may store something in a new format, and how it records the first use. In a cluster it may only if every node reads it.
 //!
 //! The leader asks before the first use. The state then has the format, so a later leader does not need to hear from every node.
 

@@ -30,7 +30,7 @@ pub(super) struct Leader {
     pub(super) pipeline: Pipeline,
     pub(super) replies: Vec<Reply>,
     /// For each entry that is applied but not answered yet: the sequence of its first message, or 0 if it is no Publish.
-    pub(super) firsts: Vec<u64>,
+    pub(super) first_seqs: Vec<u64>,
     pub(super) waiting: Waiting,
     pub(super) jobs: Jobs,
     pub(super) large_replies: LargeReplies,
@@ -56,7 +56,7 @@ impl Leader {
             pending: Pending::default(),
             pipeline: Pipeline::new(commits),
             replies: Vec::new(),
-            firsts: Vec::new(),
+            first_seqs: Vec::new(),
             waiting: Waiting::default(),
             jobs: Jobs::default(),
             large_replies: LargeReplies::default(),

@@ -56,7 +56,7 @@ pub use command::{
 };
 pub(crate) use commit::apply::apply_entry;
 pub(crate) use connections::reply::for_each_item;
-pub(crate) use dead_letters::damage::{Damage, Lost, Step, dead_letter_steps};
+pub(crate) use dead_letters::damage::{Damage, DamageEntry, Lost, replacing_entries};
 pub(crate) use dead_letters::{ATTEMPTS, CONTRACT_QUEUE, FIRST_FAILED_AT, SOURCE_QUEUE};
 pub(crate) use delivery::receipts::REDEEMED;
 pub use fault::Fault;
@@ -187,7 +187,7 @@ impl Shard {
         if let Some(first) = first {
             self.follow_wall_clock();
             self.handle(first)?;
-            self.leader.pipeline.has_left_some = self.collect()?;
+            self.leader.pipeline.was_cut_short = self.collect()?;
         }
         // From here on the broker acts by itself.
         self.leader.admin.asking = None;
@@ -198,7 +198,7 @@ impl Shard {
         self.store_leases()?;
         self.payloads.begin_prefetch(self.clock.now());
         self.latencies.pour_into(&self.parts.metrics);
-        self.hold_lease()?;
+        self.confirm_leadership()?;
         self.sessions.flush();
         self.traces.delivered();
         self.prepare_spare_segment()?;
@@ -213,18 +213,18 @@ impl Shard {
         }
     }
 
-    /// Takes what else has arrived. Says whether it may have left some for the next turn.
+    /// Takes what else has arrived. Returns whether it may have left some for the next turn.
     fn collect(&mut self) -> Result<bool, Fault> {
         let patience = self.parts.config.batch_interval;
         let mut began = runtime::now();
         let until = (!patience.is_zero()).then(|| began + patience);
         let mut worked = Duration::ZERO;
         for _ in 1..COMMANDS_PER_TURN {
-            let is_time = match self.in_cluster {
+            let ends_batch = match self.in_cluster {
                 Some(_) => Pipeline::has_half_a_window(self.leader.pending.messages, patience),
-                None => self.leader.pipeline.is_time(worked, self.leader.pending.messages, patience),
+                None => self.leader.pipeline.ends_batch(worked, self.leader.pending.messages, patience),
             };
-            if self.stopping || self.log.bytes() >= BATCH_BYTES_SOFT_MAX || worked >= TURN_TIME || is_time {
+            if self.stopping || self.log.bytes() >= BATCH_BYTES_SOFT_MAX || worked >= TURN_TIME || ends_batch {
                 return Ok(true);
             }
             let next = match self.commands.try_recv() {

@@ -57,7 +57,7 @@ enum Timer {
     FreeSpace,
     /// A step of the history ends, or its pass through the queues goes on.
     History,
-    /// A leader with proposals under way checks that a quorum still follows it.
+    /// A leader with proposals in flight checks that a quorum still follows it.
     Quorum,
     /// A follower has left committed entries to apply.
     CommittedEntries,

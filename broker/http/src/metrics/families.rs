@@ -200,6 +200,7 @@ fn latencies(page: &mut Page, metrics: &Metrics) {
     page.histogram("qwerq_journal_batch_bytes", "Bytes of a journal batch.", &metrics.journal_batch_bytes, plain);
     page.counter("qwerq_journal_slow_commits_total", "Journal commits that took 10 ms or more.", &metrics.journal_slow_commits);
     page.histogram("qwerq_checkpoint_seconds", "Time of a checkpoint.", &metrics.checkpoint_us, seconds);
+    page.counter("qwerq_job_steps_total", "Steps of long requests, such as explain.", &metrics.job_steps);
 }
 
 fn process(page: &mut Page, metrics: &Metrics) {

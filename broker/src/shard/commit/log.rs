@@ -52,7 +52,7 @@ pub(in crate::shard) struct Committed {
 
 /// The journal and the batch that is being collected for it.
 pub(in crate::shard) struct Log {
-    /// Raft's log thread has it in a cluster.
+    /// `None` in a cluster, where Raft's log thread owns the journal.
     journal: Option<Journal<DiskFiles>>,
     batch_bytes_max: usize,
     batch: Draft,
@@ -78,7 +78,7 @@ impl Log {
         Log::with(journal.batch_bytes_max(), Some(journal), Draft::records())
     }
 
-    /// A log whose batches are proposed to a cluster, whose journals take as much.
+    /// A log whose batches are proposed to a cluster, whose journals accept batches of this size.
     pub(in crate::shard) fn proposing(batch_bytes_max: usize) -> Log {
         Log::with(batch_bytes_max, None, Draft::proposal(Vec::new()))
     }
@@ -97,12 +97,12 @@ impl Log {
         }
     }
 
-    /// The journal, of a broker that runs alone.
+    /// The journal, of a single broker.
     pub(in crate::shard) fn journal(&mut self) -> Option<&mut Journal<DiskFiles>> {
         self.journal.as_mut()
     }
 
-    /// What the journal takes on the disk, of a broker that runs alone.
+    /// What the journal takes on the disk, of a single broker.
     pub(in crate::shard) fn journal_bytes(&self) -> Option<u64> {
         self.journal.as_ref().map(Journal::disk_bytes)
     }
@@ -253,7 +253,7 @@ impl Log {
 
     /// Whether the next batch may be collected before this one is applied. That is so if this one has only new and due messages, cancels by delay
     /// key, leases, settlements, ended attempts, and notes that admission does not read, and need not be split.
-    pub(super) fn may_go_ahead(&self) -> bool {
+    pub(super) fn may_overlap(&self) -> bool {
         let is_simple = |logged: &Logged| {
             matches!(
                 logged.body,
@@ -296,7 +296,7 @@ impl Log {
     }
 
     fn own_journal(&mut self) -> &mut Journal<DiskFiles> {
-        self.journal.as_mut().expect("a broker that runs alone has its journal")
+        self.journal.as_mut().expect("a single broker has its journal")
     }
 
     /// Takes the batch, unless there is nothing to write.

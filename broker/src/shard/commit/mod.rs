@@ -61,7 +61,7 @@ impl Shard {
         self.write()?;
         self.leader.pending.clear();
         self.answer()?;
-        self.leader.firsts.clear();
+        self.leader.first_seqs.clear();
         Ok(())
     }
 
@@ -108,7 +108,7 @@ impl Shard {
         self.space.grew(committed.appended.buffer.len());
         self.syncs.deferred_at.get_or_insert_with(runtime::now);
         self.apply(committed);
-        self.leader.firsts.clear();
+        self.leader.first_seqs.clear();
         self.note_format();
         Ok(())
     }
@@ -156,7 +156,7 @@ impl Shard {
                 }
                 _ => 0,
             };
-            self.leader.firsts.push(first);
+            self.leader.first_seqs.push(first);
             self.leader.dispatch.applied(&self.state, now, &applied);
             self.leader.agenda.applied(&self.state, &applied);
             self.leader.admin.failed_attempts.applied(&self.state, &applied);

@@ -1,4 +1,4 @@
-//! Overlapped commits. While batches are under way to the disk or to a quorum, the shard admits and sends the next ones, delivers, and
+//! Overlapped commits. While batches wait for the disk or for a quorum, the shard admits and sends the next ones, delivers, and
 //! sends replies that do not depend on them. If commits are fast and a batch is small, its turn waits for it, which costs less
 //! (docs/adr/0007).
 //!
@@ -25,17 +25,17 @@ use crate::traces::Span;
 use super::log::{AheadOnDisk, Committed, Logged};
 use crate::shard::command::Command;
 use crate::shard::connections::reply::{ItemReply, Reply};
-use crate::shard::replication::JournalPlace;
+use crate::shard::replication::CommittedAt;
 use crate::shard::waiting::Reason;
 use crate::shard::{Fault, Shard};
 
-/// Batches under way at once.
-const UNDER_WAY_MAX: usize = 16;
+/// Batches in flight at once.
+const IN_FLIGHT_MAX: usize = 16;
 
 /// The same on a fast disk. More would only mean smaller batches and more syncs.
-const UNDER_WAY_FAST_MAX: usize = 2;
+const IN_FLIGHT_FAST_MAX: usize = 2;
 
-/// Messages and settlements from which a batch is synced by another thread on a fast disk. For fewer, the step there and back takes longer
+/// Messages and settlements from which a batch is synced by another thread on a fast disk. For fewer, the two thread switches take longer
 /// than the work that the shard could do meanwhile.
 const WORK_MIN: u64 = 16;
 
@@ -46,10 +46,10 @@ const WORK_BYTES: usize = 4 << 10;
 const SYNC_SLICE: Duration = Duration::from_micros(100);
 
 /// Batches leave at least the usual commit time divided by this apart, so that the next one never waits for the oldest.
-const APART: u32 = 16;
+const SPACING: u32 = 16;
 
-/// They are never further apart.
-const APART_MAX: Duration = Duration::from_millis(1);
+/// The largest spacing.
+const SPACING_MAX: Duration = Duration::from_millis(1);
 
 /// New messages that a batch has before it leaves although more have arrived.
 const MESSAGES_MIN: u64 = 64;
@@ -66,27 +66,27 @@ const SLOW: Duration = Duration::from_micros(2_000);
 /// Small ones stop overlapping when they usually take less than this.
 const FAST: Duration = Duration::from_micros(1_000);
 
-/// Batches under way.
+/// Batches in flight.
 pub(in crate::shard) struct Pipeline {
     /// The oldest first.
-    under_way: VecDeque<UnderWay>,
-    /// How many have arrived: the number of the oldest under way.
+    in_flight: VecDeque<InFlight>,
+    /// How many are committed, which is the number of the oldest in flight.
     arrived: u64,
     /// The threads start with the first overlapped commit.
     syncers: Option<Syncers>,
-    /// What a commit takes, as an average of the last ones.
-    usual: Duration,
+    /// The moving average of the commit time.
+    mean_commit: Duration,
     /// Whether commits count as slow, so that all of them overlap.
     is_slow: bool,
     /// A test may force one way.
     commits: Commits,
     /// The last turn ended its batch before it had taken all that may have arrived.
-    pub(in crate::shard) has_left_some: bool,
+    pub(in crate::shard) was_cut_short: bool,
 }
 
 /// A batch that is not known to be committed.
-struct UnderWay {
-    way: Way,
+struct InFlight {
+    target: Target,
     batch: Batch,
 }
 
@@ -103,17 +103,17 @@ struct Batch {
     started: Instant,
 }
 
-/// Where a batch is under way to.
-enum Way {
+/// Where a batch in flight goes.
+enum Target {
     /// It is written, and its sync has ended or not.
     Disk { appended: Appended, synced: Option<PipelinedSyncDone> },
     /// It is proposed to the cluster.
     Quorum { serial: u64, proposal: Bytes },
 }
 
-impl UnderWay {
+impl InFlight {
     fn is_synced(&self) -> bool {
-        matches!(self.way, Way::Disk { synced: Some(_), .. })
+        matches!(self.target, Target::Disk { synced: Some(_), .. })
     }
 }
 
@@ -129,7 +129,7 @@ impl Syncers {
     fn start(back: &Sender<Command>) -> io::Result<Syncers> {
         let (done, outcomes) = channel();
         let mut jobs = Vec::new();
-        for _ in 0..UNDER_WAY_MAX {
+        for _ in 0..IN_FLIGHT_MAX {
             let (sender, inbox) = channel::<(u64, AheadOnDisk)>();
             jobs.push(sender);
             let (done, back) = (done.clone(), back.clone());
@@ -150,50 +150,59 @@ impl Syncers {
 impl Pipeline {
     pub(in crate::shard) fn new(commits: Commits) -> Pipeline {
         let is_slow = commits == Commits::Overlapped;
-        Pipeline { under_way: VecDeque::new(), arrived: 0, syncers: None, usual: Duration::ZERO, is_slow, commits, has_left_some: false }
+        Pipeline {
+            in_flight: VecDeque::new(),
+            arrived: 0,
+            syncers: None,
+            mean_commit: Duration::ZERO,
+            is_slow,
+            commits,
+            was_cut_short: false,
+        }
     }
 
-    /// Whether a batch with so many messages and settlements is worth the step to another thread.
+    /// Whether a batch with so many messages and settlements is worth a thread switch.
     fn is_worth_a_thread(&self, work: u64) -> bool {
         self.commits == Commits::Automatic && (work >= WORK_MIN || !self.is_empty())
     }
 
     /// Whether the next batch must wait for the oldest one.
     fn is_full(&self) -> bool {
-        self.under_way.len() >= if self.is_slow { UNDER_WAY_MAX } else { UNDER_WAY_FAST_MAX }
+        self.in_flight.len() >= if self.is_slow { IN_FLIGHT_MAX } else { IN_FLIGHT_FAST_MAX }
     }
 
     /// Whether due messages are on their way into their queues. The state has them as delayed until then.
     pub(in crate::shard) fn moves_due(&self) -> bool {
-        self.under_way.iter().any(|under_way| under_way.batch.moves_due)
+        self.in_flight.iter().any(|in_flight| in_flight.batch.moves_due)
     }
 
     pub(in crate::shard) fn is_empty(&self) -> bool {
-        self.under_way.is_empty()
+        self.in_flight.is_empty()
     }
 
-    /// Takes note of what a commit took.
+    /// Records the duration of a commit.
     pub(in crate::shard) fn took(&mut self, took: Duration) {
-        self.usual = (self.usual * 7 + took) / 8;
+        self.mean_commit = (self.mean_commit * 7 + took) / 8;
         if self.commits == Commits::Automatic {
-            self.is_slow = self.usual > if self.is_slow { FAST } else { SLOW };
+            self.is_slow = self.mean_commit > if self.is_slow { FAST } else { SLOW };
         }
     }
 
     /// How far apart batches leave.
-    fn apart(&self) -> Duration {
-        (self.usual / APART).min(APART_MAX)
+    fn spacing(&self) -> Duration {
+        (self.mean_commit / SPACING).min(SPACING_MAX)
     }
 
     /// Whether the turn should end its batch now and leave the other commands to the next turn. Smaller batches are acknowledged one by
-    /// one, so clients can send more while later batches are under way. With one large batch, clients and the shard would wait for each
+    /// one, so clients can send more while later batches are in flight. With one large batch, clients and the shard would wait for each
     /// other.
-    pub(in crate::shard) fn is_time(&self, worked: Duration, messages: u64, batch_interval: Duration) -> bool {
+    pub(in crate::shard) fn ends_batch(&self, worked: Duration, messages: u64, batch_interval: Duration) -> bool {
         if self.is_slow {
-            return messages >= MESSAGES_MIN && worked >= self.apart();
+            return messages >= MESSAGES_MIN && worked >= self.spacing();
         }
         // Where the turn waits for each commit there are only two parts, however much has arrived.
-        let is_worth_a_sync = if self.is_empty() { !self.has_left_some && worked >= self.usual / WORKED_PART } else { !self.is_full() };
+        let is_worth_a_sync =
+            if self.is_empty() { !self.was_cut_short && worked >= self.mean_commit / WORKED_PART } else { !self.is_full() };
         Pipeline::has_half_a_window(messages, batch_interval) && is_worth_a_sync
     }
 
@@ -205,40 +214,40 @@ impl Pipeline {
 
     /// How much longer the next batch collects. Without this, many small batches would fill the pipeline, and the next one would wait.
     pub(in crate::shard) fn until_next(&self) -> Duration {
-        let last = self.under_way.back().filter(|last| matches!(last.way, Way::Disk { .. }));
+        let last = self.in_flight.back().filter(|last| matches!(last.target, Target::Disk { .. }));
         if !self.is_slow {
             // The end of a sync wakes the shard before that.
             return if last.is_some() && self.is_full() { SLOW } else { Duration::ZERO };
         }
-        last.map_or(Duration::ZERO, |last| self.apart().saturating_sub(runtime::since(last.batch.started)))
+        last.map_or(Duration::ZERO, |last| self.spacing().saturating_sub(runtime::since(last.batch.started)))
     }
 
     /// The answers that wait for each batch.
     pub(in crate::shard) fn replies(&mut self) -> impl Iterator<Item = &mut Vec<Reply>> {
-        self.under_way.iter_mut().map(|under_way| &mut under_way.batch.replies)
+        self.in_flight.iter_mut().map(|in_flight| &mut in_flight.batch.replies)
     }
 
-    /// The number of the oldest proposal, and since when it is under way.
+    /// The number of the oldest proposal, and since when it is in flight.
     pub(in crate::shard) fn oldest_proposal(&self) -> Option<(u64, Instant)> {
-        self.under_way.front().and_then(|oldest| match oldest.way {
-            Way::Quorum { serial, .. } => Some((serial, oldest.batch.started)),
-            Way::Disk { .. } => None,
+        self.in_flight.front().and_then(|oldest| match oldest.target {
+            Target::Quorum { serial, .. } => Some((serial, oldest.batch.started)),
+            Target::Disk { .. } => None,
         })
     }
 
-    /// Takes note of how a sync ended; they end in any order.
+    /// Records how a sync ended; they end in any order.
     fn note(&mut self, (number, outcome): (u64, Result<PipelinedSyncDone, JournalError>)) -> Result<(), JournalError> {
-        let at = usize::try_from(number - self.arrived).expect("few are under way");
-        if let Way::Disk { synced, .. } = &mut self.under_way[at].way {
+        let at = usize::try_from(number - self.arrived).expect("few are in flight");
+        if let Target::Disk { synced, .. } = &mut self.in_flight[at].target {
             *synced = Some(outcome?);
         }
         Ok(())
     }
 
     /// Takes the outcomes of finished syncs. With `wait` it waits until the oldest batch is synced.
-    fn look(&mut self, wait: bool) -> Result<(), JournalError> {
+    fn poll_syncs(&mut self, wait: bool) -> Result<(), JournalError> {
         loop {
-            let is_waiting = wait && self.under_way.front().is_some_and(|oldest| !oldest.is_synced());
+            let is_waiting = wait && self.in_flight.front().is_some_and(|oldest| !oldest.is_synced());
             let Some(syncers) = &self.syncers else { return Ok(()) };
             let outcome = if is_waiting { syncers.outcomes.recv().ok() } else { syncers.outcomes.try_recv().ok() };
             match outcome {
@@ -259,7 +268,7 @@ impl Reply {
     }
 
     /// Whether the reply confirms something that may be in the batch, and so must wait for its commit.
-    fn is_promise(&self) -> bool {
+    fn confirms_write(&self) -> bool {
         match self {
             Reply::Publish(reply) => !reply.items.iter().all(|item| matches!(item, ItemReply::Refused(_) | ItemReply::Duplicate { .. })),
             // The end of a subscription confirms the settlements before it. A FETCHED with receipts confirms its leases.
@@ -272,14 +281,14 @@ impl Reply {
 }
 
 impl Shard {
-    /// Ends a turn's batch: commits it, or sends it on its way.
+    /// Ends a turn's batch: commits it, or submits it without waiting.
     pub(in crate::shard) fn end_batch(&mut self) -> Result<(), Fault> {
-        if !self.may_go_ahead() {
+        if !self.may_overlap() {
             return self.commit();
         }
-        self.answer_what_may_go()?;
+        self.answer_independent()?;
         if self.log.is_empty() {
-            if let Some(last) = self.leader.pipeline.under_way.back_mut() {
+            if let Some(last) = self.leader.pipeline.in_flight.back_mut() {
                 last.batch.replies.append(&mut self.leader.replies);
             }
             return Ok(());
@@ -287,31 +296,31 @@ impl Shard {
         if self.leader.pipeline.is_full() {
             self.await_oldest()?;
         }
-        self.depart()
+        self.submit_batch()
     }
 
     /// Whether the next batch may be admitted before this one is applied.
-    fn may_go_ahead(&self) -> bool {
+    fn may_overlap(&self) -> bool {
         let work = self.leader.pending.messages + self.log.settlements() + (self.log.bytes() / WORK_BYTES) as u64;
         (self.leader.pipeline.is_slow || self.in_cluster.is_none() && self.leader.pipeline.is_worth_a_thread(work))
             && (self.in_cluster.is_some() || self.parts.config.durability == Durability::Fsync)
             && !(self.log.is_empty() && self.leader.pipeline.is_empty())
             && !self.stopping
-            && self.leader.firsts.is_empty()
+            && self.leader.first_seqs.is_empty()
             && !self.leader.waiting.has(Reason::Creation)
             && self.payloads.damages.is_empty()
             // A checkpoint holds all that is written.
             && !self.checkpoints.is_due()
-            && self.log.may_go_ahead()
+            && self.log.may_overlap()
     }
 
     /// Sends the replies that depend on no batch. The others keep their order.
-    fn answer_what_may_go(&mut self) -> Result<(), Fault> {
+    fn answer_independent(&mut self) -> Result<(), Fault> {
         let mut waiting = Vec::with_capacity(self.leader.replies.len());
         let mut free = Vec::new();
         for reply in self.leader.replies.drain(..) {
             let session = self.sessions.get_mut(reply.session());
-            if reply.is_promise() || session.as_ref().is_some_and(|session| session.awaited > 0) {
+            if reply.confirms_write() || session.as_ref().is_some_and(|session| session.awaited > 0) {
                 if let Some(session) = session {
                     session.awaited += 1;
                 }
@@ -326,25 +335,28 @@ impl Shard {
         Ok(())
     }
 
-    /// Sends the batch on its way.
-    fn depart(&mut self) -> Result<(), Fault> {
+    /// Writes or proposes the batch without waiting for its commit.
+    fn submit_batch(&mut self) -> Result<(), Fault> {
         let started = runtime::now();
-        let (way, entries) = if self.in_cluster.is_some() {
+        let (target, entries) = if self.in_cluster.is_some() {
             let (serial, proposal, entries) = self.propose_batch()?.expect("the batch is not empty");
-            (Way::Quorum { serial, proposal }, entries)
+            (Target::Quorum { serial, proposal }, entries)
         } else {
             let (Committed { appended, entries }, sync) = self.log.write_ahead(self.clock.now())?;
-            self.sync_beside(sync)?;
-            (Way::Disk { appended, synced: None }, entries)
+            self.sync_in_background(sync)?;
+            (Target::Disk { appended, synced: None }, entries)
         };
         let (messages, replies, acks) = (self.leader.pending.depart(), std::mem::take(&mut self.leader.replies), self.traces.take_acks());
         let moves_due = entries.iter().any(Logged::moves_due);
-        self.leader.pipeline.under_way.push_back(UnderWay { way, batch: Batch { entries, messages, moves_due, replies, acks, started } });
+        self.leader
+            .pipeline
+            .in_flight
+            .push_back(InFlight { target, batch: Batch { entries, messages, moves_due, replies, acks, started } });
         Ok(())
     }
 
-    /// Has the next batch's sync run on another thread.
-    fn sync_beside(&mut self, sync: AheadOnDisk) -> Result<(), Fault> {
+    /// Runs the next batch's sync on another thread.
+    fn sync_in_background(&mut self, sync: AheadOnDisk) -> Result<(), Fault> {
         let syncers = match &mut self.leader.pipeline.syncers {
             Some(syncers) => syncers,
             none => {
@@ -352,19 +364,19 @@ impl Shard {
                 none.insert(started.map_err(|source| Fault::Io { action: "starting the threads `journal sync`".to_owned(), source })?)
             }
         };
-        let number = self.leader.pipeline.arrived + self.leader.pipeline.under_way.len() as u64;
+        let number = self.leader.pipeline.arrived + self.leader.pipeline.in_flight.len() as u64;
         let thread = usize::try_from(number % syncers.jobs.len() as u64).expect("there are few threads");
         syncers.jobs[thread].send((number, sync)).expect("the threads live as long as the pipeline");
         Ok(())
     }
 
-    /// Applies and answers the batches that have arrived on the disk.
+    /// Applies and answers the batches that are synced.
     pub(in crate::shard) fn take_synced(&mut self) -> Result<(), Fault> {
         if self.leader.pipeline.is_empty() || self.in_cluster.is_some() {
             return Ok(());
         }
-        self.leader.pipeline.look(false)?;
-        while self.leader.pipeline.under_way.front().is_some_and(UnderWay::is_synced) {
+        self.leader.pipeline.poll_syncs(false)?;
+        while self.leader.pipeline.in_flight.front().is_some_and(InFlight::is_synced) {
             self.arrived_on_disk()?;
             // Its clients prepare their next messages while the turn goes on.
             self.sessions.flush();
@@ -372,7 +384,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Waits until all batches have arrived.
+    /// Waits until all batches are committed.
     pub(in crate::shard) fn await_all(&mut self) -> Result<(), Fault> {
         while !self.leader.pipeline.is_empty() {
             self.await_oldest()?;
@@ -385,27 +397,27 @@ impl Shard {
             let place = self.await_proposal(serial, since)?;
             return self.arrived_at_quorum(place);
         }
-        self.leader.pipeline.look(true)?;
+        self.leader.pipeline.poll_syncs(true)?;
         self.arrived_on_disk()
     }
 
     fn arrived_on_disk(&mut self) -> Result<(), Fault> {
-        let UnderWay { way, batch } = self.leader.pipeline.under_way.pop_front().expect("one has arrived");
-        let Way::Disk { appended, synced: Some(arrived) } = way else { unreachable!("its sync has ended") };
-        self.log.journal().expect("a broker that runs alone has its journal").arrived(arrived);
+        let InFlight { target, batch } = self.leader.pipeline.in_flight.pop_front().expect("one has arrived");
+        let Target::Disk { appended, synced: Some(arrived) } = target else { unreachable!("its sync has ended") };
+        self.log.journal().expect("a single broker has its journal").arrived(arrived);
         self.arrive(appended, batch)
     }
 
-    /// The oldest proposal has come back from the cluster.
-    pub(in crate::shard) fn arrived_at_quorum(&mut self, place: JournalPlace) -> Result<(), Fault> {
-        let UnderWay { way, batch } = self.leader.pipeline.under_way.pop_front().expect("one has come back");
-        let Way::Quorum { proposal, .. } = way else { unreachable!("it was proposed") };
+    /// The cluster has committed the oldest proposal.
+    pub(in crate::shard) fn arrived_at_quorum(&mut self, place: CommittedAt) -> Result<(), Fault> {
+        let InFlight { target, batch } = self.leader.pipeline.in_flight.pop_front().expect("one has come back");
+        let Target::Quorum { proposal, .. } = target else { unreachable!("it was proposed") };
         self.arrive(place.of(proposal), batch)
     }
 
     /// Applies a batch that is committed, and answers what waited for it.
     fn arrive(&mut self, appended: Appended, batch: Batch) -> Result<(), Fault> {
-        assert!(self.leader.firsts.is_empty(), "what is applied and not answered is of no later batch");
+        assert!(self.leader.first_seqs.is_empty(), "what is applied and not answered is of no later batch");
         let Batch { entries, messages, replies, acks, started, moves_due: _ } = batch;
         self.leader.pipeline.arrived += 1;
         self.leader.pipeline.took(runtime::since(started));
@@ -420,7 +432,7 @@ impl Shard {
         let later = std::mem::replace(&mut self.leader.replies, replies);
         self.answer()?;
         self.leader.replies = later;
-        self.leader.firsts.clear();
+        self.leader.first_seqs.clear();
         Ok(())
     }
 }

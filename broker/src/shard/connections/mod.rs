@@ -14,7 +14,7 @@ use crate::config::Durability;
 use crate::runtime;
 
 use super::{Fault, Shard};
-use reply::{ItemReply, Mark, PublishReply, Reply};
+use reply::{ItemReply, PublishReply, Reply, ResultFlag};
 
 impl Shard {
     /// Sends the replies that waited for the commit.
@@ -39,7 +39,7 @@ impl Shard {
                 Reply::Fetch(fetch) => self.begin_fetch(fetch)?,
                 Reply::End(session) => {
                     // Its frames leave now and not at the end of the turn, so the lease is checked now.
-                    self.hold_lease()?;
+                    self.confirm_leadership()?;
                     self.sessions.end(session);
                 }
             }
@@ -62,20 +62,20 @@ impl Shard {
         for item in reply.items {
             match item {
                 ItemReply::Stored { id, entry, at, replaced } => {
-                    let seq = self.leader.firsts[entry] + u64::from(at);
-                    reply::put_stored_result(&mut results, id, Some(seq), reply.schema_version, replaced.then_some(Mark::Replaced));
+                    let seq = self.leader.first_seqs[entry] + u64::from(at);
+                    reply::put_stored_result(&mut results, id, Some(seq), reply.schema_version, replaced.then_some(ResultFlag::Replaced));
                 }
                 ItemReply::Delayed { id, replaced } => {
-                    reply::put_stored_result(&mut results, id, None, reply.schema_version, replaced.then_some(Mark::Replaced))
+                    reply::put_stored_result(&mut results, id, None, reply.schema_version, replaced.then_some(ResultFlag::Replaced))
                 }
                 ItemReply::Duplicate { id, seq } => {
                     duplicates += 1;
-                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, Some(Mark::Duplicate));
+                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, Some(ResultFlag::Duplicate));
                 }
                 ItemReply::DuplicateOfPending { id, queue, key } => {
                     duplicates += 1;
                     let seq = self.state.queue(queue).and_then(|queue| queue.remembered(&key));
-                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, Some(Mark::Duplicate));
+                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, Some(ResultFlag::Duplicate));
                 }
                 ItemReply::Refused(error) => {
                     self.parts.metrics.refused(&error);
@@ -101,7 +101,7 @@ impl Shard {
         self.scratch = results;
     }
 
-    /// Appends frames to a connection's outbox, if it is still there. Says how many bytes its client has not read by then.
+    /// Appends frames to a connection's outbox, if it is still there. Returns how many bytes its client has not read by then.
     pub(super) fn send(&mut self, id: SessionId, write: impl FnOnce(&mut Vec<u8>)) -> u64 {
         self.sessions.send(id, write)
     }
@@ -126,7 +126,7 @@ impl Shard {
     }
 
     /// Pauses deliveries to a connection that has much left to read, until it catches up.
-    pub(super) fn hold_back(&mut self, session: SessionId) {
+    pub(super) fn throttle_if_behind(&mut self, session: SessionId) {
         if self.sessions.get(session).is_some_and(|session| session.outbox.falls_behind()) {
             self.leader.dispatch.throttle(session);
         }

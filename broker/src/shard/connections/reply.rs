@@ -106,14 +106,14 @@ pub(in crate::shard) fn refusal_in(frames: &[u8]) -> Option<wire::Error> {
 
 /// A flag of a result, by the number of its field.
 #[derive(Clone, Copy)]
-pub(super) enum Mark {
+pub(super) enum ResultFlag {
     Duplicate = 4,
     Replaced = 7,
 }
 
 /// One result of a PUBLISH_ACK, appended as a field of it. Written by hand, since there is one for each message.
 #[inline]
-pub(super) fn put_stored_result(out: &mut Vec<u8>, id: MessageId, seq: Option<Seq>, schema_version: u32, mark: Option<Mark>) {
+pub(super) fn put_stored_result(out: &mut Vec<u8>, id: MessageId, seq: Option<Seq>, schema_version: u32, mark: Option<ResultFlag>) {
     let seq_len = seq.map_or(0, |seq| 1 + varint_len(seq));
     let version_len = if schema_version == 0 { 0 } else { 1 + varint_len(u64::from(schema_version)) };
     let length = 18 + seq_len + version_len + if mark.is_some() { 2 } else { 0 };
@@ -223,7 +223,7 @@ mod tests {
         let id = MessageId([7; 16]);
         let mut results = Vec::new();
         put_stored_result(&mut results, id, Some(300), 2, None);
-        put_stored_result(&mut results, id, None, 0, Some(Mark::Duplicate));
+        put_stored_result(&mut results, id, None, 0, Some(ResultFlag::Duplicate));
         put_refused_result(&mut results, ErrorCode::QueueFull.with("full"));
         let requester = Requester::in_tests(SessionId(1), None);
         let mut frame = Vec::new();

@@ -18,11 +18,11 @@ pub(in crate::shard) struct Session {
     pub(in crate::shard) outbox: Arc<Outbox>,
     pub(in crate::shard) caller: Arc<Caller>,
     pub(in crate::shard) client: Excerpt,
-    /// Its client wants to hear of contracts that change.
+    /// Its client wants an event when a contract changes.
     pub(in crate::shard) schema_events: bool,
     /// Something was appended this turn.
     touched: bool,
-    /// Answers to it that wait for batches under way.
+    /// Answers to it that wait for batches in flight.
     pub(in crate::shard) awaited: usize,
     pub(in crate::shard) transit: Transit,
     /// The newest format that it has asked to store.
@@ -82,7 +82,7 @@ impl Sessions {
         self.all.iter().map(|(id, session)| (*id, session))
     }
 
-    /// Appends frames to a connection's outbox, if it is still there. Says how many bytes its client has not read by then.
+    /// Appends frames to a connection's outbox, if it is still there. Returns how many bytes its client has not read by then.
     #[inline]
     pub(in crate::shard) fn send(&mut self, id: SessionId, write: impl FnOnce(&mut Vec<u8>)) -> u64 {
         let Some(session) = self.all.get_mut(&id) else { return 0 };

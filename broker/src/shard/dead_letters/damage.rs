@@ -65,7 +65,7 @@ impl Shard {
         let now = self.clock.now();
         let delayed = || self.state.queue(id)?.delayed().iter().find(|(key, _)| key.number == number).map(|(key, _)| Lost::Delayed(key));
         let Some(lost) = (if space == Space::Live { Some(Lost::Live(number)) } else { delayed() }) else { return };
-        let steps = dead_letter_steps(&self.state, self.clock.wall(), id, lost, damage);
+        let steps = replacing_entries(&self.state, self.clock.wall(), id, lost, damage);
         let Some(queue) = self.state.queue(id).filter(|_| !steps.is_empty()) else { return };
         tracing::error!(
             queue = %queue.name,
@@ -76,8 +76,8 @@ impl Shard {
         self.parts.metrics.damaged.add(1);
         for step in steps {
             match step {
-                Step::Move(origin, dead_letter) => self.log.push_moved(now, origin, vec![dead_letter]),
-                Step::Remove(queue, seq) => self.log.push(now, Body::Removed { queue, seqs: vec![seq] }),
+                DamageEntry::Move(origin, dead_letter) => self.log.push_moved(now, origin, vec![dead_letter]),
+                DamageEntry::Remove(queue, seq) => self.log.push(now, Body::Removed { queue, seqs: vec![seq] }),
             }
         }
     }
@@ -90,9 +90,9 @@ pub(crate) enum Lost {
     Delayed(DelayedKey),
 }
 
-/// An entry of those that take a damaged message away.
-pub(crate) enum Step {
-    /// A message moves, and this arrives.
+/// One of the entries that replace a damaged message.
+pub(crate) enum DamageEntry {
+    /// The message moves, and this dead letter replaces it.
     Move(Origin, MovedMessage),
     /// A message is removed. For one of a `.dlq` nothing arrives.
     Remove(QueueId, Seq),
@@ -100,7 +100,7 @@ pub(crate) enum Step {
 
 /// The entries that replace a damaged message; none if it no longer exists. `wall` is the time of the wall clock. The entries must be the
 /// first ones of one batch.
-pub(crate) fn dead_letter_steps(state: &State, wall: Millis, id: QueueId, lost: Lost, damage: &Damage) -> Vec<Step> {
+pub(crate) fn replacing_entries(state: &State, wall: Millis, id: QueueId, lost: Lost, damage: &Damage) -> Vec<DamageEntry> {
     let Some(queue) = state.queue(id) else { return Vec::new() };
     let mut steps = Vec::new();
     let seq = match lost {
@@ -108,16 +108,16 @@ pub(crate) fn dead_letter_steps(state: &State, wall: Millis, id: QueueId, lost: 
         Lost::Live(_) => return steps,
         Lost::Delayed(key) => {
             // It has no position yet, so it gets one, and leaves it in the same batch.
-            steps.push(Step::Move(Origin::Due { queue: id, keys: vec![key] }, substitute(&queue.name, None, damage, wall)));
+            steps.push(DamageEntry::Move(Origin::Due { queue: id, keys: vec![key] }, substitute(&queue.name, None, damage, wall)));
             queue.next_seq()
         }
     };
     let dead_letter = || substitute(&queue.name, Some(seq), damage, wall);
     match state.named_dead_letter_queue(queue) {
-        _ if queue.is_dlq() => steps.push(Step::Remove(id, seq)),
+        _ if queue.is_dlq() => steps.push(DamageEntry::Remove(id, seq)),
         // As an invalid message it stays out of a queue that has a contract.
-        Some(_) => steps.extend([Step::Remove(id, seq), Step::Move(Origin::Invalid { queue: id, count: 1 }, dead_letter())]),
-        None => steps.push(Step::Move(Origin::Failed { queue: id, group: None, seqs: vec![seq] }, dead_letter())),
+        Some(_) => steps.extend([DamageEntry::Remove(id, seq), DamageEntry::Move(Origin::Invalid { queue: id, count: 1 }, dead_letter())]),
+        None => steps.push(DamageEntry::Move(Origin::Failed { queue: id, group: None, seqs: vec![seq] }, dead_letter())),
     }
     steps
 }

@@ -19,7 +19,7 @@ pub(super) use named::{arriving_in, contract_queue, is_kept, version_in};
 
 /// Why the message is a dead letter.
 pub(super) const REASON: &str = "qwerq-reason";
-/// The consumer's words, or the broker's.
+/// The error text of the consumer or of the broker.
 pub(super) const ERROR: &str = "qwerq-error";
 /// Where the handler failed; absent: its client has not said.
 const STACK: &str = "qwerq-stack";
@@ -53,7 +53,7 @@ pub(super) struct Cause<'a> {
 }
 
 impl Cause<'_> {
-    /// Appends the headers to a stored form; says how many bytes they add to the message's size.
+    /// Appends the headers to a stored form. Returns how many bytes they add to the message's size.
     pub(super) fn append(&self, stored: &mut Vec<u8>) -> usize {
         let mut size = 0;
         let mut put = |name: &str, value: &str| {

@@ -38,7 +38,7 @@ fn memory_bytes(dead_letter: &DeadLetter) -> usize {
     size_of::<DeadLetter>() + dead_letter.error.len() + dead_letter.stack.len()
 }
 
-/// What a consumer hears if it wants its reject or its last nack confirmed.
+/// The error for a consumer that wants a confirmation of its reject or its last nack.
 pub(in crate::shard) fn not_written_yet() -> wire::Error {
     ErrorCode::StorageFull.with(
         "the disk is almost full, so the message becomes a dead letter only when there is room; if the broker restarts before that, it \

@@ -36,7 +36,7 @@ impl Shard {
                 if requester.request_id.is_some() && self.is_preparing(self.clock.now(), key, end) {
                     self.leader.frames.unanswered.insert(key, (requester, self.completed(consume, ack), end));
                 } else {
-                    self.agree(requester, consume, ack);
+                    self.ack_consume(requester, consume, ack);
                 }
             }
             Err(error) => {
@@ -48,7 +48,7 @@ impl Shard {
     }
 
     /// Answers a CONSUME of any role.
-    pub(super) fn agree(&mut self, requester: Requester, consume: &wire::Consume, ack: wire::ConsumeAck) {
+    pub(super) fn ack_consume(&mut self, requester: Requester, consume: &wire::Consume, ack: wire::ConsumeAck) {
         self.leader.replies.push(reply::frame(requester, Opcode::ConsumeAck, &self.completed(consume, ack)));
     }
 
@@ -58,7 +58,7 @@ impl Shard {
     }
 
     /// Sends the CONSUME_ACK of a subscription that has waited for its group to sort. No other frame of it may leave before.
-    pub(super) fn agree_late(&mut self, key: SubscriptionKey) {
+    pub(super) fn send_deferred_ack(&mut self, key: SubscriptionKey) {
         if let Some((requester, ack, _)) = self.leader.frames.unanswered.remove(&key) {
             self.send(key.session, |out| encode_frame(out, Opcode::ConsumeAck, requester.request_id, &ack));
         }
@@ -160,7 +160,7 @@ impl Shard {
     pub(in crate::shard) fn unsubscribe(&mut self, requester: Requester, unsubscribe: &wire::Unsubscribe) {
         let key = SubscriptionKey { session: requester.session, number: unsubscribe.subscription.into() };
         let keep = unsubscribe.keep_leases;
-        self.agree_late(key);
+        self.send_deferred_ack(key);
         self.mark_leaving_consumer(key);
         self.leader.filters.tails.ended(key);
         self.leader.replies.push(if self.leader.dispatch.unsubscribe(key, keep) || self.parts.calls.unsubscribe(key, keep) {
@@ -249,7 +249,7 @@ impl Shard {
     }
 
     fn end_subscription(&mut self, key: SubscriptionKey, reason: wire::Error) {
-        self.agree_late(key);
+        self.send_deferred_ack(key);
         self.leader.filters.tails.ended(key);
         let ended = wire::SubscriptionEnded { subscription: wire_number(key), reason: Some(reason) };
         self.send(key.session, |out| encode_frame(out, Opcode::SubscriptionEnded, None, &ended));
@@ -287,7 +287,7 @@ pub(super) fn check_consume(consume: &wire::Consume) -> Result<(), wire::Error> 
         return Err(ErrorCode::Unsupported.with("this broker has no CALL yet; subscribe with the role CONSUME or TAIL"));
     }
     check_filter_role(consume)?;
-    check_wishes(&consume.group, consume.visibility_timeout_ms)?;
+    check_group_and_timeout(&consume.group, consume.visibility_timeout_ms)?;
     if consume.prefetch > PREFETCH_MAX {
         return Err(ErrorCode::InvalidArgument.with(format!("prefetch is {}, at most {PREFETCH_MAX} is possible", consume.prefetch)));
     }
@@ -303,7 +303,7 @@ pub(super) fn check_filter_role(consume: &wire::Consume) -> Result<(), wire::Err
 }
 
 /// Checks what CONSUME and FETCH have in common: the group's name and the visibility timeout.
-pub(super) fn check_wishes(group: &str, visibility_timeout_ms: u64) -> Result<(), wire::Error> {
+pub(super) fn check_group_and_timeout(group: &str, visibility_timeout_ms: u64) -> Result<(), wire::Error> {
     if !group.is_empty() {
         check_name("group", group)?;
     }

@@ -12,7 +12,7 @@ use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame, encode_paylo
 use crate::limits::ALLOWANCE_BYTES;
 use crate::session::Requester;
 
-use super::consume::{check_wishes, or_default};
+use super::consume::{check_group_and_timeout, or_default};
 use super::receipts::LeasedAnswers;
 use super::{Deliveries, put_delivered};
 use crate::shard::admin::clients::seen::MadeFor;
@@ -53,8 +53,8 @@ impl Fetch {
     }
 }
 
-/// A fetch for which nothing was there.
-struct Waiting {
+/// A fetch that waits for a message.
+struct LongPoll {
     requester: Requester,
     until: Millis,
     /// What this turn's deliveries have brought it, as a FETCHED.
@@ -66,9 +66,9 @@ struct Waiting {
 /// The fetches that wait.
 #[derive(Default)]
 pub(in crate::shard) struct Fetches {
-    /// Fetches ever begun; their subscriptions' numbers.
+    /// Counts the fetches. It numbers their subscriptions.
     begun: u64,
-    waiting: BTreeMap<SubscriptionKey, Waiting>,
+    waiting: BTreeMap<SubscriptionKey, LongPoll>,
     deadlines: BTreeSet<(Millis, SubscriptionKey)>,
     /// Those that have got something this turn.
     filled: Vec<SubscriptionKey>,
@@ -78,7 +78,7 @@ pub(in crate::shard) struct Fetches {
 }
 
 impl Fetches {
-    /// When the first one's time is up.
+    /// The earliest deadline of a waiting fetch.
     pub(in crate::shard) fn next_deadline(&self) -> Option<Millis> {
         self.deadlines.first().map(|(until, _)| *until)
     }
@@ -93,7 +93,7 @@ impl Fetches {
         std::mem::take(&mut self.postponed).into_iter().map(Reply::Fetch)
     }
 
-    fn of(&self, session: SessionId) -> impl Iterator<Item = (SubscriptionKey, &Waiting)> {
+    fn of(&self, session: SessionId) -> impl Iterator<Item = (SubscriptionKey, &LongPoll)> {
         self.waiting.range(SubscriptionKey::pull(session, 0)..).take_while(move |(key, _)| key.session == session).map(|(key, w)| (*key, w))
     }
 
@@ -104,21 +104,21 @@ impl Fetches {
 
     fn wait(&mut self, key: SubscriptionKey, fetch: &Fetch, until: Millis) {
         let for_receipts = fetch.receipts.map(|_| (fetch.subscribe.group, Vec::new()));
-        self.put_back(key, Waiting { requester: fetch.requester, until, fetched: Deliveries::default(), for_receipts });
+        self.put_back(key, LongPoll { requester: fetch.requester, until, fetched: Deliveries::default(), for_receipts });
     }
 
-    fn put_back(&mut self, key: SubscriptionKey, waiting: Waiting) {
+    fn put_back(&mut self, key: SubscriptionKey, waiting: LongPoll) {
         self.deadlines.insert((waiting.until, key));
         self.waiting.insert(key, waiting);
     }
 
-    fn take(&mut self, key: SubscriptionKey) -> Option<Waiting> {
+    fn take(&mut self, key: SubscriptionKey) -> Option<LongPoll> {
         let waiting = self.waiting.remove(&key)?;
         self.deadlines.remove(&(waiting.until, key));
         Some(waiting)
     }
 
-    /// Keeps a delivery to a waiting fetch with receipts until that is answered. Says whether it is one.
+    /// Keeps a delivery to a waiting fetch with receipts until that is answered. Returns whether it is one.
     pub(super) fn keep_for_receipt(&mut self, delivery: &Delivery) -> bool {
         let Some((_, kept)) = self.waiting.get_mut(&delivery.subscription).and_then(|waiting| waiting.for_receipts.as_mut()) else {
             return false;
@@ -181,7 +181,7 @@ impl Shard {
     }
 
     pub(super) fn check_fetch(&self, requester: Requester, fetch: &wire::Fetch) -> Result<(), wire::Error> {
-        check_wishes(&fetch.group, fetch.visibility_timeout_ms)?;
+        check_group_and_timeout(&fetch.group, fetch.visibility_timeout_ms)?;
         if fetch.max > FETCH_MAX {
             return Err(ErrorCode::InvalidArgument.with(format!("max is {}, at most {FETCH_MAX} is possible", fetch.max)));
         }
@@ -300,7 +300,7 @@ impl Shard {
             let waiting = self.leader.fetches.take(key).expect("a deadline is a waiting fetch's");
             if self.leader.dispatch.is_sorting(&self.state, now, key) {
                 // Nobody knows yet whether there is a message.
-                self.leader.fetches.put_back(key, Waiting { until: now + 1, ..waiting });
+                self.leader.fetches.put_back(key, LongPoll { until: now + 1, ..waiting });
             } else {
                 self.end_fetch(now, key, waiting.requester, &Deliveries::default());
             }
@@ -309,7 +309,7 @@ impl Shard {
 
     /// Ends a fetch that waits with an error; its pull is gone, or goes now.
     pub(super) fn fail_fetch(&mut self, key: SubscriptionKey, error: &wire::Error) {
-        if let Some(Waiting { requester, .. }) = self.leader.fetches.take(key) {
+        if let Some(LongPoll { requester, .. }) = self.leader.fetches.take(key) {
             self.leader.dispatch.close_pull(key);
             self.send(requester.session, |out| encode_frame(out, Opcode::Error, requester.request_id, error));
         }

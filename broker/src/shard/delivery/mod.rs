@@ -76,14 +76,14 @@ pub(super) struct DeliverFrames {
 }
 
 impl Shard {
-    /// Delivers what can go, as much as one turn takes.
+    /// Delivers ready messages, up to the limits of a turn.
     pub(super) fn deliver(&mut self) -> Result<(), Fault> {
         self.run_group_filters()?;
         self.send_notices();
         let now = self.clock.now();
         for (key, end) in self.leader.frames.unanswered.iter().map(|(key, (_, _, end))| (*key, *end)).collect::<Vec<_>>() {
             if !self.is_preparing(now, key, end) {
-                self.agree_late(key);
+                self.send_deferred_ack(key);
                 self.leader.frames.subscribed.extend(self.leader.dispatch.queue_of_subscription(key));
             }
         }
@@ -206,14 +206,14 @@ impl Shard {
     fn send_frame(&mut self, now: Millis, key: SubscriptionKey, mut frame: Deliveries) {
         // A frame that was just begun names the subscription only.
         if frame.bytes.len() > 1 + varint_len(key.number) {
-            self.agree_late(key);
+            self.send_deferred_ack(key);
             if self.leader.dispatch.wants_reports(key) {
                 field_varint(&mut frame.bytes, DELIVER_REPORT_BEGUN, 1);
             }
             let unread = self.send(key.session, |out| encode_payload_frame(out, Opcode::Message, None, &frame.bytes));
             self.track(now, key.session, &frame);
             if unread > ALLOWANCE_BYTES {
-                self.hold_back(key.session);
+                self.throttle_if_behind(key.session);
             }
         }
         if frame.bytes.capacity() <= 2 * DELIVER_BYTES && self.leader.frames.spare.len() < SPARE_FRAMES_MAX {

@@ -1,6 +1,6 @@
 //! RECALL frames: the broker asks a client for messages that wait in it, or says that it has ended their leases.
 //!
-//! The core decides (`dispatch/consumers/recall.rs`, `dispatch/consumers/notices.rs`). This file has the words.
+//! The core decides (`dispatch/consumers/recall.rs`, `dispatch/consumers/notices.rs`). This file has the texts.
 
 use bytes::Bytes;
 use qwerq_core::dispatch::NoticeKind;

@@ -76,7 +76,7 @@ impl Shard {
         }
         let mut written = std::mem::take(&mut self.leader.fetches.leased.in_batch);
         let (now, runs_alone) = (self.clock.now(), self.in_cluster.is_none());
-        let mut may_defer = runs_alone && self.log.is_empty() && self.leader.pipeline.is_empty() && self.leader.firsts.is_empty();
+        let mut may_defer = runs_alone && self.log.is_empty() && self.leader.pipeline.is_empty() && self.leader.first_seqs.is_empty();
         for (answer, receipts) in std::mem::take(&mut self.leader.fetches.leased.new) {
             let (mut is_stored, mut has_ended) = (false, false);
             for proposal in self.leader.dispatch.store_leases(&self.state, now, &receipts) {
@@ -148,7 +148,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Appends a delivery to a FETCHED, with its receipt and its attachment. Says whether its message could be read.
+    /// Appends a delivery to a FETCHED, with its receipt and its attachment. Returns whether its message could be read.
     pub(super) fn put_with_receipt(&mut self, now: Millis, group: GroupKey, delivery: &Delivery, out: &mut Vec<u8>) -> Result<bool, Fault> {
         let queue = self.state.queue(group.queue).expect("a delivery comes from a queue");
         let key = queue.options.receipt_key.expect("the queue got its key before the fetch");

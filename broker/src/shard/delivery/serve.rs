@@ -30,7 +30,7 @@ impl Shard {
             bytes: or_default(consume.prefetch_bytes, PREFETCH_BYTES_DEFAULT),
         };
         let ack = wire::ConsumeAck { subscription: consume.subscription, ..wire::ConsumeAck::default() };
-        self.agree(requester, consume, ack);
+        self.ack_consume(requester, consume, ack);
         // CONSUME_ACK must leave before the first call does.
         self.commit()?;
         self.parts.calls.serve(key, bounds, consume);

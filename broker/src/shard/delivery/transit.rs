@@ -62,7 +62,7 @@ impl Transits {
 }
 
 impl Transit {
-    /// Renews the leases that the connection has come closer to. Says whether it must be checked again.
+    /// Renews the leases that the connection has come closer to. Returns whether it must be checked again.
     fn check(&mut self, dispatch: &mut Dispatch, now: Millis, received: u64) -> bool {
         let (before, has_advanced) = (self.received, std::mem::take(&mut self.has_advanced));
         self.received = before.max(received);
@@ -99,7 +99,7 @@ impl Frame {
 }
 
 impl Shard {
-    /// Takes note of a frame that was just appended to an outbox.
+    /// Records a frame that was just appended to an outbox.
     pub(super) fn track(&mut self, now: Millis, id: SessionId, deliveries: &Deliveries) {
         let (bytes, leases) = (deliveries.bytes.len(), &deliveries.leases);
         let (Some(&last), Some(session)) = (leases.last(), self.sessions.get_mut(id)) else { return };
@@ -113,7 +113,7 @@ impl Shard {
         self.leader.transits.list(now, id, transit);
     }
 
-    /// Takes note that a client has named these leases. Call it before they are extended, so that the client's own length holds.
+    /// Records that a client has named these leases. Call it before they are extended, so that the client's own length holds.
     pub(super) fn leases_named(&mut self, now: Millis, id: SessionId, lease_ids: &[Bytes]) {
         let Some(transit) = self.sessions.get_mut(id).map(|session| &mut session.transit).filter(|transit| !transit.frames.is_empty())
         else {

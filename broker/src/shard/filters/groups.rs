@@ -9,8 +9,8 @@ use qwerq_core::{Applied, Format, Group, Queue, State};
 use qwerq_proto::wire;
 use rustc_hash::FxHashMap;
 
-use super::aside::Cost;
 use super::matcher::{Matcher, contract_owner, version_for};
+use super::worker::Cost;
 use crate::shard::{Fault, Parts, Shard, format};
 
 /// The filter of a group under one version of the contract.
@@ -108,7 +108,7 @@ impl Shard {
                 let judge = |stored: &[u8]| {
                     (
                         stored.len(),
-                        self.leader.filters.aside.matches(&self.parts.back, (matcher, &mut compiled.cost), (key.queue, seq), stored, 0),
+                        self.leader.filters.worker.matches(&self.parts.back, (matcher, &mut compiled.cost), (key.queue, seq), stored, 0),
                     )
                 };
                 match payloads.with(key.queue, seq, judge) {

@@ -2,18 +2,18 @@
 //!
 //! This is the only folder of the shard that evaluates them. `matcher.rs` judges one message.
 //! Three things use them: a request (`search.rs`, `preview.rs`), a tail (`tails.rs`), and a group (`groups.rs`).
-//! `aside.rs` runs costly filters of groups.
+//! `worker.rs` runs costly filters of groups.
 
-mod aside;
 mod groups;
 pub(crate) mod matcher;
 mod preview;
 pub(super) mod search;
 mod tails;
+mod worker;
 
-use aside::Aside;
 use groups::GroupFilters;
 use tails::Tails;
+use worker::Worker;
 
 use super::jobs::budget::Budget;
 
@@ -22,7 +22,7 @@ use super::jobs::budget::Budget;
 pub(super) struct Filters {
     pub(super) groups: GroupFilters,
     pub(super) tails: Tails,
-    aside: Aside,
+    worker: Worker,
     /// Groups and tails have budgets beside that of the jobs, so that none of them starves another.
     of_groups: Budget,
     of_tails: Budget,

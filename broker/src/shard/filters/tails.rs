@@ -85,7 +85,7 @@ impl Shard {
             let report =
                 wire::Deliver { subscription: wire_number(key), messages: Vec::new(), searched: Some(searched), report_begun: false };
             if self.send(key.session, |out| encode_frame(out, Opcode::Message, None, &report)) > ALLOWANCE_BYTES {
-                self.hold_back(key.session);
+                self.throttle_if_behind(key.session);
             }
         }
     }

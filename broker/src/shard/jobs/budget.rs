@@ -9,6 +9,9 @@ const TIME_MAX: Duration = Duration::from_millis(4);
 const MESSAGES_MAX: usize = 16_384;
 const BYTES_MAX: usize = 8 << 20;
 
+/// Messages after which a job lets other commands run, although budget is left. They take about a millisecond.
+const STEP_MESSAGES_MAX: usize = 1_000;
+
 /// What was used in this turn.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::shard) struct Budget {
@@ -21,13 +24,14 @@ pub(in crate::shard) struct Budget {
 #[derive(Debug)]
 pub(in crate::shard) struct Meter {
     used: Budget,
+    messages_before: usize,
     began: Instant,
 }
 
 impl Budget {
     /// Begins a step with what is left.
     pub(in crate::shard) fn meter(self) -> Meter {
-        Meter { used: self, began: runtime::now() }
+        Meter { used: self, messages_before: self.messages, began: runtime::now() }
     }
 
     /// Ends a step. A step that ran inside of it is not counted twice.
@@ -50,6 +54,11 @@ impl Meter {
 
     pub(in crate::shard) fn is_spent(&self) -> bool {
         self.total().is_spent()
+    }
+
+    /// Whether a job that can go on in the next turn should end its step.
+    pub(in crate::shard) fn should_yield(&self) -> bool {
+        self.used.messages - self.messages_before >= STEP_MESSAGES_MAX || self.is_spent()
     }
 
     fn total(&self) -> Budget {

@@ -5,6 +5,8 @@
 
 pub(super) mod budget;
 pub(super) mod pages;
+#[cfg(test)]
+mod tests;
 
 use std::collections::VecDeque;
 
@@ -18,7 +20,7 @@ pub(super) type Rest = Option<Box<dyn Job>>;
 
 /// Work in bounded steps.
 pub(super) trait Job: Send {
-    /// Makes some progress, and goes on at most until `meter` is spent. Other commands may have changed the state since the last step.
+    /// Makes some progress, and returns when `meter` says so. Other commands may have changed the state since the last step.
     fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault>;
 }
 
@@ -87,6 +89,7 @@ impl Shard {
     }
 
     fn step_job(&mut self, session: SessionId, job: Box<dyn Job>) -> Result<(), Fault> {
+        self.parts.metrics.job_steps.add(1);
         let mut meter = self.leader.jobs.budget.meter();
         if let Some(rest) = job.step(self, &mut meter)? {
             self.leader.jobs.push(session, rest);

@@ -37,7 +37,7 @@ struct Dump {
 }
 
 impl Dumps {
-    /// Takes note of messages that have moved. `moved` says which of the origin's have, and `first` is the position of the first one.
+    /// Records messages that have moved. `moved` says which of the origin's have, and `first` is the position of the first one.
     pub(in crate::shard) fn moved(&mut self, origin: &Origin, first: Seq, moved: &[usize]) {
         let Origin::Due { queue, keys } = origin else { return };
         for dump in self.0.iter_mut().filter(|dump| dump.queue == *queue) {

@@ -1,4 +1,4 @@
-//! How long publishes and deliveries take, counted by the shard's thread alone and poured into the metrics once a turn.
+//! How long publishes and deliveries take, counted without atomics, and added to the metrics once a turn.
 
 use std::time::Instant;
 
@@ -16,12 +16,12 @@ impl Latencies {
         Latencies { publish_us: metrics.publish_us.tally(), deliver_ms: metrics.deliver_ms.tally() }
     }
 
-    /// A PUBLISH that arrived then is answered now.
+    /// Records the time from the arrival of a PUBLISH to its reply.
     pub(in crate::shard) fn published(&mut self, received: Instant, now: Instant) {
         self.publish_us.observe_duration(now.saturating_duration_since(received));
     }
 
-    /// A message goes out; repeats say nothing about how long it waited.
+    /// Records how long a message has waited. Redeliveries do not count.
     pub(in crate::shard) fn delivered(&mut self, delivery: &Delivery, now: Millis) {
         if delivery.attempt == 1 {
             self.deliver_ms.observe(now.saturating_sub(delivery.at));

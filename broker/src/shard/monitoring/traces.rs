@@ -15,7 +15,7 @@ use crate::traces::{Context, Span, TRACEPARENT, Tracer, Work, new_id};
 
 use crate::shard::connections::reply::ItemReply;
 
-/// Deliveries whose acks are waited for; beyond it all are forgotten.
+/// The most traced deliveries without an ack. Beyond it all are forgotten.
 const HANDED_MAX: usize = 10_000;
 
 /// A message of a publish whose trace is recorded.
@@ -30,7 +30,7 @@ pub struct Traced {
 }
 
 /// A delivery that is traced.
-struct Handed {
+struct TracedDelivery {
     /// The span of the delivery.
     parent: Context,
     queue: Arc<str>,
@@ -41,7 +41,7 @@ struct Handed {
 pub(in crate::shard) struct Traces {
     tracer: Option<Arc<Tracer>>,
     /// By the number of the lease.
-    handed: FxHashMap<u64, Handed>,
+    handed: FxHashMap<u64, TracedDelivery>,
     /// Deliveries of this turn, which end when it does.
     delivering: Vec<Span>,
     /// Acks that wait for the commit.
@@ -67,12 +67,12 @@ impl Traces {
         self.acking.drain(..).for_each(|span| tracer.ended(Span { ended, ..span }));
     }
 
-    /// Takes the acks of a batch that goes ahead. They are given back right before it is committed.
+    /// Takes the acks of a batch whose commit overlaps. They are given back right before it is committed.
     pub(in crate::shard) fn take_acks(&mut self) -> Vec<Span> {
         std::mem::take(&mut self.acking)
     }
 
-    /// A batch that went ahead is durable, and with it the acks that it holds.
+    /// A batch whose commit overlapped is durable, and with it the acks that it holds.
     pub(in crate::shard) fn arrived(&mut self, started: Instant, acks: Vec<Span>) {
         let later = std::mem::replace(&mut self.acking, acks);
         self.committed(started);
@@ -142,7 +142,7 @@ impl Traces {
         if self.handed.len() >= HANDED_MAX {
             self.handed.clear();
         }
-        let handed = Handed {
+        let handed = TracedDelivery {
             parent: span.context(),
             queue: Arc::clone(&span.queue),
             message: span.message.unwrap_or_default(),
@@ -163,7 +163,7 @@ impl Traces {
 
     /// A lease was acknowledged; the span ends with the next commit.
     pub(in crate::shard) fn acking(&mut self, lease: LeaseId) {
-        let Some(Handed { parent, queue, message, attempt }) = self.handed.remove(&lease.counter) else { return };
+        let Some(TracedDelivery { parent, queue, message, attempt }) = self.handed.remove(&lease.counter) else { return };
         let now = runtime::now();
         let span =
             Span { work: Work::Ack, parent, id: new_id(), started: now, ended: now, queue, message: Some(message), attempt, error: None };

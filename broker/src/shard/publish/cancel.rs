@@ -38,7 +38,7 @@ impl Job for CancelById {
                 return Ok(None);
             }
             meter.count(bytes);
-            if meter.is_spent() {
+            if meter.should_yield() {
                 return Ok(Some(self));
             }
         }
@@ -75,7 +75,7 @@ impl Shard {
         self.answer_cancel(requester, gone.is_some());
     }
 
-    /// Removes a message that has the id, unless it is due or gone by now. Says whether the cancel is answered.
+    /// Removes a message that has the id, unless it is due or gone by now. Returns whether the cancel is answered.
     fn cancel_at(&mut self, search: &CancelById, key: DelayedKey) -> Result<bool, Fault> {
         // A pending entry may remove it.
         self.commit()?;

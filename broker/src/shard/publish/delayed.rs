@@ -11,7 +11,7 @@ use crate::shard::{Fault, Shard};
 use crate::store::Write;
 
 impl Shard {
-    /// Moves what is due, as much as one turn takes.
+    /// Moves what is due, up to the limits of a turn.
     pub(in crate::shard) fn fall_due(&mut self, now: Millis) -> Result<(), Fault> {
         if self.leader.pipeline.moves_due() {
             return Ok(());

@@ -82,7 +82,7 @@ impl Shard {
                 self.make_room(batch_bytes(chunk))?;
             }
             let now = checked_at.unwrap_or_else(|| self.clock.now());
-            let entry = self.leader.firsts.len() + self.log.len();
+            let entry = self.leader.first_seqs.len() + self.log.len();
             let (mut writer, payload_at) = self.log.begin_publish(now, queue, chunk.len());
             for item in chunk {
                 let violation = violations.next_if(|(at, _)| *at == position).map(|(_, error)| error);

@@ -8,7 +8,7 @@ use qwerq_proto::wire;
 
 use crate::cluster::{Cluster, Node};
 
-use super::observers::{Observers, turn_away};
+use super::observers::{Observers, redirect};
 use crate::shard::command::Command;
 use crate::shard::fault::Fault;
 use crate::shard::{Ended, Parts};
@@ -44,7 +44,7 @@ impl Bootstrap {
                     }
                 }
                 Command::Opened { session, outbox, any_node: true, .. } => observers.add(*session, outbox),
-                Command::Opened { outbox, .. } => turn_away(outbox, &not_leader(parts.cluster.as_ref())),
+                Command::Opened { outbox, .. } => redirect(outbox, &not_leader(parts.cluster.as_ref())),
                 other => {
                     if let Some(session) = other.session() {
                         observers.answer(session, other, || not_leader(parts.cluster.as_ref()));
@@ -59,7 +59,7 @@ impl Bootstrap {
     }
 }
 
-/// What clients of a node hear that does not lead.
+/// The error for the clients of a node that does not lead.
 pub(super) fn not_leader(cluster: Option<&Cluster>) -> wire::Error {
     cluster.expect("only a node of a cluster comes here").status().not_leader()
 }

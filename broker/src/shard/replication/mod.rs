@@ -30,7 +30,7 @@ use super::leader::Leader;
 use super::timers::Stage;
 use super::{Shard, apply_entry};
 use bootstrap::not_leader;
-use observers::{Observers, turn_away};
+use observers::{Observers, redirect};
 
 /// Commands and committed entries that a shard takes at once while another node leads.
 const AT_ONCE: usize = 1_024;
@@ -55,15 +55,15 @@ impl InCluster {
 }
 
 /// Where the journal has a proposal of this shard that is committed.
-pub(super) struct JournalPlace {
+pub(super) struct CommittedAt {
     index: u64,
     position: Position,
 }
 
-impl JournalPlace {
+impl CommittedAt {
     /// A proposal as the journal has it.
     pub(super) fn of(&self, buffer: Bytes) -> Appended {
-        let JournalPlace { index, position } = *self;
+        let CommittedAt { index, position } = *self;
         Appended { first_index: index, last_index: index, segment: position.segment, base: position.offset, buffer, synced: true }
     }
 }
@@ -76,7 +76,7 @@ impl Shard {
     }
 
     /// Makes sure that this node may serve at this moment.
-    pub(super) fn hold_lease(&self) -> Result<(), Fault> {
+    pub(super) fn confirm_leadership(&self) -> Result<(), Fault> {
         let Some(in_cluster) = &self.in_cluster else { return Ok(()) };
         let Some(term) = in_cluster.leadership.serving() else { return Err(Fault::Deposed) };
         match in_cluster.link.may_serve(term) || in_cluster.link.await_lease(term) {
@@ -90,7 +90,7 @@ impl Shard {
         if self.in_cluster.is_none() {
             return Ok(false);
         }
-        self.hold_lease()?;
+        self.confirm_leadership()?;
         let mut has_arrived = false;
         while let Some(entry) = self.link().take() {
             match self.leader.pipeline.oldest_proposal().and_then(|(serial, _)| self.own(&entry, serial)) {
@@ -176,7 +176,7 @@ impl Shard {
             } else if let Some(term) = leadership.serving() {
                 outbox.set_fence(link.fence(term));
             } else {
-                turn_away(outbox, &not_leader(cluster));
+                redirect(outbox, &not_leader(cluster));
             }
             return !follows && !*any_node;
         }
@@ -218,7 +218,7 @@ impl Shard {
             tracing::debug!(index = entry.index, "a turn has outlived its leadership; no node applies it");
             return Ok(());
         }
-        let appended = JournalPlace { index: entry.index, position: *position }.of(bytes.clone());
+        let appended = CommittedAt { index: entry.index, position: *position }.of(bytes.clone());
         let mut tokens = Vec::new();
         while let Some(next) = turn.next_entry() {
             let (kind, at, payload) = next.ok_or_else(unreadable)?;
@@ -272,7 +272,7 @@ impl Shard {
         for session in self.sessions.take_all() {
             // The frames of this turn may come from a state that another leader has changed since.
             session.outbox.forget_held();
-            turn_away(&session.outbox, &error);
+            redirect(&session.outbox, &error);
         }
         self.leader = Leader::empty(self.parts.config.commits);
         // These three outlive a leadership, but hold something of it.
@@ -306,7 +306,7 @@ impl Shard {
     }
 
     /// Waits until a proposal of this leadership is committed.
-    pub(super) fn await_proposal(&mut self, serial: u64, since: Instant) -> Result<JournalPlace, Fault> {
+    pub(super) fn await_proposal(&mut self, serial: u64, since: Instant) -> Result<CommittedAt, Fault> {
         loop {
             let Some(entry) = self.link().wait(runtime::now() + LEADER_HEARTBEAT) else {
                 self.interruption()?;
@@ -332,10 +332,10 @@ impl Shard {
     }
 
     /// Where a committed entry is, if it is the proposal of this leadership with that number.
-    fn own(&self, entry: &CommittedEntry, serial: u64) -> Option<JournalPlace> {
+    fn own(&self, entry: &CommittedEntry, serial: u64) -> Option<CommittedAt> {
         let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
         let (bytes, position) = entry.turn.as_ref()?;
         let is_own = Some(entry.term) == in_cluster.leadership.serving() && Turn::read(bytes).is_some_and(|turn| turn.serial == serial);
-        is_own.then_some(JournalPlace { index: entry.index, position: *position })
+        is_own.then_some(CommittedAt { index: entry.index, position: *position })
     }
 }

@@ -11,7 +11,7 @@ use crate::session::Outbox;
 
 use crate::shard::command::Command;
 
-/// The connections that stay.
+/// The observers of this node.
 #[derive(Default)]
 pub(super) struct Observers {
     outboxes: FxHashMap<SessionId, Arc<Outbox>>,
@@ -23,7 +23,7 @@ impl Observers {
         self.outboxes.insert(session, Arc::clone(outbox));
     }
 
-    /// Answers a command of one of them; says whether it was one.
+    /// Answers a command of one of them. Returns whether it was one.
     pub(super) fn answer(&mut self, session: SessionId, command: &Command, not_leader: impl FnOnce() -> wire::Error) -> bool {
         let Some(outbox) = self.outboxes.get(&session).map(Arc::clone) else { return false };
         match command {
@@ -52,7 +52,7 @@ impl Observers {
 }
 
 /// Sends `not-leader` to a connection and closes it.
-pub(super) fn turn_away(outbox: &Outbox, not_leader: &wire::Error) {
+pub(super) fn redirect(outbox: &Outbox, not_leader: &wire::Error) {
     outbox.append(|out| encode_frame(out, Opcode::Error, None, not_leader));
     outbox.close();
 }

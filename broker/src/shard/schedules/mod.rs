@@ -42,7 +42,7 @@ impl Shard {
         self.leader.agenda.next_time().map(|wall| self.clock.when(wall)).into_iter().chain(self.leader.agenda.next_retry()).min()
     }
 
-    /// Publishes what is due, as much as one turn takes.
+    /// Publishes what is due, up to the limits of a turn.
     pub(super) fn run_schedules(&mut self) {
         if self.leader.agenda.is_empty() {
             return;

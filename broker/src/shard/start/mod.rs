@@ -84,18 +84,18 @@ pub(crate) struct Parts {
     pub(crate) calls: Arc<Calls>,
     pub(crate) tokens: Arc<Tokens>,
     pub(crate) tracer: Option<Arc<Tracer>>,
-    /// For the shard's own helpers to report with.
+    /// The channel on which background threads send their results to the shard.
     pub(crate) back: Sender<Command>,
     pub(crate) reserve: Arc<Reserve>,
     /// The newest format that the command which is being carried out has asked for, see `format.rs`.
     pub(crate) checked_format: Arc<AtomicU8>,
-    /// The node of a cluster that this shard is to be, and how the cluster is seen.
+    /// The node of a cluster that this shard is to be, and the handle of the cluster.
     pub(crate) node: Option<Arc<Node>>,
     pub(crate) cluster: Option<Cluster>,
 }
 
 /// A data directory that is open.
-struct Found {
+struct Recovered {
     store: Arc<Store>,
     state: State,
     journal: Journal<DiskFiles>,
@@ -116,8 +116,8 @@ pub(super) struct Data {
 }
 
 /// What a data directory is opened as.
-enum As<'a> {
-    /// The data of a broker that runs alone.
+enum OpenAs<'a> {
+    /// The data of a single broker.
     Alone,
     /// The data of a single broker that becomes the first node of a cluster. An interrupted start may have begun that already.
     Founder,
@@ -172,7 +172,7 @@ impl Shard {
     }
 
     fn start_alone(parts: Parts, commands: Receiver<Command>) -> Result<Shard, StartError> {
-        let found = open(&parts, As::Alone)?;
+        let found = open(&parts, OpenAs::Alone)?;
         let mut shard = Shard::with(parts, commands, found, None)?;
         shard.admin().restore_contracts()?;
         let epoch = shard.state.epoch() + 1;
@@ -189,10 +189,10 @@ impl Shard {
             Some(hard_state) => hard_state,
             None => begin_cluster(&parts, node)?,
         };
-        let (hard_state, found) = match open(&parts, As::Member(&hard_state)) {
+        let (hard_state, found) = match open(&parts, OpenAs::Member(&hard_state)) {
             Err(error) if error.is_damage() => {
                 let hard_state = node.heal(hard_state, &error)?;
-                let found = open(&parts, As::Member(&hard_state))?;
+                let found = open(&parts, OpenAs::Member(&hard_state))?;
                 (hard_state, found)
             }
             found => (hard_state, found?),
@@ -200,12 +200,12 @@ impl Shard {
         Shard::with(parts, commands, found, Some((node, hard_state)))
     }
 
-    fn with(parts: Parts, commands: Receiver<Command>, found: Found, member: Option<(&Node, HardState)>) -> Result<Shard, StartError> {
-        let Found { store, state, journal, locations, bytes, last } = found;
+    fn with(parts: Parts, commands: Receiver<Command>, found: Recovered, member: Option<(&Node, HardState)>) -> Result<Shard, StartError> {
+        let Recovered { store, state, journal, locations, bytes, last } = found;
         let stored = store.reader().beside(JournalPayloads(journal.reader()));
         let payloads = Payloads::new(locations, journal.reader(), stored).with_prefetch(parts.back.clone());
         let checkpointer = Checkpointer::start(Arc::clone(&store), JournalPayloads(journal.reader()), journal.background())?;
-        // A cluster counts on short generations, since it sends what its log does not hold.
+        // A cluster needs short generations, because a snapshot replaces the entries that its log no longer has.
         let bytes_max = if member.is_some() { GENERATION_BYTES } else { generation_bytes_max(&store.room()?) };
         let checkpoints = Checkpoints::new(checkpointer, bytes, bytes_max);
         let (log, in_cluster) = match member {
@@ -281,7 +281,7 @@ pub(crate) fn replay(state: &mut State, locations: &mut Locations, record: &Reco
 }
 
 /// Opens store and journal. What a cluster's journal holds above the checkpoint is left to Raft.
-fn open(parts: &Parts, opening: As<'_>) -> Result<Found, StartError> {
+fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
     let config = &parts.config;
     if let Some(system) = remote_file_system(&config.data_dir) {
         tracing::warn!(
@@ -294,10 +294,10 @@ fn open(parts: &Parts, opening: As<'_>) -> Result<Found, StartError> {
     let store_options = StoreOptions { sync_delay: config.sync_delay, ..StoreOptions::default() };
     let store = Store::open_with_reserve(&config.data_dir.join("store"), store_options, &parts.reserve)?;
     let member = match opening {
-        As::Alone if AppliedState::of(&store)?.is_some() => return Err(MemberError::Member.into()),
-        As::Founder if AppliedState::of(&store)?.is_some_and(|mark| !mark.is_first()) => return Err(MemberError::NoVotes.into()),
-        As::Alone | As::Founder => None,
-        As::Member(hard_state) => Some(hard_state),
+        OpenAs::Alone if AppliedState::of(&store)?.is_some() => return Err(MemberError::Member.into()),
+        OpenAs::Founder if AppliedState::of(&store)?.is_some_and(|mark| !mark.is_first()) => return Err(MemberError::NoVotes.into()),
+        OpenAs::Alone | OpenAs::Founder => None,
+        OpenAs::Member(hard_state) => Some(hard_state),
     };
     let mut state = load(&store)?;
     let files = DiskFiles::open(&config.data_dir.join("journal"))
@@ -331,7 +331,7 @@ fn open(parts: &Parts, opening: As<'_>) -> Result<Found, StartError> {
     last_run::report(journal.found());
     let store = Arc::new(compact_if_mostly_empty(parts, store, store_options, &journal)?);
     parts.reserve.refill();
-    Ok(Found { store, state, journal, locations, bytes, last })
+    Ok(Recovered { store, state, journal, locations, bytes, last })
 }
 
 /// Gives the room of a mostly empty store back to the disk. Without room for a copy, the store stays as it is.
@@ -352,7 +352,7 @@ fn compact_if_mostly_empty(parts: &Parts, store: Store, options: StoreOptions, j
 /// Turns a single broker's data, or an empty directory, into the first node of a cluster. A checkpoint stores its state together with the
 /// first members, and the log begins after it. Every step can be repeated after a crash.
 fn begin_cluster(parts: &Parts, node: &Node) -> Result<HardState, StartError> {
-    let Found { store, mut state, mut journal, mut locations, .. } = open(parts, As::Founder)?;
+    let Recovered { store, mut state, mut journal, mut locations, .. } = open(parts, OpenAs::Founder)?;
     let last = journal.last();
     // The entry before the first of the cluster's log has an index of its own.
     let applied = if last.index == 0 { Applied { index: 1, ..last } } else { last };

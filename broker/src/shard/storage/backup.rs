@@ -257,7 +257,7 @@ impl Drop for Reading {
     /// Waits for the thread, which reads one more chunk at most. It holds the store open, and a node may have to replace its store.
     fn drop(&mut self) {
         drop(self.parts.take());
-        // A thread that panicked has said so.
+        // A panic of the thread is already in the log.
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
@@ -328,8 +328,9 @@ mod tests {
     async fn a_backup_ends_with_the_reason_when_its_reader_stalls_or_the_disk_gets_low() {
         type Trouble = fn(&mut Shard);
         let stalls: Trouble = |shard| shard.leader.backups.running.as_mut().unwrap().sent_at -= STALL_TIMEOUT;
-        let fills: Trouble =
-            |shard| (shard.space.shortage, shard.space.looked) = (crate::store::Shortage(1), runtime::now() + Duration::from_secs(3_600));
+        let fills: Trouble = |shard| {
+            (shard.space.shortage, shard.space.checked_at) = (crate::store::Shortage(1), runtime::now() + Duration::from_secs(3_600))
+        };
         let data = tempfile::tempdir().unwrap();
         let mut stepped = Stepped::start(data.path());
         for (trouble, code) in [(stalls, "timeout"), (fills, "storage-full")] {

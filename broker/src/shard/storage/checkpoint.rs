@@ -21,7 +21,7 @@ use crate::shard::command::Command;
 use crate::shard::waiting::Reason;
 use crate::shard::{Fault, Shard};
 
-/// How long a generation goes on that does not fill.
+/// The age at which a generation ends although it is not full.
 const GENERATION_AGE: Duration = Duration::from_secs(10);
 
 /// The part of a disk that a generation of few messages may take.
@@ -39,7 +39,7 @@ pub(in crate::shard) struct Checkpoints {
     delayed: usize,
     /// Journal bytes that few messages may fill.
     bytes_max: usize,
-    /// Journal bytes that the checkpoint which runs takes over.
+    /// Journal bytes that the running checkpoint covers.
     writing: usize,
     since: Instant,
     running: bool,
@@ -71,7 +71,7 @@ impl Checkpoints {
         }
     }
 
-    /// Has generations end earlier.
+    /// Sets the age at which a generation ends.
     #[cfg(test)]
     pub(in crate::shard) fn hurry(&mut self, age: Duration) {
         self.age = age;
@@ -129,7 +129,7 @@ impl Checkpoints {
 /// How long the lease of a receive waits for a commit that syncs it. A power loss in this time ends the lease.
 const DEFERRED_SYNC: Duration = Duration::from_millis(50);
 
-/// Syncs of the journal beside the turns.
+/// Background syncs of the journal.
 pub(in crate::shard) struct Syncs {
     last: Instant,
     /// Whether the timer's sync runs.
@@ -162,13 +162,13 @@ impl Shard {
         self.checkpoints.is_behind(is_little) && !self.space.is_low() && self.sessions.get(publish.requester.session).is_some()
     }
 
-    /// Has another thread write the journal's next segment, if it has no spare one.
+    /// Preallocates the journal's next segment on another thread, unless there is a spare one.
     pub(in crate::shard) fn prepare_spare_segment(&mut self) -> Result<(), Fault> {
         if !self.space.is_low()
             && let Some(job) = self.log.journal().and_then(Journal::wants_spare)
         {
             let back = self.parts.back.clone();
-            self.helper("spare segment", move || drop(back.send(Command::Spare(job.run()))))?;
+            self.spawn("spare segment", move || drop(back.send(Command::Spare(job.run()))))?;
         }
         Ok(())
     }
@@ -184,7 +184,7 @@ impl Shard {
 
     pub(in crate::shard) fn checkpoint_if_due(&mut self) -> Result<(), Fault> {
         self.checkpoints.delayed = self.state.unsaved_delayed();
-        // A checkpoint must include all that is written. If batches are under way, the next turn waits for them.
+        // A checkpoint must include all that is written. If batches are in flight, the next turn waits for them.
         if self.checkpoints.is_due() && self.leader.pipeline.is_empty() {
             self.begin_checkpoint()?;
         }
@@ -194,11 +194,11 @@ impl Shard {
     /// How long until the free space is checked, if somebody waits for space. Held publishes wait for a checkpoint, which may wait for
     /// space. Dead letters, delayed messages and the other nodes of a cluster wait for it, too.
     pub(in crate::shard) fn until_space_check(&self) -> Option<Duration> {
-        (self.leader.waiting.has(Reason::Checkpoint) || !self.has_room_for(Write::Publish)).then(|| self.space.until_look())
+        (self.leader.waiting.has(Reason::Checkpoint) || !self.has_room_for(Write::Publish)).then(|| self.space.until_check())
     }
 
     pub(in crate::shard) fn check_space_if_due(&mut self) -> Result<(), Fault> {
-        if self.space.begins_look(self.checkpoints.coming()) {
+        if self.space.begins_check(self.checkpoints.coming()) {
             let room = self.store.room()?;
             let is_stuck = self.checkpoints.checkpointer.waits_for_room();
             let own = if is_stuck { Shortage::of(Write::Move) } else { room.shortage(self.checkpoints.coming()) };
@@ -220,7 +220,7 @@ impl Shard {
     fn begin_checkpoint(&mut self) -> Result<(), Fault> {
         let applied = match &self.in_cluster {
             Some(in_cluster) => self.payloads.applied(in_cluster.link.applied())?,
-            None => self.log.journal().expect("a broker that runs alone has its journal").last(),
+            None => self.log.journal().expect("a single broker has its journal").last(),
         };
         let mut checkpoint = checkpoint_of(&mut self.state, &mut self.payloads.locations, applied);
         checkpoint.rows.extend(self.in_cluster.as_ref().map(|in_cluster| in_cluster.link.row()));
@@ -254,7 +254,7 @@ impl Shard {
         };
         self.syncs.runs |= syncer == Syncer::Timer;
         let back = self.parts.back.clone();
-        self.helper("journal sync", move || drop(back.send(Command::Synced(job.run(), checkpoint))))
+        self.spawn("journal sync", move || drop(back.send(Command::Synced(job.run(), checkpoint))))
     }
 
     pub(in crate::shard) fn synced(&mut self, synced: Synced, checkpoint: Option<Box<Checkpoint>>) {
@@ -286,12 +286,12 @@ impl Shard {
         match (self.log.journal(), &self.in_cluster) {
             (Some(journal), _) => journal.recycle_through(done.applied.index, &done.kept),
             (None, Some(in_cluster)) => in_cluster.link.checkpointed(done.applied.index, done.kept),
-            (None, None) => unreachable!("a broker that runs alone has its journal"),
+            (None, None) => unreachable!("a single broker has its journal"),
         }
         self.resume(Reason::Checkpoint)
     }
 
-    fn helper(&self, name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Fault> {
+    fn spawn(&self, name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Fault> {
         let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(work);
         spawned.map(drop).map_err(|source| Fault::Io { action: format!("starting the thread `{name}`"), source })
     }
@@ -348,7 +348,7 @@ mod tests {
         // The next generation is full before the last one is written.
         stepped.shard.checkpoints.running = true;
         stepped.shard.checkpoints.bytes = stepped.shard.checkpoints.full_at();
-        stepped.shard.space.looked = runtime::now();
+        stepped.shard.space.checked_at = runtime::now();
         stepped.publish(2, "orders", message());
         let settle = wire::Settle { lease_ids: vec![delivered.messages[0].lease_id.clone()], confirm: true, ..wire::Settle::default() };
         stepped.send(Command::Settle(CLIENT, Opcode::Ack, settle));
@@ -357,7 +357,7 @@ mod tests {
 
         // More is on its way to the store than any disk has room for.
         stepped.shard.checkpoints.writing = usize::MAX / 2;
-        stepped.shard.space.looked =
+        stepped.shard.space.checked_at =
             runtime::now().checked_sub(crate::shard::storage::free_space::INTERVAL).expect("the machine has run for a second");
         stepped.turn();
         assert!(!stepped.shard.leader.replies.is_empty(), "the next turn comes at once");

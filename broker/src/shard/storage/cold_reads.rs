@@ -1,4 +1,4 @@
-//! FETCH, PEEK and CONSUME answer with the messages that there are. If these are not in the system's file cache, the request waits until
+//! FETCH, PEEK and CONSUME answer with the messages that there are. If these are not in the page cache, the request waits until
 //! the prefetch has read them, so the shard does not wait for the disk.
 //!
 //! This file only estimates which messages a request gets. The shard reads the others by itself. Read on in `prefetch.rs`.

@@ -20,12 +20,12 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 /// It is also asked after so many bytes, because a fast disk takes its whole reserve in less than a second.
 const INTERVAL_BYTES: u64 = 4 << 20;
 
-/// The room as it was when it was last looked at.
+/// The room as it was at the last check.
 pub(in crate::shard) struct FreeSpace {
     pub(in crate::shard) room: Capacity,
     /// What had no room then, here or on a majority of the nodes.
     pub(in crate::shard) shortage: Shortage,
-    pub(in crate::shard) looked: Instant,
+    pub(in crate::shard) checked_at: Instant,
     /// Bytes that were on their way to the store then.
     coming: u64,
     /// Bytes that the journal has taken since.
@@ -35,10 +35,10 @@ pub(in crate::shard) struct FreeSpace {
 impl FreeSpace {
     /// What there is while `coming` bytes are on their way to the store.
     pub(in crate::shard) fn new(room: Capacity, coming: u64) -> FreeSpace {
-        FreeSpace { room, shortage: room.shortage(coming), looked: runtime::now(), coming, grown: 0 }
+        FreeSpace { room, shortage: room.shortage(coming), checked_at: runtime::now(), coming, grown: 0 }
     }
 
-    /// Whether publishes were refused at the last look.
+    /// Whether publishes were refused at the last check.
     pub(in crate::shard) fn is_low(&self) -> bool {
         self.shortage.stops(Write::Publish)
     }
@@ -48,21 +48,21 @@ impl FreeSpace {
         self.grown += bytes as u64;
     }
 
-    /// How long until the next look.
-    pub(super) fn until_look(&self) -> Duration {
-        INTERVAL.saturating_sub(runtime::since(self.looked))
+    /// How long until the next check.
+    pub(super) fn until_check(&self) -> Duration {
+        INTERVAL.saturating_sub(runtime::since(self.checked_at))
     }
 
-    /// Whether it is time for a look, while `coming` bytes are on their way to the store. If so, the next interval begins.
-    pub(super) fn begins_look(&mut self, coming: u64) -> bool {
-        let is_due = self.until_look().is_zero() || coming.abs_diff(self.coming) >= INTERVAL_BYTES;
+    /// Whether it is time for a check, while `coming` bytes are on their way to the store. If so, the next interval begins.
+    pub(super) fn begins_check(&mut self, coming: u64) -> bool {
+        let is_due = self.until_check().is_zero() || coming.abs_diff(self.coming) >= INTERVAL_BYTES;
         if is_due {
-            (self.looked, self.coming, self.grown) = (runtime::now(), coming, 0);
+            (self.checked_at, self.coming, self.grown) = (runtime::now(), coming, 0);
         }
         is_due
     }
 
-    /// Takes note of what there is now.
+    /// Records what there is now.
     pub(in crate::shard) fn note(&mut self, room: Capacity, shortage: Shortage) {
         let low = shortage.stops(Write::Publish);
         if low != self.is_low() {
@@ -76,7 +76,7 @@ impl Shard {
     /// Whether the disk has room for another write of this kind.
     pub(in crate::shard) fn has_room_for(&self, write: Write) -> bool {
         let FreeSpace { room, shortage, coming, grown, .. } = &self.space;
-        // What came after the last look takes room in the journal, and again in the store.
+        // What came after the last check takes room in the journal, and again in the store.
         let since = grown + (self.log.bytes() + self.leader.postponed.admitted_bytes) as u64;
         !shortage.stops(write) && room.takes(write, coming.saturating_add(2 * since))
     }

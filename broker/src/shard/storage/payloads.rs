@@ -26,7 +26,7 @@ pub(in crate::shard) struct Payloads {
     tail: Tail,
     journal: Reader<<DiskFiles as Files>::File>,
     store: MessageReader,
-    /// A simulation has no threads that run by themselves, and does without.
+    /// `None` in a simulation, which has no background threads.
     prefetch: Option<Prefetch>,
     are_scattered: bool,
     /// Damaged messages, until the next commit makes them dead letters.
@@ -42,7 +42,7 @@ pub(crate) struct Locations {
     frozen: FxHashMap<(QueueId, Space), Positions>,
 }
 
-/// The name of a numbering in the store.
+/// The store's name for a [`Space`].
 pub(super) fn store_space(space: Space) -> u8 {
     match space {
         Space::Live => MessageKey::LIVE,
@@ -100,7 +100,7 @@ impl Locations {
         self.get(at, number).is_some()
     }
 
-    /// Takes note of where new messages of a queue are; `first` follows the last one's number.
+    /// Records where new messages of a queue are; `first` follows the last one's number.
     pub(in crate::shard) fn add(&mut self, at: (QueueId, Space), first: u64, locations: impl Iterator<Item = Location>) {
         let positions = self.fresh.entry(at).or_default();
         if positions.locations.is_empty() {
@@ -173,7 +173,7 @@ impl Payloads {
     /// Whether a message can be read without waiting for the disk. If not, a [`Command::Prefetched`] comes for its queue.
     pub(in crate::shard) fn is_ready(&mut self, queue: QueueId, seq: Seq) -> bool {
         let at = (queue, Space::Live);
-        // The system still has what was written since the last checkpoint.
+        // The page cache still has what was written since the last checkpoint.
         self.locations.has(at, seq) || self.prefetch.as_mut().is_none_or(|prefetch| prefetch.is_ready(queue, seq))
     }
 
@@ -206,14 +206,14 @@ impl Payloads {
         self.prefetch.as_mut().expect("it has a thread").answer_to(back);
     }
 
-    /// Takes note of a [`Command::Prefetched`].
+    /// Records a [`Command::Prefetched`].
     pub(in crate::shard) fn prefetched(&mut self, queue: QueueId, done: Prefetched) {
         if let Some(prefetch) = &mut self.prefetch {
             prefetch.done(queue, done);
         }
     }
 
-    /// Takes note of a written batch; gives back a buffer for the next one, when there is one.
+    /// Records a written batch; gives back a buffer for the next one, when there is one.
     pub(in crate::shard) fn keep(&mut self, appended: Appended) -> Option<Vec<u8>> {
         self.tail.push(appended)
     }

@@ -1,4 +1,4 @@
-//! [`Prefetch`]: a thread that brings stored messages into the system's file cache, so that the shard does not wait for the disk to read them.
+//! [`Prefetch`]: a thread that brings stored messages into the page cache, so that the shard does not wait for the disk to read them.
 //!
 //! It hands over no bytes and finds no damage: the shard reads and checks each message itself (`payloads.rs`). So a prefetch that fails, or
 //! whose pages the system has dropped again, costs time and nothing else (docs/adr/0036).
@@ -170,20 +170,20 @@ impl Prefetch {
             Some(worker) => worker.ask(wanted).err(),
             None => Some(wanted),
         };
-        // If the system has no thread to give, the shard reads by itself.
+        // If no thread can be started, the shard reads by itself.
         for Request { queue, from, .. } in refused.into_iter().flatten() {
             let parts = vec![Part { seqs: from..from + WORD, bytes: 0, is_ahead: false }];
             drop(self.back.send(Command::Prefetched(queue, Prefetched { requests: 1, parts })));
         }
     }
 
-    /// Has a thread that has not started yet answer somebody else.
+    /// Redirects the answers of the thread. Call it before the thread starts.
     #[cfg(test)]
     pub(super) fn answer_to(&mut self, back: Sender<Command>) {
         self.back = back;
     }
 
-    /// Takes note of what the thread has read.
+    /// Records what the thread has read.
     pub(super) fn done(&mut self, queue: QueueId, Prefetched { requests, parts }: Prefetched) {
         self.open = self.open.saturating_sub(requests);
         if self.known.words.len().max(self.known.marks.len()).max(self.known.asked.len()) >= WORDS_MAX + self.open {

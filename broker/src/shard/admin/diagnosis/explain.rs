@@ -113,7 +113,7 @@ impl Admin<'_> {
                 Cursor::Done => break,
             };
             meter.count(std::mem::take(&mut search.bytes));
-            if meter.is_spent() {
+            if meter.should_yield() {
                 return Ok(Some(search));
             }
         }

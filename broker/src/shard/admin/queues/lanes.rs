@@ -122,7 +122,7 @@ impl Admin<'_> {
                 Some(name) => lanes.lanes.push(self.lane_on_wire(scope, name, &count)),
                 None => lanes.total -= 1,
             }
-            if meter.is_spent() {
+            if meter.should_yield() {
                 return Ok(Some(listing));
             }
         }

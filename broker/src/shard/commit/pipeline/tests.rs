@@ -46,7 +46,7 @@ impl Syncs {
 
 /// Has a shard take its disk for a slow one.
 fn slow_down(shard: &mut Shard) {
-    shard.leader.pipeline.usual = LONG;
+    shard.leader.pipeline.mean_commit = LONG;
     shard.leader.pipeline.is_slow = true;
 }
 
@@ -86,12 +86,12 @@ fn requests(frames: &[qwerq_proto::Frame]) -> Vec<Option<u32>> {
 fn a_quick_disk_takes_a_window_in_two_parts() {
     let mut pipeline = Pipeline::new(Commits::Automatic);
     (0..100).for_each(|_| pipeline.took(FAST / 2));
-    assert!(pipeline.is_time(FAST / 4, HALF_WINDOW, Duration::ZERO));
-    assert!(!pipeline.is_time(FAST / 4, HALF_WINDOW - 1, Duration::ZERO));
-    assert!(!pipeline.is_time(FAST / 100, HALF_WINDOW, Duration::ZERO), "another commit would take much longer than the work");
-    assert!(!pipeline.is_time(FAST / 4, HALF_WINDOW, FAST), "a batch interval keeps the batch whole");
-    pipeline.has_left_some = true;
-    assert!(!pipeline.is_time(FAST, 100 * HALF_WINDOW, Duration::ZERO), "the second part has all the rest");
+    assert!(pipeline.ends_batch(FAST / 4, HALF_WINDOW, Duration::ZERO));
+    assert!(!pipeline.ends_batch(FAST / 4, HALF_WINDOW - 1, Duration::ZERO));
+    assert!(!pipeline.ends_batch(FAST / 100, HALF_WINDOW, Duration::ZERO), "another commit would take much longer than the work");
+    assert!(!pipeline.ends_batch(FAST / 4, HALF_WINDOW, FAST), "a batch interval keeps the batch whole");
+    pipeline.was_cut_short = true;
+    assert!(!pipeline.ends_batch(FAST, 100 * HALF_WINDOW, Duration::ZERO), "the second part has all the rest");
 }
 
 #[tokio::test]
@@ -201,7 +201,7 @@ async fn a_fast_disk_syncs_a_small_batch_in_its_turn_and_a_large_one_beside_the_
     let mut stepped = start(data.path()).await;
     let mut syncs = Syncs::of(&mut stepped.shard);
     let turn = |stepped: &mut Stepped, number, payload: &str| {
-        (stepped.shard.leader.pipeline.usual, stepped.shard.leader.pipeline.is_slow) = (Duration::ZERO, false);
+        (stepped.shard.leader.pipeline.mean_commit, stepped.shard.leader.pipeline.is_slow) = (Duration::ZERO, false);
         stepped.publish(number, "orders", item(payload));
         stepped.turn();
     };
@@ -209,7 +209,7 @@ async fn a_fast_disk_syncs_a_small_batch_in_its_turn_and_a_large_one_beside_the_
     assert_eq!(requests(&heard(&stepped).await), [Some(1)]);
     turn(&mut stepped, 2, &"large".repeat(100_000));
     turn(&mut stepped, 3, "small");
-    assert!(stepped.is_silent() && stepped.shard.leader.pipeline.under_way.len() == 2);
+    assert!(stepped.is_silent() && stepped.shard.leader.pipeline.in_flight.len() == 2);
     syncs.run(0);
     syncs.run(0);
     stepped.turn();
@@ -262,7 +262,7 @@ async fn nacks_and_due_messages_are_written_beside_other_batches_and_count_once(
     for _ in 0..3 {
         stepped.turn();
     }
-    assert!(stepped.is_silent() && stepped.shard.leader.pipeline.under_way.len() == 2);
+    assert!(stepped.is_silent() && stepped.shard.leader.pipeline.in_flight.len() == 2);
     assert_ne!(stepped.shard.next_timeout(), crate::shard::Timeout::Idle(Some(Duration::ZERO)), "the shard rests meanwhile");
     syncs.run(0);
     syncs.run(0);
@@ -302,7 +302,7 @@ struct Known {
 
 #[tokio::test]
 async fn what_was_said_is_true_after_a_crash_at_any_moment() {
-    let mut under_way = 0;
+    let mut in_flight = 0;
     for seed in 0..10 {
         let data = tempfile::tempdir().expect("a folder");
         let (mut rng, disk) = (Rng::new(seed), SimFiles::new(seed));
@@ -314,12 +314,12 @@ async fn what_was_said_is_true_after_a_crash_at_any_moment() {
             let how = if rng.percent(20) { Failure::Sync } else { Failure::Crash };
             disk.arm(rng.next() % 60, how);
             work(&mut stepped, &mut rng, &mut known, life).await;
-            under_way += stepped.shard.leader.pipeline.under_way.len();
+            in_flight += stepped.shard.leader.pipeline.in_flight.len();
             drop(stepped);
             disk.power_loss();
         }
     }
-    assert!(under_way > 0, "no crash came while batches were under way");
+    assert!(in_flight > 0, "no crash came while batches were under way");
 }
 
 /// Publishes and consumes until the disk fails.

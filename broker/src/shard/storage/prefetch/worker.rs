@@ -17,7 +17,7 @@ use crate::store::{MessageKey, StoreReader};
 /// How long the thread reads for one queue before it answers.
 const TURN_TIME: Duration = Duration::from_millis(10);
 
-/// The thread, and the way to it. `None`: it is being dropped.
+/// The thread and its channel. `None`: it is being dropped.
 pub(super) struct Worker(Option<(Sender<Vec<Request>>, JoinHandle<()>)>);
 
 impl Worker {
@@ -39,7 +39,7 @@ impl Drop for Worker {
     fn drop(&mut self) {
         if let Some((requests, thread)) = self.0.take() {
             drop(requests);
-            // A thread that panicked has said so.
+            // A panic of the thread is already in the log.
             let _ = thread.join();
         }
     }

@@ -21,24 +21,24 @@ const CHEAP_IN_A_ROW: u32 = 256;
 /// Whether a message matches, and the steps that this took.
 type Outcome = (Result<bool, Excerpt>, u64);
 
-type Job = Box<dyn FnOnce() + Send>;
+type Task = Box<dyn FnOnce() + Send>;
 
 /// The thread, which starts with the first costly filter.
 #[derive(Default)]
-pub(super) struct Aside {
-    jobs: Option<Sender<Job>>,
+pub(super) struct Worker {
+    tasks: Option<Sender<Task>>,
 }
 
 /// Where one filter runs.
 #[derive(Debug, Default)]
 pub(super) struct Cost {
-    /// How many more evaluations run aside.
+    /// How many more evaluations run on the thread.
     left: u32,
     /// The message that the thread has got.
     asked: Option<(Seq, Arc<OnceLock<Outcome>>)>,
 }
 
-impl Aside {
+impl Worker {
     /// As [`Matcher::matches`]. `None`: the thread judges the message, and sends [`Command::Judged`] to `back`. Ask again then.
     pub(super) fn matches(
         &mut self,
@@ -55,15 +55,15 @@ impl Aside {
                 return None;
             }
             None if cost.left > 0
-                && let Some(jobs) = self.jobs() =>
+                && let Some(tasks) = self.tasks() =>
             {
                 let (matcher, stored, back, outcome) = (matcher.clone(), stored.to_vec(), back.clone(), Arc::new(OnceLock::new()));
                 cost.asked = Some((seq, Arc::clone(&outcome)));
-                let job = move || {
+                let task = move || {
                     outcome.get_or_init(|| matcher.matches_counting(&stored, now_ms));
                     drop(back.send(Command::Judged(queue)));
                 };
-                jobs.send(Box::new(job)).expect("the thread lives as long as its sender");
+                tasks.send(Box::new(task)).expect("the thread lives as long as its sender");
                 return None;
             }
             None => matcher.matches_counting(stored, now_ms),
@@ -72,13 +72,13 @@ impl Aside {
         Some(matches)
     }
 
-    /// `None`: the system has no thread to give.
-    fn jobs(&mut self) -> Option<&Sender<Job>> {
-        if self.jobs.is_none() {
-            let (jobs, inbox) = channel::<Job>();
-            let thread = std::thread::Builder::new().name("filters".to_owned()).spawn(move || inbox.into_iter().for_each(|job| job()));
-            self.jobs = thread.ok().map(|_| jobs);
+    /// `None`: no thread can be started.
+    fn tasks(&mut self) -> Option<&Sender<Task>> {
+        if self.tasks.is_none() {
+            let (tasks, inbox) = channel::<Task>();
+            let thread = std::thread::Builder::new().name("filters".to_owned()).spawn(move || inbox.into_iter().for_each(|task| task()));
+            self.tasks = thread.ok().map(|_| tasks);
         }
-        self.jobs.as_ref()
+        self.tasks.as_ref()
     }
 }
