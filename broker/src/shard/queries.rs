@@ -4,11 +4,10 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use qwerq_core::LeaseId;
 use qwerq_proto::wire;
 use tokio::sync::oneshot;
 
-use super::connections::reply::lease_id;
 use super::{Command, Fault, Shard};
 use crate::metrics::QueueStats;
 use crate::policies::QueueView;
@@ -86,8 +85,8 @@ impl Shard {
     }
 
     /// The name of the queue of a lease. `None`: the lease is stale.
-    pub(crate) fn leased_from(&self, lease: &Bytes) -> Option<Arc<str>> {
-        let queue = self.leader.dispatch.queue_of(lease_id(lease).ok()?)?;
+    pub(crate) fn leased_from(&self, lease: &[u8]) -> Option<Arc<str>> {
+        let queue = self.leader.dispatch.queue_of(LeaseId::from_bytes(lease)?)?;
         self.state.queue(queue).map(|queue| Arc::clone(&queue.name))
     }
 }
