@@ -7,6 +7,7 @@ use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{ErrorCode, excerpt, name, wire};
 
 use super::clock::Clock;
+use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 
 /// A queue by name, or the error that its requester gets.
 pub(super) fn queue_of<'a>(state: &'a State, name: &str) -> Result<&'a Queue, wire::Error> {
@@ -41,6 +42,23 @@ pub(super) fn start_of(queue: &Queue, clock: &Clock, start: Option<&wire::StartA
         Some(At::Offset(offset)) => offset.min(queue.next_seq()),
         Some(At::TimeMs(time)) => queue.messages().first_since(clock.since(time)).unwrap_or(queue.next_seq()),
     }
+}
+
+/// The positions of the stored messages from `from` on.
+pub(super) fn stored_from(queue: &Queue, from: Seq) -> impl Iterator<Item = Seq> {
+    std::iter::successors(queue.messages().next_at(from), |seq| queue.messages().next_at(seq + 1))
+}
+
+/// The positions and sizes of the messages that a PEEK without a filter shows. It shows the first one whatever its size.
+pub(super) fn peeked<'a>(queue: &'a Queue, clock: &Clock, peek: &wire::Peek) -> impl Iterator<Item = (Seq, usize)> + use<'a> {
+    let from = peek.start_at.as_ref().map_or(peek.from_seq, |start| start_of(queue, clock, Some(start)));
+    let seqs = stored_from(queue, from).take((peek.max as usize).clamp(1, LISTED_MAX));
+    let mut bytes = 0;
+    seqs.map(|seq| (seq, queue.messages().get(seq).map_or(0, |facts| facts.size as usize))).take_while(move |(_, size)| {
+        let is_first = bytes == 0;
+        bytes += (*size).max(1);
+        is_first || bytes <= LISTED_BYTES_MAX
+    })
 }
 
 /// Checks the name of a queue that a client is about to create.

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use qwerq_proto::wire;
 use tokio::sync::oneshot;
 
-use crate::limits::{ALLOWANCE_BYTES, ANSWER_BYTES_MAX, LISTED_BYTES_MAX, LISTED_MAX};
+use crate::limits::{ALLOWANCE_BYTES, ANSWER_BYTES_MAX};
 use crate::runtime;
 use crate::session::{Operation, Requester};
 
 use super::reply::Reply;
 use crate::shard::jobs::budget::Meter;
 use crate::shard::jobs::{Job, Rest};
-use crate::shard::lookup::start_of;
+use crate::shard::lookup::peeked;
 use crate::shard::{Fault, Shard};
 
 /// Bytes of such answers after which a turn makes no more.
@@ -142,18 +142,6 @@ impl Shard {
     /// Bytes of the messages that a PEEK shows, without reading them.
     fn peeked_bytes(&self, peek: &wire::Peek) -> u64 {
         let Some(queue) = self.state.queue_named(&peek.queue) else { return 0 };
-        let messages = queue.messages();
-        let mut next = messages.next_at(peek.start_at.as_ref().map_or(peek.from_seq, |start| start_of(queue, &self.clock, Some(start))));
-        let mut bytes = 0;
-        for _ in 0..(peek.max as usize).clamp(1, LISTED_MAX) {
-            let Some(seq) = next else { break };
-            let size = messages.get(seq).map_or(0, |facts| u64::from(facts.size));
-            if bytes > 0 && bytes + size > LISTED_BYTES_MAX as u64 {
-                break;
-            }
-            bytes += size;
-            next = messages.next_at(seq + 1);
-        }
-        bytes
+        peeked(queue, &self.clock, peek).map(|(_, size)| size as u64).sum()
     }
 }

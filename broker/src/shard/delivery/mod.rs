@@ -22,11 +22,11 @@ use qwerq_core::{Delivery, Millis, QueueId, Seq, SubscriptionKey};
 use qwerq_proto::{LEASE_ID_BYTES, MAX_FRAME_BYTES, Opcode, encode_payload_frame, wire};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::limits::{ALLOWANCE_BYTES, DELIVER_BYTES, LISTED_BYTES_MAX, LISTED_MAX};
+use crate::limits::{ALLOWANCE_BYTES, DELIVER_BYTES};
 use crate::session::Requester;
 
 use super::connections::reply;
-use super::lookup::{queue_of, start_of};
+use super::lookup::{peeked, queue_of};
 use super::{Fault, Shard};
 
 /// Messages that one turn delivers at most.
@@ -225,20 +225,7 @@ impl Shard {
 
     pub(super) fn peek(&mut self, requester: Requester, peek: &wire::Peek) -> Result<(), Fault> {
         let (id, seqs) = match queue_of(&self.state, &peek.queue) {
-            Ok(queue) => {
-                let messages = queue.messages();
-                let from = peek.start_at.as_ref().map_or(peek.from_seq, |start| start_of(queue, &self.clock, Some(start)));
-                let first = messages.next_at(from);
-                let seqs = std::iter::successors(first, |seq| messages.next_at(seq + 1)).take((peek.max as usize).clamp(1, LISTED_MAX));
-                let mut bytes = 0;
-                // The first one is shown whatever its size.
-                let fits = |seq: &Seq| {
-                    let is_first = bytes == 0;
-                    bytes += messages.get(*seq).map_or(0, |facts| facts.size as usize).max(1);
-                    is_first || bytes <= LISTED_BYTES_MAX
-                };
-                (queue.id, seqs.take_while(fits).collect::<Vec<_>>())
-            }
+            Ok(queue) => (queue.id, peeked(queue, &self.clock, peek).map(|(seq, _)| seq).collect::<Vec<_>>()),
             Err(error) => {
                 self.leader.replies.push(reply::error(requester, &error));
                 return Ok(());

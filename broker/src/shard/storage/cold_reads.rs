@@ -3,14 +3,13 @@
 //!
 //! This file only estimates which messages a request gets. The shard reads the others by itself. Read on in `prefetch.rs`.
 
-use qwerq_core::{Queue, QueueId, Seq};
+use qwerq_core::QueueId;
 use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::wire::Role;
 
-use crate::limits::LISTED_MAX;
 use crate::session::Operation;
 use crate::shard::delivery::consume::bounds;
-use crate::shard::lookup::start_of;
+use crate::shard::lookup::{peeked, start_of, stored_from};
 use crate::shard::{Command, Shard};
 
 /// Messages that a request waits for at most.
@@ -27,8 +26,7 @@ impl Shard {
             Command::LargeReply(_, operation, _) => {
                 let Operation::Peek(peek) = &**operation else { return None };
                 let queue = self.state.queue_named(&peek.queue)?;
-                let from = peek.start_at.as_ref().map_or(peek.from_seq, |start| start_of(queue, &self.clock, Some(start)));
-                let seqs = stored_from(queue, from).take((peek.max as usize).clamp(1, LISTED_MAX));
+                let seqs = peeked(queue, &self.clock, peek).map(|(seq, _)| seq);
                 return (!self.payloads.are_ready(queue, seqs)).then_some(queue.id);
             }
             _ => return None,
@@ -44,8 +42,4 @@ impl Shard {
         };
         (!are_ready).then_some(queue.id)
     }
-}
-
-fn stored_from(queue: &Queue, from: Seq) -> impl Iterator<Item = Seq> {
-    std::iter::successors(queue.messages().next_at(from), |seq| queue.messages().next_at(seq + 1))
 }
