@@ -119,7 +119,7 @@ impl Shard {
             read += 1;
             self.activities.of(reading.queue).delivered += 1;
             let put = |frame: &mut Vec<u8>, stored: &[u8]| put_reading(frame, &reading, stored);
-            read_bytes += self.put_message(now, reading.subscription, (reading.queue, reading.seq), None, put)?;
+            read_bytes += self.put_message(now, reading.subscription, reading.queue, reading.seq, None, put)?;
         }
         self.parts.metrics.consumed.add((delivered + read) as u64);
         let order = std::mem::take(&mut self.leader.frames.order);
@@ -165,7 +165,7 @@ impl Shard {
             return Ok(0);
         }
         let put = |frame: &mut Vec<u8>, stored: &[u8]| put_delivered(frame, DELIVER_MESSAGES, delivery, stored);
-        self.put_message(now, delivery.subscription, (delivery.queue, delivery.seq), Some(delivery.lease_id.counter), put)
+        self.put_message(now, delivery.subscription, delivery.queue, delivery.seq, Some(delivery.lease_id.counter), put)
     }
 
     /// Adds a message to a subscription's frame, and sends the frame when it is large. Returns the message's bytes.
@@ -173,7 +173,8 @@ impl Shard {
         &mut self,
         now: Millis,
         key: SubscriptionKey,
-        (queue, seq): (QueueId, Seq),
+        queue: QueueId,
+        seq: Seq,
         lease: Option<u64>,
         put: impl FnOnce(&mut Vec<u8>, &[u8]),
     ) -> Result<usize, Fault> {

@@ -104,11 +104,10 @@ impl Shard {
                 if !payloads.is_ready(key.queue, seq) {
                     return Verdict::NotReady;
                 }
-                // A group's filter may not use `now`.
                 let judge = |stored: &[u8]| {
                     (
                         stored.len(),
-                        self.leader.filters.worker.matches(&self.parts.back, (matcher, &mut compiled.cost), (key.queue, seq), stored, 0),
+                        self.leader.filters.worker.matches(&self.parts.back, matcher, &mut compiled.cost, key.queue, seq, stored),
                     )
                 };
                 match payloads.with(key.queue, seq, judge) {

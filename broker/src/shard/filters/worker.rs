@@ -43,11 +43,14 @@ impl Worker {
     pub(super) fn matches(
         &mut self,
         back: &Sender<Command>,
-        (matcher, cost): (&Matcher, &mut Cost),
-        (queue, seq): (QueueId, Seq),
+        matcher: &Matcher,
+        cost: &mut Cost,
+        queue: QueueId,
+        seq: Seq,
         stored: &[u8],
-        now_ms: u64,
     ) -> Option<Result<bool, Excerpt>> {
+        // A group's filter may not use `now`.
+        let now_ms = 0;
         let (matches, steps) = match cost.asked.take().filter(|(asked, _)| *asked == seq) {
             Some((_, outcome)) if outcome.get().is_some() => outcome.get()?.clone(),
             Some(asked) => {

@@ -16,7 +16,7 @@ use crate::session::local::MoveStep;
 use crate::session::{Action, Requester};
 use crate::token::Right;
 
-use super::redrive::{Admitted, RULES_TIME, header};
+use super::redrive::{Admitted, RULES_TIME, Transfer, header};
 use crate::shard::Fault;
 use crate::shard::admin::Admin;
 use crate::shard::admin::access::audit::value;
@@ -61,7 +61,7 @@ impl Admin<'_> {
             }
             let decode = |stored: &[u8]| wire::Delivered::decode(stored).expect("what is stored was encoded by us");
             let Some(message) = self.read_message((from, Space::Live), seq, decode)? else { continue };
-            match self.admit_moving(requester, (from, seq), &message, &step.to)? {
+            match self.admit_moving(requester, from, seq, &message, &step.to)? {
                 Ok((to, (only, message))) => {
                     let (seqs, messages) = by_destination.entry((to, only)).or_default();
                     seqs.push(seq);
@@ -94,7 +94,8 @@ impl Admin<'_> {
     fn admit_moving(
         &mut self,
         requester: Requester,
-        at: (QueueId, Seq),
+        from: QueueId,
+        seq: Seq,
         message: &wire::Delivered,
         given: &str,
     ) -> Result<Result<(QueueId, Admitted), wire::Error>, Fault> {
@@ -111,9 +112,10 @@ impl Admin<'_> {
             Err(error) => return Ok(Err(error)),
         };
         // A source that was created again has no group yet, and keeps the message for its first one.
-        let anew = source != Some(&self.found(to).name) || self.found(to).groups().is_empty();
-        let contract = contract_queue(self.found(at.0), message).map(str::to_owned);
-        Ok(self.admit_unchanged(at, (message, contract.as_deref()), to, anew)?.map(|(only, mut message)| {
+        let for_all_groups = source != Some(&self.found(to).name) || self.found(to).groups().is_empty();
+        let contract = contract_queue(self.found(from), message).map(str::to_owned);
+        let transfer = Transfer { message, to, contract: contract.as_deref(), for_all_groups };
+        Ok(self.admit_unchanged(from, seq, transfer)?.map(|(only, mut message)| {
             message.head.properties = arriving_in(self.found(to), message.head.properties, self.clock().now());
             (to, (only, message))
         }))

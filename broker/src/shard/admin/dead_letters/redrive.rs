@@ -47,12 +47,23 @@ pub(in crate::shard::admin) const RULES_TIME: Duration = Duration::from_millis(1
 /// The group that alone gets a message, if there is one, and the message.
 pub(in crate::shard::admin) type Admitted = (Option<GroupId>, MovedMessage);
 
+/// A message that is to move into a queue.
+#[derive(Clone, Copy)]
+pub(super) struct Transfer<'a> {
+    pub(super) message: &'a wire::Delivered,
+    pub(super) to: QueueId,
+    /// If `to` has no contract, the message keeps its version of the contract of this queue.
+    pub(super) contract: Option<&'a str>,
+    /// `false`: only the group that gave it up gets it.
+    pub(super) for_all_groups: bool,
+}
+
 /// Dead letters that were chosen, and where to go on.
 struct Chosen {
     queue: QueueId,
     /// What makes a position of a `seq` in that queue. `end`, `next` and `next_page` are positions.
     base: Seq,
-    /// Where the pass ends.
+    /// Where the redrive or purge ends.
     end: Seq,
     dead_letters: Vec<(Seq, Properties, wire::Delivered)>,
     /// None when the request has as many as it wants.
@@ -140,7 +151,7 @@ impl Admin<'_> {
 
     pub(in crate::shard) fn dead_letters_purge(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<(), Fault> {
         self.commit()?;
-        let reply = match self.choose_in_pass(requester, wanted)? {
+        let reply = match self.choose_from_cursor(requester, wanted)? {
             Ok(Chosen { queue, dead_letters, next, searched, .. }) => {
                 let messages = dead_letters.len() as u64;
                 if !dead_letters.is_empty() {
@@ -198,7 +209,7 @@ impl Admin<'_> {
         let wanted = redrive.letters.clone().unwrap_or_default();
         // A redrive in steps may take hours and many connections, so its client keeps its end.
         let end_seq = redrive.end_seq;
-        let (end, pass) = end_seq.map_or_else(|| self.resume_pass(requester, &wanted), |end| (end, None));
+        let (end, cursor) = end_seq.map_or_else(|| self.take_cursor(requester, &wanted), |end| (end, None));
         let chosen = match (
             check_payload(redrive, &wanted)
                 .and_then(|()| self.redrive_target(if redrive.to.is_empty() { source_name(&wanted.queue) } else { &redrive.to })),
@@ -212,7 +223,7 @@ impl Admin<'_> {
             Ok((to, chosen)) => {
                 let end = chosen.end;
                 let outcome = self.redrive_all(redrive, to, chosen)?;
-                self.pause_pass(pass, outcome.next_seq, end);
+                self.save_cursor(cursor, outcome.next_seq, end);
                 reply::frame(requester, Opcode::Redriven, &wire::Redriven { end_seq: end_seq.map(|_| end), ..outcome })
             }
             Err(error) => reply::error(requester, &error),
@@ -264,7 +275,7 @@ impl Admin<'_> {
         let mut outcome = wire::Redriven { next_seq: chosen.next, searched: chosen.searched, ..wire::Redriven::default() };
         let began = self.evaluates_arrivals(to).then(runtime::now);
         let mut by_group: BTreeMap<Option<GroupId>, (Vec<Seq>, Vec<MovedMessage>)> = BTreeMap::new();
-        let anew = redrive.all_groups || !redrive.to.is_empty();
+        let for_all_groups = redrive.all_groups || !redrive.to.is_empty();
         for (seq, properties, mut dead_letter) in chosen.dead_letters {
             if outcome.redriven + outcome.refused > 0 && began.is_some_and(|began| runtime::since(began) >= RULES_TIME) {
                 outcome.next_seq = Some(chosen.base + seq);
@@ -275,9 +286,13 @@ impl Admin<'_> {
                     // No version of the contract has accepted the new payload, and the attachment may describe the old one.
                     (dead_letter.payload, dead_letter.schema_version) = (payload.clone(), 0);
                     // Rounded up, as for a publish.
-                    self.admit_dead_letter(to, (&dead_letter, &[], None), properties, (anew, self.clock().wall() + 1))
+                    let now_ms = self.clock().wall() + 1;
+                    self.admit_dead_letter(Transfer { message: &dead_letter, to, contract: None, for_all_groups }, &[], properties, now_ms)
                 }
-                None => self.admit_unchanged((chosen.queue, seq), (&dead_letter, header(&dead_letter, CONTRACT_QUEUE)), to, anew)?,
+                None => {
+                    let contract = header(&dead_letter, CONTRACT_QUEUE);
+                    self.admit_unchanged(chosen.queue, seq, Transfer { message: &dead_letter, to, contract, for_all_groups })?
+                }
             };
             match admitted {
                 Ok((only, message)) => {
@@ -314,15 +329,14 @@ impl Admin<'_> {
         Ok(outcome)
     }
 
-    /// Admits the stored message at a position to the queue `to`, with its payload and its attachment. If `to` has no contract, the message
-    /// keeps its version of that of the queue `contract`.
-    pub(in crate::shard::admin) fn admit_unchanged(
+    /// Admits the stored message at a position, with its payload and its attachment.
+    pub(super) fn admit_unchanged(
         &mut self,
-        (from, seq): (QueueId, Seq),
-        (message, contract): (&wire::Delivered, Option<&str>),
-        to: QueueId,
-        anew: bool,
+        from: QueueId,
+        seq: Seq,
+        transfer: Transfer<'_>,
     ) -> Result<Result<Admitted, wire::Error>, Fault> {
+        let message = transfer.message;
         let damaged = || ErrorCode::InvalidArgument.with("the disk has damaged this message: redrive it with the payload that it had");
         let facts = self.state().queue(from).and_then(|queue| queue.messages().get(seq)).expect("the caller has just read it");
         let known = message.payload.len() + message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
@@ -334,7 +348,7 @@ impl Admin<'_> {
             _ => Some(Vec::new()),
         };
         let Some(attachment) = attachment else { return Ok(Err(damaged())) };
-        let admitted = self.admit_dead_letter(to, (message, &attachment, contract), facts.properties, (anew, message.published_at_ms + 1));
+        let admitted = self.admit_dead_letter(transfer, &attachment, facts.properties, message.published_at_ms + 1);
         Ok(admitted.map_err(|error| match error.known_code() {
             Some(ErrorCode::SchemaViolation) if message.schema_version == 0 => {
                 let advice = "it was stored without a contract, so consume it and publish it again";
@@ -344,16 +358,17 @@ impl Admin<'_> {
         }))
     }
 
-    /// Admits a dead letter with its attachment to the queue `to`. `now_ms` is the `now` of value rules.
+    /// Admits a dead letter with its attachment. `now_ms` is the `now` of value rules.
     fn admit_dead_letter(
         &mut self,
-        to: QueueId,
-        (dead_letter, attachment, contract): (&wire::Delivered, &[u8], Option<&str>),
+        transfer: Transfer<'_>,
+        attachment: &[u8],
         properties: Properties,
-        (anew, now_ms): (bool, u64),
+        now_ms: u64,
     ) -> Result<Admitted, wire::Error> {
+        let Transfer { message: dead_letter, to, contract, for_all_groups } = transfer;
         let queue = self.state().queue(to).expect("just looked up");
-        let group = header(dead_letter, GROUP).filter(|_| !anew);
+        let group = header(dead_letter, GROUP).filter(|_| !for_all_groups);
         let only = group
             .map(|group| group_of(self.state(), &queue.name, group).map(|(_, id)| id))
             .transpose()
@@ -416,24 +431,24 @@ impl Admin<'_> {
     }
 
     /// Chooses for a purge, among the dead letters that were there when it began.
-    fn choose_in_pass(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<Result<Chosen, wire::Error>, Fault> {
-        let (end, pass) = self.resume_pass(requester, wanted);
+    fn choose_from_cursor(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Result<Result<Chosen, wire::Error>, Fault> {
+        let (end, cursor) = self.take_cursor(requester, wanted);
         let chosen = self.choose(wanted, end)?;
         if let Ok(chosen) = &chosen {
-            self.pause_pass(pass, chosen.next, chosen.end);
+            self.save_cursor(cursor, chosen.next, chosen.end);
         }
         Ok(chosen)
     }
 
-    /// Where the pass of a request ends, and the request. A queue without dead letters has no pass.
-    fn resume_pass(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> (Seq, Option<Continuation>) {
+    /// The end that the first request has fixed, and the cursor of this one. A queue without dead letters has no cursor.
+    fn take_cursor(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> (Seq, Option<Continuation>) {
         let Some((dlq, _)) = self.holder(&wanted.queue, 0) else { return (0, None) };
         let request = Continuation { session: requester.session, dlq: dlq.id, from_seq: wanted.from_seq };
         (self.own_mut().redrive_cursors.resume(request).unwrap_or(Seq::MAX), Some(request))
     }
 
-    /// Remembers the end of a pass if a request from `next` on is to follow.
-    fn pause_pass(&mut self, request: Option<Continuation>, next: Option<Seq>, end: Seq) {
+    /// Remembers the end if a request from `next` on is to follow.
+    fn save_cursor(&mut self, request: Option<Continuation>, next: Option<Seq>, end: Seq) {
         if let Some((request, from_seq)) = request.zip(next) {
             self.own_mut().redrive_cursors.pause(Continuation { from_seq, ..request }, end);
         }
@@ -458,7 +473,7 @@ impl Admin<'_> {
             Ok(begun) => begun,
             Err(error) => return Ok(Err(error)),
         };
-        // A pass that comes from the named queue gets a new end here.
+        // A scan that comes from the named queue gets a new end here.
         let end = dlq.map_or(0, Queue::next_seq).min(end.checked_sub(base).unwrap_or(Seq::MAX));
         let is_shared = dlq.is_some_and(|dlq| !dlq.is_dlq());
         let mut next = dlq.and_then(|dlq| dlq.messages().next_at(wanted.from_seq - base)).filter(|seq| *seq < end);

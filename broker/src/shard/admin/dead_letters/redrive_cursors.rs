@@ -1,4 +1,4 @@
-//! Where each redrive or purge of dead letters ends. Such a pass takes many requests, and a consumer may reject the redriven messages
+//! Where each redrive or purge of dead letters ends. Such a scan takes many requests, and a consumer may reject the redriven messages
 //! meanwhile. So the broker remembers the end that the dead letter queue had at the first request, and clients need not.
 //!
 //! It knows no messages. Read on in `redrive.rs`.
@@ -7,10 +7,10 @@ use std::collections::VecDeque;
 
 use qwerq_core::{QueueId, Seq, SessionId};
 
-/// Passes that are remembered. A client may abandon its pass, so the oldest is forgotten beyond this.
-const PASSES_MAX: usize = 1_024;
+/// Scans that are remembered. A client may abandon its scan, so the oldest is forgotten beyond this.
+const SCANS_MAX: usize = 1_024;
 
-/// Identifies the next request of a pass.
+/// Identifies the next request of a scan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::shard::admin) struct Continuation {
     pub(in crate::shard::admin) session: SessionId,
@@ -18,20 +18,20 @@ pub(in crate::shard::admin) struct Continuation {
     pub(in crate::shard::admin) from_seq: Seq,
 }
 
-/// The unfinished passes with their ends, the oldest first.
+/// The unfinished scans with their ends, the oldest first.
 #[derive(Debug, Default)]
 pub(in crate::shard::admin) struct RedriveCursors(VecDeque<(Continuation, Seq)>);
 
 impl RedriveCursors {
-    /// Takes the end of the pass that a request continues. `None`: the request begins a pass.
+    /// Takes the end of the scan that a request continues. `None`: the request begins a scan.
     pub(in crate::shard::admin) fn resume(&mut self, request: Continuation) -> Option<Seq> {
         let at = self.0.iter().rposition(|(expected, _)| *expected == request)?;
         self.0.remove(at).map(|(_, end)| end)
     }
 
-    /// Remembers the end of a pass until its next request.
+    /// Remembers the end of a scan until its next request.
     pub(in crate::shard::admin) fn pause(&mut self, next: Continuation, end: Seq) {
-        if self.0.len() == PASSES_MAX {
+        if self.0.len() == SCANS_MAX {
             self.0.pop_front();
         }
         self.0.push_back((next, end));

@@ -47,15 +47,20 @@ impl LaneLists {
 pub(in crate::shard) struct LaneListJob {
     ticket: Arc<()>,
     requester: Requester,
-    queue: QueueId,
-    /// `None`: all groups.
-    group: Option<GroupId>,
+    scope: Scope,
     limit: usize,
     stage: Stage,
 }
 
+#[derive(Clone, Copy)]
+struct Scope {
+    queue: QueueId,
+    /// `None`: all groups.
+    group: Option<GroupId>,
+}
+
 enum Stage {
-    Waiting,
+    Queued,
     Counting(Box<LaneCensus>),
     /// These lanes need their names, and then go into the reply.
     Naming(std::vec::IntoIter<LaneCount>, wire::Lanes),
@@ -103,7 +108,7 @@ impl Admin<'_> {
         }
         tickets.push_back(Arc::downgrade(&ticket));
         let limit = if request.limit == 0 { LISTED_DEFAULT } else { LISTED_MAX.min(request.limit as usize) };
-        Ok(LaneListJob { ticket, requester, queue, group, limit, stage: Stage::Waiting })
+        Ok(LaneListJob { ticket, requester, scope: Scope { queue, group }, limit, stage: Stage::Queued })
     }
 
     /// One step of the job. It replies when the list is complete.
@@ -115,7 +120,7 @@ impl Admin<'_> {
             self.reply(reply::error(listing.requester, &error));
             return Ok(None);
         }
-        let (requester, scope) = (listing.requester, (listing.queue, listing.group));
+        let (requester, scope) = (listing.requester, listing.scope);
         let Stage::Naming(counts, lanes) = &mut listing.stage else { return Ok(Some(listing)) };
         for count in counts {
             match self.name_of_lane(scope, &count, meter)? {
@@ -131,7 +136,7 @@ impl Admin<'_> {
     }
 
     /// The queue and the group of a request, which may have been deleted since its last step.
-    fn listed_scope(&self, (queue, group): (QueueId, Option<GroupId>)) -> Result<(&Queue, Option<&Group>), wire::Error> {
+    fn listed_scope(&self, Scope { queue, group }: Scope) -> Result<(&Queue, Option<&Group>), wire::Error> {
         let gone = |code: ErrorCode, what: &str| code.with(format!("the {what} was deleted while its lanes were counted"));
         let queue = self.state().queue(queue).ok_or_else(|| gone(ErrorCode::QueueNotFound, "queue"))?;
         let group = group.map(|group| queue.groups().get(&group).ok_or_else(|| gone(ErrorCode::GroupNotFound, "group")));
@@ -139,8 +144,8 @@ impl Admin<'_> {
     }
 
     fn count_lanes(&self, listing: &mut LaneListJob) -> Result<(), wire::Error> {
-        let ((queue, group), now) = (self.listed_scope((listing.queue, listing.group))?, self.clock().now());
-        if matches!(listing.stage, Stage::Waiting) {
+        let ((queue, group), now) = (self.listed_scope(listing.scope)?, self.clock().now());
+        if matches!(listing.stage, Stage::Queued) {
             let exceptions = scopes(queue, group).flat_map(|(_, controls)| &controls.lanes);
             let wanted = exceptions.filter(|(_, exception)| exception.is_in_force(now)).map(|(lane, _)| *lane);
             listing.stage = Stage::Counting(Box::new(LaneCensus::new(queue, listing.limit, wanted.collect())));
@@ -175,7 +180,7 @@ impl Admin<'_> {
     }
 
     /// `None`: the messages that had the name have left since the count, or are damaged.
-    fn name_of_lane(&mut self, scope: (QueueId, Option<GroupId>), count: &LaneCount, meter: &mut Meter) -> Result<Option<String>, Fault> {
+    fn name_of_lane(&mut self, scope: Scope, count: &LaneCount, meter: &mut Meter) -> Result<Option<String>, Fault> {
         let (queue, group) = self.listed_scope(scope).expect("this step has found them");
         let exception = scopes(queue, group).find_map(|(_, controls)| controls.lanes.get(&count.lane));
         if exception.is_some() || count.lane == 0 {
@@ -187,14 +192,14 @@ impl Admin<'_> {
                 meter.count(stored.len());
                 Fields::of(stored).lane().to_owned()
             };
-            if let Some(name) = self.read_message((scope.0, Space::Live), seq, read)? {
+            if let Some(name) = self.read_message((scope.queue, Space::Live), seq, read)? {
                 return Ok(Some(name));
             }
         }
         Ok(None)
     }
 
-    fn lane_on_wire(&self, scope: (QueueId, Option<GroupId>), name: String, count: &LaneCount) -> wire::Lane {
+    fn lane_on_wire(&self, scope: Scope, name: String, count: &LaneCount) -> wire::Lane {
         let (queue, group) = self.listed_scope(scope).expect("this step has found them");
         let exceptions: Vec<(&str, &LaneException)> =
             scopes(queue, group).filter_map(|(of, controls)| Some((of, controls.lanes.get(&count.lane)?))).collect();
