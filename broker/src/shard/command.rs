@@ -13,11 +13,11 @@ use crate::journal::{JournalError, Spare, Synced};
 use crate::session::local::LocalRequest;
 use crate::session::{Caller, Operation, Outbox, Place, Requester};
 use crate::store::{Checkpoint, Checkpointed, StoreError};
+use crate::traces::Context;
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict};
 use qwerq_contracts::registry::ContractVersion;
 use qwerq_contracts::{Contract, FilterConflict};
 
-use super::monitoring::traces::Traced;
 use super::queries::Query;
 
 /// A publish whose payloads were checked by the connection that brought it.
@@ -65,6 +65,17 @@ impl PublishCommand {
             may_create: true,
         })
     }
+}
+
+/// A message of a publish whose trace is recorded.
+#[derive(Debug, Clone)]
+pub struct Traced {
+    /// Which item of the publish.
+    pub(crate) at: usize,
+    /// The publisher's span.
+    pub(crate) parent: Context,
+    /// When its payload was checked, from and to; `None`: it was not.
+    pub(crate) checked: Option<(Instant, Instant)>,
 }
 
 /// How a fetch with receipts differs from others.

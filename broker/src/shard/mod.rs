@@ -52,7 +52,7 @@ pub use admin::schedules::preview;
 pub(crate) use clock::logical_now;
 pub use command::{
     ActivateCommand, Check, Command, Compare, ConsumerInfo, FieldLanes, FilterErrors, Protected, PublishCommand, RegisterCommand,
-    RulesChecked, WithReceipts,
+    RulesChecked, Traced, WithReceipts,
 };
 pub(crate) use commit::apply::apply_entry;
 pub(crate) use connections::reply::for_each_item;
@@ -63,7 +63,6 @@ pub use fault::Fault;
 pub(crate) use filters::matcher::version_for;
 pub(crate) use history::Unsaved;
 pub(crate) use lookup::queue_not_found;
-pub use monitoring::traces::Traced;
 pub use queries::Query;
 #[cfg(test)]
 pub(crate) use replication::simulated::Member;

@@ -14,8 +14,8 @@ use qwerq_proto::{ErrorCode, FrameDecoder, MAX_FRAME_BYTES, Opcode, encode_frame
 use crate::limits::PUBLISH_ACK_LONG_BYTES;
 use crate::session::{Place, Requester};
 
+use crate::shard::command::Traced;
 use crate::shard::delivery::fetch::Fetch;
-use crate::shard::monitoring::traces::Traced;
 
 /// A reply that waits for the commit.
 #[derive(Debug)]

@@ -13,21 +13,11 @@ use rustc_hash::FxHashMap;
 use crate::runtime;
 use crate::traces::{Context, Span, TRACEPARENT, Tracer, Work, new_id};
 
+use crate::shard::command::Traced;
 use crate::shard::connections::reply::ItemReply;
 
 /// The most traced deliveries without an ack. Beyond it all are forgotten.
-const HANDED_MAX: usize = 10_000;
-
-/// A message of a publish whose trace is recorded.
-#[derive(Debug, Clone)]
-pub struct Traced {
-    /// Which item of the publish.
-    pub(crate) at: usize,
-    /// The publisher's span.
-    pub(crate) parent: Context,
-    /// When its payload was checked, from and to; `None`: it was not.
-    pub(crate) checked: Option<(Instant, Instant)>,
-}
+const UNACKED_MAX: usize = 10_000;
 
 /// A delivery that is traced.
 struct TracedDelivery {
@@ -139,7 +129,7 @@ impl Traces {
             attempt: delivery.attempt,
             error: None,
         };
-        if self.handed.len() >= HANDED_MAX {
+        if self.handed.len() >= UNACKED_MAX {
             self.handed.clear();
         }
         let handed = TracedDelivery {
