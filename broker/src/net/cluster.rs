@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{op, wire};
 
 use crate::cluster;
 use crate::metrics::is_denial;
@@ -14,20 +14,16 @@ use super::requests::reply;
 
 /// Answers CLUSTER_STATUS.
 pub(super) fn status(shared: &Shared, requester: Requester) {
-    match &shared.cluster {
-        Some(cluster) => reply(shared, requester, Opcode::ClusterStatusResponse, &cluster.status().to_wire()),
-        None => reply(shared, requester, Opcode::Error, &cluster::runs_alone()),
-    }
+    let status = shared.cluster.as_ref().map(|cluster| cluster.status().to_wire());
+    reply(shared, op::ClusterStatus, requester, &status.ok_or_else(cluster::runs_alone));
 }
 
 /// Answers CLUSTER_CHANGE when it is done; the connection goes on meanwhile.
 pub(super) fn change(shared: &Arc<Shared>, requester: Requester, caller: &Arc<Caller>, change: wire::ClusterChange) {
     let (shared, caller) = (Arc::clone(shared), Arc::clone(caller));
     tokio::spawn(async move {
-        match carry_out(&shared, caller, change).await {
-            Ok(()) => reply(&shared, requester, Opcode::Done, &wire::Done::default()),
-            Err(error) => reply(&shared, requester, Opcode::Error, &error),
-        }
+        let done = carry_out(&shared, caller, change).await.map(|()| wire::Done::default());
+        reply(&shared, op::ClusterChange, requester, &done);
     });
 }
 

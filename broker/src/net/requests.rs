@@ -8,7 +8,7 @@ use std::time::Instant;
 use prost::{DecodeError, Message};
 use qwerq_core::SessionId;
 use qwerq_core::options::UnknownWord;
-use qwerq_proto::{ErrorCode, Excerpt, Frame, Opcode, encode_frame, excerpt, secret, wire};
+use qwerq_proto::{ErrorCode, Excerpt, Frame, Opcode, encode_frame, excerpt, op, secret, wire};
 use tokio::sync::oneshot;
 
 use crate::limits::{ALLOWANCE_BYTES, ENTRY_MEMORY_BYTES, ITEM_MEMORY_BYTES, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
@@ -18,9 +18,9 @@ use crate::shard::{
     ActivateCommand, Check, Command, FieldLanes, FilterErrors, Protected, PublishCommand, RegisterCommand, Traced, compare, for_each_item,
 };
 use crate::traces::{Context, TRACEPARENT};
-use qwerq_contracts::Contract;
 use qwerq_contracts::compatibility::Candidate;
 use qwerq_contracts::registry::QueueContract;
+use qwerq_contracts::{Contract, SchemaError};
 
 use super::rules::{self, Pace};
 use super::{Shared, cluster, filters};
@@ -215,11 +215,11 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
         }
         Request::SchemaRegister(request) => {
             let (requester, register) = ask.read(request)?;
-            return Ok(register_schema(shared, requester, register).await?);
+            return register_schema(shared, requester, register).await;
         }
         Request::SchemaActivate(request) => {
             let (requester, select) = ask.read(request)?;
-            return Ok(activate_schema(shared, requester, select).await?);
+            return activate_schema(shared, requester, select).await;
         }
         Request::ClusterStatus(request) => {
             cluster::status(shared, ask.read(request)?.0);
@@ -272,15 +272,16 @@ async fn wait_for_large_reply(shared: &Shared, requester: Requester, operation: 
 /// Answers STATUS. What follows on this connection waits for it, so a client has one in progress at most.
 async fn answer_status(shared: &Arc<Shared>, requester: Requester, caller: &Caller, status: wire::Status) {
     shared.budget.answers.until_not_full().await;
-    match shared.status(caller, &status).await {
-        Ok(status) => reply(shared, requester, Opcode::StatusResponse, &status),
-        Err(error) => reply(shared, requester, Opcode::Error, &error),
-    }
+    reply(shared, op::Status, requester, &shared.status(caller, &status).await);
 }
 
-/// Answers a request that was permitted.
-pub(crate) fn reply(shared: &Shared, requester: Requester, opcode: Opcode, message: &impl Message) {
-    answer(shared, (requester.session, requester.request_id), opcode, message);
+/// Sends the reply or the error of a request that the connection has handled itself.
+pub(super) fn reply<O: op::Operation>(shared: &Shared, _: O, requester: Requester, handled: &Result<O::Reply, wire::Error>) {
+    let to = (requester.session, requester.request_id);
+    match handled {
+        Ok(message) => answer(shared, to, O::REPLY, message),
+        Err(error) => answer(shared, to, Opcode::Error, error),
+    }
 }
 
 /// Answers by way of the shard, so that the reply keeps its place.
@@ -377,98 +378,70 @@ async fn check(shared: &Shared, client: &Client, contract: &QueueContract, comma
     Ok(())
 }
 
-async fn register_schema(shared: &Arc<Shared>, requester: Requester, register: wire::SchemaRegister) -> Result<(), wire::Error> {
+async fn register_schema(shared: &Arc<Shared>, requester: Requester, register: wire::SchemaRegister) -> Result<(), Refused> {
     let wire::SchemaRegister { queue, descriptor_set, message_type, reply_type, sources, force, dry_run, compatibility_for, rules } =
         register;
     let protected = Protected::of_request(&compatibility_for)?;
-    let rules = match Some(rules).filter(|word| !word.is_empty()).map(|word| excerpt(&word).parse()).transpose() {
-        Ok(rules) => rules,
-        Err::<_, UnknownWord>(error) => {
-            reply(shared, requester, Opcode::Error, &ErrorCode::InvalidArgument.with(error.to_string()));
-            return Ok(());
-        }
-    };
+    let rules = Some(rules).filter(|word| !word.is_empty()).map(|word| excerpt(&word).parse()).transpose();
+    let rules = rules.map_err(|error: UnknownWord| Refused::Request(ErrorCode::InvalidArgument.with(error.to_string())))?;
     if let Some(long) = sources.iter().find(|source| source.path.len() > PATH_BYTES_MAX) {
         let text = format!("the path `{}` has {} bytes; shorten it to at most {PATH_BYTES_MAX}", excerpt(&long.path), long.path.len());
-        reply(shared, requester, Opcode::Error, &ErrorCode::InvalidArgument.with(text));
-        return Ok(());
+        return Err(Refused::Request(ErrorCode::InvalidArgument.with(text)));
     }
     let compile = move || {
         let reply_type = Some(reply_type.as_str()).filter(|name| !name.is_empty());
         Contract::compile(&descriptor_set, &message_type, reply_type)
     };
-    // Large closures take a while; other connections go on meanwhile.
-    let compiled = tokio::task::spawn_blocking(compile).await;
-    match compiled {
-        Ok(Ok(contract)) => {
-            let (contract, sources) = (Arc::new(contract), Arc::new(sources));
-            let own = Candidate {
-                version: 0,
-                message_type: contract.message_type().to_owned(),
-                reply_type: contract.reply_type().map(str::to_owned),
-                files: contract.files().iter().map(|file| file.content.clone()).collect(),
-            };
-            let command = |check| {
-                let (queue, contract, sources) = (queue.clone(), Arc::clone(&contract), Arc::clone(&sources));
-                Command::Register(Box::new(RegisterCommand {
-                    requester,
-                    queue,
-                    contract,
-                    sources,
-                    force,
-                    dry_run,
-                    rules,
-                    protected,
-                    check,
-                }))
-            };
-            checked(shared, requester, Some(own), filters::errors_under(shared, &queue, &contract).await, command).await;
-        }
-        Ok(Err(error)) => reply(shared, requester, Opcode::Error, &error.code().with(error.to_string())),
-        Err(panic) => {
-            tracing::error!(%panic, "a descriptor set made the compiler panic");
-            reply(shared, requester, Opcode::Error, &ErrorCode::SchemaInvalid.with("the descriptor set cannot be compiled"));
-        }
-    }
-    Ok(())
+    // A large contract takes a while to compile, and must not block other connections.
+    let contract = blocking(compile).await.unwrap_or_else(|| Err(ErrorCode::SchemaInvalid.with("the descriptor set cannot be compiled")));
+    let (contract, sources) = (Arc::new(contract.map_err(Refused::Request)?), Arc::new(sources));
+    let own = Candidate {
+        version: 0,
+        message_type: contract.message_type().to_owned(),
+        reply_type: contract.reply_type().map(str::to_owned),
+        files: contract.files().iter().map(|file| file.content.clone()).collect(),
+    };
+    let command = |check| {
+        let (queue, contract, sources) = (queue.clone(), Arc::clone(&contract), Arc::clone(&sources));
+        Command::Register(Box::new(RegisterCommand { requester, queue, contract, sources, force, dry_run, rules, protected, check }))
+    };
+    compare_versions(shared, Some(own), filters::errors_under(shared, &queue, &contract).await, command).await
 }
 
-async fn activate_schema(shared: &Arc<Shared>, requester: Requester, select: wire::SchemaSelect) -> Result<(), wire::Error> {
+async fn activate_schema(shared: &Arc<Shared>, requester: Requester, select: wire::SchemaSelect) -> Result<(), Refused> {
     let protected = Protected::of_request(&select.compatibility_for)?;
     let command = |check| Command::SchemaActivate(Box::new(ActivateCommand { requester, select: select.clone(), protected, check }));
     let filters = match shared.registry.get(&select.queue).and_then(|contract| contract.version(select.version).cloned()) {
         Some(version) => filters::errors_under(shared, &select.queue, &version.contract).await,
         None => Arc::default(),
     };
-    checked(shared, requester, None, filters, command).await;
-    Ok(())
+    compare_versions(shared, None, filters, command).await
 }
 
-/// Sends a command as often as the shard wants versions compared before it answers: mostly once more, and again when another version
-/// became active in between, which others can do only so often.
-async fn checked(
+/// Sends a command, compares the versions that the shard asks for, and sends the command again with the verdict. It repeats this if
+/// another version became active meanwhile.
+async fn compare_versions(
     shared: &Arc<Shared>,
-    requester: Requester,
     own: Option<Candidate>,
     filters: Arc<FilterErrors>,
     command: impl Fn(Check) -> Command,
-) {
+) -> Result<(), Refused> {
     let own = Arc::new(own);
     let mut verdict = None;
     loop {
         let (wanted, answer) = oneshot::channel();
         shared.send(command(Check { verdict, wanted: Some(wanted), filters: Arc::clone(&filters) }));
-        // The shard has answered by itself, or has ended.
-        let Ok(comparison) = answer.await else { return };
+        // The shard has replied, or has ended.
+        let Ok(comparison) = answer.await else { return Ok(()) };
         let own = Arc::clone(&own);
-        let compared = tokio::task::spawn_blocking(move || compare(&comparison, own.as_ref().as_ref())).await;
-        verdict = match compared {
-            Ok(Ok(compared)) => Some(compared),
-            Ok(Err(error)) => return reply(shared, requester, Opcode::Error, &error.code().with(error.to_string())),
-            Err(panic) => {
-                tracing::error!(%panic, "two versions of a contract made the comparison panic");
-                return reply(shared, requester, Opcode::Error, &ErrorCode::Internal.with("the versions cannot be compared"));
-            }
-        };
+        let compared = blocking(move || compare(&comparison, own.as_ref().as_ref())).await;
+        verdict =
+            Some(compared.unwrap_or_else(|| Err(ErrorCode::Internal.with("the versions cannot be compared"))).map_err(Refused::Request)?);
     }
+}
+
+/// Compiles or compares contracts on a blocking thread. `None`: it has panicked.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, SchemaError> + Send + 'static) -> Option<Result<T, wire::Error>> {
+    let done = tokio::task::spawn_blocking(work).await.inspect_err(|panic| tracing::error!(%panic, "a contract made the compiler panic"));
+    Some(done.ok()?.map_err(|error| error.code().with(error.to_string())))
 }

@@ -302,8 +302,8 @@ impl Shard {
             Command::Settle(requester, opcode, settle) => self.settle(requester, opcode, &settle),
             Command::Operation(requester, operation) => self.operate(requester, &operation)?,
             Command::Audited(caller, record) => self.admin().record_outside_change(&caller, *record),
-            Command::Register(command) => self.admin().register(*command)?,
-            Command::SchemaActivate(command) => self.admin().schema_activate(*command)?,
+            Command::Register(command) => self.change_contract(command.requester, |shard| shard.admin().schema_register(*command))?,
+            Command::SchemaActivate(command) => self.change_contract(command.requester, |shard| shard.admin().schema_activate(*command))?,
             Command::Query(query) => query.answer(self)?,
             Command::Spare(outcome) => {
                 if let Some(journal) = self.log.journal()

@@ -16,12 +16,12 @@ pub(super) mod schedules;
 mod view;
 
 use qwerq_core::{Body, SessionId};
-use qwerq_proto::{Opcode, wire};
 
 use crate::session::Requester;
+use crate::token::Who;
 
 use super::Fault;
-use super::connections::reply;
+use super::connections::reply::{Handled, NoReply};
 use access::backups::LastBackup;
 use clients::holders::Holders;
 use clients::seen::Clients;
@@ -64,16 +64,8 @@ impl Admin<'_> {
         self.commit_change(body)
     }
 
-    /// Commits a planned change and answers DONE, or passes the refusal on.
-    fn commit_and_answer(&mut self, requester: Requester, planned: Result<Body, wire::Error>) -> Result<(), Fault> {
-        let reply = match planned {
-            Ok(body) => {
-                self.commit_alone(body)?;
-                reply::frame(requester, Opcode::Done, &wire::Done::default())
-            }
-            Err(error) => reply::error(requester, &error),
-        };
-        self.reply(reply);
-        Ok(())
+    /// The identity behind a request. A session that has closed gets no reply.
+    fn who(&self, requester: Requester) -> Handled<&Who> {
+        self.sessions().get(requester.session).map(|session| &session.caller.who).ok_or(NoReply::Deferred)
     }
 }

@@ -16,6 +16,7 @@ use crate::session::{Place, Requester};
 
 use crate::shard::command::Traced;
 use crate::shard::delivery::fetch::Fetch;
+use crate::shard::fault::Fault;
 
 /// A reply that waits for the commit.
 #[derive(Debug)]
@@ -75,6 +76,37 @@ pub(in crate::shard) enum ItemReply {
     DuplicateOfPending { id: MessageId, queue: qwerq_core::QueueId, key: String },
     /// Not stored.
     Refused(Box<wire::Error>),
+}
+
+/// What the handler of a request returns.
+pub(in crate::shard) type Handled<T> = Result<T, NoReply>;
+
+/// Why a handler has no reply.
+pub(in crate::shard) enum NoReply {
+    /// The client gets this error.
+    Refused(wire::Error),
+    /// The shard cannot go on.
+    Fault(Fault),
+    /// The handler has seen to the reply itself: now, in a job, or in a second run of the request. Or the client is gone.
+    Deferred,
+}
+
+impl From<wire::Error> for NoReply {
+    fn from(error: wire::Error) -> NoReply {
+        NoReply::Refused(error)
+    }
+}
+
+impl From<Fault> for NoReply {
+    fn from(fault: Fault) -> NoReply {
+        NoReply::Fault(fault)
+    }
+}
+
+/// The result of a handler that replies by itself.
+pub(in crate::shard) fn deferred<T>(outcome: Result<(), Fault>) -> Handled<T> {
+    outcome?;
+    Err(NoReply::Deferred)
 }
 
 /// Encodes a reply. One that does not fit into a frame becomes an error; lists that can grow so long are cut before.

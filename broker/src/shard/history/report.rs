@@ -1,11 +1,11 @@
 //! Reads the history: HISTORY, and the small trends of the dashboard's tables.
 
 use qwerq_core::{Millis, Queue, QueueId};
-use qwerq_proto::{ErrorCode, Opcode, duration, wire};
+use qwerq_proto::{ErrorCode, duration, wire};
 
 use crate::session::Requester;
 use crate::shard::Shard;
-use crate::shard::connections::reply;
+use crate::shard::connections::reply::{Handled, NoReply};
 use crate::shard::lookup::queue_of;
 use crate::token::{Right, Who};
 
@@ -16,14 +16,13 @@ const TREND_POINTS: usize = 30;
 
 impl Shard {
     /// HISTORY.
-    pub(in crate::shard) fn history_get(&mut self, requester: Requester, request: &wire::History) {
-        let Some(who) = self.sessions.get(requester.session).map(|session| session.caller.who.clone()) else { return };
+    pub(in crate::shard) fn history_get(&mut self, requester: Requester, request: &wire::History) -> Handled<wire::HistoryResponse> {
+        let Some(who) = self.sessions.get(requester.session).map(|session| session.caller.who.clone()) else {
+            return Err(NoReply::Deferred);
+        };
         let now = self.clock.now();
         self.history.catch_up(now);
-        self.leader.replies.push(match self.history_for(&who, request, now) {
-            Ok(history) => reply::frame(requester, Opcode::HistoryResponse, &history),
-            Err(error) => reply::error(requester, &error),
-        });
+        Ok(self.history_for(&who, request, now)?)
     }
 
     fn history_for(&self, who: &Who, request: &wire::History, now: Millis) -> Result<wire::HistoryResponse, wire::Error> {

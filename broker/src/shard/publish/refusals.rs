@@ -2,23 +2,22 @@
 //! nothing.
 
 use qwerq_core::schedule::Key;
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, wire};
 
 use crate::metrics::{Outcome, Refusal, Sender, Sent};
-use crate::session::Requester;
 use crate::shard::Shard;
 use crate::shard::command::PublishCommand;
-use crate::shard::connections::reply::{self, ItemReply};
+use crate::shard::connections::reply::{Handled, ItemReply};
 use crate::shard::lookup::queue_of;
 
 impl Shard {
     /// REFUSALS_GET. A name that is no queue can have refusals too, such as `queue-not-found`.
-    pub(in crate::shard) fn refusals_get(&mut self, requester: Requester, queue: &str) {
+    pub(in crate::shard) fn refusals_get(&self, queue: &str) -> Handled<wire::Refusals> {
         let refusals = self.parts.metrics.refusals_of(queue);
-        self.leader.replies.push(match queue_of(&self.state, queue) {
-            Err(error) if refusals.is_empty() => reply::error(requester, &error),
-            _ => reply::frame(requester, Opcode::Refusals, &wire::Refusals { refusals }),
-        });
+        if refusals.is_empty() {
+            queue_of(&self.state, queue)?;
+        }
+        Ok(wire::Refusals { refusals })
     }
 
     /// Who has sent a publish, and to which queue.

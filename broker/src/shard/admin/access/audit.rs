@@ -10,22 +10,21 @@ use prost::Message;
 use qwerq_core::options::SchemaMode;
 use qwerq_core::{Audited, Body, Queue, QueueId, QueueOptions};
 use qwerq_proto::queue_option::given;
-use qwerq_proto::{Excerpt, Opcode, excerpt, secret, wire};
+use qwerq_proto::{Excerpt, excerpt, secret, wire};
 
 use crate::limits::LISTED_BYTES_MAX;
 use crate::metrics::{Denied, is_denial};
 use crate::queue_options::options_on_wire;
 use crate::session::local::LocalRequest;
-use crate::session::{Action, Caller, Operation, Requester, action_of_control};
+use crate::session::{Action, Caller, Operation, action_of_control};
 use crate::shard::Parts;
 use crate::shard::clock::Clock;
 use crate::shard::command::Command;
-use crate::shard::connections::reply;
-use crate::shard::connections::reply::Reply;
 use crate::timestamp;
 use crate::token::Record;
 
 use crate::shard::admin::Admin;
+use crate::shard::connections::reply::{self, Reply};
 
 /// Records that AUDIT gives when the request does not say how many, and at most.
 const LISTED: (u32, u32) = (100, 1_000);
@@ -282,7 +281,7 @@ impl Admin<'_> {
     }
 
     /// AUDIT.
-    pub(in crate::shard) fn audit(&mut self, requester: Requester, request: &wire::Audit) {
+    pub(in crate::shard) fn audit(&self, request: &wire::Audit) -> wire::AuditRecords {
         let limit = if request.limit == 0 { LISTED.0 } else { request.limit.min(LISTED.1) } as usize;
         let is_wanted = |record: &wire::AuditRecord| {
             (request.queue.is_empty() || record.queue == request.queue)
@@ -305,8 +304,7 @@ impl Admin<'_> {
                 records.push(wire::AuditRecord { number: Some(number), ..decoded });
             }
         }
-        let response = wire::AuditRecords { records, next: is_more.then_some(last) };
-        self.reply(reply::frame(requester, Opcode::AuditRecords, &response));
+        wire::AuditRecords { records, next: is_more.then_some(last) }
     }
 }
 

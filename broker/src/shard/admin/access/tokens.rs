@@ -7,22 +7,21 @@ use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
 use crate::session::Requester;
 use crate::token::{Declared, Record};
 
-use crate::shard::connections::reply;
-use crate::shard::connections::reply::Reply;
-use crate::shard::{Fault, format};
+use crate::shard::format;
 
 use crate::shard::admin::Admin;
+use crate::shard::connections::reply::{Handled, Reply};
 
 /// Tokens that a broker can have.
 const TOKENS_MAX: usize = 10_000;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn token_create(&mut self, requester: Requester, create: &wire::TokenCreate) -> Result<(), Fault> {
-        let planned = self.plan_token(requester, create);
-        self.change_token(requester, planned)
+    pub(in crate::shard) fn token_create(&mut self, requester: Requester, create: &wire::TokenCreate) -> Handled<wire::Done> {
+        let record = self.new_token(requester, create)?;
+        self.store_token(&create.name, Some(&record))
     }
 
-    fn plan_token(&self, requester: Requester, create: &wire::TokenCreate) -> Result<Body, wire::Error> {
+    fn new_token(&self, requester: Requester, create: &wire::TokenCreate) -> Result<Record, wire::Error> {
         let by = self.sessions().get(requester.session).map_or_else(String::new, |session| session.caller.who.to_string());
         self.parts().tokens.check_new_name(&create.name)?;
         let record = Record::create(create, by)?;
@@ -44,36 +43,32 @@ impl Admin<'_> {
         } else if let Some(cluster) = &self.parts().cluster {
             cluster.status().check_format(Format::TOKENS.0, "a token with rights")?;
         }
-        Ok(body(&create.name, Some(&record)))
+        Ok(record)
     }
 
-    pub(in crate::shard) fn token_rotate(&mut self, requester: Requester, rotate: &wire::TokenRotate) -> Result<(), Fault> {
-        let known = self.changeable(&rotate.name);
-        let rotated = known.and_then(|record| record.rotate(rotate));
-        let planned = rotated.map(|record| body(&rotate.name, Some(&record)));
-        self.change_token(requester, planned)
+    pub(in crate::shard) fn token_rotate(&mut self, rotate: &wire::TokenRotate) -> Handled<wire::Done> {
+        let record = self.changeable(&rotate.name)?.rotate(rotate)?;
+        self.store_token(&rotate.name, Some(&record))
     }
 
-    pub(in crate::shard) fn token_revoke(&mut self, requester: Requester, revoke: &wire::TokenRevoke) -> Result<(), Fault> {
-        let planned = match self.changeable(&revoke.name) {
-            Err(error) => Err(error),
-            Ok(record) if record.is_admins() && !self.has_other_admin(&revoke.name, &record) => Err(ErrorCode::InvalidArgument.with(format!(
-                "`{}` is the last admin token that is valid for so long, and without one nobody can manage tokens; create another one first, or \
-                 start the broker with --auth-token",
-                revoke.name
-            ))),
-            Ok(_) => Ok(body(&revoke.name, None)),
-        };
-        self.change_token(requester, planned)
+    pub(in crate::shard) fn token_revoke(&mut self, name: &str) -> Handled<wire::Done> {
+        let record = self.changeable(name)?;
+        if record.is_admins() && !self.has_other_admin(name, &record) {
+            let text = format!(
+                "`{name}` is the last admin token that is valid for so long, and without one nobody can manage tokens; create another one \
+                 first, or start the broker with --auth-token"
+            );
+            return Err(ErrorCode::InvalidArgument.with(text).into());
+        }
+        self.store_token(name, None)
     }
 
-    pub(in crate::shard) fn token_list(&mut self, requester: Requester) {
+    pub(in crate::shard) fn token_list(&self) -> wire::TokenListResponse {
         let declared = self.parts().tokens.all_declared().iter().map(Declared::to_wire);
         let stored = self.state().tokens().filter(|(name, _)| self.parts().tokens.declared(name).is_none());
         let mut tokens: Vec<_> = declared.chain(stored.map(|(name, facts)| Record::read(facts).to_wire(name, false))).collect();
         tokens.sort_by(|one, other| one.name.cmp(&other.name));
-        let list = wire::TokenListResponse { tokens, open: self.parts().tokens.are_none() };
-        self.reply(reply::frame(requester, Opcode::TokenListResponse, &list));
+        wire::TokenListResponse { tokens, open: self.parts().tokens.are_none() }
     }
 
     fn token(&self, name: &str) -> Option<Record> {
@@ -95,13 +90,10 @@ impl Admin<'_> {
             || self.state().tokens().any(|(other, facts)| **other != *name && Record::read(facts).outlasts(record))
     }
 
-    fn change_token(&mut self, requester: Requester, planned: Result<Body, wire::Error>) -> Result<(), Fault> {
-        let changed = if let Ok(Body::Token { name, .. }) = &planned { Some(name.clone()) } else { None };
-        self.commit_and_answer(requester, planned)?;
-        if let Some(name) = changed {
-            self.follow_tokens(&[name]);
-        }
-        Ok(())
+    /// Commits a token, or its removal. [`Admin::follow_tokens`] must run behind the reply, since it may close the requester's connection.
+    fn store_token(&mut self, name: &str, record: Option<&Record>) -> Handled<wire::Done> {
+        self.commit_alone(Body::Token { name: name.to_owned(), facts: record.map(Record::stored) })?;
+        Ok(wire::Done::default())
     }
 
     /// Ends the connections whose token has expired.
@@ -127,8 +119,4 @@ impl Admin<'_> {
             self.reply(Reply::End(session));
         }
     }
-}
-
-fn body(name: &str, record: Option<&Record>) -> Body {
-    Body::Token { name: name.to_owned(), facts: record.map(Record::stored) }
 }

@@ -7,17 +7,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use qwerq_core::{Millis, Queue, QueueId, SessionId};
-use qwerq_proto::{COMMAND_LINE, Opcode, excerpt, wire};
+use qwerq_proto::{COMMAND_LINE, excerpt, wire};
 use rustc_hash::FxHashMap;
 
 use super::stored::{Noted, is_same_day};
 use crate::calls::CallUse;
-use crate::session::Requester;
 use crate::shard::Protected;
 use crate::shard::admin::Admin;
 use crate::shard::admin::contracts::compatibility::Checked;
 use crate::shard::clock::Clock;
-use crate::shard::connections::reply;
+use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::queue_of;
 
 /// How long a client that is gone is remembered.
@@ -317,16 +316,9 @@ impl Admin<'_> {
         self.own().clients.of(queue, &self.parts().calls.uses_of(&queue.name), now)
     }
 
-    pub(in crate::shard) fn schema_clients(&mut self, requester: Requester, name: &str) {
-        let now = self.clock().now();
-        let clients = queue_of(self.state(), name).map(|queue| self.clients_of(queue, now));
-        self.reply(match clients {
-            Ok(clients) => {
-                let clients = clients.into_iter().map(|seen| seen.on_wire(self.clock())).collect();
-                reply::frame(requester, Opcode::SchemaClientsResponse, &wire::SchemaClients { clients })
-            }
-            Err(error) => reply::error(requester, &error),
-        });
+    pub(in crate::shard) fn schema_clients(&self, name: &str) -> Handled<wire::SchemaClients> {
+        let clients = self.clients_of(queue_of(self.state(), name)?, self.clock().now());
+        Ok(wire::SchemaClients { clients: clients.into_iter().map(|seen| seen.on_wire(self.clock())).collect() })
     }
 
     /// Names the clients that the breaking changes affect: readers and writers of an old version. It leaves out consumers that declare

@@ -5,8 +5,9 @@
 
 use bytes::Bytes;
 use qwerq_core::{Body, Queue, QueueId, QueueOptions, SchemaRecord};
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, wire};
 use sha2::{Digest as _, Sha256};
+use tokio::sync::oneshot;
 
 use qwerq_contracts::{Contract, Fingerprint, SchemaError, StoredFiles, descriptor_set};
 use rustc_hash::FxHashMap;
@@ -21,63 +22,36 @@ use crate::shard::Fault;
 use crate::shard::admin::Admin;
 use crate::shard::admin::queues::lane_by::{check_keeps_lane_field, lane_field_lost_by};
 use crate::shard::command::{Compare, RegisterCommand};
-use crate::shard::connections::reply;
+use crate::shard::connections::reply::{Handled, NoReply};
 
-/// What becomes of a request about a contract.
-pub(in crate::shard::admin) enum Outcome {
-    /// It is answered.
-    Answered(Box<Result<wire::SchemaResponse, wire::Error>>),
-    /// Versions are to be compared first; the command comes back with the verdict.
-    Compare(Box<Compare>),
-}
-
-impl Outcome {
-    pub(in crate::shard::admin) fn refused(error: wire::Error) -> Outcome {
-        Outcome::Answered(Box::new(Err(error)))
-    }
-
-    pub(in crate::shard::admin) fn done(response: wire::SchemaResponse) -> Outcome {
-        Outcome::Answered(Box::new(Ok(response)))
-    }
+/// Asks the connection to compare versions. The command comes back with the verdict, unless the connection is gone.
+pub(super) fn compare_first<T>(wanted: Option<oneshot::Sender<Box<Compare>>>, compare: Compare) -> Handled<T> {
+    drop(wanted.map(|wanted| wanted.send(Box::new(compare))));
+    Err(NoReply::Deferred)
 }
 
 impl Admin<'_> {
-    pub(in crate::shard) fn register(&mut self, mut command: RegisterCommand) -> Result<(), Fault> {
-        let requester = command.requester;
-        match self.register_version(&command)? {
-            Outcome::Answered(answer) => self.answer_schema(requester, &answer),
-            // A connection that is gone does not come back with a verdict, and needs no answer.
-            Outcome::Compare(compare) => drop(command.check.wanted.take().map(|wanted| wanted.send(compare))),
-        }
-        Ok(())
-    }
-
-    pub(in crate::shard::admin) fn answer_schema(&mut self, requester: Requester, answer: &Result<wire::SchemaResponse, wire::Error>) {
-        self.reply(match answer {
-            Ok(response) => reply::frame(requester, Opcode::SchemaResponse, response),
-            Err(error) => reply::error(requester, error),
-        });
-    }
-
-    fn register_version(&mut self, command: &RegisterCommand) -> Result<Outcome, Fault> {
+    pub(in crate::shard) fn schema_register(&mut self, mut command: RegisterCommand) -> Handled<wire::SchemaResponse> {
+        let wanted = command.check.wanted.take();
+        let command = &command;
         let is_known = |queue: &Queue| queue.schemas().by_fingerprint(command.contract.fingerprint()).is_some();
         if let Some(breach) = command.contract.breach()
             && !self.state().queue_named(&command.queue).is_some_and(is_known)
         {
-            return Ok(Outcome::refused(ErrorCode::SchemaInvalid.with(breach.to_string())));
+            return Err(ErrorCode::SchemaInvalid.with(breach.to_string()).into());
         }
         let found = self.state().queue_named(&command.queue);
         let options = found.map_or(&self.parts().config.queue_defaults, |queue| &queue.options);
         let rules = command.rules.unwrap_or(options.rules);
         let options = QueueOptions { rules, ..options.clone() };
         let is_new = found.is_none();
-        let checked = if is_new { check_new_queue(&command.queue) } else { Ok(()) };
-        let checked = checked.and_then(|()| check_options(self.parts(), self.state(), &options));
-        if let Err(error) = checked.and_then(|()| check_sense(&command.queue, &command.contract, rules)) {
-            return Ok(Outcome::refused(error));
+        if is_new {
+            check_new_queue(&command.queue)?;
         }
+        check_options(self.parts(), self.state(), &options)?;
+        check_sense(&command.queue, &command.contract, rules)?;
         if is_new && command.dry_run {
-            return Ok(Outcome::done(with_rules(self.first_version(command), &command.contract, rules)));
+            return Ok(with_rules(self.first_version(command), &command.contract, rules));
         }
         if is_new {
             self.commit_alone(self.state().create_queue(&command.queue, options))?;
@@ -85,24 +59,19 @@ impl Admin<'_> {
         let queue = self.state().queue_named(&command.queue).expect("just found or created");
         let id = queue.id;
         let (message_type, fingerprint) = (command.contract.message_type(), command.contract.fingerprint());
-        let without_effect = match self.check_predefined(queue, &command.contract, rules) {
-            Ok(warning) => warning,
-            Err(error) => return Ok(Outcome::refused(error)),
-        };
+        let without_effect = self.check_predefined(queue, &command.contract, rules)?;
         let keeps_text = without_effect.is_some();
         let known = queue.schemas().by_fingerprint(command.contract.fingerprint()).map(|record| record.version);
         // `force` does not pass these. A dry run without it lists them as findings.
-        if (!command.dry_run || command.force)
-            && let Err(error) = check_keeps_lane_field(queue, &command.contract)
-                .and_then(|()| self.check_dead_letter_contracts(queue, message_type, fingerprint))
-                .and_then(|()| self.check_accepts_schedules(queue, &command.contract, rules))
-                .and_then(|()| self.check_keeps_filters(queue, &command.contract, &command.check.filters, command.force))
-        {
-            return Ok(Outcome::refused(error));
+        if !command.dry_run || command.force {
+            check_keeps_lane_field(queue, &command.contract)?;
+            self.check_dead_letter_contracts(queue, message_type, fingerprint)?;
+            self.check_accepts_schedules(queue, &command.contract, rules)?;
+            self.check_keeps_filters(queue, &command.contract, &command.check.filters, command.force)?;
         }
         let checked = match self.check(queue, known, command.protected, rules, &command.check) {
             Progress::Done(checked) => checked,
-            Progress::Compare(bases, readers) => return Ok(Outcome::Compare(Box::new(Compare { candidate: None, bases, readers }))),
+            Progress::Compare(bases, readers) => return compare_first(wanted, Compare { candidate: None, bases, readers }),
         };
         let clients = self.clients_hit(queue, &checked, command.protected, self.clock().now());
         let refused = refusal(queue, &checked, command.protected, clients);
@@ -118,11 +87,10 @@ impl Admin<'_> {
             findings.extend(self.filters_broken_by(queue, &command.contract, &command.check.filters, command.force));
             let refused = refused.is_some() || !findings.is_empty();
             findings.extend(response.findings);
-            return Ok(Outcome::done(wire::SchemaResponse { version: Some(version), refused, findings, ..response }));
+            return Ok(wire::SchemaResponse { version: Some(version), refused, findings, ..response });
         }
-        match refused {
-            Some(error) if !command.force => return Ok(Outcome::refused(error)),
-            _ => {}
+        if let Some(error) = refused.filter(|_| !command.force) {
+            return Err(error.into());
         }
         let version = match known {
             Some(version) => self.register_known(id, version, command, keeps_text)?,
@@ -130,7 +98,7 @@ impl Admin<'_> {
         };
         let queue = self.state().queue(id).expect("just found or created");
         let record = queue.schemas().version(version).expect("just registered");
-        Ok(Outcome::done(wire::SchemaResponse { version: Some(version_on_wire(queue, record)), ..response }))
+        Ok(wire::SchemaResponse { version: Some(version_on_wire(queue, record)), ..response })
     }
 
     /// The reply to a dry run for a queue that does not exist. A first version breaks no client.
@@ -240,30 +208,28 @@ impl Admin<'_> {
         }
     }
 
-    pub(in crate::shard) fn schema_get(&mut self, requester: Requester, get: &wire::SchemaGet) {
-        let response = queue_of(self.state(), &get.queue).and_then(|queue| {
-            let schemas = queue.schemas();
-            let record = match (<&[u8; 32]>::try_from(get.fingerprint.as_ref()), get.version) {
-                (Ok(fingerprint), _) => schemas.by_fingerprint(fingerprint),
-                (Err(_), 0) => schemas.active(),
-                (Err(_), version) => schemas.version(version),
-            };
-            let record = record.ok_or_else(|| no_such_version(queue, get.version))?;
-            Ok(wire::SchemaResponse {
-                version: Some(version_on_wire(queue, record)),
-                descriptor_set: descriptor_set(&self.schema_files(record)).into(),
-                sources: record.sources.iter().map(|(path, text)| self.source(path, text)).collect(),
-                existed: true,
-                ..wire::SchemaResponse::default()
-            })
-        });
-        self.answer_schema(requester, &response);
+    pub(in crate::shard) fn schema_get(&self, get: &wire::SchemaGet) -> Handled<wire::SchemaResponse> {
+        let queue = queue_of(self.state(), &get.queue)?;
+        let schemas = queue.schemas();
+        let record = match (<&[u8; 32]>::try_from(get.fingerprint.as_ref()), get.version) {
+            (Ok(fingerprint), _) => schemas.by_fingerprint(fingerprint),
+            (Err(_), 0) => schemas.active(),
+            (Err(_), version) => schemas.version(version),
+        };
+        let record = record.ok_or_else(|| no_such_version(queue, get.version))?;
+        Ok(wire::SchemaResponse {
+            version: Some(version_on_wire(queue, record)),
+            descriptor_set: descriptor_set(&self.schema_files(record)).into(),
+            sources: record.sources.iter().map(|(path, text)| self.source(path, text)).collect(),
+            existed: true,
+            ..wire::SchemaResponse::default()
+        })
     }
 
-    pub(in crate::shard) fn schema_list(&mut self, requester: Requester, list: &wire::SchemaList) {
-        let Some(session) = self.sessions().get(requester.session) else { return };
+    pub(in crate::shard) fn schema_list(&self, requester: Requester, list: &wire::SchemaList) -> Handled<wire::SchemaListResponse> {
+        let who = self.who(requester)?;
         let queues = self.state().queues().filter(|queue| list.queue.is_empty() || *queue.name == *list.queue);
-        let queues = queues.filter(|queue| session.caller.who.knows(&queue.name));
+        let queues = queues.filter(|queue| who.knows(&queue.name));
         let versions = queues
             .flat_map(|queue| {
                 let all = queue.schemas().versions().iter();
@@ -271,7 +237,7 @@ impl Admin<'_> {
                     .map(|record| version_on_wire(queue, record))
             })
             .collect();
-        self.reply(reply::frame(requester, Opcode::SchemaListResponse, &wire::SchemaListResponse { versions }));
+        Ok(wire::SchemaListResponse { versions })
     }
 
     fn source(&self, path: &str, text: &[u8; 32]) -> wire::SourceFile {
@@ -369,6 +335,7 @@ mod tests {
 
     use prost::Message as _;
     use protox::prost_reflect::prost_types::FileDescriptorSet;
+    use qwerq_proto::Opcode;
 
     use super::*;
     use crate::shard::command::{Check, Command};

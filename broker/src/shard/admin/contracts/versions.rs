@@ -3,73 +3,48 @@
 use qwerq_core::{Body, QueueId};
 use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
 
-use crate::session::Requester;
 use crate::shard::lookup::queue_of;
 
 use super::compatibility::{Progress, refusal};
-use super::register::{Outcome, no_such_version, version_on_wire};
+use super::register::{compare_first, no_such_version, version_on_wire};
 use super::value_rules::with_rules;
-use crate::shard::Fault;
 use crate::shard::admin::Admin;
 use crate::shard::admin::queues::lane_by::check_needs_no_contract;
 use crate::shard::command::{ActivateCommand, Compare};
-use crate::shard::connections::reply;
+use crate::shard::connections::reply::Handled;
 use crate::shard::connections::sessions::Session;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn schema_activate(&mut self, mut command: ActivateCommand) -> Result<(), Fault> {
-        let requester = command.requester;
-        match self.activate_version(&command)? {
-            Outcome::Answered(answer) => self.answer_schema(requester, &answer),
-            // A connection that is gone does not come back with a verdict, and needs no answer.
-            Outcome::Compare(compare) => drop(command.check.wanted.take().map(|wanted| wanted.send(compare))),
-        }
-        Ok(())
-    }
-
-    fn activate_version(&mut self, command: &ActivateCommand) -> Result<Outcome, Fault> {
-        let select = &command.select;
-        let queue = match queue_of(self.state(), &select.queue) {
-            Ok(queue) => queue,
-            Err(error) => return Ok(Outcome::refused(error)),
-        };
-        let version = queue.schemas().version(select.version).ok_or_else(|| no_such_version(queue, select.version));
-        if let Err(error) = version.and_then(|version| self.check_version_suits_dead_letters(queue, version)) {
-            return Ok(Outcome::refused(error));
-        }
-        if let Err(error) =
-            self.check_version_keeps_lane_field(queue, select.version).and_then(|()| self.check_version_makes_sense(queue, select.version))
-        {
-            return Ok(Outcome::refused(error));
-        }
-        if let Err(error) = self.check_version_keeps_filters(queue, select.version, &command.check.filters, select.force) {
-            return Ok(Outcome::refused(error));
-        }
+    pub(in crate::shard) fn schema_activate(&mut self, mut command: ActivateCommand) -> Handled<wire::SchemaResponse> {
+        let (wanted, select) = (command.check.wanted.take(), &command.select);
+        let queue = queue_of(self.state(), &select.queue)?;
+        let version = queue.schemas().version(select.version).ok_or_else(|| no_such_version(queue, select.version))?;
+        self.check_version_suits_dead_letters(queue, version)?;
+        self.check_version_keeps_lane_field(queue, select.version)?;
+        self.check_version_makes_sense(queue, select.version)?;
+        self.check_version_keeps_filters(queue, select.version, &command.check.filters, select.force)?;
         let checked = match self.check(queue, Some(select.version), command.protected, queue.options.rules, &command.check) {
             Progress::Done(checked) => checked,
             Progress::Compare(bases, readers) => {
                 let candidate = Some(self.candidate(queue, select.version));
-                return Ok(Outcome::Compare(Box::new(Compare { candidate, bases, readers })));
+                return compare_first(wanted, Compare { candidate, bases, readers });
             }
         };
-        if let Err(error) = self.check_version_accepts_schedules(queue, select.version) {
-            return Ok(Outcome::refused(error));
-        }
+        self.check_version_accepts_schedules(queue, select.version)?;
         let clients = self.clients_hit(queue, &checked, command.protected, self.clock().now());
-        match refusal(queue, &checked, command.protected, clients) {
-            Some(error) if !select.force => return Ok(Outcome::refused(error)),
-            _ => {}
+        if let Some(error) = refusal(queue, &checked, command.protected, clients).filter(|_| !select.force) {
+            return Err(error.into());
         }
-        let (id, mut said) = (queue.id, checked.on_wire(queue));
+        let (id, mut response) = (queue.id, checked.on_wire(queue));
         if let Some(version) = self.parts().registry.get(&queue.name).as_ref().and_then(|contract| contract.version(select.version)) {
-            said = with_rules(said, &version.contract, queue.options.rules);
+            response = with_rules(response, &version.contract, queue.options.rules);
         }
         if queue.schemas().active().is_none_or(|active| active.version != select.version) {
             self.commit_alone(Body::SchemaActive { queue: id, version: select.version })?;
             self.follow_active(id, select.version);
         }
-        let response = self.selected(id, select.version);
-        Ok(Outcome::done(wire::SchemaResponse { version: response.version, existed: response.existed, ..said }))
+        let wire::SchemaResponse { version, existed, .. } = self.selected(id, select.version);
+        Ok(wire::SchemaResponse { version, existed, ..response })
     }
 
     /// Tells the connections that a known version has become the active one.
@@ -92,31 +67,18 @@ impl Admin<'_> {
         }
     }
 
-    pub(in crate::shard) fn schema_retire(&mut self, requester: Requester, select: &wire::SchemaSelect) -> Result<(), Fault> {
-        let found = queue_of(self.state(), &select.queue).and_then(|queue| {
-            let schemas = queue.schemas();
-            if schemas.version(select.version).is_none() {
-                return Err(no_such_version(queue, select.version));
-            }
-            if schemas.active().is_some_and(|active| active.version == select.version) {
-                let text = format!(
-                    "version {} is the active one of `{}`; register another or roll back to one, then retire it",
-                    select.version, queue.name
-                );
-                return Err(ErrorCode::InvalidArgument.with(text).detail("queue", &queue.name));
-            }
-            Ok(queue.id)
-        });
-        let answer = match found {
-            Ok(id) => {
-                self.commit_alone(Body::SchemaRetired { queue: id, version: select.version })?;
-                self.parts().registry.retire(&select.queue, select.version);
-                Ok(self.selected(id, select.version))
-            }
-            Err(error) => Err(error),
-        };
-        self.answer_schema(requester, &answer);
-        Ok(())
+    pub(in crate::shard) fn schema_retire(&mut self, select: &wire::SchemaSelect) -> Handled<wire::SchemaResponse> {
+        let (queue, version) = (queue_of(self.state(), &select.queue)?, select.version);
+        queue.schemas().version(version).ok_or_else(|| no_such_version(queue, version))?;
+        if queue.schemas().active().is_some_and(|active| active.version == version) {
+            let text =
+                format!("version {version} is the active one of `{}`; register another or roll back to one, then retire it", queue.name);
+            return Err(ErrorCode::InvalidArgument.with(text).detail("queue", &queue.name).into());
+        }
+        let id = queue.id;
+        self.commit_alone(Body::SchemaRetired { queue: id, version })?;
+        self.parts().registry.retire(&select.queue, version);
+        Ok(self.selected(id, version))
     }
 
     fn selected(&self, id: QueueId, version: u32) -> wire::SchemaResponse {
@@ -125,22 +87,16 @@ impl Admin<'_> {
         wire::SchemaResponse { version: Some(version_on_wire(queue, record)), existed: true, ..wire::SchemaResponse::default() }
     }
 
-    pub(in crate::shard) fn schema_delete(&mut self, requester: Requester, name: &str) -> Result<(), Fault> {
-        let found = queue_of(self.state(), name).and_then(|queue| match queue.schemas().versions() {
-            [] => Err(no_such_version(queue, 0)),
-            _ => check_needs_no_contract(queue)
-                .and_then(|()| self.check_has_no_filters(queue))
-                .and_then(|()| self.check_dead_letters_need_no_contract(queue))
-                .map(|()| queue.id),
-        });
-        match found {
-            Ok(id) => {
-                self.commit_alone(Body::SchemaDeleted { queue: id })?;
-                self.parts().registry.remove(name);
-                self.reply(reply::frame(requester, Opcode::Done, &wire::Done::default()));
-            }
-            Err(error) => self.reply(reply::error(requester, &error)),
+    pub(in crate::shard) fn schema_delete(&mut self, name: &str) -> Handled<wire::Done> {
+        let queue = queue_of(self.state(), name)?;
+        if queue.schemas().versions().is_empty() {
+            return Err(no_such_version(queue, 0).into());
         }
-        Ok(())
+        check_needs_no_contract(queue)?;
+        self.check_has_no_filters(queue)?;
+        self.check_dead_letters_need_no_contract(queue)?;
+        self.commit_alone(Body::SchemaDeleted { queue: queue.id })?;
+        self.parts().registry.remove(name);
+        Ok(wire::Done::default())
     }
 }

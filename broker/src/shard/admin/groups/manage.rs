@@ -5,79 +5,59 @@
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::Mode;
 use qwerq_core::{Body, GroupEffect};
-use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_proto::{ErrorCode, wire};
 
-use crate::session::Requester;
-use crate::shard::Fault;
-use crate::shard::connections::reply;
 use crate::shard::lookup::{check_name, group_of, queue_of, start_of};
 
 use crate::shard::admin::Admin;
 use crate::shard::admin::access::audit::{RECORD_BYTES_MAX, value};
+use crate::shard::connections::reply::Handled;
 
 impl Admin<'_> {
     /// Answers GROUP_CREATE. `is_made`: the request was valid, and its group is committed.
-    pub(in crate::shard) fn group_create(&mut self, requester: Requester, request: &wire::GroupRequest, is_made: bool) {
-        let outcome = queue_of(self.state(), &request.queue).and_then(|queue| {
-            check_name("group", &request.group)?;
-            let exists = || format!("queue `{}` has a group `{}` already; `group seek` moves it", queue.name, request.group);
-            if is_made { Ok(()) } else { Err(ErrorCode::GroupExists.with(exists())) }
-        });
-        self.reply(match outcome {
-            Ok(()) => reply::frame(requester, Opcode::Done, &wire::Done::default()),
-            Err(error) => reply::error(requester, &error),
-        });
+    pub(in crate::shard) fn group_create(&self, request: &wire::GroupRequest, is_made: bool) -> Handled<wire::Done> {
+        let queue = queue_of(self.state(), &request.queue)?;
+        check_name("group", &request.group)?;
+        if !is_made {
+            let text = format!("queue `{}` has a group `{}` already; `group seek` moves it", queue.name, request.group);
+            return Err(ErrorCode::GroupExists.with(text).into());
+        }
+        Ok(wire::Done::default())
     }
 
-    pub(in crate::shard) fn group_delete(&mut self, requester: Requester, request: &wire::GroupRequest) -> Result<(), Fault> {
-        self.change_group(requester, request, None, false)?;
+    pub(in crate::shard) fn group_delete(&mut self, request: &wire::GroupRequest) -> Handled<wire::Done> {
+        let done = self.change_group(request, None, false)?;
         self.end_subscriptions();
-        Ok(())
+        Ok(done)
     }
 
-    /// SEEK: a group begins anew somewhere else.
-    pub(in crate::shard) fn seek(&mut self, requester: Requester, request: &wire::GroupRequest) -> Result<(), Fault> {
-        self.change_group(requester, request, Some(request.start_at.unwrap_or_default()), false)
+    /// SEEK: moves a group to another position.
+    pub(in crate::shard) fn seek(&mut self, request: &wire::GroupRequest) -> Handled<wire::Done> {
+        self.change_group(request, Some(request.start_at.unwrap_or_default()), false)
     }
 
     /// GROUP_PREVIEW: the reply that a seek or a deletion would get.
-    pub(in crate::shard) fn group_preview(&mut self, requester: Requester, request: &wire::GroupRequest) -> Result<(), Fault> {
-        self.change_group(requester, request, request.start_at, true)
+    pub(in crate::shard) fn group_preview(&mut self, request: &wire::GroupRequest) -> Handled<wire::Done> {
+        self.change_group(request, request.start_at, true)
     }
 
-    /// Moves a group, or without `to` deletes it, and replies with the counts.
-    fn change_group(
-        &mut self,
-        requester: Requester,
-        request: &wire::GroupRequest,
-        to: Option<wire::StartAt>,
-        dry_run: bool,
-    ) -> Result<(), Fault> {
-        // What was published and settled before comes first.
+    /// Moves a group, or without `to` deletes it, and returns the counts.
+    fn change_group(&mut self, request: &wire::GroupRequest, to: Option<wire::StartAt>, dry_run: bool) -> Handled<wire::Done> {
+        // Earlier publishes and settlements come first.
         self.commit()?;
-        let planned = group_of(self.state(), &request.queue, &request.group).and_then(|(queue, group)| match to {
-            None => Ok(Body::GroupDeleted { queue: queue.id, group }),
+        let (queue, group) = group_of(self.state(), &request.queue, &request.group)?;
+        let body = match to {
+            None => Body::GroupDeleted { queue: queue.id, group },
             Some(wire::StartAt { at: None }) => {
-                Err(ErrorCode::InvalidArgument.with("say where the group continues: beginning, end, an offset or a time"))
+                return Err(ErrorCode::InvalidArgument.with("say where the group continues: beginning, end, a position or a time").into());
             }
-            Some(to) => Ok(Body::Sought { queue: queue.id, group, to: start_of(queue, self.clock(), Some(&to)) }),
-        });
-        let reply = match planned {
-            Ok(body) => {
-                let GroupEffect { dropped, removed, repeated } = self.effect_of(&body).expect("the group was just found");
-                if !dry_run {
-                    self.commit_change(body)?;
-                }
-                reply::frame(
-                    requester,
-                    Opcode::Done,
-                    &wire::Done { dropped: Some(dropped), removed: Some(removed), repeated: Some(repeated) },
-                )
-            }
-            Err(error) => reply::error(requester, &error),
+            Some(to) => Body::Sought { queue: queue.id, group, to: start_of(queue, self.clock(), Some(&to)) },
         };
-        self.reply(reply);
-        Ok(())
+        let GroupEffect { dropped, removed, repeated } = self.effect_of(&body).expect("the group was just found");
+        if !dry_run {
+            self.commit_change(body)?;
+        }
+        Ok(wire::Done { dropped: Some(dropped), removed: Some(removed), repeated: Some(repeated) })
     }
 
     /// Deletes a group that nobody has used for the queue's `group_expiry`. If messages go with it, the log and the audit trail say so.
@@ -106,23 +86,18 @@ impl Admin<'_> {
     }
 
     /// COMMIT_OFFSET: a group of a stream is done with everything up to an offset.
-    pub(in crate::shard) fn commit_offset(&mut self, requester: Requester, commit: &wire::CommitOffset) -> Result<(), Fault> {
+    pub(in crate::shard) fn commit_offset(&mut self, commit: &wire::CommitOffset) -> Handled<wire::Done> {
         self.commit()?;
-        let outcome = group_of(self.state(), &commit.queue, &commit.group).and_then(|(queue, group)| {
-            if queue.options.mode != Mode::Stream {
-                return Err(ErrorCode::WrongMode
-                    .with(format!("`{}` is a queue, and only streams have offsets to commit; acknowledge each message", queue.name)));
-            }
-            if commit.offset >= queue.next_seq() {
-                return Err(ErrorCode::InvalidArgument.with(format!(
-                    "offset {} is beyond the end of `{}`, which is {}",
-                    commit.offset,
-                    queue.name,
-                    queue.next_seq()
-                )));
-            }
-            Ok(Body::SettledThrough { queue: queue.id, group, through: commit.offset })
-        });
-        self.commit_and_answer(requester, outcome)
+        let (queue, group) = group_of(self.state(), &commit.queue, &commit.group)?;
+        if queue.options.mode != Mode::Stream {
+            let text = format!("`{}` is a queue, and only streams have positions to commit; acknowledge each message", queue.name);
+            return Err(ErrorCode::WrongMode.with(text).into());
+        }
+        if commit.offset >= queue.next_seq() {
+            let text = format!("position {} is beyond the end of `{}`, which is {}", commit.offset, queue.name, queue.next_seq());
+            return Err(ErrorCode::InvalidArgument.with(text).into());
+        }
+        self.commit_alone(Body::SettledThrough { queue: queue.id, group, through: commit.offset })?;
+        Ok(wire::Done::default())
     }
 }

@@ -6,40 +6,28 @@
 use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
 use qwerq_core::stored::Fields;
 use qwerq_core::{MessageId, Seq};
-use qwerq_proto::{ErrorCode, Opcode, secret, wire};
+use qwerq_proto::{ErrorCode, secret, wire};
 
 use crate::limits::DEAD_LETTER_TEXT_BYTES_MAX;
-use crate::session::{Action, Requester};
-use crate::shard::Fault;
-use crate::shard::connections::reply;
+use crate::session::Action;
 use crate::shard::lookup::{group_of, queue_of};
 
 use super::list::{SETTLED, WAITING, check_id, not_found};
 use crate::shard::admin::Admin;
 use crate::shard::admin::access::audit::value;
+use crate::shard::connections::reply::Handled;
 
 /// The error of a dead letter whose operator has given no reason.
 const NO_REASON: &str = "rejected by an operator";
 
 impl Admin<'_> {
-    pub(in crate::shard) fn intervene(
-        &mut self,
-        requester: Requester,
-        name: &wire::MessageName,
-        asked: Intervention<'_>,
-    ) -> Result<(), Fault> {
+    pub(in crate::shard) fn intervene(&mut self, name: &wire::MessageName, asked: Intervention<'_>) -> Handled<wire::Done> {
         // A settlement that is being written comes first.
         self.commit()?;
-        let outcome = match self.target_of(name) {
-            Ok((key, seq)) => self.push_intervention(name, key, seq, asked)?,
-            Err(error) => Err(error),
-        };
+        let (key, seq) = self.target_of(name)?;
+        self.push_intervention(name, key, seq, asked)?;
         self.commit()?;
-        self.reply(match outcome {
-            Ok(()) => reply::frame(requester, Opcode::Done, &wire::Done::default()),
-            Err(error) => reply::error(requester, &error),
-        });
-        Ok(())
+        Ok(wire::Done::default())
     }
 
     fn target_of(&self, name: &wire::MessageName) -> Result<(GroupKey, Seq), wire::Error> {
@@ -63,18 +51,12 @@ impl Admin<'_> {
     }
 
     /// Puts the change and its record into the batch.
-    fn push_intervention(
-        &mut self,
-        name: &wire::MessageName,
-        key: GroupKey,
-        seq: Seq,
-        asked: Intervention<'_>,
-    ) -> Result<Result<(), wire::Error>, Fault> {
+    fn push_intervention(&mut self, name: &wire::MessageName, key: GroupKey, seq: Seq, asked: Intervention<'_>) -> Handled<()> {
         let before = self.message_state(key, seq, 1);
         let id = self.read_named(key.queue, seq, name, |stored| Fields::of(stored).id())?.flatten().map(MessageId);
         let Some(id) = id else {
             let why = if before.state == SETTLED { Inapplicable::Settled } else { Inapplicable::NotFound };
-            return Ok(Err(refusal(name, &before, why)));
+            return Err(refusal(name, &before, why).into());
         };
         let error = error_of(asked, &before);
         let (intervention, action, after) = match asked {
@@ -83,7 +65,7 @@ impl Admin<'_> {
             Intervention::Drop => (asked, Action::MessageDrop, "dropped"),
         };
         if let Err(why) = self.propose_intervention(key, seq, intervention)? {
-            return Ok(Err(refusal(name, &before, why)));
+            return Err(refusal(name, &before, why).into());
         }
         if asked == Intervention::Retry {
             self.note_attempt(key, seq, "operator", "");
@@ -94,7 +76,7 @@ impl Admin<'_> {
         }
         let (action, queue) = (action.name().to_owned(), name.queue.clone());
         self.push_record(wire::AuditRecord { action, queue, subject: before.group, values, ..wire::AuditRecord::default() });
-        Ok(Ok(()))
+        Ok(())
     }
 }
 
@@ -117,7 +99,7 @@ fn refusal(name: &wire::MessageName, message: &wire::MessageState, why: Inapplic
             (SETTLED, format!("is settled already for group `{group}`; `qwer-q explain {flags}` says if it is a dead letter"))
         }
         Inapplicable::NotTried => {
-            (WAITING, format!("has no attempt to repeat in group `{group}`; `qwer-q explain {flags}` says what it waits for"))
+            (WAITING, format!("has no attempt to retry in group `{group}`; `qwer-q explain {flags}` says what it waits for"))
         }
         Inapplicable::DeadLetter => ("dead-letter", format!("is a dead letter already; `qwer-q message drop {flags}` settles it")),
     };

@@ -8,15 +8,14 @@ use prost::Message;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::stored::Fields;
 use qwerq_core::{Attempt, Group, Millis, Queue, QueueId, Seq, Space};
-use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, excerpt, wire};
+use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, excerpt, wire};
 
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
-use crate::session::Requester;
 use crate::shard::Fault;
-use crate::shard::connections::reply;
 use crate::shard::lookup::{group_of, queue_of};
 
 use crate::shard::admin::Admin;
+use crate::shard::connections::reply::Handled;
 
 /// Messages that MESSAGE_LIST gives when the request does not say how many.
 const LISTED_DEFAULT: usize = 100;
@@ -75,15 +74,9 @@ pub(in crate::shard::admin) fn check_id(name: &wire::MessageName) -> Result<(), 
 }
 
 impl Admin<'_> {
-    pub(in crate::shard) fn message_list(&mut self, requester: Requester, list: &wire::MessageList) -> Result<(), Fault> {
+    pub(in crate::shard) fn message_list(&mut self, list: &wire::MessageList) -> Handled<wire::MessageStates> {
         let max = if list.max == 0 { LISTED_DEFAULT } else { (list.max as usize).min(LISTED_MAX) };
-        let begun = match self.begun(list, max + 1) {
-            Ok(begun) => begun,
-            Err(error) => {
-                self.reply(reply::error(requester, &error));
-                return Ok(());
-            }
-        };
+        let begun = self.begun(list, max + 1)?;
         let (mut page, mut bytes) = (wire::MessageStates::default(), 0);
         for (key, seq) in begun {
             let mut state = self.message_state(key, seq, 1);
@@ -100,8 +93,7 @@ impl Admin<'_> {
             })?;
             page.states.push(state);
         }
-        self.reply(reply::frame(requester, Opcode::MessageStates, &page));
-        Ok(())
+        Ok(page)
     }
 
     /// The first `max` messages that a list asks for, by group and position.
@@ -168,38 +160,28 @@ impl Admin<'_> {
         }
     }
 
-    pub(in crate::shard) fn message_get(&mut self, requester: Requester, name: &wire::MessageName) -> Result<(), Fault> {
-        let reply = match self.message_info(name)? {
-            Ok(info) => reply::frame(requester, Opcode::MessageInfo, &info),
-            Err(error) => reply::error(requester, &error),
-        };
-        self.reply(reply);
-        Ok(())
-    }
-
-    fn message_info(&mut self, name: &wire::MessageName) -> Result<Result<wire::MessageInfo, wire::Error>, Fault> {
-        let (queue, groups) = match check_id(name).and_then(|()| groups_of(self.state(), &name.queue, &name.group)) {
-            Ok((queue, groups)) => (queue.id, groups.iter().take(LISTED_MAX).map(|group| group.id).collect::<Vec<_>>()),
-            Err(error) => return Ok(Err(error)),
-        };
+    pub(in crate::shard) fn message_get(&mut self, name: &wire::MessageName) -> Handled<wire::MessageInfo> {
+        check_id(name)?;
+        let (queue, groups) = groups_of(self.state(), &name.queue, &name.group)?;
+        let (queue, groups) = (queue.id, groups.iter().take(LISTED_MAX).map(|group| group.id).collect::<Vec<_>>());
         let seq = match name.seq {
             Some(seq) => seq,
-            None if name.id.is_empty() => return Ok(Err(ErrorCode::InvalidArgument.with("name the message by its position or its id"))),
+            None if name.id.is_empty() => return Err(ErrorCode::InvalidArgument.with("name the message by its position or its id").into()),
             None => match self.search_id(queue, name)? {
                 Search::Found(seq) => seq,
-                Search::GoesOnAt(seq) => return Ok(Ok(wire::MessageInfo { next_seq: Some(seq), ..wire::MessageInfo::default() })),
-                Search::NotFound => return Ok(Err(not_found(name))),
+                Search::GoesOnAt(seq) => return Ok(wire::MessageInfo { next_seq: Some(seq), ..wire::MessageInfo::default() }),
+                Search::NotFound => return Err(not_found(name).into()),
             },
         };
         let decode = |stored: &[u8]| wire::Delivered::decode(stored).expect("what is stored was encoded by us");
-        let Some(message) = self.read_named(queue, seq, name, decode)? else { return Ok(Err(not_found(name))) };
+        let Some(message) = self.read_named(queue, seq, name, decode)? else { return Err(not_found(name).into()) };
         let state = |group| wire::MessageState {
             id: message.id.clone(),
             ordering_key: message.ordering_key.clone(),
             ..self.message_state(GroupKey { queue, group }, seq, usize::MAX)
         };
         let states = groups.into_iter().map(state).collect();
-        Ok(Ok(wire::MessageInfo { message: Some(wire::Delivered { seq, ..message }), states, next_seq: None }))
+        Ok(wire::MessageInfo { message: Some(wire::Delivered { seq, ..message }), states, next_seq: None })
     }
 
     /// Passes the message at a position to `read`. `None`: there is none, it is damaged, or the request names another id.

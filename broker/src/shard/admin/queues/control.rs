@@ -12,16 +12,15 @@ use qwerq_core::{Body, GroupId, Millis, Queue, QueueOptions};
 use qwerq_proto::controls::{lane_name, named};
 use qwerq_proto::queue_option::Scope;
 use qwerq_proto::wire::control::Change;
-use qwerq_proto::{ErrorCode, LANE_BYTES_MAX, Opcode, secret, wire};
+use qwerq_proto::{ErrorCode, LANE_BYTES_MAX, secret, wire};
 
 use super::lanes::check_has_lanes;
 use super::own_options;
-use crate::session::{Requester, action_of_control};
-use crate::shard::Fault;
+use crate::session::action_of_control;
 use crate::shard::admin::Admin;
 use crate::shard::admin::access::audit::value;
 use crate::shard::admin::groups::filter::{check_filters_together, expression_of};
-use crate::shard::connections::reply;
+use crate::shard::connections::reply::Handled;
 use crate::shard::format::check_flow_control;
 use crate::shard::lookup::{check_name, queue_of, start_of};
 use crate::timestamp;
@@ -69,28 +68,22 @@ fn request_for(queue: &str, update: &wire::GroupUpdate) -> Result<wire::Control,
 
 impl Admin<'_> {
     /// CONTROL.
-    pub(in crate::shard) fn control(&mut self, requester: Requester, request: &wire::Control) -> Result<(), Fault> {
+    pub(in crate::shard) fn control(&mut self, request: &wire::Control) -> Handled<wire::Controlled> {
         // A new group begins behind what was published before.
         self.commit()?;
         let (request, note) = self.with_stored_lane(request);
-        let reply = match self.plan_controls(&request.queue, Some(&request), &request.others) {
-            Ok((mut plans, mut notes)) => {
-                notes.extend(note);
-                let pause = plans[0].reply.pause.take();
-                for Plan { creation, change, .. } in plans {
-                    creation.into_iter().for_each(|body| self.push_change(body));
-                    if let Some((bodies, record)) = change {
-                        bodies.into_iter().for_each(|body| self.push(body));
-                        self.push_record(record);
-                    }
-                }
-                self.commit()?;
-                reply::frame(requester, Opcode::Controlled, &wire::Controlled { pause, notes })
+        let (mut plans, mut notes) = self.plan_controls(&request.queue, Some(&request), &request.others)?;
+        notes.extend(note);
+        let pause = plans[0].reply.pause.take();
+        for Plan { creation, change, .. } in plans {
+            creation.into_iter().for_each(|body| self.push_change(body));
+            if let Some((bodies, record)) = change {
+                bodies.into_iter().for_each(|body| self.push(body));
+                self.push_record(record);
             }
-            Err(error) => reply::error(requester, &error),
-        };
-        self.reply(reply);
-        Ok(())
+        }
+        self.commit()?;
+        Ok(wire::Controlled { pause, notes })
     }
 
     /// Checks the changes of a preview. Gives the options that the queue would have, if they change, and the notes.

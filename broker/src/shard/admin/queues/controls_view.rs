@@ -6,24 +6,20 @@ use qwerq_core::controls::{Controls, GroupOptions, Pause};
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::{Group, Queue};
 use qwerq_proto::controls::named;
-use qwerq_proto::{Opcode, excerpt, wire};
+use qwerq_proto::{excerpt, wire};
 
 use super::own_options;
 use crate::limits::GROUP_CONTROLS_LISTED_MAX;
-use crate::session::Requester;
 use crate::shard::admin::Admin;
 use crate::shard::admin::groups::filter::expression_of;
-use crate::shard::connections::reply;
+use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::queue_of;
 use crate::timestamp;
 
 impl Admin<'_> {
     /// CONTROLS_GET.
-    pub(in crate::shard) fn controls_get(&mut self, requester: Requester, queue: &str) {
-        self.reply(match queue_of(self.state(), queue) {
-            Ok(queue) => reply::frame(requester, Opcode::Controls, &self.controls_of(queue)),
-            Err(error) => reply::error(requester, &error),
-        });
+    pub(in crate::shard) fn controls_get(&self, queue: &str) -> Handled<wire::Controls> {
+        Ok(self.controls_of(queue_of(self.state(), queue)?))
     }
 
     /// The pauses of a queue and its groups, and the groups' own options and filters.

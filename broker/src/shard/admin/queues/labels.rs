@@ -6,17 +6,15 @@ use std::sync::Arc;
 
 use qwerq_core::options::Labels;
 use qwerq_core::{Body, Format, Queue, QueueOptions};
-use qwerq_proto::{ErrorCode, Opcode, excerpt, wire};
+use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX};
 use crate::policies::QueueView;
 use crate::queue_options::{merged, options_on_wire};
-use crate::session::Requester;
 use crate::session::local::{QueueChange, QueueNames};
 
-use crate::shard::Fault;
 use crate::shard::admin::Admin;
-use crate::shard::connections::reply;
+use crate::shard::connections::reply::Handled;
 use crate::shard::format::{check, check_options};
 use crate::shard::lookup::{check_new_queue, queue_of};
 
@@ -24,42 +22,33 @@ use crate::shard::lookup::{check_new_queue, queue_of};
 const NAMES_AT_ONCE: usize = 4_096;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn create_with_labels(&mut self, requester: Requester, change: &QueueChange) -> Result<(), Fault> {
+    pub(in crate::shard) fn create_with_labels(&mut self, change: &QueueChange) -> Handled<wire::Done> {
         // The batch may have a queue of that name.
         self.commit()?;
-        let planned = check_new_queue(&change.name).and_then(|()| {
-            if self.state().queue_named(&change.name).is_some() {
-                let text = format!("queue `{0}` exists; see `qwer-q queue info {0}`", change.name);
-                return Err(ErrorCode::QueueExists.with(text).detail("queue", &change.name));
-            }
-            let options = merged(&self.parts().config.queue_defaults, &change.options, true)?;
-            self.check_dead_letter_queue(&change.name, &options.dead_letter_queue)?;
-            // The first fetch with receipts would need a commit for the key.
-            let options = self.with_labels(QueueOptions { receipt_key: Some(rand::random()), ..options }, &change.labels)?;
-            Ok(self.state().create_queue(&change.name, options))
-        });
-        self.commit_and_answer(requester, planned)?;
+        check_new_queue(&change.name)?;
+        if self.state().queue_named(&change.name).is_some() {
+            let text = format!("queue `{0}` exists; see `qwer-q queue info {0}`", change.name);
+            return Err(ErrorCode::QueueExists.with(text).detail("queue", &change.name).into());
+        }
+        let options = merged(&self.parts().config.queue_defaults, &change.options, true)?;
+        self.check_dead_letter_queue(&change.name, &options.dead_letter_queue)?;
+        // The first fetch with receipts would need a commit for the key.
+        let options = self.with_labels(QueueOptions { receipt_key: Some(rand::random()), ..options }, &change.labels)?;
+        self.commit_alone(self.state().create_queue(&change.name, options))?;
         self.follow_policy(&change.name);
-        Ok(())
+        Ok(wire::Done::default())
     }
 
-    pub(in crate::shard) fn update_with_labels(&mut self, requester: Requester, change: &QueueChange) -> Result<(), Fault> {
+    pub(in crate::shard) fn update_with_labels(&mut self, change: &QueueChange) -> Handled<wire::Done> {
         // Messages that were sent before it are to get a longer time to live, too.
         self.commit()?;
-        let planned = queue_of(self.state(), &change.name).and_then(|queue| {
-            let options = self.with_labels(self.plan_update(queue, &change.options)?, &change.labels)?;
-            Ok((Body::QueueUpdated { queue: queue.id, options }, self.plan_ttl_extension(queue, change)?))
-        });
-        match planned {
-            Ok((updated, extended)) => {
-                extended.into_iter().for_each(|body| self.push(body));
-                self.commit_change(updated)?;
-                self.reply(reply::frame(requester, Opcode::Done, &wire::Done::default()));
-            }
-            Err(error) => self.reply(reply::error(requester, &error)),
-        }
+        let queue = queue_of(self.state(), &change.name)?;
+        let options = self.with_labels(self.plan_update(queue, &change.options)?, &change.labels)?;
+        let (updated, extended) = (Body::QueueUpdated { queue: queue.id, options }, self.plan_ttl_extension(queue, change)?);
+        extended.into_iter().for_each(|body| self.push(body));
+        self.commit_change(updated)?;
         self.follow_policy(&change.name);
-        Ok(())
+        Ok(wire::Done::default())
     }
 
     /// A time to live that a front end sets also reaches the stored messages, unless it is shorter than before.

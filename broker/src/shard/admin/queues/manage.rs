@@ -3,20 +3,20 @@
 use prost::Message;
 use qwerq_core::options::{Mode, UnknownWord};
 use qwerq_core::{Body, Queue, QueueId, QueueOptions};
+use qwerq_proto::ErrorCode;
 use qwerq_proto::wire;
-use qwerq_proto::{ErrorCode, Opcode};
 
 use crate::limits::{GROUPS_LISTED_MAX, LISTED_BYTES_MAX, LISTED_WHOLE_BYTES_MAX};
 use crate::queue_options::{has_lane_options, merged, options_on_wire};
 use crate::session::{Operation, Requester};
-use crate::token::{Right, Who};
+use crate::token::Right;
 
 use super::labels::{changed_labels, labels_on_wire};
 use crate::shard::Fault;
 use crate::shard::admin::Admin;
 use crate::shard::admin::contracts::register;
 use crate::shard::command::Command;
-use crate::shard::connections::reply;
+use crate::shard::connections::reply::{Handled, deferred};
 use crate::shard::format::check_options;
 use crate::shard::lookup::{check_new_queue, queue_of};
 
@@ -31,22 +31,14 @@ impl Admin<'_> {
         Ok(self.state().queue_named(name).expect("just created").id)
     }
 
-    pub(in crate::shard) fn queue_create(&mut self, requester: Requester, create: &wire::QueueCreate) -> Result<(), Fault> {
-        match self.plan_create(create) {
+    pub(in crate::shard) fn queue_create(&mut self, requester: Requester, create: &wire::QueueCreate) -> Handled<wire::QueueInfo> {
+        if let Some(body) = self.plan_create(create)? {
             // The command runs again after the commit, and then finds the queue with these options.
-            Ok(Some(body)) => {
-                let command = Command::operation(requester, Operation::QueueCreate(create.clone()));
-                return self.wait_for_queue(command, &create.name, body);
-            }
-            Ok(None) => {}
-            Err(error) => {
-                self.reply(reply::error(requester, &error));
-                return Ok(());
-            }
+            let command = Command::operation(requester, Operation::QueueCreate(create.clone()));
+            return deferred(self.wait_for_queue(command, &create.name, body));
         }
         self.follow_policy(&create.name);
-        self.queue_info(requester, &create.name);
-        Ok(())
+        self.queue_info(&create.name)
     }
 
     pub(in crate::shard) fn plan_create(&self, create: &wire::QueueCreate) -> Result<Option<Body>, wire::Error> {
@@ -69,21 +61,12 @@ impl Admin<'_> {
         }
     }
 
-    pub(in crate::shard) fn queue_update(&mut self, requester: Requester, update: &wire::QueueUpdate) -> Result<(), Fault> {
-        let given = update.options.clone().unwrap_or_default();
-        let planned = queue_of(self.state(), &update.name).and_then(|queue| {
-            let options = self.with_labels(self.plan_update(queue, &given)?, &changed_labels(update)?)?;
-            Ok(Body::QueueUpdated { queue: queue.id, options })
-        });
-        match planned {
-            Ok(body) => {
-                self.commit_alone(body)?;
-                self.follow_policy(&update.name);
-                self.queue_info(requester, &update.name);
-            }
-            Err(error) => self.reply(reply::error(requester, &error)),
-        }
-        Ok(())
+    pub(in crate::shard) fn queue_update(&mut self, update: &wire::QueueUpdate) -> Handled<wire::QueueInfo> {
+        let (queue, given) = (queue_of(self.state(), &update.name)?, update.options.clone().unwrap_or_default());
+        let options = self.with_labels(self.plan_update(queue, &given)?, &changed_labels(update)?)?;
+        self.commit_alone(Body::QueueUpdated { queue: queue.id, options })?;
+        self.follow_policy(&update.name);
+        self.queue_info(&update.name)
     }
 
     /// The options that a queue has after an update.
@@ -115,40 +98,28 @@ impl Admin<'_> {
         }
     }
 
-    pub(in crate::shard) fn queue_delete(&mut self, requester: Requester, name: &str) -> Result<(), Fault> {
-        let found = queue_of(self.state(), name).map(|queue| queue.id);
-        let deleted = found.as_ref().ok().copied();
-        self.commit_and_answer(requester, found.map(|queue| Body::QueueDeleted { queue }))?;
-        if let Some(queue) = deleted {
-            self.note_removal(requester, name, "a queue was deleted");
-            self.forget_activity(queue);
-            self.parts().metrics.forget_refusals(name);
-            self.parts().registry.remove(name);
-            self.parts().policies.set(name, None);
-            self.end_subscriptions();
-        }
-        Ok(())
+    pub(in crate::shard) fn queue_delete(&mut self, requester: Requester, name: &str) -> Handled<wire::Done> {
+        let queue = queue_of(self.state(), name)?.id;
+        self.commit_alone(Body::QueueDeleted { queue })?;
+        self.note_removal(requester, name, "a queue was deleted");
+        self.forget_activity(queue);
+        self.parts().metrics.forget_refusals(name);
+        self.parts().registry.remove(name);
+        self.parts().policies.set(name, None);
+        self.end_subscriptions();
+        Ok(wire::Done::default())
     }
 
-    pub(in crate::shard) fn queue_purge(&mut self, requester: Requester, name: &str) -> Result<(), Fault> {
-        // What is pending goes into the queue first, so that a purge takes everything that was sent before it.
+    pub(in crate::shard) fn queue_purge(&mut self, requester: Requester, name: &str) -> Handled<wire::Purged> {
+        // Pending messages go into the queue first, so that a purge takes everything that was sent before it.
         self.commit()?;
-        let planned = queue_of(self.state(), name).map(|queue| {
-            let body = Body::Purged { queue: queue.id, to: queue.next_seq(), delayed_to: queue.next_delayed() };
-            (body, queue.stored_messages())
-        });
-        match planned {
-            Ok((body, messages)) => {
-                if let Body::Purged { queue, .. } = body {
-                    self.forget_keys_of_dead_letters(queue)?;
-                }
-                self.commit_alone(body)?;
-                self.note_removal(requester, name, "a queue was purged");
-                self.reply(reply::frame(requester, Opcode::QueuePurged, &wire::Purged { messages, next_seq: None, searched: None }));
-            }
-            Err(error) => self.reply(reply::error(requester, &error)),
-        }
-        Ok(())
+        let queue = queue_of(self.state(), name)?;
+        let (id, messages) = (queue.id, queue.stored_messages());
+        let body = Body::Purged { queue: id, to: queue.next_seq(), delayed_to: queue.next_delayed() };
+        self.forget_keys_of_dead_letters(id)?;
+        self.commit_alone(body)?;
+        self.note_removal(requester, name, "a queue was purged");
+        Ok(wire::Purged { messages, next_seq: None, searched: None })
     }
 
     /// Logs who has removed data for good.
@@ -157,23 +128,13 @@ impl Admin<'_> {
         tracing::info!(queue, by, "{what}");
     }
 
-    pub(in crate::shard) fn queue_info(&mut self, requester: Requester, name: &str) {
-        self.reply(match queue_of(self.state(), name) {
-            Ok(queue) => reply::frame(requester, Opcode::QueueInfoResponse, &self.info(queue)),
-            Err(error) => reply::error(requester, &error),
-        });
-    }
-
-    pub(in crate::shard) fn queue_list(&mut self, requester: Requester, list: &wire::QueueList) {
-        let Some(who) = self.sessions().get(requester.session).map(|session| session.caller.who.clone()) else { return };
-        self.reply(match self.listed(list, &who) {
-            Ok(listed) => reply::frame(requester, Opcode::QueueListResponse, &listed),
-            Err(error) => reply::error(requester, &error),
-        });
+    pub(in crate::shard) fn queue_info(&self, name: &str) -> Handled<wire::QueueInfo> {
+        Ok(self.info(queue_of(self.state(), name)?))
     }
 
     /// The requested queues that the caller may see. A long list comes in pages, because the shard does nothing else while it builds one.
-    fn listed(&self, list: &wire::QueueList, who: &Who) -> Result<wire::QueueListResponse, wire::Error> {
+    pub(in crate::shard) fn queue_list(&self, requester: Requester, list: &wire::QueueList) -> Handled<wire::QueueListResponse> {
+        let who = self.who(requester)?;
         let mode = Some(&list.mode).filter(|mode| !mode.is_empty());
         let mode: Option<Mode> =
             mode.map(|mode| mode.parse()).transpose().map_err(|error: UnknownWord| ErrorCode::InvalidArgument.with(error.to_string()))?;

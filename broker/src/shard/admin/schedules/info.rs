@@ -5,18 +5,18 @@
 use jiff::tz::TimeZone;
 use qwerq_core::schedule::{Blocker, Key, Schedule, Times, Timing};
 use qwerq_core::{Millis, Queue};
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::wire;
 
 use crate::session::Requester;
-use crate::shard::connections::reply;
 use crate::shard::lookup::queue_of;
 use crate::shard::publish::scheduled::item_of;
 use crate::shard::schedules::calendar::Calendar;
 use crate::shard::schedules::expression::warning_of;
 use crate::shard::schedules::zone;
-use crate::token::{Right, Who};
+use crate::token::Right;
 
 use crate::shard::admin::Admin;
+use crate::shard::connections::reply::Handled;
 
 /// The next times that the description of one schedule has.
 const NEXT_TIMES: usize = 5;
@@ -25,31 +25,14 @@ const NEXT_TIMES: usize = 5;
 const LISTED_MAX: usize = 200;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn schedule_info(&mut self, requester: Requester, request: &wire::ScheduleName) {
-        self.reply(match self.schedule_of(&request.queue, &request.name) {
-            Ok((key, schedule)) => {
-                let message = Some(item_of(&schedule.definition.message));
-                reply::frame(
-                    requester,
-                    Opcode::ScheduleInfoResponse,
-                    &wire::ScheduleInfo { message, ..self.describe_schedule(&key, schedule) },
-                )
-            }
-            Err(error) => reply::error(requester, &error),
-        });
-    }
-
-    pub(in crate::shard) fn schedule_list(&mut self, requester: Requester, list: &wire::ScheduleList) {
-        let Some(who) = self.sessions().get(requester.session).map(|session| session.caller.who.clone()) else { return };
-        self.reply(match self.listed_schedules(list, &who) {
-            Ok(listed) => reply::frame(requester, Opcode::ScheduleListResponse, &listed),
-            Err(error) => reply::error(requester, &error),
-        });
+    pub(in crate::shard) fn schedule_info(&self, request: &wire::ScheduleName) -> Handled<wire::ScheduleInfo> {
+        let (key, schedule) = self.schedule_of(&request.queue, &request.name)?;
+        Ok(wire::ScheduleInfo { message: Some(item_of(&schedule.definition.message)), ..self.described(&key, schedule, NEXT_TIMES) })
     }
 
     /// A page ends at `QUEUE/NAME`. No name has a slash.
-    fn listed_schedules(&self, list: &wire::ScheduleList, who: &Who) -> Result<wire::ScheduleListResponse, wire::Error> {
-        let state = self.state();
+    pub(in crate::shard) fn schedule_list(&self, requester: Requester, list: &wire::ScheduleList) -> Handled<wire::ScheduleListResponse> {
+        let (state, who) = (self.state(), self.who(requester)?);
         let (last_queue, last_name) = list.after.split_once('/').unwrap_or_default();
         let queues: Box<dyn Iterator<Item = &Queue>> = match list.queue.as_str() {
             "" => Box::new(state.queue_named(last_queue).into_iter().chain(state.queues_after(last_queue))),
@@ -65,8 +48,8 @@ impl Admin<'_> {
     }
 
     /// A schedule as it is now, without its message.
-    pub(in crate::shard::admin) fn describe_schedule(&self, key: &Key, schedule: &Schedule) -> wire::ScheduleInfo {
-        self.described(key, schedule, NEXT_TIMES)
+    pub(super) fn describe_schedule(&self, key: &Key) -> wire::ScheduleInfo {
+        self.described(key, self.state().schedules().get(key).expect("the caller has found or created it"), NEXT_TIMES)
     }
 
     fn described(&self, key: &Key, schedule: &Schedule, next_times: usize) -> wire::ScheduleInfo {

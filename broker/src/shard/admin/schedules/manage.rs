@@ -4,12 +4,11 @@
 
 use qwerq_core::Body;
 use qwerq_core::schedule::{Change, Definition, Key, Run, Schedule};
-use qwerq_proto::{ErrorCode, Opcode, excerpt, size, wire};
+use qwerq_proto::{ErrorCode, excerpt, size, wire};
 
 use crate::limits::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
-use crate::session::{Action, Requester};
+use crate::session::Action;
 use crate::shard::Fault;
-use crate::shard::connections::reply;
 use crate::shard::format::check_flow_control;
 use crate::shard::lookup::{check_name, queue_of};
 use crate::shard::publish::scheduled::check_message;
@@ -18,9 +17,7 @@ use crate::shard::schedules::calendar::Calendar;
 use super::definition::{audited, definition_of};
 use crate::shard::admin::Admin;
 use crate::shard::admin::access::audit::value;
-
-/// A request that is not refused: its schedule, and the change with its values for the audit trail, unless there is nothing to change.
-type Planned = (Key, Option<(Change, Vec<wire::AuditValue>)>);
+use crate::shard::connections::reply::Handled;
 
 impl Admin<'_> {
     /// A schedule by its queue and name, or the error that its requester gets.
@@ -33,18 +30,30 @@ impl Admin<'_> {
         Ok((key, schedule))
     }
 
-    pub(in crate::shard) fn schedule_create(&mut self, requester: Requester, set: &wire::ScheduleSet) -> Result<(), Fault> {
+    pub(in crate::shard) fn schedule_create(&mut self, set: &wire::ScheduleSet) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
-        let planned = match self.check_new_schedule(set) {
-            Ok(definition) => {
-                if self.state().queue_named(&set.queue).is_none() {
-                    self.create_queue(&set.queue)?;
-                }
-                self.plan_schedule(set, definition)
+        let definition = self.check_new_schedule(set)?;
+        if self.state().queue_named(&set.queue).is_none() {
+            self.create_queue(&set.queue)?;
+        }
+        let (queue, name) = (queue_of(self.state(), &set.queue)?, &set.name);
+        let key = (queue.id, name.as_str().into());
+        if let Some(known) = self.state().schedules().get(&key) {
+            let differing: Vec<_> = audited(Some(&*known.definition), Some(&definition)).into_iter().map(|value| value.name).collect();
+            if !differing.is_empty() {
+                let text = format!(
+                    "queue `{0}` has a schedule `{name}` that differs in: {1}; change it with `qwer-q schedule update {name} -q {0}`",
+                    queue.name,
+                    differing.join(", ")
+                );
+                return Err(ErrorCode::ScheduleExists.with(text).detail("queue", &queue.name).into());
             }
-            Err(error) => Err(error),
-        };
-        self.change_schedule(requester, Action::ScheduleCreate, planned)
+        } else {
+            check_message(self.parts(), self.state(), queue, &definition.message)?;
+            let values = audited(None, Some(&definition));
+            self.change_schedule(Action::ScheduleCreate, &key, Change::create(definition, self.clock().wall()), values)?;
+        }
+        Ok(self.describe_schedule(&key))
     }
 
     /// Checks all that needs no queue, so that a wrong request creates none.
@@ -65,38 +74,19 @@ impl Admin<'_> {
         Ok(definition)
     }
 
-    fn plan_schedule(&self, set: &wire::ScheduleSet, definition: Definition) -> Result<Planned, wire::Error> {
-        let (queue, name) = (queue_of(self.state(), &set.queue)?, &set.name);
-        let key = (queue.id, name.as_str().into());
-        let Some(known) = self.state().schedules().get(&key) else {
-            check_message(self.parts(), self.state(), queue, &definition.message)?;
-            let values = audited(None, Some(&definition));
-            return Ok((key, Some((Change::create(definition, self.clock().wall()), values))));
-        };
-        let differing: Vec<_> = audited(Some(&*known.definition), Some(&definition)).into_iter().map(|value| value.name).collect();
-        if differing.is_empty() {
-            return Ok((key, None));
-        }
-        let text = format!(
-            "queue `{0}` has a schedule `{name}` that differs in: {1}; change it with `qwer-q schedule update {name} -q {0}`",
-            queue.name,
-            differing.join(", ")
-        );
-        Err(ErrorCode::ScheduleExists.with(text).detail("queue", &queue.name))
-    }
-
-    pub(in crate::shard) fn schedule_update(&mut self, requester: Requester, set: &wire::ScheduleSet) -> Result<(), Fault> {
+    pub(in crate::shard) fn schedule_update(&mut self, set: &wire::ScheduleSet) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
-        let planned = self.schedule_of(&set.queue, &set.name).and_then(|(key, known)| {
-            let (wall, before) = (self.clock().wall(), &*known.definition);
-            let definition = definition_of(set, Some(before), wall)?;
-            self.check_room_for_schedule(&definition, Some(before))?;
-            check_message(self.parts(), self.state(), queue_of(self.state(), &set.queue)?, &definition.message)?;
-            let is_change = definition != *before || known.is_clock_set_back(wall);
+        let (key, known) = self.schedule_of(&set.queue, &set.name)?;
+        let (wall, before) = (self.clock().wall(), &*known.definition);
+        let definition = definition_of(set, Some(before), wall)?;
+        self.check_room_for_schedule(&definition, Some(before))?;
+        check_message(self.parts(), self.state(), queue_of(self.state(), &set.queue)?, &definition.message)?;
+        if definition != *before || known.is_clock_set_back(wall) {
             let values = audited(Some(before), Some(&definition));
-            Ok((key, is_change.then(|| (known.update(definition, times_of(known).as_ref(), wall), values))))
-        });
-        self.change_schedule(requester, Action::ScheduleUpdate, planned)
+            let change = known.update(definition, times_of(known).as_ref(), wall);
+            self.change_schedule(Action::ScheduleUpdate, &key, change, values)?;
+        }
+        Ok(self.describe_schedule(&key))
     }
 
     /// Checks the limits of all schedules together. Memory and each start have them all.
@@ -115,48 +105,46 @@ impl Admin<'_> {
         Ok(())
     }
 
-    pub(in crate::shard) fn schedule_pause(&mut self, requester: Requester, request: &wire::ScheduleName) -> Result<(), Fault> {
+    pub(in crate::shard) fn schedule_pause(&mut self, request: &wire::ScheduleName) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
-        let found = self.schedule_of(&request.queue, &request.name);
-        let planned = found.map(|(key, known)| (key, (!known.is_paused).then(|| (Change::Pause, Vec::new()))));
-        self.change_schedule(requester, Action::SchedulePause, planned)
+        let (key, known) = self.schedule_of(&request.queue, &request.name)?;
+        if !known.is_paused {
+            self.change_schedule(Action::SchedulePause, &key, Change::Pause, Vec::new())?;
+        }
+        Ok(self.describe_schedule(&key))
     }
 
-    pub(in crate::shard) fn schedule_resume(&mut self, requester: Requester, request: &wire::ScheduleName) -> Result<(), Fault> {
+    pub(in crate::shard) fn schedule_resume(&mut self, request: &wire::ScheduleName) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
-        let resumed = |known: &Schedule| (known.resume(times_of(known).as_ref(), self.clock().wall()), Vec::new());
-        let planned = self.schedule_of(&request.queue, &request.name).map(|(key, known)| (key, known.is_paused.then(|| resumed(known))));
-        self.change_schedule(requester, Action::ScheduleResume, planned)
+        let (key, known) = self.schedule_of(&request.queue, &request.name)?;
+        if known.is_paused {
+            let change = known.resume(times_of(known).as_ref(), self.clock().wall());
+            self.change_schedule(Action::ScheduleResume, &key, change, Vec::new())?;
+        }
+        Ok(self.describe_schedule(&key))
     }
 
-    pub(in crate::shard) fn schedule_delete(&mut self, requester: Requester, request: &wire::ScheduleName) -> Result<(), Fault> {
+    pub(in crate::shard) fn schedule_delete(&mut self, request: &wire::ScheduleName) -> Handled<wire::Done> {
         self.commit()?;
-        let found = self.schedule_of(&request.queue, &request.name);
-        let planned = found.map(|(key, known)| (key, Some((Change::Delete, audited(Some(&*known.definition), None)))));
-        self.change_schedule(requester, Action::ScheduleDelete, planned)
+        let (key, known) = self.schedule_of(&request.queue, &request.name)?;
+        let values = audited(Some(&*known.definition), None);
+        self.change_schedule(Action::ScheduleDelete, &key, Change::Delete, values)?;
+        Ok(wire::Done::default())
     }
 
     /// SCHEDULE_RUN: publishes the message once, now. The schedule's times stay as they are.
-    pub(in crate::shard) fn schedule_run(&mut self, requester: Requester, request: &wire::ScheduleName) -> Result<(), Fault> {
+    pub(in crate::shard) fn schedule_run(&mut self, request: &wire::ScheduleName) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
-        let wall = self.clock().wall();
-        let found = self.schedule_of(&request.queue, &request.name).map(|(key, _)| key);
-        let published = found.and_then(|key| self.push_run(Run::by_hand(key.clone(), wall)).map(|()| key));
-        if let Ok(key) = &published {
-            let position = self.state().queue(key.0).expect("a schedule has its queue").next_seq();
-            self.commit_with_record(Action::ScheduleRun, key, vec![value("position", "", position)])?;
-        }
-        self.answer_schedule(requester, published);
-        Ok(())
+        let (key, _) = self.schedule_of(&request.queue, &request.name)?;
+        self.push_run(Run::by_hand(key.clone(), self.clock().wall()))?;
+        let position = self.state().queue(key.0).expect("a schedule has its queue").next_seq();
+        self.commit_with_record(Action::ScheduleRun, &key, vec![value("position", "", position)])?;
+        Ok(self.describe_schedule(&key))
     }
 
-    fn change_schedule(&mut self, requester: Requester, action: Action, planned: Result<Planned, wire::Error>) -> Result<(), Fault> {
-        if let Ok((key, Some((change, values)))) = &planned {
-            self.push(Body::Schedule { key: key.clone(), change: change.clone() });
-            self.commit_with_record(action, key, values.clone())?;
-        }
-        self.answer_schedule(requester, planned.map(|(key, _)| key));
-        Ok(())
+    fn change_schedule(&mut self, action: Action, key: &Key, change: Change, values: Vec<wire::AuditValue>) -> Result<(), Fault> {
+        self.push(Body::Schedule { key: key.clone(), change });
+        self.commit_with_record(action, key, values)
     }
 
     fn commit_with_record(&mut self, action: Action, (queue, name): &Key, values: Vec<wire::AuditValue>) -> Result<(), Fault> {
@@ -164,15 +152,6 @@ impl Admin<'_> {
         let (action, subject) = (action.name().to_owned(), name.to_string());
         self.push_record(wire::AuditRecord { action, queue, subject, values, ..wire::AuditRecord::default() });
         self.commit()
-    }
-
-    /// Answers with the schedule as it is now, or with DONE if it is deleted.
-    fn answer_schedule(&mut self, requester: Requester, outcome: Result<Key, wire::Error>) {
-        self.reply(match outcome.map(|key| self.state().schedules().get(&key).map(|schedule| self.describe_schedule(&key, schedule))) {
-            Ok(Some(info)) => reply::frame(requester, Opcode::ScheduleInfoResponse, &info),
-            Ok(None) => reply::frame(requester, Opcode::Done, &wire::Done::default()),
-            Err(error) => reply::error(requester, &error),
-        });
     }
 }
 
