@@ -30,6 +30,27 @@ fn the_tables_of_the_page_are_current() {
     }
 }
 
+/// The facts of each row as text, without blanks.
+macro_rules! facts {
+    ($($section:ident {
+        $($name:ident = $value:literal, $text:literal, $sender:ident, $message:ident $(-> $reply:ident)? $({ $($facts:tt)* })?;)*
+    })*) => {
+        const FACTS: &[(&str, &str)] = &[$($(($text, concat!("," $($(, stringify!($facts))*)?)),)*)*];
+    };
+}
+
+qwerq_proto::opcode_table!(facts);
+
+#[test]
+fn the_page_names_the_requests_that_need_a_request_id() {
+    let page = include_str!("../../docs/protocol.md");
+    let sentence = page.split("\n\n").find(|paragraph| paragraph.contains("so they must have a request id")).expect("the page says it");
+    let words: Vec<_> = sentence.split(|c: char| !c.is_ascii_uppercase() && c != '_').collect();
+    for (name, facts) in FACTS {
+        assert_eq!(words.contains(name), facts.contains(",id:"), "{name}");
+    }
+}
+
 fn opcodes() -> String {
     let mut table = "| opcode | name | sender | message | answered by |\n|---|---|---|---|---|\n".to_owned();
     for opcode in Opcode::ALL {

@@ -5,10 +5,10 @@ use qwerq_proto::{ErrorCode, wire};
 
 use crate::metrics::CallOutcome;
 
-/// When a caller that found the line full may try again.
+/// The `retry_after_ms` of a call that finds its queue full.
 const FULL_LINE_RETRY_MS: u64 = 100;
 
-/// The ERROR of a call that was not taken on.
+/// The ERROR of a refused call.
 pub(super) fn not_taken(queue: &str, not_taken: NotTaken) -> wire::Error {
     let error = match not_taken {
         NotTaken::NoResponders => {
@@ -64,7 +64,7 @@ pub(super) fn outcome(end: End) -> CallOutcome {
     }
 }
 
-/// How a call that was not taken on is counted.
+/// How a refused call is counted.
 pub(super) fn outcome_of_refusal(error: &wire::Error) -> CallOutcome {
     match error.known_code() {
         Some(ErrorCode::NoResponders) => CallOutcome::NoResponders,

@@ -8,7 +8,7 @@ use qwerq_proto::{ErrorCode, excerpt, name, wire};
 use crate::limits::PREFETCH_MAX;
 use crate::metrics::{Metrics, Outcome, Refusal, Sender, Sent, now_ms};
 use crate::policies::{Policies, contract_required};
-use crate::session::{aside, check_headers};
+use crate::session::{check_headers, offload};
 use qwerq_contracts::registry::{ContractVersion, QueueContract, Registry, Side};
 
 #[derive(Debug)]
@@ -55,8 +55,11 @@ impl Checker {
                 checked.map_err(|error| contract.with_all_rules(side, payload, now_ms, error))
             };
             // `now` is rounded up, as for a publish. Only rules need it.
-            let checked =
-                if contract.ruling().is_some() { aside(version.contract.fingerprint(), payload, || check(now_ms() + 1)) } else { check(0) };
+            let checked = if contract.ruling().is_some() {
+                offload(version.contract.fingerprint(), payload, || check(now_ms() + 1))
+            } else {
+                check(0)
+            };
             if let Some(warning) = checked.map_err(|error| if side == Side::Message { error.detail("side", "request") } else { error })? {
                 self.metrics.note_broken_rules(self.sent(sender, queue), &[(&warning, payload)]);
             }

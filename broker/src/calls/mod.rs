@@ -32,13 +32,13 @@ use uses::Uses;
 
 pub(crate) use uses::CallUse;
 
-/// How long a caller waits that does not say.
+/// The timeout of a call that sets none.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 
-/// Longest time that a caller can wait; more is cut to it.
+/// The longest timeout. A longer one is cut to it.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The millisecond that has begun when a call comes is not taken from its caller, nor promised to its responder.
+/// The clock rounds down. This millisecond is added to the caller's deadline, and not to the responder's.
 const BEGUN_MS: u64 = 1;
 
 /// Calls in flight and who serves them. Connections and the shard share it.
@@ -48,7 +48,7 @@ pub struct Calls {
     check: Checker,
     metrics: Arc<Metrics>,
     started: Instant,
-    /// A deadline came up that is earlier than the one that the clockwork waits for.
+    /// Wakes the timer task for an earlier deadline.
     earlier: Notify,
 }
 
@@ -57,16 +57,16 @@ pub struct Calls {
 struct State {
     machine: Machine,
     outboxes: FxHashMap<SessionId, Arc<Outbox>>,
-    /// When the clockwork wakes; `None`: when it is told.
+    /// When the timer task wakes. `None`: there is no deadline.
     alarm: Option<Millis>,
     draining: bool,
-    /// Outboxes that got something; they are woken when the lock is free.
+    /// Outboxes with new frames. They are woken after the lock is released.
     filled: Vec<Arc<Outbox>>,
     uses: Uses,
 }
 
 impl Calls {
-    /// Nobody calls yet. `max_message_bytes` bounds requests and replies, headers included.
+    /// No calls and no responders. `max_message_bytes` limits requests and replies, headers included.
     #[must_use]
     pub fn new(registry: Arc<Registry>, policies: Arc<Policies>, metrics: Arc<Metrics>, max_message_bytes: u32) -> Calls {
         Calls {
@@ -166,7 +166,7 @@ impl Calls {
             if taken {
                 return;
             }
-            // In words of the broker's own: a caller that is a responder itself may pass them on, and its call was begun.
+            // The broker replaces the error's text. A caller that is a responder too may pass the error on, and its own call has started.
             let error = ErrorCode::ResponderLost.with("the responder left before it had begun with the call; call again");
             response = wire::CallResponse { call_id: response.call_id, error: Some(error), ..wire::CallResponse::default() };
         }
@@ -174,7 +174,7 @@ impl Calls {
             let state = self.lock();
             state.machine.serving(session, id).map(|serving| (Arc::clone(serving.queue), serving.contract))
         };
-        // Checked without the lock; if the call ends meanwhile the reply is late and nobody's.
+        // Checked without the lock. If the call ends meanwhile, the reply is dropped as late.
         let verdict = serving.map(|(queue, contract)| (self.check.reply(sender, &queue, contract, &response), queue));
         if let Some((Err(error), queue)) = &verdict {
             self.check.note_refusal(sender, queue, error, &response.payload);
@@ -252,7 +252,7 @@ impl Calls {
         self.lock().uses.of_queue(queue)
     }
 
-    /// What a connection that is gone did, by queue. Whoever asks keeps it from now on.
+    /// Removes and returns the uses of a closed connection, by queue.
     pub(crate) fn take_uses(&self, session: SessionId) -> Vec<(String, CallUse)> {
         self.lock().uses.take(session)
     }
@@ -288,7 +288,7 @@ impl Calls {
             match next {
                 Some(deadline) => {
                     let at = self.started + Duration::from_millis(deadline);
-                    // Whichever comes first: either way there is something to look at.
+                    // Either event may have made a deadline due.
                     let _ = tokio::time::timeout_at(at, earlier).await;
                 }
                 None => earlier.await,
@@ -296,7 +296,7 @@ impl Calls {
         }
     }
 
-    /// Says what the machine wants said. The callers of `drained` are told that the broker ends their connection.
+    /// Sends the frames that the state machine asks for. The callers of `drained` get the error that the broker shuts down.
     fn tell(&self, state: &mut State, drained: Option<SessionId>) {
         while let Some(event) = state.machine.next_event() {
             match event {
@@ -356,7 +356,7 @@ fn is_not_started(response: &wire::CallResponse) -> bool {
     response.not_started || response.error.as_ref().is_some_and(says)
 }
 
-/// The CALL that a responder gets: the request as it was encoded when it came, and behind it what belongs to the hand-over.
+/// The CALL for a responder: the encoded request, followed by the fields that the broker adds.
 fn put_call(out: &mut Vec<u8>, to: SubscriptionKey, call: CallId, request: &[u8], remaining_ms: u64) {
     let own = wire::Call {
         timeout_ms: remaining_ms.saturating_sub(BEGUN_MS).max(1),

@@ -1,12 +1,12 @@
 //! Who calls a queue and who serves it, by connection, with the contract that each was generated from.
 //!
-//! It is what `schema clients` asks. Names and those who are gone are the shard's (`shard/admin/clients/seen.rs`), which takes a connection's
-//! entries over when it closes.
+//! SCHEMA_CLIENTS reports it. The shard (`shard/admin/clients/seen.rs`) has the clients' names, and takes a connection's entries over when
+//! it closes.
 
 use qwerq_core::SessionId;
 use rustc_hash::FxHashMap;
 
-/// Queues of one connection that are kept; beyond that a caller of everything is no news.
+/// The most queues that are recorded for one connection.
 const QUEUES_MAX: usize = 1_000;
 
 /// Uses of one queue by one connection that are kept. They differ in their contract, of which a client has one or a few.

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use crate::limits::QUORUM_TIMEOUT;
 use crate::metrics::{Refusal, Sent};
 use crate::net::requests::{self, Client};
-use crate::session::{Caller, Outbox, Room, action_of};
+use crate::session::{Caller, MemoryPermit, Outbox, action_of};
 use crate::shard::Command;
 use crate::token::Right;
 
@@ -34,7 +34,7 @@ pub struct LocalSession {
 }
 
 impl LocalSession {
-    /// Opens a session for `caller`; `name` is what `schema clients` calls it.
+    /// Opens a session for `caller`. `name` is its name in the list of clients.
     pub(super) fn open(broker: Broker, caller: Arc<Caller>, name: &str) -> LocalSession {
         let shared = &broker.shared;
         let session = shared.new_session();
@@ -121,7 +121,7 @@ impl LocalSession {
             }
             let frame = Frame { opcode: opcode as u8, request_id: Some(self.next_request()), payload: request.into() };
             // The front end has reserved the memory when it read the request.
-            let room = Room::none(&self.broker.shared.budget.requests);
+            let room = MemoryPermit::none(&self.broker.shared.budget.requests);
             requests::handle(&self.broker.shared, &self.client, frame, Some(room), Instant::now()).await?;
             Ok(self.answer(opcode).await?.payload)
         })
@@ -137,8 +137,8 @@ impl LocalSession {
     pub(super) async fn answer(&mut self, opcode: Opcode) -> Result<Frame, wire::Error> {
         loop {
             let frame = self.next_frame().await?;
-            // Answers to what an earlier caller gave up on come as well; nobody waits for them.
-            // An error of no request ends the session, as when this node does not lead its cluster.
+            // Skips the replies to requests whose future was dropped. An error without a request id ends the session, as when this node
+            // does not lead its cluster.
             if frame.request_id != Some(self.last_request) && !(frame.request_id.is_none() && frame.opcode == Opcode::Error as u8) {
                 continue;
             }

@@ -17,7 +17,7 @@ use crate::limits::{ATTACHMENT_BYTES_MAX, ITEM_MEMORY_BYTES, MESSAGE_BYTES_MAX};
 use crate::net::requests;
 use crate::policies::QueueView;
 use crate::session::local::{self, LocalRequest, MoveStep, QueueChange, QueueNames, Receive, ReceivedFields, Redeem};
-use crate::session::{Caller, Claim, Requester, Room, action_of};
+use crate::session::{Caller, Claim, MemoryPermit, Requester, action_of};
 use crate::shard::{ATTEMPTS, CONTRACT_QUEUE, Command, FIRST_FAILED_AT, PublishCommand, REDEEMED, SOURCE_QUEUE, WithReceipts};
 use crate::timestamp;
 use crate::token::Right;
@@ -72,9 +72,9 @@ impl Received {
 }
 
 /// Cancels a request if it is dropped while it still has the broker.
-struct Waiting(Option<Broker>, SessionId, u32);
+struct CancelOnDrop(Option<Broker>, SessionId, u32);
 
-impl Drop for Waiting {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         if let Some(broker) = &self.0 {
             broker.shared.send(Command::Cancel(self.1, wire::Cancel { request_id: self.2 }));
@@ -123,8 +123,8 @@ impl LocalSession {
         }
         let shared = &self.broker.shared;
         let mut place = self.client.enter_window(bytes as u64)?;
-        // Whoever has read the request into memory has found room for it.
-        place.keep(Room::none(&shared.budget.requests), bytes as u64 + items as u64 * ITEM_MEMORY_BYTES);
+        // The front end has reserved the memory when it read the request.
+        place.keep(MemoryPermit::none(&shared.budget.requests), bytes as u64 + items as u64 * ITEM_MEMORY_BYTES);
         let mut command = PublishCommand::new(requester, publish, Some(place), Instant::now());
         (command.may_create, command.violations) = (false, violations);
         requests::hand_over(shared, &self.client, command).await;
@@ -145,7 +145,7 @@ impl LocalSession {
         let visibility_timeout_ms = visibility_timeout_ms.unwrap_or(0);
         let fetch = wire::Fetch { queue, group, max, wait_ms, visibility_timeout_ms, detached: true, ..wire::Fetch::default() };
         self.broker.shared.send(Command::Receive(requester, Box::new(fetch), with));
-        let mut waiting = Waiting((wait_ms > 0).then(|| self.broker.clone()), requester.session, requester.request_id.unwrap_or(0));
+        let mut waiting = CancelOnDrop((wait_ms > 0).then(|| self.broker.clone()), requester.session, requester.request_id.unwrap_or(0));
         let answer = self.answer(Opcode::Fetch).await;
         waiting.0 = None;
         decode_answer::<Encoded>(Opcode::Fetch, answer?.payload)?.messages.into_iter().map(Received::decode).collect()

@@ -25,7 +25,7 @@ pub use crate::limits::{
 pub use crate::net::{ConnectionInfo, Phase};
 pub use crate::policies::QueueView;
 pub use crate::session::local::{MoveStep, QueueChange, QueueNames, Receive, Redeem};
-pub use crate::session::{Budget, Caller, Room, Way};
+pub use crate::session::{Budget, Caller, MemoryPermit, Way};
 pub use crate::shard::ConsumerInfo;
 pub use crate::system::set_notsent_lowat;
 pub use crate::tls::{Tls, is_spoken as speaks_tls};

@@ -1,4 +1,4 @@
-//! Questions about the cluster, and its changes, as they come by the protocol. What they mean is `crate::cluster`'s.
+//! CLUSTER_STATUS and CLUSTER_CHANGE. `crate::cluster` carries them out.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! One connection: a task that reads frames and one that writes them, over whatever transport. Protocol errors are answered once, then
-//! the connection closes; others never notice.
+//! One connection: a task that reads frames and one that writes them, over any transport. After a protocol error the broker sends one ERROR
+//! and closes the connection.
 
 use std::future::{Future, pending, poll_fn};
 use std::io;
@@ -24,35 +24,35 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::accept::Accepted;
 use crate::limits::{HEARTBEAT, HELLO_TIMEOUT, PROGRESS_BYTES, SILENCE, STALL_TIMEOUT};
 use crate::metrics::Transport;
-use crate::session::{Budget, Caller, Outbox, Room, Way};
+use crate::session::{Budget, Caller, MemoryPermit, Outbox, Way};
 use crate::shard::Command;
 use crate::system::set_notsent_lowat;
 use crate::tls::{self, Tls};
 use crate::token::Who;
 
 use super::requests::Client;
-use super::transport::{Ending, Farewell, Sink, SocketSink, Source, StreamSink, StreamSource};
+use super::transport::{CloseReason, Disconnect, Sink, SocketSink, Source, StreamSink, StreamSource};
 use super::{Shared, hello, requests, stopped, websocket};
 
 /// How much is read at once.
 const READ_BYTES: usize = 128 << 10;
 
-/// How often the shard hears that frames arrive, whatever they are.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
+/// How often the reader tells the shard that the connection is alive.
+const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the broker may stop reading from a connection before its leases are looked after.
+/// After the broker has not read from a connection for this long, it keeps that connection's leases from expiring.
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 
-/// How often it is looked whether a client that does not get on is in the way of others, and whether a token has ended.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+/// How often to check whether a stalled client holds memory that others need, and whether a token has expired.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a peer may take to read the last frames.
-const LAST_WORDS: Duration = Duration::from_secs(2);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves one client until either side ends it.
 pub(super) async fn serve(accepted: Accepted, shared: Arc<Shared>, stop: watch::Receiver<Option<Instant>>) {
     let Accepted { socket, address: peer, descriptor } = accepted;
-    // Latency matters more than segments; both ends write whole batches anyway.
+    // Both ends batch their writes, so Nagle's algorithm would only add latency.
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!(%peer, %error, "TCP_NODELAY is not available");
     }
@@ -60,7 +60,7 @@ pub(super) async fn serve(accepted: Accepted, shared: Arc<Shared>, stop: watch::
     let connection = shared.metrics.connected(Transport::Tcp);
     match &shared.tls {
         None => serve_plain(socket, &shared, stop, &peer.to_string()).await,
-        // What only TLS needs is in memory of its own, which others do not take.
+        // Boxed, so that the future of a plain connection stays small.
         Some(tls) => Box::pin(serve_either(socket, tls, &shared, stop, &peer.to_string())).await,
     }
     drop((connection, descriptor));
@@ -70,10 +70,10 @@ async fn serve_plain(socket: TcpStream, shared: &Arc<Shared>, stop: watch::Recei
     let outbox = shared.new_outbox();
     outbox.set_socket(Some(socket.as_raw_fd()));
     let (read, write) = socket.into_split();
-    converse(StreamSource(read), SocketSink::new(write, &outbox), outbox, shared, stop, (peer, Way::Protocol)).await;
+    run_session(StreamSource(read), SocketSink::new(write, &outbox), outbox, shared, stop, (peer, Way::Protocol)).await;
 }
 
-/// Serves one client that speaks TLS, or a plain one if there may be such ones.
+/// Serves a TLS client, or a plain one if TLS is optional.
 async fn serve_either(socket: TcpStream, tls: &Tls, shared: &Arc<Shared>, stop: watch::Receiver<Option<Instant>>, peer: &str) {
     let until = Instant::now() + HELLO_TIMEOUT;
     let error = match tls::is_spoken(&socket, until).await {
@@ -83,7 +83,7 @@ async fn serve_either(socket: TcpStream, tls: &Tls, shared: &Arc<Shared>, stop: 
             match tls.accept(socket, until).await {
                 Ok(stream) => {
                     let (read, write) = tokio::io::split(stream);
-                    converse(StreamSource(read), StreamSink(write), outbox, shared, stop, (peer, Way::Protocol)).await;
+                    run_session(StreamSource(read), StreamSink(write), outbox, shared, stop, (peer, Way::Protocol)).await;
                 }
                 Err(error) => tracing::debug!(%peer, %error, "a TLS handshake failed"),
             }
@@ -100,8 +100,8 @@ async fn serve_either(socket: TcpStream, tls: &Tls, shared: &Arc<Shared>, stop: 
     let (read, write) = socket.into_split();
     let mut sink = StreamSink(write);
     // A peer that is gone needs no answer.
-    let _ = timeout(LAST_WORDS, sink.write(&frame, &|_| {})).await;
-    sink.close(&Farewell::Refused(error.name)).await;
+    let _ = timeout(FLUSH_TIMEOUT, sink.write(&frame, &|_| {})).await;
+    sink.close(&CloseReason::Refused(error.name)).await;
     linger(&mut StreamSource(read)).await;
 }
 
@@ -121,18 +121,18 @@ pub(crate) async fn serve_websocket(
     outbox.set_socket(socket);
     let (source, sink) = websocket::transport(stream, &outbox);
     let connection = shared.metrics.connected(Transport::WebSocket);
-    converse(source, sink, outbox, &shared, stop, (peer, Way::WebSocket)).await;
+    run_session(source, sink, outbox, &shared, stop, (peer, Way::WebSocket)).await;
     drop(connection);
 }
 
 /// Serves the set-up of this process, which is the admin without a token.
 pub(crate) async fn serve_setup(stream: tokio::io::DuplexStream, shared: Arc<Shared>) {
     let ((read, write), stop) = (tokio::io::split(stream), shared.draining.subscribe());
-    converse(StreamSource(read), StreamSink(write), shared.new_outbox(), &shared, stop, ("this process", Way::Setup)).await;
+    run_session(StreamSource(read), StreamSink(write), shared.new_outbox(), &shared, stop, ("this process", Way::Setup)).await;
 }
 
 /// Speaks the protocol over any transport.
-async fn converse(
+async fn run_session(
     mut source: impl Source,
     sink: impl Sink,
     outbox: Arc<Outbox>,
@@ -140,15 +140,15 @@ async fn converse(
     stop: watch::Receiver<Option<Instant>>,
     (peer, way): (&str, Way),
 ) {
-    // Said before the outbox is closed, so that the writer finds it.
-    let farewell = Arc::new(OnceLock::new());
+    // Set before the outbox is closed, so that the writer finds it.
+    let close_reason = Arc::new(OnceLock::new());
     let session = shared.new_session();
     let writer = Writer { session, shared: Arc::clone(shared), outbox: Arc::clone(&outbox) };
-    let mut writer = tokio::spawn(writer.run(sink, Arc::clone(&farewell)));
+    let mut writer = tokio::spawn(writer.run(sink, Arc::clone(&close_reason)));
     let mut buffer = BytesMut::new();
     let refused;
-    match greet(&mut source, &mut buffer, shared, session, peer, way).await {
-        Ok(Greeted { request_id, who, client, client_version, ack }) => {
+    match handshake(&mut source, &mut buffer, shared, session, peer, way).await {
+        Ok(Handshake { request_id, who, client, client_version, ack }) => {
             outbox.append(|out| encode_frame(out, Opcode::HelloAck, request_id, &ack));
             outbox.wake();
             let _entered = shared.connections.enter(session, peer, &client);
@@ -170,44 +170,44 @@ async fn converse(
                 shared,
                 outbox: &outbox,
                 decoder: FrameDecoder::new(MAX_FRAME_BYTES),
-                told_shard: Instant::now(),
-                arriving: None,
-                ahead: Ahead::default(),
+                reported_alive: Instant::now(),
+                partial: None,
+                unhandled: Unhandled::default(),
             };
-            let token_ends = token_ends(any_node, &reader.client.caller);
+            let token_expiry = token_expiry(any_node, &reader.client.caller);
             let end = tokio::select! {
                 end = reader.run(&mut source, buffer, stop) => end,
-                error = token_ends => Err(Ending::protocol(error)),
+                error = token_expiry => Err(Disconnect::protocol(error)),
                 // The peer is gone, or it was cut off since it does not read.
-                _ = &mut writer => Err(Ending::Gone),
+                _ = &mut writer => Err(Disconnect::Gone),
             };
-            if let Err(Ending::Protocol(error)) = &end {
+            if let Err(Disconnect::Protocol(error)) = &end {
                 tracing::debug!(%peer, code = error.name, message = error.message, "protocol error");
-                reader.say(error);
+                reader.send_error(error);
             }
             shared.calls.closed(session, end.is_ok());
-            let _ = farewell.set(match &end {
-                Ok(()) => Farewell::Draining,
-                Err(Ending::Gone) => Farewell::Left,
-                Err(Ending::Protocol(error)) => Farewell::Refused(error.name.clone()),
+            let _ = close_reason.set(match &end {
+                Ok(()) => CloseReason::Draining,
+                Err(Disconnect::Gone) => CloseReason::Left,
+                Err(Disconnect::Protocol(error)) => CloseReason::Refused(error.name.clone()),
             });
             // The shard closes the outbox once it has answered all that came before.
             shared.send(Command::Closed { session, graceful: end.is_ok() });
-            refused = matches!(end, Err(Ending::Protocol(_)));
+            refused = matches!(end, Err(Disconnect::Protocol(_)));
         }
         Err(ending) => {
-            if let Ending::Protocol(error) = ending {
+            if let Disconnect::Protocol(error) = ending {
                 shared.metrics.refused(&error);
                 shared.turned_away(peer, way, &error);
                 outbox.append(|out| encode_frame(out, Opcode::Error, None, &*error));
-                let _ = farewell.set(Farewell::Refused(error.name));
+                let _ = close_reason.set(CloseReason::Refused(error.name));
             }
             outbox.close();
             refused = true;
         }
     }
     // The writer ends by itself when the outbox is drained or the socket gone, unless the peer does not read.
-    if !writer.is_finished() && timeout(LAST_WORDS, &mut writer).await.is_err() {
+    if !writer.is_finished() && timeout(FLUSH_TIMEOUT, &mut writer).await.is_err() {
         writer.abort();
     }
     if refused {
@@ -215,23 +215,24 @@ async fn converse(
     }
 }
 
-/// Reads what a refused peer still sends, for a moment: a socket that is closed with unread bytes takes the error back from the peer.
+/// Drains the socket for a moment. Closing it with unread bytes sends a TCP reset, and the peer would lose the error.
 async fn linger(source: &mut impl Source) {
     const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
-    // Whatever becomes of it, the connection is over.
+    // The connection ends in any case.
     let _ = timeout(LINGER_TIMEOUT, source.discard(1 << 20)).await;
 }
 
-/// Completes when the token of a client that speaks of the cluster only lets it in no more. The shard, which ends the others, knows no token of it.
-fn token_ends(any_node: bool, caller: &Arc<Caller>) -> Pin<Box<dyn Future<Output = wire::Error> + Send>> {
+/// Completes when the token of an `any-node` client expires or is revoked. The shard closes the other connections, but a follower's shard
+/// does not know this one's token.
+fn token_expiry(any_node: bool, caller: &Arc<Caller>) -> Pin<Box<dyn Future<Output = wire::Error> + Send>> {
     if !any_node {
-        // It takes no memory.
+        // A box of size zero does not allocate.
         return Box::pin(pending());
     }
     let caller = Arc::clone(caller);
     Box::pin(async move {
         loop {
-            sleep(LOOK_AGAIN).await;
+            sleep(CHECK_INTERVAL).await;
             if let Err(error) = caller.who.check() {
                 return error;
             }
@@ -239,8 +240,8 @@ fn token_ends(any_node: bool, caller: &Arc<Caller>) -> Pin<Box<dyn Future<Output
     })
 }
 
-/// What a HELLO has come to.
-struct Greeted {
+/// The result of an accepted HELLO.
+struct Handshake {
     request_id: Option<u32>,
     who: Who,
     /// What the client calls itself.
@@ -250,33 +251,34 @@ struct Greeted {
 }
 
 /// Reads HELLO and makes the answer.
-async fn greet(
+async fn handshake(
     source: &mut impl Source,
     buffer: &mut BytesMut,
     shared: &Shared,
     session: SessionId,
     peer: &str,
     way: Way,
-) -> Result<Greeted, Ending> {
+) -> Result<Handshake, Disconnect> {
     let decoder = FrameDecoder::new(MAX_FRAME_BYTES_BEFORE_HELLO);
     let first = async {
         loop {
-            if let Some(frame) = decoder.decode(buffer).map_err(|error| Ending::protocol(frame_error(&error)))? {
+            if let Some(frame) = decoder.decode(buffer).map_err(|error| Disconnect::protocol(frame_error(&error)))? {
                 return Ok(frame);
             }
             source.read(buffer).await?;
         }
     };
     let Ok(frame) = timeout(HELLO_TIMEOUT, first).await else {
-        return Err(Ending::protocol(hello_timeout()));
+        return Err(Disconnect::protocol(hello_timeout()));
     };
     let Frame { opcode, request_id, payload } = frame?;
     if opcode != Opcode::Hello as u8 {
         let text = format!("the first frame must be HELLO (0x40), and this one is {opcode:#04x}");
-        return Err(Ending::protocol(ErrorCode::HelloRequired.with(text)));
+        return Err(Disconnect::protocol(ErrorCode::HelloRequired.with(text)));
     }
-    let hello = wire::Hello::decode(payload)
-        .map_err(|error| Ending::protocol(ErrorCode::MalformedMessage.with(format!("HELLO does not decode as qwerq.v1.Hello: {error}"))))?;
+    let hello = wire::Hello::decode(payload).map_err(|error| {
+        Disconnect::protocol(ErrorCode::MalformedMessage.with(format!("HELLO does not decode as qwerq.v1.Hello: {error}")))
+    })?;
     let address = peer.parse().ok().map(|peer: SocketAddr| peer.ip());
     let is_wrong_token = |error: &wire::Error| error.known_code() == Some(ErrorCode::Unauthorized) && !hello.token.is_empty();
     let mut checked = hello::check(shared, session, &hello, way);
@@ -289,12 +291,12 @@ async fn greet(
             if is_wrong_token(&error) {
                 shared.tokens.refuse(address).await;
             }
-            return Err(Ending::protocol(error));
+            return Err(Disconnect::protocol(error));
         }
     };
     let wire::Hello { client_name, client_version, client_language, .. } = &hello;
     tracing::debug!(session = ack.session, client_name, client_version, client_language, "a client has connected");
-    Ok(Greeted { request_id, who, client: hello.client_name.into(), client_version: hello.client_version.into(), ack })
+    Ok(Handshake { request_id, who, client: hello.client_name.into(), client_version: hello.client_version.into(), ack })
 }
 
 /// The reading side of a connection that has said HELLO.
@@ -303,89 +305,89 @@ struct Reader<'a> {
     shared: &'a Arc<Shared>,
     outbox: &'a Arc<Outbox>,
     decoder: FrameDecoder,
-    /// When the shard last heard of this connection because it was read from; calls do not pass by there.
-    told_shard: Instant,
+    /// When the reader last told the shard that the connection is alive.
+    reported_alive: Instant,
     /// The large frame that is being read.
-    arriving: Option<Arriving>,
-    /// Requests that wait for the shard beside publishes, which have a window.
-    ahead: Ahead,
+    partial: Option<PartialFrame>,
+    /// Backpressure for all requests except publishes, which have a window.
+    unhandled: Unhandled,
 }
 
-/// How far a connection is ahead of the shard: a client that sends faster than requests are handled does not fill the memory with them.
+/// Counts the requests that the shard has not handled yet, so that a fast client cannot fill the memory with them.
 #[derive(Default)]
-struct Ahead {
+struct Unhandled {
     requests: usize,
     bytes: usize,
-    /// The shard has not come to this mark yet.
+    /// Completes when the shard has handled all requests before the last mark.
     mark: Option<oneshot::Receiver<()>>,
 }
 
-impl Ahead {
+impl Unhandled {
     /// Requests, and bytes of them, between two marks.
     const REQUESTS: usize = 4_096;
     const BYTES: usize = 1 << 20;
 
-    /// Counts a frame; whether the next mark is due.
+    /// Counts a frame. Returns whether the next mark is due.
     fn sent(&mut self, frame: &Frame) -> bool {
         if frame.opcode != Opcode::Publish as u8 {
             self.requests += 1;
             self.bytes += frame.payload.len();
         }
-        self.requests >= Ahead::REQUESTS || self.bytes >= Ahead::BYTES
+        self.requests >= Unhandled::REQUESTS || self.bytes >= Unhandled::BYTES
     }
 }
 
 /// A large frame that is being read.
-struct Arriving {
-    /// What was taken for it before it was read.
-    room: Room,
-    /// When so much of it was there that it counted as progress, and how much.
+struct PartialFrame {
+    /// The memory that is reserved for the whole frame.
+    room: MemoryPermit,
+    /// When the frame last made progress, and how many of its bytes were there then.
     moved: (Instant, usize),
 }
 
 impl Reader<'_> {
-    /// Reads until the connection ends; `Ok`: the broker ended it, since it stops.
+    /// Reads until the connection ends. `Ok`: the broker has ended it to shut down.
     async fn run(
         &mut self,
         source: &mut impl Source,
         mut buffer: BytesMut,
         mut stop: watch::Receiver<Option<Instant>>,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), Disconnect> {
         let mut draining = None;
         loop {
-            // One look at the clock for all that one read has brought.
+            // The clock is read once for all frames of one read.
             let now = Instant::now();
             let mut was_large = false;
-            while let Some(frame) = self.decoder.decode(&mut buffer).map_err(|error| Ending::protocol(frame_error(&error)))? {
-                let room = self.arriving.take().map(|arriving| arriving.room);
+            while let Some(frame) = self.decoder.decode(&mut buffer).map_err(|error| Disconnect::protocol(frame_error(&error)))? {
+                let room = self.partial.take().map(|partial| partial.room);
                 was_large |= room.is_some();
-                let is_far_ahead = self.ahead.sent(&frame);
+                let needs_mark = self.unhandled.sent(&frame);
                 let handled = requests::handle(self.shared, &self.client, frame, room, now.into_std());
-                self.patiently(handled).await?.map_err(Ending::protocol)?;
-                if is_far_ahead {
+                self.pause_reading(handled).await?.map_err(Disconnect::protocol)?;
+                if needs_mark {
                     self.let_shard_catch_up().await?;
                 }
             }
             if was_large {
-                // The memory of the large frame goes with it.
+                // Frees the buffer of the large frame.
                 buffer = BytesMut::from(&buffer[..]);
             }
-            self.tell_shard(now);
+            self.report_alive(now);
             if self.outbox.is_backed_up() {
-                self.patiently(self.outbox.until_read()).await?;
+                self.pause_reading(self.outbox.until_read()).await?;
             }
             let missing = self.decoder.missing(&buffer);
-            // Who has only announced a large frame takes no room from others yet.
-            if missing > READ_BYTES && self.arriving.is_none() && buffer.len() as u64 >= PROGRESS_BYTES {
+            // A header alone reserves no memory: the client must send a part of the frame first.
+            if missing > READ_BYTES && self.partial.is_none() && buffer.len() as u64 >= PROGRESS_BYTES {
                 let whole = (buffer.len() + missing) as u64;
-                let room = self.patiently(self.shared.budget.requests.take(whole)).await?;
-                self.arriving = Some(Arriving { room, moved: (Instant::now(), buffer.len()) });
+                let room = self.pause_reading(self.shared.budget.requests.take(whole)).await?;
+                self.partial = Some(PartialFrame { room, moved: (Instant::now(), buffer.len()) });
             }
-            buffer.reserve(if self.arriving.is_some() { missing.max(READ_BYTES) } else { READ_BYTES });
+            buffer.reserve(if self.partial.is_some() { missing.max(READ_BYTES) } else { READ_BYTES });
             let until = draining.unwrap_or_else(|| Instant::now() + SILENCE);
             let got = tokio::select! {
                 biased;
-                got = timeout_at(until, read_on(source, &mut buffer, &mut self.arriving, &self.shared.budget)) => got,
+                got = timeout_at(until, read_on(source, &mut buffer, &mut self.partial, &self.shared.budget)) => got,
                 until = stopped(&mut stop), if draining.is_none() => {
                     draining = Some(until);
                     self.outbox.append(|out| {
@@ -401,29 +403,29 @@ impl Reader<'_> {
                 Err(_) if draining.is_some() => return Ok(()),
                 Err(_) => {
                     let text = format!("nothing was heard for {} s; send a heartbeat every {} s", SILENCE.as_secs(), HEARTBEAT.as_secs());
-                    return Err(Ending::protocol(ErrorCode::HeartbeatLost.with(text)));
+                    return Err(Disconnect::protocol(ErrorCode::HeartbeatLost.with(text)));
                 }
             }
         }
     }
 
-    /// Waits until the shard has come to the last mark, and sets the next one.
-    async fn let_shard_catch_up(&mut self) -> Result<(), Ending> {
+    /// Waits until the shard reaches the last mark, and sets the next one.
+    async fn let_shard_catch_up(&mut self) -> Result<(), Disconnect> {
         let (passed, mark) = oneshot::channel();
-        let last = std::mem::replace(&mut self.ahead, Ahead { mark: Some(mark), ..Ahead::default() }).mark;
+        let last = std::mem::replace(&mut self.unhandled, Unhandled { mark: Some(mark), ..Unhandled::default() }).mark;
         self.shared.send(Command::Mark(Some(self.client.session), passed));
         if let Some(last) = last {
-            // The shard drops the other end when it comes to it, and when it ends.
-            let _ = self.patiently(last).await?;
+            // The shard drops the sender when it reaches the mark, and when it ends.
+            let _ = self.pause_reading(last).await?;
         }
         Ok(())
     }
 
-    /// Waits for what must come before anything more is read. The client cannot be heard meanwhile, so its leases do not run out, and its
-    /// silence counts only if it does not read either.
-    async fn patiently<T>(&self, wait: impl Future<Output = T>) -> Result<T, Ending> {
+    /// Stops reading until `wait` completes. Heartbeats cannot arrive meanwhile, so the client's leases do not expire, and it times out
+    /// only if it does not read either.
+    async fn pause_reading<T>(&self, wait: impl Future<Output = T>) -> Result<T, Disconnect> {
         let mut wait = pin!(wait);
-        // Hardly anything has to wait, and a timer takes its time.
+        // Most futures are ready at once, and need no timer.
         if let Poll::Ready(done) = poll_fn(|context| Poll::Ready(wait.as_mut().poll(context))).await {
             return Ok(done);
         }
@@ -432,11 +434,11 @@ impl Reader<'_> {
         }
         self.shared.send(Command::Unheard(self.client.session));
         let done = loop {
-            match timeout(SIGN_OF_LIFE, &mut wait).await {
+            match timeout(LIVENESS_INTERVAL, &mut wait).await {
                 Ok(done) => break Ok(done),
                 Err(_) if self.outbox.is_stalled(SILENCE) => {
                     let text = format!("the answers to earlier requests were not read for {} s", SILENCE.as_secs());
-                    break Err(Ending::protocol(ErrorCode::HeartbeatLost.with(text)));
+                    break Err(Disconnect::protocol(ErrorCode::HeartbeatLost.with(text)));
                 }
                 Err(_) => {}
             }
@@ -445,16 +447,16 @@ impl Reader<'_> {
         done
     }
 
-    /// A connection that only calls and replies is alive too, and consumers on it should be known to be.
-    fn tell_shard(&mut self, now: Instant) {
-        if now.duration_since(self.told_shard) >= SIGN_OF_LIFE {
-            self.told_shard = now;
+    /// Calls bypass the shard, so the reader must tell it that the connection is alive.
+    fn report_alive(&mut self, now: Instant) {
+        if now.duration_since(self.reported_alive) >= LIVENESS_INTERVAL {
+            self.reported_alive = now;
             self.shared.send(Command::Heartbeat(self.client.session));
         }
     }
 
-    /// Says something about the connection behind all replies so far.
-    fn say(&self, error: &wire::Error) {
+    /// Sends an ERROR about the connection, behind all replies so far.
+    fn send_error(&self, error: &wire::Error) {
         let mut frames = Vec::new();
         encode_frame(&mut frames, Opcode::Error, None, error);
         self.shared.send(Command::Reply { session: self.client.session, frames });
@@ -469,18 +471,23 @@ fn frame_error(error: &FrameError) -> wire::Error {
     }
 }
 
-/// Reads what comes next. A large frame that does not come gives up its room when others wait for it.
-async fn read_on(source: &mut impl Source, buffer: &mut BytesMut, arriving: &mut Option<Arriving>, budget: &Budget) -> Result<(), Ending> {
-    let Some(arriving) = arriving else { return source.read(buffer).await };
+/// Reads more bytes. It fails if a large frame stalls while others wait for its memory.
+async fn read_on(
+    source: &mut impl Source,
+    buffer: &mut BytesMut,
+    partial: &mut Option<PartialFrame>,
+    budget: &Budget,
+) -> Result<(), Disconnect> {
+    let Some(partial) = partial else { return source.read(buffer).await };
     loop {
-        if (buffer.len() - arriving.moved.1) as u64 >= PROGRESS_BYTES {
-            arriving.moved = (Instant::now(), buffer.len());
+        if (buffer.len() - partial.moved.1) as u64 >= PROGRESS_BYTES {
+            partial.moved = (Instant::now(), buffer.len());
         }
-        if arriving.moved.0.elapsed() >= STALL_TIMEOUT && budget.requests.is_wanted() {
+        if partial.moved.0.elapsed() >= STALL_TIMEOUT && budget.requests.is_wanted() {
             let text = format!("{} bytes of a frame came, the rest does not, and others wait for the memory", buffer.len());
-            return Err(Ending::protocol(ErrorCode::HeartbeatLost.with(text)));
+            return Err(Disconnect::protocol(ErrorCode::HeartbeatLost.with(text)));
         }
-        if let Ok(read) = timeout(LOOK_AGAIN, source.read(buffer)).await {
+        if let Ok(read) = timeout(CHECK_INTERVAL, source.read(buffer)).await {
             return read;
         }
     }
@@ -494,8 +501,8 @@ struct Writer {
 }
 
 impl Writer {
-    /// Writes what the outbox collects; says so when there is nothing to say.
-    async fn run(self, mut sink: impl Sink, farewell: Arc<OnceLock<Farewell>>) {
+    /// Writes the frames of the outbox, and a heartbeat when it is idle.
+    async fn run(self, mut sink: impl Sink, close_reason: Arc<OnceLock<CloseReason>>) {
         /// A buffer that grew beyond this is not kept.
         const KEEP_BYTES: usize = 512 << 10;
         let mut heartbeat = Vec::new();
@@ -517,10 +524,10 @@ impl Writer {
                 }
             };
             if self.write(&mut sink, &frames, wrote).await.is_err() {
-                // It may have stopped within a frame, where the client would read a farewell as the rest of it.
+                // The write may have stopped within a frame, so the client would misread a close frame.
                 return;
             }
-            // What a transport says by itself is no heartbeat.
+            // A pong of the transport does not count as a heartbeat.
             if !frames.is_empty() {
                 said = Instant::now();
             }
@@ -528,11 +535,11 @@ impl Writer {
                 spare = frames;
             }
         }
-        sink.close(farewell.get().unwrap_or(&Farewell::Left)).await;
+        sink.close(close_reason.get().unwrap_or(&CloseReason::Left)).await;
     }
 
-    /// Writes frames, those that were `taken` from the outbox or others, unless the client does not read and others need the memory,
-    /// or this node does not lead any more.
+    /// Writes frames. `taken`: they come from the outbox. It fails if this node has lost its leadership, or if the client does not read
+    /// while others need the memory.
     async fn write(&self, sink: &mut impl Sink, frames: &[u8], taken: bool) -> io::Result<()> {
         let wrote = |bytes| {
             if taken && self.outbox.wrote(bytes) {
@@ -541,7 +548,7 @@ impl Writer {
         };
         let mut write = pin!(sink.write(frames, &wrote));
         loop {
-            if let Ok(written) = timeout(LOOK_AGAIN, self.outbox.fenced(write.as_mut())).await {
+            if let Ok(written) = timeout(CHECK_INTERVAL, self.outbox.fenced(write.as_mut())).await {
                 if !taken {
                     self.outbox.end_own();
                 }
@@ -597,7 +604,7 @@ mod tests {
         let (read, write) = tokio::io::split(server);
         let (_running, stop) = watch::channel(None);
         let served = tokio::spawn(async move {
-            converse(StreamSource(read), StreamSink(write), Arc::default(), &shared, stop, ("a test", Way::Protocol)).await
+            run_session(StreamSource(read), StreamSink(write), Arc::default(), &shared, stop, ("a test", Way::Protocol)).await
         });
         let mut hello = Vec::new();
         encode_frame(&mut hello, Opcode::Hello, Some(5), &wire::Hello { min_protocol: 1, max_protocol: 1, ..wire::Hello::default() });
@@ -609,7 +616,7 @@ mod tests {
         let beat = next(&mut client, &mut buffer).await.expect("a heartbeat");
         assert_eq!((beat.opcode, greeted.elapsed().as_secs()), (Opcode::Heartbeat as u8, HEARTBEAT.as_secs()));
         served.await.expect("the connection ends");
-        assert!((SILENCE..SILENCE + LAST_WORDS + Duration::from_secs(2)).contains(&greeted.elapsed()), "{:?}", greeted.elapsed());
+        assert!((SILENCE..SILENCE + FLUSH_TIMEOUT + Duration::from_secs(2)).contains(&greeted.elapsed()), "{:?}", greeted.elapsed());
         assert!(matches!(inbox.recv(), Ok(Command::Opened { .. })));
         let Ok(Command::Reply { frames, .. }) = inbox.recv() else { panic!("the error goes behind earlier replies") };
         let error = wire::Error::decode(&frames[6..]).expect("an ERROR");
@@ -624,7 +631,7 @@ mod tests {
         let (read, write) = tokio::io::split(server);
         let (stopping, stop) = watch::channel(None);
         let served = tokio::spawn(async move {
-            converse(StreamSource(read), StreamSink(write), Arc::default(), &shared, stop, ("a test", Way::Protocol)).await
+            run_session(StreamSource(read), StreamSink(write), Arc::default(), &shared, stop, ("a test", Way::Protocol)).await
         });
         let mut hello = Vec::new();
         encode_frame(&mut hello, Opcode::Hello, Some(5), &wire::Hello { min_protocol: 1, max_protocol: 1, ..wire::Hello::default() });
@@ -636,8 +643,8 @@ mod tests {
         let goaway = next(&mut client, &mut buffer).await.expect("GOAWAY");
         assert_eq!((goaway.opcode, told.elapsed().as_secs()), (Opcode::GoAway as u8, 0));
         served.await.expect("the connection ends");
-        // Nobody plays the shard, which closes the outbox.
-        assert_eq!(told.elapsed().as_secs(), (DRAIN + LAST_WORDS).as_secs());
+        // The test has no shard, which would close the outbox.
+        assert_eq!(told.elapsed().as_secs(), (DRAIN + FLUSH_TIMEOUT).as_secs());
         assert!(matches!(inbox.recv(), Ok(Command::Opened { .. })));
         assert!(matches!(inbox.recv(), Ok(Command::Closed { graceful: true, .. })));
     }
@@ -649,7 +656,7 @@ mod tests {
         let (read, write) = tokio::io::split(server);
         let (_running, stop) = watch::channel(None);
         let served = tokio::spawn(async move {
-            converse(StreamSource(read), StreamSink(write), Arc::default(), &shared, stop, ("a test", Way::Protocol)).await
+            run_session(StreamSource(read), StreamSink(write), Arc::default(), &shared, stop, ("a test", Way::Protocol)).await
         });
         let connected = Instant::now();
         let frame = next(&mut client, &mut BytesMut::new()).await.expect("an ERROR");
@@ -667,7 +674,7 @@ mod tests {
         let shared = Arc::clone(shared);
         tokio::spawn(async move {
             let (_running, stop) = watch::channel(None);
-            converse(StreamSource(read), StreamSink(write), shared.new_outbox(), &shared, stop, ("a test", Way::Protocol)).await;
+            run_session(StreamSource(read), StreamSink(write), shared.new_outbox(), &shared, stop, ("a test", Way::Protocol)).await;
         });
         let mut hello = Vec::new();
         encode_frame(&mut hello, Opcode::Hello, Some(5), &wire::Hello { min_protocol: 1, max_protocol: 1, ..wire::Hello::default() });
@@ -675,6 +682,23 @@ mod tests {
         let mut buffer = BytesMut::new();
         next(&mut client, &mut buffer).await.expect("HELLO_ACK");
         (client, buffer)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_that_may_wait_closes_the_connection_without_a_request_id() {
+        let fetch = wire::Fetch { wait_ms: 1, ..wire::Fetch::default() }.encode_to_vec();
+        let others = [Opcode::Call, Opcode::ClusterChange, Opcode::Explain, Opcode::LaneList, Opcode::CancelDelayed, Opcode::Backup];
+        for (opcode, payload) in others.map(|opcode| (opcode, Vec::new())).into_iter().chain([(Opcode::Fetch, fetch)]) {
+            let (shared, inbox) = shared();
+            let (mut client, mut buffer) = greeted(&shared).await;
+            let mut frame = Vec::new();
+            qwerq_proto::encode_payload_frame(&mut frame, opcode, None, &payload);
+            client.write_all(&frame).await.expect("a pipe");
+            while next(&mut client, &mut buffer).await.is_some() {}
+            let reply = inbox.try_iter().find_map(|command| if let Command::Reply { frames, .. } = command { Some(frames) } else { None });
+            let error = wire::Error::decode(&reply.expect("a reply")[qwerq_proto::FRAME_HEADER_BYTES..]).expect("an ERROR");
+            assert_eq!(error.name, "correlation-required", "{}", opcode.name());
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -730,7 +754,7 @@ mod tests {
         tokio::time::sleep(2 * STALL_TIMEOUT).await;
         assert!(inbox.try_recv().is_err(), "it may take its time while nobody needs the memory");
         shared.budget.answers.add(1 << 40);
-        tokio::time::sleep(2 * LOOK_AGAIN).await;
+        tokio::time::sleep(2 * CHECK_INTERVAL).await;
         assert!(matches!(inbox.try_recv(), Ok(Command::Closed { graceful: false, .. })));
         // What it had not read is gone.
         assert_eq!(outbox.waiting_bytes(), 0);

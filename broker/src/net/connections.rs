@@ -1,4 +1,4 @@
-//! Who is connected, for operators. A connection enters itself when it has said HELLO; nothing is looked up here on the way of a message.
+//! The list of connections, for operators. A connection adds itself after HELLO. The path of a message does not use the list.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,7 +27,7 @@ pub struct ConnectionInfo {
     pub since: SystemTime,
 }
 
-/// A connection's entry, which goes with it.
+/// Removes a connection from the list when it is dropped.
 #[derive(Debug)]
 pub(super) struct Entry {
     connections: Arc<Connections>,
@@ -47,7 +47,7 @@ impl Connections {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<SessionId, ConnectionInfo>> {
-        // Nothing in here can be half done.
+        // A panic cannot leave the map inconsistent.
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -11,13 +11,13 @@ use crate::token::Who;
 
 use super::{Phase, Shared};
 
-/// The feature of those who want SCHEMA_CHANGED.
+/// A client with this feature gets SCHEMA_CHANGED.
 pub(super) const SCHEMA_EVENTS: &str = "schema-events";
 
-/// The feature of those who want to know whether another node may take over.
+/// A client with this feature learns whether the broker is a node of a cluster.
 const CLUSTER: &str = "cluster";
 
-/// Checks a HELLO; says who sends it, and the answer.
+/// Checks a HELLO. Returns the client's identity and the HELLO_ACK.
 ///
 /// # Errors
 /// The ERROR after which the connection closes.
@@ -67,17 +67,17 @@ pub(super) fn check(shared: &Shared, session: SessionId, hello: &wire::Hello, wa
     Ok((who, ack))
 }
 
-/// Whether a client wants to speak of the cluster only, and so to any of its nodes.
+/// Whether a client asks only about the cluster, so that a follower may serve it.
 fn is_for_any_node(hello: &wire::Hello) -> bool {
     hello.features.iter().any(|feature| feature == ANY_NODE)
 }
 
-/// Whether the client of this HELLO_ACK speaks of the cluster only.
+/// Whether this HELLO_ACK grants that.
 pub(super) fn is_any_node(ack: &wire::HelloAck) -> bool {
     ack.features.iter().any(|feature| feature == ANY_NODE)
 }
 
-/// Those of the features that a client asks for which this broker has.
+/// The requested features that this broker has.
 fn granted(shared: &Shared, asked: &[String]) -> Vec<String> {
     let of_cluster = [CLUSTER, ANY_NODE].into_iter().filter(|_| shared.cluster.is_some());
     let has = [SCHEMA_EVENTS].into_iter().chain(Feature::ALL.map(Feature::name)).chain(of_cluster);

@@ -1,7 +1,7 @@
 //! Client sockets, and the only place that touches them: accept, HELLO, frames in, frames out.
 //!
-//! A connection decodes, authorises and validates; what remains becomes a command for the shard, in order. Replies come back through the
-//! connection's outbox. Read on in `connection.rs`, then `requests.rs`.
+//! A connection decodes, authorises and validates requests, and sends them to the shard as commands, in order. Replies come back through
+//! the connection's outbox. Read on in `connection.rs`, then `requests.rs`.
 
 pub(crate) mod cluster;
 pub(crate) mod connection;
@@ -52,28 +52,28 @@ pub use phase::Phase;
 /// What every connection shares.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    /// The broker's set-up.
+    /// The settings.
     pub(crate) config: Arc<Config>,
-    /// Who may come in.
+    /// The valid tokens.
     pub(crate) tokens: Arc<Tokens>,
     /// Counters.
     pub(crate) metrics: Arc<Metrics>,
     /// Compiled contracts.
     pub(crate) registry: Arc<Registry>,
-    /// Schema modes.
+    /// How each queue validates payloads.
     pub(crate) policies: Arc<Policies>,
     /// Calls in flight.
     pub(crate) calls: Arc<Calls>,
     /// Who is connected.
     pub(crate) connections: Arc<Connections>,
-    /// Memory for what is under way.
+    /// Memory for requests and replies in progress.
     pub(crate) budget: Arc<Budget>,
     /// File descriptors for connections.
     pub(crate) descriptors: Descriptors,
-    /// What the ports show to those who speak TLS; `None`: nobody can.
+    /// The broker's certificate. `None`: it has no TLS.
     pub(crate) tls: Option<Arc<Tls>>,
     shard: Sender<Command>,
-    /// For messages whose publisher records a trace; `None`: for none.
+    /// Exports spans. `None`: tracing is off.
     pub(crate) tracer: Option<Arc<Tracer>>,
     /// The cluster that this broker is a node of; `None`: it runs alone.
     pub(crate) cluster: Option<Cluster>,
@@ -82,7 +82,7 @@ pub(crate) struct Shared {
     next_session: AtomicU64,
     /// Connections over WebSocket, which a front end has accepted.
     pub(crate) websockets: TaskTracker,
-    /// By when connections over WebSocket are to end, once they are.
+    /// The deadline for connections over WebSocket. It is set when the broker shuts down.
     pub(crate) draining: watch::Sender<Option<Instant>>,
 }
 
@@ -156,8 +156,8 @@ impl Shared {
         self.metrics.denials.note(u64::try_from(since.as_millis()).unwrap_or(u64::MAX), denied, error);
     }
 
-    /// Waits until this node knows every token that was created before the call. Whoever is about to refuse a token calls this, and then
-    /// looks the token up again.
+    /// Waits until this node knows every token that was created before the call. Call it before you refuse a token, and then look the token
+    /// up again.
     ///
     /// # Errors
     /// `not-leader`: this node cannot know them.
@@ -193,7 +193,7 @@ fn detail(error: &wire::Error, name: &str) -> Excerpt {
     error.details.get(name).map_or("", String::as_str).into()
 }
 
-/// Serves clients until `stop` says by when connections are to end; each client then hears GOAWAY and may finish what is in flight.
+/// Serves clients until `stop` gives a deadline. Each client then gets GOAWAY, and may finish its requests until then.
 ///
 /// It is not `async`: such a function is compiled where it is awaited, and that crate is not optimised for messages (docs/adr/0029).
 #[inline(never)]
@@ -221,7 +221,7 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, mut stop: watch::Rece
     shared.websockets.wait().await;
 }
 
-/// Completes when the broker stops, with the moment by which connections are to end. A sender that is gone means: now.
+/// Completes when the broker shuts down, with the deadline for connections. If the sender is gone, the deadline is now.
 pub(crate) async fn stopped(stop: &mut watch::Receiver<Option<Instant>>) -> Instant {
     let until = stop.wait_for(Option::is_some).await;
     until.ok().and_then(|until| *until).unwrap_or_else(Instant::now)

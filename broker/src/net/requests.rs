@@ -13,7 +13,9 @@ use tokio::sync::oneshot;
 
 use crate::limits::{ALLOWANCE_BYTES, ENTRY_MEMORY_BYTES, ITEM_MEMORY_BYTES, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
 use crate::metrics::Sender;
-use crate::session::{Caller, Claim, Encoded, Operation, Place, Request, Requester, Room, Window, action_of, lists, publish};
+use crate::session::{
+    Caller, Claim, Encoded, MemoryPermit, Operation, PublishPermit, Request, Requester, Window, action_of, lists, publish,
+};
 use crate::shard::{
     ActivateCommand, Check, Command, FieldLanes, FilterErrors, Protected, PublishCommand, RegisterCommand, Traced, compare, for_each_item,
 };
@@ -22,32 +24,32 @@ use qwerq_contracts::compatibility::Candidate;
 use qwerq_contracts::registry::QueueContract;
 use qwerq_contracts::{Contract, SchemaError};
 
-use super::rules::{self, Pace};
+use super::rules::{self, TimeSlice};
 use super::{Shared, cluster, filters};
 
 /// Longest path of a source file of a contract, in bytes. The broker stores it.
 const PATH_BYTES_MAX: usize = 4_096;
 
-/// Whose requests are handled.
+/// The state of one session that its requests need.
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) session: SessionId,
     pub(crate) caller: Arc<Caller>,
-    /// What it may publish before it is answered.
+    /// Limits its unconfirmed publishes.
     pub(crate) window: Arc<Window>,
     /// The name that it gives itself.
     name: Excerpt,
-    pace: Pace,
+    time_slice: TimeSlice,
 }
 
 impl Client {
     pub(crate) fn new(session: SessionId, caller: Arc<Caller>, name: &str) -> Client {
-        Client { session, caller, window: Arc::default(), name: excerpt(&secret::hidden(name)), pace: Pace::default() }
+        Client { session, caller, window: Arc::default(), name: excerpt(&secret::hidden(name)), time_slice: TimeSlice::default() }
     }
 
     /// Counts a publish of so many bytes in its window.
     #[inline]
-    pub(crate) fn enter_window(&self, bytes: u64) -> Result<Place, wire::Error> {
+    pub(crate) fn enter_window(&self, bytes: u64) -> Result<PublishPermit, wire::Error> {
         self.window.enter(bytes, PUBLISH_WINDOW_REQUESTS, u64::from(PUBLISH_WINDOW_BYTES)).ok_or_else(|| {
             let text = format!(
                 "more than {PUBLISH_WINDOW_REQUESTS} requests or {PUBLISH_WINDOW_BYTES} bytes are unanswered; wait for PUBLISH_ACKs"
@@ -76,16 +78,16 @@ impl From<wire::Error> for Refused {
     }
 }
 
-/// A request that was not read yet.
+/// A request that is not decoded yet.
 #[derive(Clone, Copy)]
-struct Ask<'a> {
+struct Incoming<'a> {
     shared: &'a Shared,
     client: &'a Client,
     opcode: Opcode,
     request_id: Option<u32>,
 }
 
-impl Ask<'_> {
+impl Incoming<'_> {
     /// Decodes a request, and checks that its caller may make it and that it has a request id if it needs one.
     #[inline]
     fn read<M>(self, request: Encoded<M>) -> Result<(Requester, M), Refused> {
@@ -126,8 +128,8 @@ impl Ask<'_> {
     }
 }
 
-/// Handles one frame that was `received` then. `room` is what was taken for it, if it is large. It waits while there is no room for a publish,
-/// or for the answer to a request that may have a large one.
+/// Handles one frame. `room` is the memory that is reserved for a large frame. It waits while there is no memory for a publish or for a
+/// large reply.
 ///
 /// # Errors
 /// The protocol error after which the connection closes. Everything else is answered as a reply.
@@ -135,7 +137,7 @@ pub(crate) async fn handle(
     shared: &Arc<Shared>,
     client: &Client,
     frame: Frame,
-    room: Option<Room>,
+    room: Option<MemoryPermit>,
     received: Instant,
 ) -> Result<(), wire::Error> {
     let place = (client.session, frame.request_id);
@@ -149,13 +151,19 @@ pub(crate) async fn handle(
     }
 }
 
-async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Option<Room>, received: Instant) -> Result<(), Refused> {
+async fn carry_out(
+    shared: &Arc<Shared>,
+    client: &Client,
+    frame: Frame,
+    room: Option<MemoryPermit>,
+    received: Instant,
+) -> Result<(), Refused> {
     let Some(opcode) = Opcode::from_u8(frame.opcode) else {
         let text = format!("opcode {:#04x} is unknown to this broker", frame.opcode);
         return Err(Refused::Request(ErrorCode::Unsupported.with(text).detail("opcode", frame.opcode)));
     };
     let (session, payload) = (client.session, frame.payload);
-    let ask = Ask { shared, client, opcode, request_id: frame.request_id };
+    let incoming = Incoming { shared, client, opcode, request_id: frame.request_id };
     lists::check(opcode, &payload).map_err(Refused::Request)?;
     // Requests and replies pass from one connection to another at once, and wait there until they are read.
     if matches!(opcode, Opcode::Call | Opcode::CallResponse) && payload.len() as u64 > ALLOWANCE_BYTES {
@@ -167,71 +175,71 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
     };
     // No `_` arm: a new row of the table must get a handler.
     let command = match request {
-        Request::Publish(request) => return publish(shared, ask, request, room, received).await,
+        Request::Publish(request) => return publish(shared, incoming, request, room, received).await,
         Request::Heartbeat(_) => Command::Heartbeat(session),
         Request::Ack(request)
         | Request::Nack(request)
         | Request::Reject(request)
         | Request::Release(request)
         | Request::ExtendVisibility(request) => {
-            let (requester, settle) = ask.read(request)?;
+            let (requester, settle) = incoming.read(request)?;
             Command::Settle(requester, opcode, settle)
         }
         Request::Call(request) => {
-            let (requester, call) = ask.read(request)?;
+            let (requester, call) = incoming.read(request)?;
             let began = Instant::now();
             shared.calls.call(requester.session, requester.request_id.expect("a CALL needs an id"), client.sender(), call);
-            client.pace.worked_since(began).await;
+            client.time_slice.worked_since(began).await;
             return Ok(());
         }
         Request::CallResponse(request) => {
-            let (requester, response) = ask.read(request)?;
+            let (requester, response) = incoming.read(request)?;
             let began = Instant::now();
             shared.calls.respond(requester.session, requester.request_id, client.sender(), response);
-            client.pace.worked_since(began).await;
+            client.time_slice.worked_since(began).await;
             return Ok(());
         }
         Request::Consume(request) => {
-            let (requester, consume) = ask.read(request)?;
+            let (requester, consume) = incoming.read(request)?;
             filters::compile(shared, &consume.queue, &consume.filter).await;
             Command::Consume(requester, Box::new(consume))
         }
         Request::Fetch(request) => {
-            let (requester, fetch) = ask.read(request)?;
+            let (requester, fetch) = incoming.read(request)?;
             Command::Fetch(requester, Box::new(fetch))
         }
         Request::Cancel(request) => {
-            let (_, cancel) = ask.read(request)?;
+            let (_, cancel) = incoming.read(request)?;
             // If it names no call, it names a fetch, or a request whose reply is on its way.
             if shared.calls.cancel(session, cancel) {
                 return Ok(());
             }
             Command::Cancel(session, cancel)
         }
-        Request::Credit(request) => Command::Credit(session, ask.read(request)?.1),
+        Request::Credit(request) => Command::Credit(session, incoming.read(request)?.1),
         Request::Unsubscribe(request) => {
-            let (requester, unsubscribe) = ask.read(request)?;
+            let (requester, unsubscribe) = incoming.read(request)?;
             Command::Unsubscribe(requester, unsubscribe)
         }
         Request::SchemaRegister(request) => {
-            let (requester, register) = ask.read(request)?;
+            let (requester, register) = incoming.read(request)?;
             return register_schema(shared, requester, register).await;
         }
         Request::SchemaActivate(request) => {
-            let (requester, select) = ask.read(request)?;
+            let (requester, select) = incoming.read(request)?;
             return activate_schema(shared, requester, select).await;
         }
         Request::ClusterStatus(request) => {
-            cluster::status(shared, ask.read(request)?.0);
+            cluster::status(shared, incoming.read(request)?.0);
             return Ok(());
         }
         Request::ClusterChange(request) => {
-            let (requester, change) = ask.read(request)?;
+            let (requester, change) = incoming.read(request)?;
             cluster::change(shared, requester, &client.caller, change);
             return Ok(());
         }
         Request::Status(request) => {
-            let (requester, status) = ask.read(request)?;
+            let (requester, status) = incoming.read(request)?;
             // Boxed, so that the future of every other request stays small.
             Box::pin(answer_status(shared, requester, &client.caller, status)).await;
             return Ok(());
@@ -240,7 +248,7 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
             return Err(ErrorCode::HelloRequired.with("HELLO is the first frame of a connection, and only the first").into());
         }
         Request::Operation(request) => {
-            let (requester, operation) = ask.read(request)?;
+            let (requester, operation) = incoming.read(request)?;
             let expressions = filters::expressions_of(&operation);
             let has_filter = !expressions.is_empty();
             for expression in expressions {
@@ -260,7 +268,7 @@ async fn carry_out(shared: &Arc<Shared>, client: &Client, frame: Frame, room: Op
     Ok(())
 }
 
-/// Asks for something that may be large, and returns when the answer is made: what follows on this connection waits for it.
+/// Sends a request whose reply may be large, and waits until the reply is made. Later requests of this connection wait too.
 async fn wait_for_large_reply(shared: &Shared, requester: Requester, operation: Box<Operation>) -> Result<(), Refused> {
     let (taken, made) = oneshot::channel();
     shared.send(Command::LargeReply(requester, operation, taken));
@@ -284,7 +292,7 @@ pub(super) fn reply<O: op::Operation>(shared: &Shared, _: O, requester: Requeste
     }
 }
 
-/// Answers by way of the shard, so that the reply keeps its place.
+/// Replies through the shard, so that the replies stay in order.
 fn answer(shared: &Shared, (session, request_id): (SessionId, Option<u32>), opcode: Opcode, message: &impl Message) {
     let mut frames = Vec::new();
     encode_frame(&mut frames, opcode, request_id, message);
@@ -293,24 +301,24 @@ fn answer(shared: &Shared, (session, request_id): (SessionId, Option<u32>), opco
 
 async fn publish(
     shared: &Shared,
-    ask: Ask<'_>,
+    incoming: Incoming<'_>,
     request: Encoded<wire::Publish>,
-    room: Option<Room>,
+    room: Option<MemoryPermit>,
     received: Instant,
 ) -> Result<(), Refused> {
     let bytes = request.payload.len() as u64;
     let (items, headers) = lists::of_publish(&request.payload).map_err(Refused::Request)?;
     // A small frame cannot have so many headers that they matter.
     let headers = if bytes > ALLOWANCE_BYTES { headers } else { 0 };
-    let mut place = ask.client.enter_window(bytes).map_err(Refused::Request)?;
+    let mut place = incoming.client.enter_window(bytes).map_err(Refused::Request)?;
     // Before it is decoded: many small items take more memory than their bytes.
     let memory = bytes + items as u64 * ITEM_MEMORY_BYTES + headers as u64 * ENTRY_MEMORY_BYTES;
     match room {
         Some(room) => place.keep(room, memory),
         None => place.take_room(&shared.budget.requests, memory).await,
     }
-    let (requester, publish) = ask.permit(publish::decode(request.payload, items), request.claim)?;
-    hand_over(shared, ask.client, PublishCommand::new(requester, publish, Some(place), received)).await;
+    let (requester, publish) = incoming.permit(publish::decode(request.payload, items), request.claim)?;
+    hand_over(shared, incoming.client, PublishCommand::new(requester, publish, Some(place), received)).await;
     Ok(())
 }
 
@@ -336,7 +344,7 @@ pub(crate) async fn hand_over(shared: &Shared, client: &Client, mut command: Box
         let checked = Some((began, Instant::now()));
         command.traced.iter_mut().for_each(|item| item.checked = checked);
     }
-    // Only now, so that slow rules keep nobody from the shard.
+    // After the checks, so that slow rules do not hold a permit that others wait for.
     if let Some(place) = &mut command.place {
         place.take_turn(&shared.budget.at_shard).await;
     }
@@ -363,7 +371,7 @@ async fn check(shared: &Shared, client: &Client, contract: &QueueContract, comma
     let Some(version) = choice.version else { return Ok(()) };
     command.schema_version = version.version;
     if contract.ruling().is_some() {
-        rules::check((&shared.budget, &client.pace), (contract, &version), unknown, command).await;
+        rules::check((&shared.budget, &client.time_slice), (contract, &version), unknown, command).await;
     } else {
         for (at, item) in command.publish.items.iter().enumerate() {
             if let Err(violation) = version.contract.validate(&item.payload, unknown) {

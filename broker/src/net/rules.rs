@@ -13,7 +13,7 @@ use qwerq_proto::ErrorCode;
 
 use crate::limits::STALL_TIMEOUT;
 use crate::metrics::arrival_ms;
-use crate::session::{Budget, aside};
+use crate::session::{Budget, offload};
 use crate::shard::PublishCommand;
 
 /// How long a connection checks payloads before it yields.
@@ -24,9 +24,9 @@ const ALL_RULES_BYTES: usize = 1 << 20;
 
 /// The nanoseconds that a connection has checked payloads since it last yielded. Many small frames add up too.
 #[derive(Debug, Default)]
-pub(super) struct Pace(AtomicU32);
+pub(super) struct TimeSlice(AtomicU32);
 
-impl Pace {
+impl TimeSlice {
     /// Counts the time since `began`, and yields if the slice is used up. Returns when the next piece of work begins.
     pub(super) async fn worked_since(&self, began: Instant) -> Instant {
         let now = Instant::now();
@@ -43,19 +43,19 @@ impl Pace {
 
 /// Checks the form and the values of each payload of a publish.
 pub(super) async fn check(
-    (budget, pace): (&Budget, &Pace),
+    (budget, time_slice): (&Budget, &TimeSlice),
     (contract, version): (&QueueContract, &ContractVersion),
     unknown: Unknown,
     command: &mut PublishCommand,
 ) {
     let (now_ms, began) = (arrival_ms(command.received), Instant::now());
-    let holds_memory = command.place.as_ref().is_some_and(|place| !place.is_little());
+    let holds_memory = command.place.as_ref().is_some_and(|place| !place.is_in_allowance());
     let (mut now, mut gives_way, mut error_bytes) = (began, false, 0);
     command.rules.enforced_by = contract.enforced().cloned();
     for (at, item) in command.publish.items.iter().enumerate() {
         gives_way = gives_way || (holds_memory && now - began >= STALL_TIMEOUT && budget.has_waiting_request());
         let checked = match gives_way {
-            false => aside(version.contract.fingerprint(), &item.payload, || {
+            false => offload(version.contract.fingerprint(), &item.payload, || {
                 contract.check(version, Side::Message, &item.payload, unknown, now_ms).map_err(|error| {
                     if error_bytes < ALL_RULES_BYTES { contract.with_all_rules(Side::Message, &item.payload, now_ms, error) } else { error }
                 })
@@ -73,6 +73,6 @@ pub(super) async fn check(
                 command.violations.push((at, error));
             }
         }
-        now = pace.worked_since(now).await;
+        now = time_slice.worked_since(now).await;
     }
 }

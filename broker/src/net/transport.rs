@@ -1,7 +1,7 @@
-//! What a connection reads from and writes to, so that it speaks the same over TCP and over WebSocket.
+//! The traits that let a connection speak the same protocol over TCP and over WebSocket.
 //!
-//! A transport carries bytes one way and whole frames the other; it knows nothing of what they say. TCP is below, WebSocket in
-//! `websocket/`. Read on in `connection.rs`, which uses both ends.
+//! A transport reads bytes and writes whole frames, and does not interpret them. TCP is below, WebSocket in `websocket/`. Read on in
+//! `connection.rs`, which uses both ends.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -16,35 +16,35 @@ use tokio::net::tcp::OwnedWriteHalf;
 
 use crate::session::{DirectWrite, Outbox};
 
-/// Why nothing more is read from a connection, other than by the broker's own stopping.
-pub(super) enum Ending {
+/// Why reading has ended, unless the broker shuts down.
+pub(super) enum Disconnect {
     /// The peer does not speak the protocol.
     Protocol(Box<wire::Error>),
-    /// The peer has closed, or was killed, or the network is gone; no difference can be seen from here.
+    /// The peer has closed the connection, has crashed, or is unreachable.
     Gone,
 }
 
-impl Ending {
-    pub(super) fn protocol(error: wire::Error) -> Ending {
-        Ending::Protocol(Box::new(error))
+impl Disconnect {
+    pub(super) fn protocol(error: wire::Error) -> Disconnect {
+        Disconnect::Protocol(Box::new(error))
     }
 }
 
-/// Why the broker says nothing more. TCP cannot say it; WebSocket has codes for it.
+/// Why the broker closes a connection. Only WebSocket sends it, as a close code.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Farewell {
+pub(super) enum CloseReason {
     /// The peer left.
     Left,
     /// The broker stops.
     Draining,
-    /// The peer broke a rule; the error's stable name.
+    /// A protocol error, by its name.
     Refused(String),
 }
 
 /// Where a connection's bytes come from.
 pub(super) trait Source: Send {
-    /// Appends what arrives next to `buffer`: at least one byte, or it is an [`Ending`]. Dropping the future loses nothing.
-    fn read(&mut self, buffer: &mut BytesMut) -> impl Future<Output = Result<(), Ending>> + Send;
+    /// Appends what arrives next to `buffer`: at least one byte, or it is an [`Disconnect`]. Dropping the future loses nothing.
+    fn read(&mut self, buffer: &mut BytesMut) -> impl Future<Output = Result<(), Disconnect>> + Send;
 
     /// Reads and drops at most `bytes`, until the peer has closed.
     fn discard(&mut self, bytes: u64) -> impl Future<Output = ()> + Send;
@@ -52,12 +52,12 @@ pub(super) trait Source: Send {
 
 /// Where a connection's frames go.
 pub(super) trait Sink: Send + 'static {
-    /// Writes whole frames, one or more, and tells `wrote` of each part of them that the system has taken. With none it still writes what the
-    /// transport itself has to say.
+    /// Writes whole frames, and calls `wrote` for each part that the kernel has taken. Without frames it still writes the transport's
+    /// control frames.
     fn write(&mut self, frames: &[u8], wrote: &(impl Fn(usize) + Sync)) -> impl Future<Output = io::Result<()>> + Send;
 
-    /// Tells the peer that nothing more comes. If it is gone already, nobody minds.
-    fn close(&mut self, farewell: &Farewell) -> impl Future<Output = ()> + Send;
+    /// Closes the writing side, and ignores errors.
+    fn close(&mut self, close_reason: &CloseReason) -> impl Future<Output = ()> + Send;
 }
 
 /// The reading half of a byte stream that carries frames and nothing else.
@@ -67,11 +67,11 @@ pub(super) struct StreamSource<R>(pub(super) R);
 pub(super) struct StreamSink<W>(pub(super) W);
 
 impl<R: AsyncRead + Unpin + Send> Source for StreamSource<R> {
-    async fn read(&mut self, buffer: &mut BytesMut) -> Result<(), Ending> {
-        // A read of nothing is the end; so is an error, and neither can be answered.
+    async fn read(&mut self, buffer: &mut BytesMut) -> Result<(), Disconnect> {
+        // EOF and an error both end the connection without a reply.
         match self.0.read_buf(buffer).await {
             Ok(1..) => Ok(()),
-            Ok(0) | Err(_) => Err(Ending::Gone),
+            Ok(0) | Err(_) => Err(Disconnect::Gone),
         }
     }
 
@@ -95,7 +95,7 @@ impl<W: AsyncWrite + Unpin + Send + 'static> Sink for StreamSink<W> {
         self.0.flush().await
     }
 
-    async fn close(&mut self, _: &Farewell) {
+    async fn close(&mut self, _: &CloseReason) {
         let _ = self.0.shutdown().await;
     }
 }
@@ -135,13 +135,13 @@ impl Sink for SocketSink {
         Ok(())
     }
 
-    async fn close(&mut self, _: &Farewell) {
+    async fn close(&mut self, _: &CloseReason) {
         let _ = socket2::SockRef::from((*self.0).as_ref()).shutdown(Shutdown::Write);
     }
 }
 
 /// Reads and drops at most `bytes`, until the peer has closed.
 pub(super) async fn discard(read: &mut (impl AsyncRead + Unpin), bytes: u64) {
-    // Whatever becomes of it, the connection is over.
+    // The connection ends in any case.
     let _ = tokio::io::copy(&mut read.take(bytes), &mut tokio::io::sink()).await;
 }

@@ -1,8 +1,8 @@
-//! Room in memory for what is under way: requests that wait to be stored, and answers that wait to be read.
+//! The memory budget for requests that are not stored yet, and for replies that are not read yet.
 //!
-//! Every connection may have a little under way without asking (`ALLOWANCE_BYTES`), so that small requests always find room. What is more
-//! takes room from a pool that all connections share. A request waits for it; an answer is only begun while there is some. Who gives a place
-//! up that others need is decided by the connection itself; see `net/connection.rs`.
+//! Each connection has an allowance (`ALLOWANCE_BYTES`), so that small requests never wait. Memory beyond it comes from a pool that all
+//! connections share. A request waits for a permit, and a reply is begun only while its pool is not full. A stalled connection closes
+//! itself when others need its memory; see `net/connection.rs`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use crate::limits::AT_SHARD_BYTES;
 
-/// How often somebody who waits for others to read looks whether they have.
+/// How often `until_not_full` polls.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// The pools of a broker.
@@ -21,7 +21,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 pub struct Budget {
     /// Requests that are being read or were not answered yet.
     pub(crate) requests: Arc<Pool>,
-    /// Those of them that are at the shard. The others wait outside, so that small ones have few before them.
+    /// The requests in the shard's inbox. The others wait outside, so that a small request has few before it.
     pub(crate) at_shard: Arc<Pool>,
     /// Answers and deliveries that were not read yet.
     pub(crate) answers: Arc<Pool>,
@@ -36,14 +36,14 @@ impl Budget {
     }
 
     /// Takes memory for a request. It waits in line until there is enough.
-    pub async fn take_for_request(&self, bytes: u64) -> Room {
+    pub async fn take_for_request(&self, bytes: u64) -> MemoryPermit {
         self.requests.take(bytes).await
     }
 
     /// Counts the memory of an answer that exists already, even beyond the limit.
     #[must_use]
-    pub fn count_answer(&self, bytes: u64) -> Room {
-        let mut room = Room::none(&self.answers);
+    pub fn count_answer(&self, bytes: u64) -> MemoryPermit {
+        let mut room = MemoryPermit::none(&self.answers);
         room.grow_to(bytes);
         room
     }
@@ -66,9 +66,9 @@ impl Budget {
 pub(crate) struct Pool {
     limit: i64,
     used: AtomicI64,
-    /// Who waits stands in line here; the first one waits for `room`.
+    /// The FIFO queue of waiters. The first one waits for `room`.
     line: Mutex<()>,
-    /// Somebody is the first in line.
+    /// A task is waiting.
     wanted: AtomicBool,
     room: Notify,
 }
@@ -78,16 +78,16 @@ impl Pool {
         Pool { limit: signed(limit), used: AtomicI64::new(0), line: Mutex::new(()), wanted: AtomicBool::new(false), room: Notify::new() }
     }
 
-    /// Takes room, and waits for it in line if there is not enough. What is larger than the pool gets all of it.
-    pub(crate) async fn take(self: &Arc<Pool>, bytes: u64) -> Room {
+    /// Reserves memory, and waits in FIFO order until there is enough. A request that is larger than the pool gets all of it.
+    pub(crate) async fn take(self: &Arc<Pool>, bytes: u64) -> MemoryPermit {
         if self.is_wanted() || !self.try_take(bytes) {
             let _first = self.line.lock().await;
-            let _wanted = Wanted::by_the_first(self);
+            let _wanted = WaitGuard::new(self);
             while !self.try_take(bytes) {
                 self.room.notified().await;
             }
         }
-        Room { pool: Arc::clone(self), bytes }
+        MemoryPermit { pool: Arc::clone(self), bytes }
     }
 
     fn try_take(&self, bytes: u64) -> bool {
@@ -95,7 +95,7 @@ impl Pool {
         self.used.fetch_update(Ordering::SeqCst, Ordering::SeqCst, taken).is_ok()
     }
 
-    /// Counts what is there whether or not there is room, or with less than zero what is gone.
+    /// Adds to the used bytes, even beyond the limit. A negative number frees them.
     pub(crate) fn add(&self, bytes: i64) {
         self.used.fetch_add(bytes, Ordering::SeqCst);
         if bytes < 0 && self.is_wanted() {
@@ -103,63 +103,62 @@ impl Pool {
         }
     }
 
-    /// Whether there is more than there should be.
+    /// Whether the pool is over its limit.
     pub(crate) fn is_full(&self) -> bool {
         self.used.load(Ordering::Relaxed) > self.limit
     }
 
-    /// Waits until there is not more than there should be.
+    /// Waits until the pool is within its limit.
     pub(crate) async fn until_not_full(&self) {
-        // Hardly anybody comes here, so nobody is told when it is so.
+        // This is rare, so it polls.
         while self.is_full() {
             sleep(LOOK_AGAIN).await;
         }
     }
 
-    /// Whether somebody waits for room.
+    /// Whether a task waits for memory.
     pub(crate) fn is_wanted(&self) -> bool {
         self.wanted.load(Ordering::SeqCst)
     }
 }
 
-/// Says that somebody is the first in line, for as long as it waits.
-struct Wanted<'a>(&'a AtomicBool);
+/// Sets the pool's flag while a task waits.
+struct WaitGuard<'a>(&'a AtomicBool);
 
-impl Wanted<'_> {
-    fn by_the_first(pool: &Pool) -> Wanted<'_> {
+impl WaitGuard<'_> {
+    fn new(pool: &Pool) -> WaitGuard<'_> {
         pool.wanted.store(true, Ordering::SeqCst);
-        Wanted(&pool.wanted)
+        WaitGuard(&pool.wanted)
     }
 }
 
-impl Drop for Wanted<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.0.store(false, Ordering::SeqCst);
     }
 }
 
-/// Room that was taken from a pool. It is given back when this is dropped.
+/// Memory that is reserved in a pool. Dropping it frees the memory.
 #[derive(Debug)]
-pub struct Room {
+pub struct MemoryPermit {
     pool: Arc<Pool>,
     bytes: u64,
 }
 
-impl Room {
-    /// No room yet.
-    pub(crate) fn none(pool: &Arc<Pool>) -> Room {
-        Room { pool: Arc::clone(pool), bytes: 0 }
+impl MemoryPermit {
+    /// A permit for 0 bytes.
+    pub(crate) fn none(pool: &Arc<Pool>) -> MemoryPermit {
+        MemoryPermit { pool: Arc::clone(pool), bytes: 0 }
     }
 
-    /// Gives back what is more than this.
+    /// Frees all but `bytes`.
     pub fn shrink_to(&mut self, bytes: u64) {
         let less = self.bytes.saturating_sub(bytes);
         self.pool.add(-signed(less));
         self.bytes -= less;
     }
 
-    /// Takes more room for the same thing. It waits while others have taken more than the pool holds. It does not stand in line, because
-    /// those in line may wait for the room that it has.
+    /// Reserves more, and waits while the pool is over its limit. It bypasses the queue, because the waiters may wait for this permit.
     pub async fn take_more(&mut self, bytes: u64) {
         while self.pool.used.load(Ordering::SeqCst) > self.pool.limit.max(signed(self.bytes)) {
             sleep(LOOK_AGAIN).await;
@@ -167,7 +166,7 @@ impl Room {
         self.grow_to(self.bytes + bytes);
     }
 
-    /// Counts more for the same thing, whether or not there is room.
+    /// Grows the permit to `bytes`, even beyond the pool's limit.
     pub(crate) fn grow_to(&mut self, bytes: u64) {
         let more = bytes.saturating_sub(self.bytes);
         self.pool.add(signed(more));
@@ -175,7 +174,7 @@ impl Room {
     }
 }
 
-impl Drop for Room {
+impl Drop for MemoryPermit {
     fn drop(&mut self) {
         self.pool.add(-signed(self.bytes));
     }
@@ -193,7 +192,7 @@ mod tests {
 
     use super::*;
 
-    /// What a future has come to, without waiting.
+    /// Polls a future once.
     fn now<T>(future: std::pin::Pin<&mut impl Future<Output = T>>) -> Option<T> {
         match future.poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(outcome) => Some(outcome),

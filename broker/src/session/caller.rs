@@ -1,5 +1,4 @@
-//! Who asks, from where, and by which way in. Every connection, request over HTTP and page has one, and each of its commands finds it by the
-//! session.
+//! The identity, address and interface of a session. The shard finds them by the session's id.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,11 +12,11 @@ pub struct Caller {
     pub who: Who,
     /// Address and port of the other side.
     pub peer: Arc<str>,
-    /// How it came in.
+    /// The interface that it uses.
     pub way: Way,
 }
 
-/// How a session came in.
+/// The interface that a session uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
     /// The port of the protocol.
@@ -52,7 +51,7 @@ impl fmt::Display for Caller {
 
 #[cfg(test)]
 impl Caller {
-    /// Whoever runs a test.
+    /// A caller with all rights.
     pub(crate) fn in_tests() -> Arc<Caller> {
         Arc::new(Caller { who: Who::Anybody(Arc::default()), peer: "a test".into(), way: Way::Protocol })
     }

@@ -1,15 +1,14 @@
-//! What belongs to a connection and is used by all who serve it: where its frames wait, who asks, what it may do, how much it may
-//! publish, how much memory it may take, and the rules of the headers that it sends.
+//! The state of a session that its connection and the shard share: the outbox, the caller and its rights, the publish window, the memory
+//! budget, and the rules of headers.
 //!
-//! Nothing here knows what a request means or what a connection is made of. A session may be one of HTTP's, without a socket; read on in
-//! `net/`.
+//! Nothing here knows what a request does, or the transport. A front end's session has no socket. Read on in `net/`.
 
-mod aside;
 mod budget;
 mod caller;
 mod headers;
 pub(crate) mod lists;
 pub(crate) mod local;
+mod offload;
 mod outbox;
 mod permission;
 pub(crate) mod publish;
@@ -17,14 +16,14 @@ mod request;
 mod subscription;
 mod window;
 
-pub(crate) use aside::aside;
-pub use budget::{Budget, Room};
+pub use budget::{Budget, MemoryPermit};
 pub use caller::{Caller, Way};
 pub(crate) use headers::{RESERVED_HEADER, check_headers};
+pub(crate) use offload::offload;
 pub use outbox::Outbox;
 pub(crate) use outbox::{DirectWrite, Fence};
 pub use permission::{Claim, Need, Requester};
 pub use request::{Action, Encoded, Operation, Request};
 pub(crate) use request::{action_of, action_of_change, action_of_control};
 pub(crate) use subscription::wire_number;
-pub use window::{Place, Window};
+pub use window::{PublishPermit, Window};

@@ -1,8 +1,8 @@
 //! The bytes that wait for a connection's writer. The shard appends whole frames and wakes the writer once a turn. If the writer is idle,
 //! a short answer goes to the socket without it, which saves a step between threads.
 //!
-//! It knows how far its client has read. Who does not read gets no further deliveries, is not read from, and is in the way when others need
-//! the memory.
+//! It tracks how much the client has read. A client that does not read gets no further deliveries, and the broker stops reading from it.
+//! Its connection is closed when others need the memory.
 
 use std::future::poll_fn;
 use std::os::fd::RawFd;
@@ -27,7 +27,7 @@ pub(crate) trait DirectWrite: Send + Sync {
     fn write_now(&self, bytes: &[u8]) -> usize;
 }
 
-/// Keeps a node of a cluster from sending what a later leader may know better.
+/// Keeps a deposed leader from sending stale replies.
 pub(crate) trait Fence: std::fmt::Debug + Send + Sync {
     /// Whether no other node can lead at this moment.
     fn is_open(&self) -> bool;
@@ -58,17 +58,17 @@ struct Inner {
     released: u64,
     /// The writer writes something of its own, such as a heartbeat.
     writes_own: bool,
-    /// When the writer began, or had last written so much that it counts; and how much it had written then.
+    /// When the writer last made progress, and how much it had written then.
     moved: (Instant, u64),
     /// The shard wants to know when so much is written.
     awaited: Option<u64>,
     closed: bool,
     nudged: bool,
-    /// The client was given up.
+    /// The connection is lost, and its frames are discarded.
     given_up: bool,
-    /// The writer's socket, if frames go to it as they are.
+    /// The writer's socket, if the transport is plain TCP.
     direct: Option<Weak<dyn DirectWrite>>,
-    /// When something last went there without the writer.
+    /// The time of the last direct write.
     wrote_directly: Option<Instant>,
     /// The TCP socket beneath the connection's transport, if there is one.
     socket: Option<RawFd>,
@@ -83,14 +83,14 @@ impl Inner {
         (self.buffer.len() + self.held.len() + self.taken) as u64
     }
 
-    /// Whether the writer has something to write and gets on too slowly, for so long.
+    /// Whether the writer has had frames to write, and has made no progress for `patience`.
     fn is_stalled(&self, patience: Duration) -> bool {
         (self.taken > 0 || self.writes_own) && self.unread() > 0 && self.moved.0.elapsed() >= patience
     }
 }
 
 impl Outbox {
-    /// An empty one, whose bytes count in `pool` when they are more than a little.
+    /// An empty outbox. Its bytes beyond the allowance count in `pool`.
     pub(crate) fn new(pool: &Arc<Pool>) -> Outbox {
         let inner = Inner {
             buffer: Vec::new(),
@@ -117,7 +117,7 @@ impl Outbox {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts what has become of the memory that was `before`.
+    /// Updates the pool after the memory has changed from `before`.
     fn count(&self, before: u64, inner: &Inner) {
         let change = charged(inner.memory()) - charged(before);
         if change != 0 {
@@ -125,7 +125,7 @@ impl Outbox {
         }
     }
 
-    /// Appends frames; [`Outbox::wake`] sends them. Says how much the client has not read by then.
+    /// Appends frames, which [`Outbox::wake`] sends. Returns the number of unread bytes.
     pub fn append(&self, write: impl FnOnce(&mut Vec<u8>)) -> u64 {
         self.add(|inner| &mut inner.buffer, write)
     }
@@ -177,7 +177,7 @@ impl Outbox {
         }
     }
 
-    /// Drops what was held: it is not true any more.
+    /// Drops the held frames, because their batch has not committed.
     pub(crate) fn forget_held(&self) {
         let mut inner = self.lock();
         let (before, length) = (inner.memory(), inner.held.len());
@@ -274,7 +274,7 @@ impl Outbox {
         }
     }
 
-    /// Whether the writer has got on too slowly for so long.
+    /// Whether the writer has made no progress for `patience`.
     pub(crate) fn is_stalled(&self, patience: Duration) -> bool {
         self.lock().is_stalled(patience)
     }
@@ -285,7 +285,7 @@ impl Outbox {
         inner.given_up || (self.pool.is_full() && charged(inner.memory()) > 0 && inner.is_stalled(STALL_TIMEOUT))
     }
 
-    /// Lets the writer write a heartbeat, which it has not taken from here, after it has been silent `since` then.
+    /// Reserves the socket for a heartbeat, if nothing was written after `since`.
     ///
     /// # Errors
     /// The time of a later direct write. That may have ended in the middle of a frame, and no heartbeat is due yet.
@@ -299,7 +299,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// Takes note that the writer has written its heartbeat.
+    /// Frees the socket after a heartbeat.
     pub(crate) fn end_own(&self) {
         let mut inner = self.lock();
         inner.writes_own = false;
@@ -315,8 +315,8 @@ impl Outbox {
     pub(crate) fn send_now(&self) {
         let mut inner = self.lock();
         // Up to the allowance nothing counts in the pool, and nobody waits for the client to read.
-        let is_little = inner.memory() <= ALLOWANCE_BYTES && inner.awaited.is_none();
-        if is_little
+        let is_in_allowance = inner.memory() <= ALLOWANCE_BYTES && inner.awaited.is_none();
+        if is_in_allowance
             && inner.taken == 0
             && !inner.writes_own
             && !inner.buffer.is_empty()
@@ -334,7 +334,7 @@ impl Outbox {
         self.wake();
     }
 
-    /// Takes note that the writer has written so much of what it took. Says whether the client has caught up with what the shard waits for.
+    /// Counts written bytes. Returns whether the client has caught up with the position that the shard waits for.
     pub(crate) fn wrote(&self, bytes: usize) -> bool {
         let mut inner = self.lock();
         inner.written += bytes as u64;
@@ -352,7 +352,7 @@ impl Outbox {
         self.filled.notify_one();
     }
 
-    /// Has the writer look up although there may be no frames: its transport has something of its own to say.
+    /// Wakes the writer without frames, so that its transport can send a control frame.
     pub(crate) fn nudge(&self) {
         self.lock().nudged = true;
         self.filled.notify_one();
@@ -389,7 +389,7 @@ impl Outbox {
         }
     }
 
-    /// Gives back memory that is kept for the next frames; there were none for a while.
+    /// Frees the buffers of an idle outbox.
     pub(crate) fn shrink(&self) {
         let mut inner = self.lock();
         let Inner { buffer, held, .. } = &mut *inner;
@@ -400,7 +400,7 @@ impl Outbox {
         }
     }
 
-    /// Nothing is written any more: what is left goes.
+    /// Discards the unsent frames after the writer has ended.
     pub(crate) fn discard(&self) {
         let mut inner = self.lock();
         let before = inner.memory();
@@ -427,14 +427,14 @@ impl Drop for Outbox {
     }
 }
 
-/// What so much memory counts in the pool: nothing while it is little, and then in steps, so that not each frame counts by itself.
+/// The bytes that count in the pool: none within the allowance, and then in steps, so that most frames do not touch the pool.
 fn charged(memory: u64) -> i64 {
     if memory <= ALLOWANCE_BYTES { 0 } else { i64::try_from(memory.next_multiple_of(PROGRESS_BYTES)).unwrap_or(i64::MAX) }
 }
 
 #[cfg(test)]
 impl Default for Outbox {
-    /// One with the memory of a whole broker to itself.
+    /// An outbox with a pool of its own.
     fn default() -> Outbox {
         Outbox::new(&super::budget::Budget::new(256 << 20).answers)
     }

@@ -1,7 +1,7 @@
 //! The check of rights that every request passes, from a client of the protocol and from HTTP.
 //!
-//! The shard takes a request only with an [`Requester`], and only this check makes one. It does not know the requests: `request.rs` makes the
-//! [`Claim`] of each. docs/security.md has a table of the rights, which a test compares with the broker.
+//! The shard takes a request only with a [`Requester`], and only this check makes one. It does not know the requests: `request.rs` makes
+//! the [`Claim`] of each. docs/security.md has a table of the rights, which a test compares with the broker.
 
 use qwerq_core::SessionId;
 use qwerq_proto::wire;
@@ -20,7 +20,7 @@ pub struct Requester {
     _permitted: Permitted,
 }
 
-/// That the check was passed. Nobody else can make one.
+/// Proof that the check has passed. Other modules cannot make one.
 #[derive(Debug, Clone, Copy)]
 struct Permitted;
 

@@ -1,4 +1,4 @@
-//! Subscriptions as the client that opened them numbers them.
+//! The number of a subscription on the wire.
 
 use qwerq_core::SubscriptionKey;
 

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::files::{DiskFiles, Files};
 use crate::journal::{JournalError, Spare, Synced};
 use crate::session::local::LocalRequest;
-use crate::session::{Caller, Operation, Outbox, Place, Requester};
+use crate::session::{Caller, Operation, Outbox, PublishPermit, Requester};
 use crate::store::{Checkpoint, Checkpointed, StoreError};
 use crate::traces::Context;
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict};
@@ -28,7 +28,7 @@ pub struct PublishCommand {
     /// The request.
     pub publish: wire::Publish,
     /// Its place in the window and in memory; none: it takes none.
-    pub place: Option<Place>,
+    pub place: Option<PublishPermit>,
     /// Version of the contract that the payloads keep; 0: the queue had none.
     pub schema_version: u32,
     /// The publisher's fingerprint is unknown; the active version checked.
@@ -50,7 +50,12 @@ pub struct PublishCommand {
 impl PublishCommand {
     /// A publish of which nothing is checked yet.
     #[inline]
-    pub(crate) fn new(requester: Requester, publish: wire::Publish, place: Option<Place>, received: Instant) -> Box<PublishCommand> {
+    pub(crate) fn new(
+        requester: Requester,
+        publish: wire::Publish,
+        place: Option<PublishPermit>,
+        received: Instant,
+    ) -> Box<PublishCommand> {
         Box::new(PublishCommand {
             requester,
             publish,

@@ -1,11 +1,11 @@
-//! A token that stands in the broker's settings. It is changed there, not by requests.
+//! A token of the broker's settings file. Requests cannot change it.
 
 use qwerq_proto::wire;
 
 use super::grant::Grants;
 use super::record::{Record, check_name, checked};
 
-/// Such a token.
+/// A token of the settings file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Declared {
     name: String,
@@ -13,7 +13,7 @@ pub struct Declared {
 }
 
 impl Declared {
-    /// A token with a hash of its secret; it ends then, if that is said.
+    /// A token with the hash of its secret, and an optional time of expiry.
     ///
     /// # Errors
     /// What is wrong with its name, its hash or its rights.
@@ -25,7 +25,7 @@ impl Declared {
     ) -> Result<Declared, wire::Error> {
         check_name(&name)?;
         let rights = Grants::parse(&rights)?.to_wire();
-        // It counts from the beginning of time, and is valid for at least a millisecond of that.
+        // It is stored as created at time 0. A duration of 0 would mean that it never expires.
         let valid_ms = expires_at_ms.map_or(0, |end| end.max(1));
         let record =
             Record { secret_hash: checked(&secret_hash)?, rights, valid_ms, created_by: "settings".to_owned(), ..Record::default() };
@@ -44,13 +44,13 @@ impl Declared {
         self.record.secret_hash == other.record.secret_hash
     }
 
-    /// Whether it can stand in for another admin's token.
+    /// Whether it is an admin token that expires no earlier than the other one.
     #[must_use]
     pub fn outlasts(&self, other: &Record) -> bool {
         self.record.outlasts(other)
     }
 
-    /// As lists have it.
+    /// The token for TOKEN_LIST.
     #[must_use]
     pub fn to_wire(&self) -> wire::Token {
         self.record.to_wire(&self.name, true)

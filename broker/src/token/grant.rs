@@ -61,7 +61,7 @@ impl Grants {
             }
             let grant = Grant::new(right, &given.queues);
             if let Some(owner) = grant.queues.strip_suffix(DLQ_SUFFIX) {
-                // Rights are asked of the queue that dead letters come from, so this one would allow nothing.
+                // The rights of the source queue apply to its dead letters, so this right would allow nothing.
                 let needed = if right == Right::Look { right } else { Right::Manage };
                 return Err(refused(format!(
                     "dead letters belong to their queue: for those in `{}` give the right `{}` for `{owner}`",
@@ -97,7 +97,7 @@ impl Grants {
         Grants(rights.iter().filter_map(grant).collect())
     }
 
-    /// As requests have them.
+    /// The rights on the wire.
     #[must_use]
     pub fn to_wire(&self) -> Vec<wire::TokenRight> {
         self.0.iter().map(Grant::to_wire).collect()
@@ -151,17 +151,17 @@ impl Grants {
     }
 }
 
-/// Whether names of queues or groups could be like that.
+/// Whether a pattern can match any valid name.
 fn is_pattern(pattern: &str) -> bool {
     name::is_valid(&pattern.replace('*', "x"))
 }
 
-/// Whether a name is one of a pattern, in which `*` stands for any characters, or none.
+/// Whether a name matches a pattern, in which `*` stands for any characters, or none.
 fn matches(pattern: &str, name: &str) -> bool {
     let Some((start, rest)) = pattern.split_once('*') else { return pattern == name };
     let Some(mut name) = name.strip_prefix(start) else { return false };
     let Some((middle, end)) = rest.rsplit_once('*') else { return name.ends_with(rest) };
-    // The earliest place of each part leaves most for those behind it.
+    // Matching each part as early as possible leaves most text for the later parts.
     for part in middle.split('*') {
         let Some(at) = name.find(part) else { return false };
         name = &name[at + part.len()..];

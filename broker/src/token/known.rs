@@ -1,4 +1,4 @@
-//! The secrets that let somebody in, by their hash. A change of one token costs the same however many there are.
+//! The valid secrets, by their hash. A change of one token takes constant time.
 //!
 //! It does not know where tokens are stored, or whether the broker needs one. Read on in `table.rs`.
 
@@ -26,9 +26,9 @@ pub(super) enum Source {
 pub(super) struct Known {
     /// The secrets of each token. It has two for a while after a rotation.
     by_name: FxHashMap<Arc<str>, Vec<(Hash, Arc<Named>)>>,
-    /// By the hash of the secret, so that looking one up tells nobody how much of it was right.
+    /// By the hash of the secret, so that the time of a look-up reveals nothing about the secret.
     by_hash: FxHashMap<Hash, Vec<(Source, Arc<Named>)>>,
-    /// When secrets end by themselves.
+    /// When secrets expire.
     ends: BTreeSet<(u64, Arc<str>, Hash)>,
 }
 
@@ -46,7 +46,7 @@ impl Known {
         self.by_hash.get(hash)?.iter().min_by_key(|(source, named)| (*source, &named.name)).map(|(_, named)| named)
     }
 
-    /// Takes in a token as it is now. `None`: it is gone. A secret that it no longer has, or has with other rights, lets nobody in any more.
+    /// Adds or updates a token. `None` removes it. This revokes each secret that it no longer has, or has with other rights.
     pub(super) fn set(&mut self, name: &Arc<str>, source: Source, record: Option<&Record>) {
         let mut before = self.by_name.remove(name).unwrap_or_default();
         for (hash, named) in &before {
@@ -80,7 +80,7 @@ impl Known {
         before.iter().for_each(|(_, named)| named.is_revoked.store(true, Ordering::Relaxed));
     }
 
-    /// When the next secret ends after `now`. It forgets the ends before that.
+    /// When the next secret expires after `now`. It forgets earlier times.
     pub(super) fn next_end_after(&mut self, now: u64) -> Option<u64> {
         while self.ends.first().is_some_and(|(end, ..)| *end <= now) {
             self.ends.pop_first();

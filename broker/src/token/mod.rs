@@ -1,19 +1,19 @@
-//! Tokens: who asks, and what they may do. This is the only place that compares secrets and rights; every way in asks here.
+//! Authentication and authorisation. This is the only place that compares secrets and rights, for every interface.
 //!
 //! `--auth-token` is the admin's. Others have a name and rights, see `right.rs` and `grant.rs`; the shard stores them as `record.rs` says and
 //! keeps [`Tokens`] current, in which connections look them up without asking it. Which request needs which right is in
 //! `proto/src/opcode/table.rs`.
 
-mod attempts;
 mod declared;
 mod grant;
 mod known;
-mod mistaken;
 mod named;
 mod record;
 mod right;
 mod secret;
+mod secret_as_name;
 mod table;
+mod throttle;
 mod who;
 
 pub use declared::Declared;

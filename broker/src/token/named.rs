@@ -16,14 +16,14 @@ pub struct Named {
     pub(super) grants: Grants,
     /// One of its rights is limited to groups. Each settlement asks for this.
     pub(super) names_groups: bool,
-    /// Milliseconds since the Unix epoch; `u64::MAX`: it does not end by itself. A rotation gives the former secret an end.
+    /// When it expires, in milliseconds since 1970. `u64::MAX`: never. A rotation sets it for the former secret.
     pub(super) expires_at_ms: AtomicU64,
     /// It was revoked, or replaced by another one.
     pub(super) is_revoked: AtomicBool,
 }
 
 impl Named {
-    /// Whether it still lets somebody in.
+    /// Checks that the secret is still valid.
     ///
     /// # Errors
     /// `unauthorized`, with the reason.
@@ -40,7 +40,8 @@ impl Named {
             .detail("token", &self.name))
     }
 
-    /// Whether whoever came in by it may stay when this is what is stored now. When it ends does not matter: that is looked at each time.
+    /// Whether its connections may stay open if the token now has this name and these rights.
+    /// The expiry does not matter here, because each request checks it.
     pub(super) fn is_same(&self, name: &str, grants: &Grants) -> bool {
         (&*self.name, &self.grants) == (name, grants)
     }

@@ -11,7 +11,7 @@ use super::named::unix_ms;
 use super::right::Right;
 use super::secret::is_hash_of_nothing;
 
-/// Names that stand for others in logs and lists.
+/// Reserved names, which logs and lists use for callers without a named token.
 const RESERVED: [&str; 3] = ["admin", "anybody", "settings"];
 
 /// A stored token.
@@ -37,7 +37,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// Reads what is stored. What cannot be read is a token that lets nobody in: its broker stays closed.
+    /// Decodes a stored token. An unreadable one accepts no secret, but still counts as a token, so the broker keeps requiring one.
     #[must_use]
     pub fn read(facts: &[u8]) -> Record {
         let (format, content) = Format::of_token(facts);
@@ -88,7 +88,7 @@ impl Record {
         Ok(Record { secret_hash, former_hash, former_until_ms, created_at_ms: now, ..self })
     }
 
-    /// When it ends by itself.
+    /// When it expires.
     pub(super) fn expires_at_ms(&self) -> Option<u64> {
         (self.valid_ms > 0).then(|| self.created_at_ms.saturating_add(self.valid_ms))
     }
@@ -100,14 +100,14 @@ impl Record {
         is_valid && self.rights.iter().any(|right| right.right == Right::Admin.name())
     }
 
-    /// Whether it can stand in for another admin's token: it does not end before that one.
+    /// Whether it is an admin token that expires no earlier than the other one.
     #[must_use]
     pub fn outlasts(&self, other: &Record) -> bool {
         let end = |record: &Record| record.expires_at_ms().unwrap_or(u64::MAX);
         self.is_admins() && end(self) >= end(other)
     }
 
-    /// As lists have it.
+    /// The token for TOKEN_LIST.
     #[must_use]
     pub fn to_wire(&self, name: &str, declared: bool) -> wire::Token {
         wire::Token {

@@ -47,7 +47,7 @@ impl Right {
         Right::ALL.into_iter().find(|right| right.name() == name)
     }
 
-    /// Whether who has this right may do what the other one allows.
+    /// Whether this right implies the other one.
     pub(super) fn includes(self, other: Right) -> bool {
         self == other || self == Right::Admin || (self, other) == (Right::Manage, Right::Look)
     }

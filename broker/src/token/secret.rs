@@ -10,7 +10,7 @@ use subtle::ConstantTimeEq;
 #[derive(Clone)]
 pub struct Token {
     digest: [u8; 32],
-    /// Of its lines joined, each without the blanks around it. A header of HTTP can carry nothing else.
+    /// The digest of its trimmed lines, joined. An HTTP header cannot carry a line end.
     joined: [u8; 32],
 }
 
@@ -22,8 +22,7 @@ impl Token {
         Token { digest: hash_of(text), joined: hash_of(if joined.is_empty() { text } else { &joined }) }
     }
 
-    /// Whether `presented` is the token. The time it takes says nothing about how much of it is right, nor how long the
-    /// token is, since digests are compared.
+    /// Whether `presented` is the token. It compares digests, so its timing reveals neither a correct prefix nor the token's length.
     #[must_use]
     pub fn matches(&self, presented: &str) -> bool {
         let presented = hash_of(presented);
@@ -31,8 +30,7 @@ impl Token {
     }
 }
 
-/// A new secret for the token of that name. The name in front lets people tell secrets apart, and the first word lets programs find some that
-/// were published by mistake.
+/// A new secret for the token of that name. The name in it lets people tell secrets apart, and the prefix lets scanners find leaked ones.
 #[must_use]
 pub fn new_secret(name: &str) -> Secret {
     let random: [u8; RANDOM_DIGITS / 2] = rand::random();
@@ -40,7 +38,7 @@ pub fn new_secret(name: &str) -> Secret {
     format!("{PREFIX}{name}_{random}").into()
 }
 
-/// Whether it is the hash that a script makes of a variable that is not set, by `printf` or by `echo`.
+/// Whether it is the hash of an empty text or of a line end. A script makes those of a variable that is not set.
 pub(super) fn is_hash_of_nothing(hash: &[u8]) -> bool {
     ["", "\n", "\r\n", " \r\n", " "].into_iter().any(|nothing| hash_of(nothing) == hash)
 }
@@ -51,7 +49,7 @@ pub fn hash_of(secret: &str) -> [u8; 32] {
     Sha256::digest(secret).into()
 }
 
-/// What stands before a hash in settings.
+/// The prefix of a hash in settings.
 const SHA256: &str = "sha256:";
 
 /// A hash as settings have it: `sha256:` and 64 hexadecimal digits.

@@ -9,12 +9,12 @@ use qwerq_proto::{ErrorCode, wire};
 use rustc_hash::FxHashSet;
 use tokio::time::sleep;
 
-use super::attempts::Attempts;
 use super::declared::Declared;
 use super::known::{Known, Source};
 use super::named::unix_ms;
 use super::record::Record;
 use super::secret::{Token, hash_of};
+use super::throttle::Throttle;
 use super::who::Who;
 
 /// The tokens of a broker.
@@ -25,9 +25,9 @@ pub struct Tokens {
     /// Those of the settings.
     declared: Vec<Declared>,
     current: RwLock<Current>,
-    /// When the next token ends by itself; `u64::MAX`: none does. The shard reads it in each turn.
+    /// When the next token expires. `u64::MAX`: none does. The shard reads it in each turn.
     next_end_ms: AtomicU64,
-    attempts: Attempts,
+    attempts: Throttle,
 }
 
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ struct Current {
     /// The shard has read what is stored.
     is_loaded: bool,
     known: Known,
-    /// Whether there is any token. Whoever came in while there was none hears of it.
+    /// Whether there is any token. Anonymous sessions share this flag, and end when it is set.
     is_closed: Arc<AtomicBool>,
 }
 
@@ -48,7 +48,7 @@ impl Tokens {
             declared,
             current: RwLock::default(),
             next_end_ms: AtomicU64::new(u64::MAX),
-            attempts: Attempts::default(),
+            attempts: Throttle::default(),
         }
     }
 
@@ -59,7 +59,7 @@ impl Tokens {
         Arc::new(tokens)
     }
 
-    /// Takes in what is stored of every token. Those that are gone, or have changed, let nobody in any more.
+    /// Loads all stored tokens. This revokes those that are gone or have changed.
     pub(crate) fn load<'a>(&self, stored: impl Iterator<Item = (&'a Arc<str>, &'a [u8])>) {
         self.change(|known| {
             let mut gone: FxHashSet<Arc<str>> = known.names().cloned().collect();
@@ -67,7 +67,7 @@ impl Tokens {
                 gone.remove(declared.name());
                 known.set(&declared.name().into(), Source::Settings, Some(&declared.record));
             }
-            // One of the settings is the one that counts.
+            // A token of the settings file takes precedence.
             for (name, facts) in stored.filter(|(name, _)| self.declared(name).is_none()) {
                 gone.remove(name);
                 known.set(name, Source::Store, Some(&Record::read(facts)));
@@ -76,7 +76,7 @@ impl Tokens {
         });
     }
 
-    /// Takes in what is stored of these tokens now, after [`Tokens::load`]. `None`: the token is gone.
+    /// Updates these tokens, after [`Tokens::load`]. `None`: the token is gone.
     pub(crate) fn update<'a>(&self, changed: impl IntoIterator<Item = (&'a str, Option<&'a [u8]>)>) {
         self.change(|known| {
             for (name, facts) in changed.into_iter().filter(|(name, _)| self.declared(name).is_none()) {
@@ -93,7 +93,7 @@ impl Tokens {
         if self.admin.is_some() || !current.known.is_empty() {
             current.is_closed.store(true, Ordering::Relaxed);
         } else if current.is_closed.load(Ordering::Relaxed) {
-            // Whoever came in before the broker was closed stays out.
+            // Anonymous sessions stay invalid even if the last token is removed.
             current.is_closed = Arc::default();
         }
         self.next_end_ms.store(current.known.next_end_after(unix_ms()).unwrap_or(u64::MAX), Ordering::Relaxed);
@@ -127,14 +127,14 @@ impl Tokens {
         self.admin.is_some()
     }
 
-    /// How long until a token ends by itself, if one does. Then the shard calls `update`.
+    /// How long until the next token expires. Then the shard calls `update`.
     #[must_use]
     pub fn until_next_end(&self) -> Option<Duration> {
         let end = Some(self.next_end_ms.load(Ordering::Relaxed)).filter(|end| *end < u64::MAX);
         end.map(|end| Duration::from_millis(end.saturating_sub(unix_ms())))
     }
 
-    /// Whose token this is; `None`: nobody's.
+    /// Authenticates a secret. `None`: no token has it.
     ///
     /// # Errors
     /// `unauthorized` for one that has ended, `starting` while it is not known which ones there are.
@@ -155,7 +155,7 @@ impl Tokens {
         who.check().map(|()| Some(who))
     }
 
-    /// Counts a refusal, and waits with it when its address has had many.
+    /// Counts a wrong token, and delays its refusal if the address has sent many.
     pub async fn refuse(&self, address: Option<IpAddr>) {
         let Some(address) = address else { return };
         let wait = self.attempts.failed(address, Instant::now());

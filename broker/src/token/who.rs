@@ -1,4 +1,4 @@
-//! Whose token somebody has presented.
+//! The identity of a caller, and the checks of its rights.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use qwerq_proto::{ErrorCode, excerpt, wire};
 use super::named::Named;
 use super::right::Right;
 
-/// Whose token was presented.
+/// The identity that a token proves.
 #[derive(Debug, Clone)]
 pub enum Who {
-    /// Nobody's: the broker has none, so everybody may do everything until it has one, which is noted here.
+    /// Anonymous. The broker has no token, so everybody may do everything. The flag is set when it gets one.
     Anybody(Arc<AtomicBool>),
     /// The admin's, `--auth-token`.
     Admin,
@@ -22,7 +22,7 @@ pub enum Who {
 }
 
 impl Who {
-    /// Whether that token still lets somebody in.
+    /// Checks that the token is still valid.
     ///
     /// # Errors
     /// `unauthorized`, with the reason.

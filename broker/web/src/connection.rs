@@ -14,7 +14,7 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::Bytes;
 use hyper::body::{Body as _, Frame, SizeHint};
-use qwerq_broker::front_end::{ALLOWANCE_BYTES, Budget, PROGRESS_BYTES, Room, STALL_TIMEOUT};
+use qwerq_broker::front_end::{ALLOWANCE_BYTES, Budget, MemoryPermit, PROGRESS_BYTES, STALL_TIMEOUT};
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -68,9 +68,9 @@ struct State {
     /// Its number among the idle connections. `None`: it has a request.
     idle: Option<u64>,
     /// The memory of its request.
-    request: Option<Room>,
+    request: Option<MemoryPermit>,
     /// The memory of its response.
-    answer: Option<Room>,
+    answer: Option<MemoryPermit>,
 }
 
 impl Connection {

@@ -37,7 +37,7 @@ impl Header {
 /// Takes a frame header off `raw`; `None` while it is not all there.
 ///
 /// # Errors
-/// What the client does that no client may, in words.
+/// The client's violation of the RFC, as text.
 pub(super) fn take_header(raw: &mut BytesMut) -> Result<Option<Header>, &'static str> {
     let &[first, second, ..] = raw.as_ref() else { return Ok(None) };
     if first & RESERVED != 0 {

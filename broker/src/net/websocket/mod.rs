@@ -1,8 +1,7 @@
 //! The protocol over WebSocket: a binary message holds whole frames.
 //!
-//! Written by hand, since a library hands out whole messages: it would have to hold as much of a message as the largest frame has before
-//! it is known who sends it. Here bytes pass through as they arrive, and the limits of frames hold as they do on TCP. The handshake is
-//! `broker/http/src/ws.rs`'s; read on in `frame.rs`.
+//! Written by hand, because libraries buffer whole messages: an unauthenticated client could make the broker hold 16 MiB. Here bytes pass
+//! through as they arrive, so the limits of frames hold as on TCP. `broker/http/src/ws.rs` has the handshake. Read on in `frame.rs`.
 
 mod frame;
 
@@ -16,10 +15,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::session::Outbox;
 
-use super::transport::{Ending, Farewell, Sink, Source, discard};
+use super::transport::{CloseReason, Disconnect, Sink, Source, discard};
 use frame::{BINARY, CLOSE, CONTINUATION, CONTROL_BYTES_MAX, Header, PING, PONG, TEXT, header_of, take_header, unmask};
 
-/// How much is read at once: little at first, more from those who send much.
+/// How much is read at once. It grows for clients that send much.
 const READ_BYTES: [usize; 2] = [8 << 10, 64 << 10];
 
 /// Bytes after which a message is sent and the next one begun; a larger frame has a message of its own.
@@ -42,7 +41,7 @@ where
     S: AsyncRead + AsyncWrite,
 {
     let (read, write) = tokio::io::split(stream);
-    let between = Arc::new(Between { pong: Mutex::new(None), close_code: AtomicU16::new(0), outbox: Arc::clone(outbox) });
+    let control_frames = Arc::new(ControlFrames { pong: Mutex::new(None), close_code: AtomicU16::new(0), outbox: Arc::clone(outbox) });
     let source = WebSocketSource {
         read,
         raw: BytesMut::new(),
@@ -51,13 +50,13 @@ where
         in_message: false,
         boundary: Boundary::default(),
         failed: None,
-        between: Arc::clone(&between),
+        control_frames: Arc::clone(&control_frames),
     };
-    (source, WebSocketSink { write, between })
+    (source, WebSocketSink { write, control_frames })
 }
 
-/// What the reading side has the writing side say.
-struct Between {
+/// The control frames that the reading side asks the writing side to send.
+struct ControlFrames {
     /// The payload of the last ping that was not answered yet.
     pong: Mutex<Option<Vec<u8>>>,
     /// A close code that only the reading side knows of; 0: none.
@@ -65,7 +64,7 @@ struct Between {
     outbox: Arc<Outbox>,
 }
 
-impl Between {
+impl ControlFrames {
     fn answer_ping(&self, payload: &[u8]) {
         // A panic cannot leave half a payload behind.
         *self.pong.lock().unwrap_or_else(PoisonError::into_inner) = Some(payload.to_vec());
@@ -94,13 +93,13 @@ pub(super) struct WebSocketSource<R> {
     /// A binary message has begun and not ended.
     in_message: bool,
     boundary: Boundary,
-    /// What is wrong with the bytes behind those that were handed out.
-    failed: Option<Ending>,
-    between: Arc<Between>,
+    /// An error that follows the bytes that were passed on.
+    failed: Option<Disconnect>,
+    control_frames: Arc<ControlFrames>,
 }
 
 impl<R: AsyncRead + Unpin + Send> Source for WebSocketSource<R> {
-    async fn read(&mut self, buffer: &mut BytesMut) -> Result<(), Ending> {
+    async fn read(&mut self, buffer: &mut BytesMut) -> Result<(), Disconnect> {
         loop {
             if let Some(ending) = self.failed.take() {
                 return Err(ending);
@@ -108,7 +107,7 @@ impl<R: AsyncRead + Unpin + Send> Source for WebSocketSource<R> {
             let before = buffer.len();
             let passed = self.pass(buffer);
             if buffer.len() > before {
-                // Frames that came before what is wrong are heard first.
+                // Frames before the error are handled first.
                 self.failed = passed.err();
                 return Ok(());
             }
@@ -117,7 +116,7 @@ impl<R: AsyncRead + Unpin + Send> Source for WebSocketSource<R> {
             let room = self.raw.capacity() - self.raw.len();
             match self.read.read_buf(&mut self.raw).await {
                 Ok(got @ 1..) => self.sends_much |= got == room,
-                Ok(0) | Err(_) => return Err(Ending::Gone),
+                Ok(0) | Err(_) => return Err(Disconnect::Gone),
             }
         }
     }
@@ -129,7 +128,7 @@ impl<R: AsyncRead + Unpin + Send> Source for WebSocketSource<R> {
 
 impl<R> WebSocketSource<R> {
     /// Passes on what is in `raw`, as far as it goes.
-    fn pass(&mut self, buffer: &mut BytesMut) -> Result<(), Ending> {
+    fn pass(&mut self, buffer: &mut BytesMut) -> Result<(), Disconnect> {
         loop {
             let Some(payload) = &mut self.payload else {
                 let Some(header) = take_header(&mut self.raw).map_err(malformed)? else { return Ok(()) };
@@ -147,8 +146,8 @@ impl<R> WebSocketSource<R> {
                 unmask(mask, 0, &mut bytes);
                 self.payload = None;
                 match opcode {
-                    PING => self.between.answer_ping(&bytes),
-                    CLOSE => return Err(Ending::Gone),
+                    PING => self.control_frames.answer_ping(&bytes),
+                    CLOSE => return Err(Disconnect::Gone),
                     _ => {}
                 }
                 continue;
@@ -174,10 +173,10 @@ impl<R> WebSocketSource<R> {
         }
     }
 
-    fn begin(&mut self, header: Header) -> Result<(), Ending> {
+    fn begin(&mut self, header: Header) -> Result<(), Disconnect> {
         match header.opcode {
             TEXT => {
-                self.between.close_code.store(UNSUPPORTED_DATA, Ordering::Relaxed);
+                self.control_frames.close_code.store(UNSUPPORTED_DATA, Ordering::Relaxed);
                 return Err(malformed("a text message carries no frames; send them in binary messages"));
             }
             BINARY if self.in_message => return Err(malformed("a WebSocket message begins before the last one has ended")),
@@ -190,8 +189,8 @@ impl<R> WebSocketSource<R> {
     }
 }
 
-fn malformed(text: &str) -> Ending {
-    Ending::protocol(ErrorCode::MalformedFrame.with(text))
+fn malformed(text: &str) -> Disconnect {
+    Disconnect::protocol(ErrorCode::MalformedFrame.with(text))
 }
 
 /// Follows the protocol's frames through a message, so that it is known whether a whole one ends there.
@@ -238,12 +237,12 @@ fn length_in(header: &[u8; FRAME_HEADER_BYTES]) -> usize {
 /// The writing half.
 pub(super) struct WebSocketSink<W> {
     write: W,
-    between: Arc<Between>,
+    control_frames: Arc<ControlFrames>,
 }
 
 impl<W: AsyncWrite + Unpin + Send + 'static> Sink for WebSocketSink<W> {
     async fn write(&mut self, frames: &[u8], wrote: &(impl Fn(usize) + Sync)) -> io::Result<()> {
-        if let Some(payload) = self.between.take_pong() {
+        if let Some(payload) = self.control_frames.take_pong() {
             self.message(PONG, &payload, &|_| ()).await?;
         }
         let mut rest = frames;
@@ -255,20 +254,20 @@ impl<W: AsyncWrite + Unpin + Send + 'static> Sink for WebSocketSink<W> {
         Ok(())
     }
 
-    async fn close(&mut self, farewell: &Farewell) {
-        let (code, reason) = match farewell {
-            Farewell::Left => (NORMAL, ""),
-            Farewell::Draining => (GOING_AWAY, "the broker is shutting down"),
-            Farewell::Refused(name) => (close_code(name), name.as_str()),
+    async fn close(&mut self, close_reason: &CloseReason) {
+        let (code, reason) = match close_reason {
+            CloseReason::Left => (NORMAL, ""),
+            CloseReason::Draining => (GOING_AWAY, "the broker is shutting down"),
+            CloseReason::Refused(name) => (close_code(name), name.as_str()),
         };
-        let code = match self.between.close_code.load(Ordering::Relaxed) {
+        let code = match self.control_frames.close_code.load(Ordering::Relaxed) {
             0 => code,
             known => known,
         };
         let mut payload = code.to_be_bytes().to_vec();
         payload.extend_from_slice(reason.as_bytes());
         payload.truncate(CONTROL_BYTES_MAX);
-        // If the peer is gone already, nobody minds.
+        // The peer may be gone already.
         if self.message(CLOSE, &payload, &|_| ()).await.is_ok() {
             let _ = self.write.shutdown().await;
         }
@@ -333,7 +332,7 @@ mod tests {
     }
 
     /// What a source makes of bytes that arrive in pieces of `step`, and the word of what ends it.
-    async fn read_all(bytes: &[u8], step: usize) -> (Vec<u8>, Option<String>, Arc<Between>) {
+    async fn read_all(bytes: &[u8], step: usize) -> (Vec<u8>, Option<String>, Arc<ControlFrames>) {
         let (mut client, server) = tokio::io::duplex(1 << 20);
         let outbox = Arc::new(Outbox::default());
         let (mut source, sink) = transport(server, &outbox);
@@ -348,12 +347,12 @@ mod tests {
         let ending = loop {
             match source.read(&mut buffer).await {
                 Ok(()) => {}
-                Err(Ending::Gone) => break None,
-                Err(Ending::Protocol(error)) => break Some(error.message),
+                Err(Disconnect::Gone) => break None,
+                Err(Disconnect::Protocol(error)) => break Some(error.message),
             }
         };
         writing.await.expect("the writer ends");
-        (buffer.to_vec(), ending, sink.between)
+        (buffer.to_vec(), ending, sink.control_frames)
     }
 
     /// A frame of the protocol with so many bytes of payload.

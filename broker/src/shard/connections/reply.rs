@@ -12,7 +12,7 @@ use qwerq_core::{MessageId, Seq};
 use qwerq_proto::{ErrorCode, FrameDecoder, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire};
 
 use crate::limits::PUBLISH_ACK_LONG_BYTES;
-use crate::session::{Place, Requester};
+use crate::session::{PublishPermit, Requester};
 
 use crate::shard::command::Traced;
 use crate::shard::delivery::fetch::Fetch;
@@ -51,7 +51,7 @@ impl Reply {
 pub(in crate::shard) struct PublishReply {
     pub(in crate::shard) requester: Requester,
     /// What is given back when it is answered.
-    pub(in crate::shard) place: Option<Place>,
+    pub(in crate::shard) place: Option<PublishPermit>,
     pub(in crate::shard) schema_version: u32,
     pub(in crate::shard) contract_unknown: bool,
     pub(in crate::shard) items: Vec<ItemReply>,

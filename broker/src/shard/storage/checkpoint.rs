@@ -13,7 +13,7 @@ use crate::files::{DiskFiles, Files};
 use crate::journal::{self, Applied, Journal, Synced, Syncer};
 use crate::limits::{GENERATION_BYTES, GENERATION_BYTES_MAX, GENERATION_DELAYED, GENERATION_MESSAGES, LITTLE_BYTES_MAX};
 use crate::runtime;
-use crate::session::Place;
+use crate::session::PublishPermit;
 use crate::store::{self, Capacity, Checkpoint, Checkpointed, Checkpointer, RemovedRange, Shortage, Write};
 
 use super::payloads::{Locations, store_space};
@@ -158,8 +158,8 @@ impl Shard {
     #[inline]
     pub(in crate::shard) fn needs_checkpoint(&self, command: &Command) -> bool {
         let Command::Publish(publish) = command else { return false };
-        let is_little = publish.place.as_ref().is_some_and(Place::is_little);
-        self.checkpoints.is_behind(is_little) && !self.space.is_low() && self.sessions.get(publish.requester.session).is_some()
+        let is_in_allowance = publish.place.as_ref().is_some_and(PublishPermit::is_in_allowance);
+        self.checkpoints.is_behind(is_in_allowance) && !self.space.is_low() && self.sessions.get(publish.requester.session).is_some()
     }
 
     /// Preallocates the journal's next segment on another thread, unless there is a spare one.

@@ -315,7 +315,7 @@ impl Client {
         let (reply, answer) = oneshot::channel();
         let id = self.shared().next_request();
         self.shared().command(Command::Request(Request { id, opcode, payload, may_repeat, needed, refused: 0, reply }))?;
-        let mut waiting = Waiting { shared: self.shared(), id: Some(id), answer };
+        let mut waiting = CancelOnDrop { shared: self.shared(), id: Some(id), answer };
         let answered = (&mut waiting.answer).await;
         waiting.id = None;
         answered.unwrap_or(Err(Error::Closed))?.expect(expected)
@@ -430,13 +430,13 @@ impl Client {
 }
 
 /// Cancels a request whose future is dropped, and gives back the messages of an answer that nobody has looked at.
-struct Waiting<'c> {
+struct CancelOnDrop<'c> {
     shared: &'c Shared,
     id: Option<u32>,
     answer: oneshot::Receiver<Result<Reply, Error>>,
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         let Some(id) = self.id else { return };
         // From now on the session keeps the answer, and gives its messages back.

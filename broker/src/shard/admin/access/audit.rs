@@ -41,7 +41,7 @@ const VALUE_TAGS_BYTES: usize = 3;
 /// The outcome of a change that succeeded.
 const DONE: &str = "done";
 
-/// What a command is to change: the action, and the queue.
+/// The audit action of a command, and its queue.
 pub(in crate::shard) fn audit_action(command: &Command) -> Option<(&'static str, Excerpt)> {
     let (action, queue) = match command {
         // A REDRIVE that names no dead letters is about no queue.

@@ -12,14 +12,14 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::shard::admin::Admin;
 
-/// So many names without a lease are not worth a look at all leases.
+/// Up to this many names are kept without a scan of all leases.
 const UNUSED_KEPT: usize = 1_024;
 
 /// The sessions that have asked for detached leases.
 #[derive(Debug, Default)]
 pub(in crate::shard::admin) struct Holders {
     names: FxHashMap<SessionId, (Excerpt, Arc<str>)>,
-    /// How many names were in use at the last look.
+    /// How many names were in use at the last scan.
     used: usize,
 }
 

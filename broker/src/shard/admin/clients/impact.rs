@@ -7,7 +7,7 @@ use qwerq_contracts::compatibility::{Reader, Verdict, is_break};
 use qwerq_core::{Millis, Queue};
 use qwerq_proto::wire;
 
-use super::seen::{Role, Seen, Who};
+use super::seen::{ClientName, Role, Seen};
 use crate::shard::admin::Admin;
 
 /// A finding names at most this many clients that it breaks, and this many that it does not.
@@ -73,7 +73,7 @@ impl ReadingClients {
         queue: &Queue,
         findings: &mut Vec<wire::SchemaFinding>,
         now: Millis,
-    ) -> BTreeSet<Who> {
+    ) -> BTreeSet<ClientName> {
         let is_refused = findings.iter().any(is_break);
         let key = |finding: &wire::SchemaFinding| (finding.rule.clone(), finding.path.clone(), finding.after.clone());
         let mut places = HashMap::new();
@@ -131,10 +131,10 @@ impl ReadingClients {
     }
 }
 
-/// The clients that are named beside a finding, by their places.
+/// The clients that a finding names, by their indexes.
 struct Sides {
     broken: Vec<usize>,
-    /// So many more break.
+    /// How many further clients break.
     further: u32,
     spared: Vec<usize>,
 }
@@ -188,7 +188,7 @@ mod tests {
         let fields = number.is_multiple_of(2).then(|| vec!["f1".to_owned()]);
         let reads = fields.as_deref().map(Into::into);
         let what = Use { queue: queue.id, role: Role::Consume("g".repeat(200)), contract: None, reads };
-        let client = Who { name: format!("{number:0200}").into(), version: "1.4".into() };
+        let client = ClientName { name: format!("{number:0200}").into(), version: "1.4".into() };
         (Seen { client, what, version: 1, connected: true, last_ms: 0 }, Reader { version: 1, replies: false, fields })
     }
 

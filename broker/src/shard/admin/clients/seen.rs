@@ -10,7 +10,7 @@ use qwerq_core::{Millis, Queue, QueueId, SessionId};
 use qwerq_proto::{COMMAND_LINE, excerpt, wire};
 use rustc_hash::FxHashMap;
 
-use super::stored::{Noted, is_same_day};
+use super::stored::{StoredClients, is_same_day};
 use crate::calls::CallUse;
 use crate::shard::Protected;
 use crate::shard::admin::Admin;
@@ -25,7 +25,7 @@ pub(in crate::shard::admin) const REMEMBERED_MS: Millis = 30 * 24 * 60 * 60 * 1_
 /// Clients that are gone are remembered up to this many; the one that is gone for longest is forgotten first.
 pub(in crate::shard::admin) const REMEMBERED_MAX: usize = 10_000;
 
-/// Fields that a consumer says it reads, and their bytes. One that says more is taken to read everything.
+/// The most fields that a consumer may declare, and their bytes. A consumer that declares more counts as reading all fields.
 pub(in crate::shard::admin) const READS_MAX: (usize, usize) = (100, 2_048);
 
 /// Clients that a refusal names.
@@ -42,9 +42,9 @@ pub(in crate::shard::admin) struct Use {
     pub(in crate::shard::admin) reads: Option<Arc<[String]>>,
 }
 
-/// What a client calls itself.
+/// A client's name and version, from its HELLO.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(in crate::shard::admin) struct Who {
+pub(in crate::shard::admin) struct ClientName {
     pub(in crate::shard::admin) name: Arc<str>,
     /// Empty: it has said none.
     pub(in crate::shard::admin) version: Arc<str>,
@@ -89,7 +89,7 @@ impl Role {
 
 #[derive(Debug, Default)]
 struct Connected {
-    who: Who,
+    who: ClientName,
     /// Its uses, each with the time of the last one.
     uses: FxHashMap<Use, Millis>,
 }
@@ -98,14 +98,14 @@ struct Connected {
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Clients {
     connected: FxHashMap<SessionId, Connected>,
-    gone: BTreeMap<(Use, Who), Millis>,
+    gone: BTreeMap<(Use, ClientName), Millis>,
     /// Which of them are stored.
-    pub(in crate::shard) noted: Noted,
+    pub(in crate::shard) noted: StoredClients,
 }
 
 impl Clients {
     pub(in crate::shard) fn opened(&mut self, session: SessionId, name: &str, version: &str) {
-        let who = Who { name: Arc::from(&*excerpt(name)), version: Arc::from(&*excerpt(version)) };
+        let who = ClientName { name: Arc::from(&*excerpt(name)), version: Arc::from(&*excerpt(version)) };
         self.connected.insert(session, Connected { who, uses: FxHashMap::default() });
         // Calls do not pass through the shard, so it must ask for them.
         self.noted.look_soon();
@@ -154,13 +154,13 @@ impl Clients {
         }
     }
 
-    /// Takes up a client of an earlier run.
-    pub(in crate::shard::admin) fn remember(&mut self, what: Use, who: Who, last: Millis) {
+    /// Restores a stored client.
+    pub(in crate::shard::admin) fn remember(&mut self, what: Use, who: ClientName, last: Millis) {
         self.gone.insert((what, who), last);
     }
 
     /// Every use except calls, with its client and its last time. A client with several connections appears several times.
-    pub(in crate::shard::admin) fn all(&self, now: Millis) -> impl Iterator<Item = (&Use, &Who, Millis)> {
+    pub(in crate::shard::admin) fn all(&self, now: Millis) -> impl Iterator<Item = (&Use, &ClientName, Millis)> {
         let gone = self.gone.iter().map(|((what, who), last)| (what, who, *last));
         let connected = self.connected.values().flat_map(move |client| {
             let seen = move |what: &Use, last: Millis| if what.role == Role::Publish { last } else { now };
@@ -176,13 +176,13 @@ impl Clients {
 
     /// The same for any role.
     pub(in crate::shard::admin) fn last_gone(&self, queue: QueueId, role: &Role) -> Option<(&str, Millis)> {
-        let first = (Use { queue, role: role.clone(), contract: None, reads: None }, Who::default());
+        let first = (Use { queue, role: role.clone(), contract: None, reads: None }, ClientName::default());
         let gone = self.gone.range(first..).take_while(|((what, _), _)| what.queue == queue && what.role == *role);
         gone.map(|((_, who), seen)| (&*who.name, *seen)).max_by_key(|(_, seen)| *seen)
     }
 
-    /// Who a connection is.
-    pub(in crate::shard::admin) fn who(&self, session: SessionId) -> Option<&Who> {
+    /// The name of a connection's client.
+    pub(in crate::shard::admin) fn who(&self, session: SessionId) -> Option<&ClientName> {
         self.connected.get(&session).map(|client| &client.who)
     }
 
@@ -207,7 +207,7 @@ impl Clients {
 
     /// The clients of a queue, sorted by name, including callers and responders. A client with several connections appears once.
     fn of(&self, queue: &Queue, calls: &[(SessionId, CallUse)], now: Millis) -> Vec<Seen> {
-        let mut clients: BTreeMap<(Use, Who), (bool, Millis)> = BTreeMap::new();
+        let mut clients: BTreeMap<(Use, ClientName), (bool, Millis)> = BTreeMap::new();
         for ((what, who), seen) in &self.gone {
             if what.queue == queue.id && seen.saturating_add(REMEMBERED_MS) > now {
                 clients.insert((what.clone(), who.clone()), (false, *seen));
@@ -225,7 +225,7 @@ impl Clients {
                 clients.insert((Use::of_call(queue.id, *call), client.who.clone()), (true, now));
             }
         }
-        let seen = |((what, client), (connected, last_ms)): ((Use, Who), (bool, Millis))| Seen {
+        let seen = |((what, client), (connected, last_ms)): ((Use, ClientName), (bool, Millis))| Seen {
             version: what.contract.and_then(|contract| queue.schemas().by_fingerprint(&contract)).map_or(0, |record| record.version),
             what,
             client,
@@ -241,7 +241,7 @@ impl Clients {
 /// A client with one of its uses of a queue.
 #[derive(Debug)]
 pub(in crate::shard::admin) struct Seen {
-    pub(in crate::shard::admin) client: Who,
+    pub(in crate::shard::admin) client: ClientName,
     pub(in crate::shard::admin) what: Use,
     /// The version that it declares; 0: none, or an unknown one.
     pub(in crate::shard::admin) version: u32,
@@ -292,7 +292,7 @@ impl Use {
     }
 }
 
-/// What a consumer says that it was made for.
+/// The contract and the fields that a consumer declares.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::shard) struct MadeFor<'a> {
     pub(in crate::shard) contract: &'a [u8],

@@ -13,7 +13,7 @@ use qwerq_proto::{duration, name, wire};
 use rustc_hash::FxHashMap;
 use sha2::{Digest as _, Sha256};
 
-use super::seen::{Clients, READS_MAX, REMEMBERED_MAX, REMEMBERED_MS, Role, Use, Who};
+use super::seen::{ClientName, Clients, READS_MAX, REMEMBERED_MAX, REMEMBERED_MS, Role, Use};
 use crate::runtime;
 use crate::shard::admin::Admin;
 
@@ -35,9 +35,9 @@ const _: () = assert!(256 * 2 + name::NAME_BYTES_MAX + READS_MAX.1 + 2 * READS_M
 /// The key of the row which says that the broker had to forget clients.
 const FORGOTTEN: ClientKey = [0xff; 16];
 
-/// What is kept of a client.
+/// The stored row of a client.
 #[derive(Clone, PartialEq, Message)]
-struct Facts {
+struct ClientRow {
     #[prost(uint32, tag = "1")]
     queue: u32,
     /// 0: publishes, 1: consumes, 2: calls, 3: serves.
@@ -57,15 +57,15 @@ struct Facts {
     last: u64,
 }
 
-impl Facts {
-    fn new(what: &Use, who: &Who, last: Millis) -> Facts {
+impl ClientRow {
+    fn new(what: &Use, who: &ClientName, last: Millis) -> ClientRow {
         let (role, group) = match &what.role {
             Role::Publish => (0, ""),
             Role::Consume(group) => (1, group.as_str()),
             Role::Call => (2, ""),
             Role::Serve => (3, ""),
         };
-        Facts {
+        ClientRow {
             queue: what.queue.0,
             role,
             group: group.to_owned(),
@@ -77,7 +77,7 @@ impl Facts {
         }
     }
 
-    fn into_use(self) -> (Use, Who, Millis) {
+    fn into_use(self) -> (Use, ClientName, Millis) {
         let role = match self.role {
             0 => Role::Publish,
             1 => Role::Consume(self.group),
@@ -86,23 +86,23 @@ impl Facts {
         };
         let reads = self.reads.map(|reads| reads.fields.into());
         let what = Use { queue: QueueId(self.queue), role, contract: self.contract.as_slice().try_into().ok(), reads };
-        (what, Who { name: self.client.into(), version: self.client_version.into() }, self.last)
+        (what, ClientName { name: self.client.into(), version: self.client_version.into() }, self.last)
     }
 
     /// The row's key. It depends on everything but the time.
     fn key(&self) -> ClientKey {
-        let hash = Sha256::digest(Facts { last: 0, ..self.clone() }.encode_to_vec());
+        let hash = Sha256::digest(ClientRow { last: 0, ..self.clone() }.encode_to_vec());
         hash[..16].try_into().expect("a hash has 32 bytes")
     }
 }
 
 /// Which clients are stored, and which are still to be stored.
 #[derive(Debug, Default)]
-pub(in crate::shard) struct Noted {
+pub(in crate::shard) struct StoredClients {
     /// The day of each one's row; 0: it is still to be written.
-    days: FxHashMap<(Use, Who), Millis>,
+    days: FxHashMap<(Use, ClientName), Millis>,
     /// Whose rows are to be written, and when they were last seen.
-    news: BTreeMap<(Use, Who), Millis>,
+    news: BTreeMap<(Use, ClientName), Millis>,
     /// When the first of the waiting rows was noted.
     since: Option<Instant>,
     /// The last turn could not write all rows.
@@ -115,9 +115,9 @@ pub(in crate::shard) struct Noted {
     forgot: bool,
 }
 
-impl Noted {
+impl StoredClients {
     /// Notes a use. Its row is written at most once a day.
-    pub(in crate::shard::admin) fn saw(&mut self, what: &Use, who: &Who, at: Millis) {
+    pub(in crate::shard::admin) fn saw(&mut self, what: &Use, who: &ClientName, at: Millis) {
         let client = (what.clone(), who.clone());
         match self.days.get(&client) {
             Some(day) if *day >= at / DAY_MS => return,
@@ -135,7 +135,7 @@ impl Noted {
         self.since.get_or_insert_with(runtime::now);
     }
 
-    /// A client that was last seen at that time will not be known.
+    /// Records that a client which was last seen at that time is forgotten.
     pub(in crate::shard::admin) fn forgot(&mut self, at: Millis) {
         if self.forgotten.is_none_or(|known| known / DAY_MS < at / DAY_MS) {
             self.forgot = true;
@@ -164,7 +164,7 @@ impl Clients {
         let mut clients = Clients::default();
         for (key, facts) in state.clients_seen() {
             // A newer version may have written what this one does not read; then the client is unknown until it comes back.
-            let Ok(facts) = Facts::decode(facts) else { continue };
+            let Ok(facts) = ClientRow::decode(facts) else { continue };
             if *key == FORGOTTEN {
                 clients.noted.forgotten = Some(facts.last);
                 continue;
@@ -208,13 +208,13 @@ impl Admin<'_> {
             && self.has_room(ROW_BYTES_MAX)
             && let Some(((what, who), last)) = noted.news.pop_first()
         {
-            let facts = Facts::new(&what, &who, last);
+            let facts = ClientRow::new(&what, &who, last);
             noted.days.insert((what, who), last / DAY_MS);
             self.push(Body::ClientSeen { client: facts.key(), facts: facts.encode_to_vec() });
             written += 1;
         }
         if std::mem::take(&mut noted.forgot) {
-            let facts = Facts { last: noted.forgotten.unwrap_or(now), ..Facts::default() };
+            let facts = ClientRow { last: noted.forgotten.unwrap_or(now), ..ClientRow::default() };
             self.push(Body::ClientSeen { client: FORGOTTEN, facts: facts.encode_to_vec() });
         }
         noted.has_more = !noted.news.is_empty();
@@ -266,9 +266,9 @@ mod tests {
 
     #[test]
     fn a_client_is_news_once_a_day_and_beyond_the_bound_it_is_forgotten() {
-        let mut noted = Noted::default();
+        let mut noted = StoredClients::default();
         let what = Use { queue: QueueId(1), role: Role::Publish, contract: None, reads: None };
-        let who = |number: usize| Who { name: format!("client {number}").into(), version: "".into() };
+        let who = |number: usize| ClientName { name: format!("client {number}").into(), version: "".into() };
         for number in 0..=REMEMBERED_MAX {
             noted.saw(&what, &who(number), 5 * DAY_MS);
         }
@@ -293,7 +293,7 @@ mod tests {
         let what = Use { queue, role: Role::Consume("billing".to_owned()), contract: Some([7; 32]), reads };
         // More than one turn writes.
         for number in 0..=ROWS_AT_ONCE {
-            let who = Who { name: format!("client {number}").into(), version: "1.4".into() };
+            let who = ClientName { name: format!("client {number}").into(), version: "1.4".into() };
             shard.leader.admin.clients.remember(what.clone(), who, now);
         }
         shard.leader.admin.clients.noted.looked = 0;

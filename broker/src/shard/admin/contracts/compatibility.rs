@@ -12,7 +12,7 @@ use qwerq_proto::{ErrorCode, Excerpt, printable, wire};
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict, describe, is_break, is_stricter_rule};
 
 use crate::shard::admin::Admin;
-use crate::shard::admin::clients::seen::Who;
+use crate::shard::admin::clients::seen::ClientName;
 use crate::shard::command::{Check, Protected};
 
 /// Breaks that a refusal spells out at most; `schema check --json` lists the rest.
@@ -33,7 +33,7 @@ pub(in crate::shard::admin) struct Checked {
     pub(in crate::shard::admin) findings: Vec<wire::SchemaFinding>,
     pub(in crate::shard::admin) refused: bool,
     /// The readers that something breaks.
-    pub(in crate::shard::admin) broken: BTreeSet<Who>,
+    pub(in crate::shard::admin) broken: BTreeSet<ClientName>,
     /// The queue's rule would refuse the version, but these clients have declared that they read nothing that breaks.
     pub(in crate::shard::admin) trusted: Vec<String>,
     /// Why the queue's rule decided although the request asked to protect only known clients.
@@ -41,7 +41,7 @@ pub(in crate::shard::admin) struct Checked {
 }
 
 impl Checked {
-    /// What a reply says of it.
+    /// The fields of the reply that report the check.
     pub(in crate::shard::admin) fn on_wire(self, queue: &Queue) -> wire::SchemaResponse {
         wire::SchemaResponse {
             findings: self.findings,
@@ -169,7 +169,7 @@ pub(in crate::shard::admin) fn refusal(
     Some(error.detail("queue", &queue.name).detail("breaks", breaks.len()).detail("rule", &first.rule).detail("path", &first.path))
 }
 
-/// Compares what a shard wants compared; `own` is a candidate that the shard does not have.
+/// Makes the comparison that the shard has asked for. `own` is a candidate that is not registered yet.
 ///
 /// # Errors
 /// As [`Verdict::check`].

@@ -1,36 +1,36 @@
-//! Attempts with a wrong token: counted by address, told in the log, and answered ever more slowly. The right token is never slowed down.
+//! Throttles wrong tokens by address: it counts and logs them, and delays each refusal a little longer. A valid token is never delayed.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Wrong tokens of one address that are answered at once: somebody has mistyped one, or restarts services whose token has ended.
+/// Wrong tokens of one address that are refused at once. They may be typing errors, or services whose token has expired.
 const FREE: u32 = 100;
 
-/// What each further one takes longer than the one before it, and what none takes longer than.
+/// The delay that each further wrong token adds, and the longest delay.
 const STEP: Duration = Duration::from_millis(100);
 const SLOWEST: Duration = Duration::from_secs(3);
 
-/// An address that has tried nothing for so long begins anew.
+/// The count of an address is reset after this time without a wrong token.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 
 /// Addresses that are remembered.
 const ADDRESSES_MAX: usize = 10_000;
 
-/// Who has tried lately.
+/// The recent wrong tokens, by address.
 #[derive(Debug, Default)]
-pub(super) struct Attempts(Mutex<HashMap<IpAddr, (u32, Instant)>>);
+pub(super) struct Throttle(Mutex<HashMap<IpAddr, (u32, Instant)>>);
 
-impl Attempts {
-    /// Counts a wrong token, which came `now`; says how long the answer is to wait.
+impl Throttle {
+    /// Counts a wrong token. Returns the delay of its refusal.
     pub(super) fn failed(&self, address: IpAddr, now: Instant) -> Duration {
-        // Nothing in here can be half done.
+        // A panic cannot leave the map inconsistent.
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() >= ADDRESSES_MAX {
             known.retain(|_, (_, last)| now.duration_since(*last) < FORGOTTEN_AFTER);
             if known.len() >= ADDRESSES_MAX {
-                // So many at once are nobody's mistake.
+                // So many addresses at once are an attack.
                 return SLOWEST;
             }
         }
@@ -39,7 +39,7 @@ impl Attempts {
             *count = 0;
         }
         (*count, *last) = (count.saturating_add(1), now);
-        // The first one, the tenth, the hundredth: whoever goes on does not fill the log.
+        // Only the 1st, 10th, 100th and so on are logged, so that an attacker cannot fill the log.
         if count.ilog10() != (*count - 1).checked_ilog10().unwrap_or(u32::MAX) {
             tracing::warn!(%address, attempts = *count, "a client has sent a wrong token, or none");
         }
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn whoever_goes_on_with_wrong_tokens_waits_longer_and_others_do_not() {
-        let (attempts, now) = (Attempts::default(), Instant::now());
+        let (attempts, now) = (Throttle::default(), Instant::now());
         let (one, other) = (Ipv4Addr::new(10, 0, 0, 1).into(), Ipv4Addr::new(10, 0, 0, 2).into());
         for _ in 0..FREE {
             assert_eq!(attempts.failed(one, now), Duration::ZERO);

@@ -17,13 +17,13 @@ const COSTLY: Duration = Duration::from_micros(500);
 /// Cheap evaluations after which the rules of a contract count as cheap again.
 const CHEAP_IN_A_ROW: u16 = 64;
 
-/// How many more evaluations move aside, by the first byte of the contract's fingerprint. All connections share this, since one may
-/// carry only one message. Contracts that share a byte only move aside more often.
+/// How many more evaluations are offloaded, by the first byte of the contract's fingerprint. All connections share this, since one may
+/// carry only one message. Contracts that share a byte are only offloaded more often.
 static LEFT: [AtomicU16; 256] = [const { AtomicU16::new(0) }; 256];
 
 /// Evaluates the rules of a contract for a payload. If they were costly a short time ago, or the payload is large, another thread takes
 /// over the other tasks of this one meanwhile.
-pub(crate) fn aside<T>(fingerprint: &[u8; 32], payload: &[u8], evaluate: impl FnOnce() -> T) -> T {
+pub(crate) fn offload<T>(fingerprint: &[u8; 32], payload: &[u8], evaluate: impl FnOnce() -> T) -> T {
     if payload.len() < SMALL_BYTES {
         return evaluate();
     }
