@@ -48,8 +48,13 @@ impl Admin<'_> {
     }
 
     /// A schedule as it is now, without its message.
-    pub(super) fn describe_schedule(&self, key: &Key) -> wire::ScheduleInfo {
-        self.described(key, self.state().schedules().get(key).expect("the caller has found or created it"), NEXT_TIMES)
+    pub(in crate::shard::admin) fn describe_schedule(&self, key: &Key, schedule: &Schedule) -> wire::ScheduleInfo {
+        self.described(key, schedule, NEXT_TIMES)
+    }
+
+    /// The same for a schedule that exists, by its key.
+    pub(super) fn current_schedule(&self, key: &Key) -> wire::ScheduleInfo {
+        self.describe_schedule(key, self.state().schedules().get(key).expect("the caller has found or created it"))
     }
 
     fn described(&self, key: &Key, schedule: &Schedule, next_times: usize) -> wire::ScheduleInfo {

@@ -53,7 +53,7 @@ impl Admin<'_> {
             let values = audited(None, Some(&definition));
             self.change_schedule(Action::ScheduleCreate, &key, Change::create(definition, self.clock().wall()), values)?;
         }
-        Ok(self.describe_schedule(&key))
+        Ok(self.current_schedule(&key))
     }
 
     /// Checks all that needs no queue, so that a wrong request creates none.
@@ -86,7 +86,7 @@ impl Admin<'_> {
             let change = known.update(definition, times_of(known).as_ref(), wall);
             self.change_schedule(Action::ScheduleUpdate, &key, change, values)?;
         }
-        Ok(self.describe_schedule(&key))
+        Ok(self.current_schedule(&key))
     }
 
     /// Checks the limits of all schedules together. Memory and each start have them all.
@@ -111,7 +111,7 @@ impl Admin<'_> {
         if !known.is_paused {
             self.change_schedule(Action::SchedulePause, &key, Change::Pause, Vec::new())?;
         }
-        Ok(self.describe_schedule(&key))
+        Ok(self.current_schedule(&key))
     }
 
     pub(in crate::shard) fn schedule_resume(&mut self, request: &wire::ScheduleName) -> Handled<wire::ScheduleInfo> {
@@ -121,7 +121,7 @@ impl Admin<'_> {
             let change = known.resume(times_of(known).as_ref(), self.clock().wall());
             self.change_schedule(Action::ScheduleResume, &key, change, Vec::new())?;
         }
-        Ok(self.describe_schedule(&key))
+        Ok(self.current_schedule(&key))
     }
 
     pub(in crate::shard) fn schedule_delete(&mut self, request: &wire::ScheduleName) -> Handled<wire::Done> {
@@ -139,7 +139,7 @@ impl Admin<'_> {
         self.push_run(Run::by_hand(key.clone(), self.clock().wall()))?;
         let position = self.state().queue(key.0).expect("a schedule has its queue").next_seq();
         self.commit_with_record(Action::ScheduleRun, &key, vec![value("position", "", position)])?;
-        Ok(self.describe_schedule(&key))
+        Ok(self.current_schedule(&key))
     }
 
     fn change_schedule(&mut self, action: Action, key: &Key, change: Change, values: Vec<wire::AuditValue>) -> Result<(), Fault> {
