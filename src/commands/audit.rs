@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use clap::Args;
 use qwerq::{Audit, AuditRecord};
 use qwerq_broker::timestamp;
-use serde_json::{Value, json};
+use qwerq_json as json;
 
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
@@ -63,7 +63,7 @@ async fn audit(args: AuditArgs) -> Result<(), Failure> {
     loop {
         let page = client.audit(audit.clone()).await?;
         for record in page.records.iter().take(left) {
-            if args.json { output.json(&to_json(record))? } else { table.row(row(record)) }
+            if args.json { output.json(&json::AuditRecord::from(record.clone()))? } else { table.row(row(record)) }
         }
         left = left.saturating_sub(page.records.len());
         audit.before = page.next;
@@ -96,27 +96,4 @@ fn row(record: &AuditRecord) -> Vec<String> {
         outcome,
         or_dash(&parts.collect::<Vec<_>>().join("; ")),
     ]
-}
-
-/// The same names as over REST.
-fn to_json(record: &AuditRecord) -> Value {
-    let told = |text: &str| if text.is_empty() { Value::Null } else { text.into() };
-    let changes: Vec<Value> =
-        record.values.iter().map(|value| json!({"name": value.name, "before": told(&value.before), "after": told(&value.after)})).collect();
-    json!({
-        "number": record.number,
-        "at": timestamp::format_ms(record.at_ms),
-        "who": record.who,
-        "from": record.from,
-        "by": record.by,
-        "client": record.client,
-        "action": record.action,
-        "queue": told(&record.queue),
-        "subject": told(&record.subject),
-        "changes": changes,
-        "outcome": record.outcome,
-        "reason": told(&record.reason),
-        "count": record.count.max(1),
-        "until": (record.until_ms > 0).then(|| timestamp::format_ms(record.until_ms)),
-    })
 }

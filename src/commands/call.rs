@@ -2,15 +2,14 @@
 //!
 //! Text goes in and comes out as the contract says (`broker/contract.rs`), the reply by the version that accepted it.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use qwerq::{Client, Message, Replied};
+use qwerq_json::{CallAnswer, Payload};
 use qwerq_proto::{duration, printable};
-use serde_json::{Value, json};
 
 use crate::broker::contract::JsonContract;
 use crate::broker::{self, BrokerArgs};
@@ -19,7 +18,6 @@ use crate::input::payload::{Bytes, parse_header, parse_hex, read_raw};
 use crate::input::queue_arg::QueueAndBodyArgs;
 use crate::input::text;
 use crate::output::Output;
-use crate::output::message_json::text_and_base64;
 
 /// What `--help` says below the flags.
 pub(super) const EXAMPLES: &str = "\
@@ -110,41 +108,24 @@ fn source(args: &CallArgs) -> Result<Source, Failure> {
     })
 }
 
-/// The reply as JSON where a contract decodes it and JSON can hold it, as the bytes that it is otherwise.
+/// Prints the reply as JSON if a contract decodes it, and otherwise its bytes.
 async fn print(client: &Client, args: &CallArgs, replied: &Replied) -> Result<(), Failure> {
-    let body = body(client, &args.target.queue, replied).await?;
+    let contract = match replied.schema_version {
+        0 => None,
+        version => JsonContract::fetch_reply(client, &args.target.queue, version).await?,
+    };
+    let payload = Payload::new(&replied.payload, contract.as_ref().map(JsonContract::descriptor));
     let mut output = Output::stdout();
-    match (args.json, body) {
-        (true, body) => output.json(&object(body, replied))?,
-        (false, Some(body)) => output.bytes_line(body)?,
-        (false, None) => output.bytes_line(&replied.payload)?,
+    if args.json {
+        let headers = replied.headers.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        // The command was released with a `schema_version` of 0, where REST has none.
+        output.json(&CallAnswer { payload, headers, schema_version: Some(replied.schema_version) })?;
+    } else if let Some(body) = &payload.body {
+        output.json(body)?;
+    } else {
+        output.bytes_line(&replied.payload)?;
     }
     output.flush()
-}
-
-/// The reply as protobuf JSON, fields in the order of their declaration.
-async fn body(client: &Client, queue: &str, replied: &Replied) -> Result<Option<String>, Failure> {
-    if replied.schema_version == 0 {
-        return Ok(None);
-    }
-    let contract = JsonContract::fetch_reply(client, queue, replied.schema_version).await?;
-    Ok(contract.and_then(|contract| contract.decode(&replied.payload).ok()).and_then(|message| serde_json::to_string(&message).ok()))
-}
-
-fn object(body: Option<String>, replied: &Replied) -> Value {
-    let headers: BTreeMap<_, _> = replied.headers.iter().collect();
-    let mut object = json!({ "headers": headers, "schema_version": replied.schema_version });
-    match body.and_then(|text| serde_json::from_str::<Value>(&text).ok()) {
-        Some(body) => object["body"] = body,
-        None => {
-            let (text, base64) = text_and_base64(&replied.payload);
-            if let Some(text) = text {
-                object["payload_text"] = text.into();
-            }
-            object["payload_base64"] = base64.into();
-        }
-    }
-    object
 }
 
 /// 0 would be the broker's default, which is not what it says.

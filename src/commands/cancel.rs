@@ -2,7 +2,7 @@
 
 use clap::{ArgGroup, Args};
 use qwerq::MessageId;
-use serde_json::json;
+use qwerq_json::Cancelled;
 
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
@@ -50,7 +50,7 @@ async fn cancel(args: CancelArgs) -> Result<(), Failure> {
     let removed = removed.map_err(|error| broker::failure(error, Some(queue)))?;
     let mut output = Output::stdout();
     if args.json {
-        output.json(&json!({"removed": removed}))?;
+        output.json(&Cancelled { removed })?;
     } else if removed {
         output.line(format!("removed the delayed message with {name} from queue {queue}"))?;
     }

@@ -8,7 +8,6 @@ use clap::Args;
 use qwerq::{Client, ErrorCode, Target};
 use qwerq_broker::timestamp;
 use qwerq_proto::{duration, wire};
-use serde_json::{Value, json};
 
 use super::preview;
 use crate::broker::{self, BrokerArgs, suggestion};
@@ -86,10 +85,4 @@ pub(super) fn pauses_cell(pauses: &[wire::Pause], all: &str, own: &str) -> Strin
 /// Several things in a cell of a table, or none.
 pub(super) fn list_cell(items: &[String]) -> String {
     if items.is_empty() { "-".to_owned() } else { items.join(", ") }
-}
-
-/// Pauses for programs.
-pub(super) fn pauses_json(pauses: &[wire::Pause]) -> Value {
-    let group = |pause: &wire::Pause| Some(pause.group.clone()).filter(|group| !group.is_empty());
-    pauses.iter().map(|pause| json!({"group": group(pause), "until": pause.until_ms.map(timestamp::format_ms)})).collect()
 }

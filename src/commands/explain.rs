@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use qwerq::{Explain, Explanation, MessageId};
-use serde_json::json;
+use qwerq_json as json;
 
-use super::status::remedy_json;
 use crate::broker::{self, BrokerArgs, valid_name};
 use crate::failure::Failure;
 use crate::input::queue_arg::QueueArg;
@@ -61,10 +60,10 @@ async fn explain(args: ExplainArgs) -> Result<(), Failure> {
     let mut output = Output::stdout();
     for (at, explanation) in explanations.iter().enumerate() {
         if args.json {
-            let Explanation { group, cause, text, details, next } = explanation;
-            let details: BTreeMap<_, _> = details.iter().collect();
-            let next = next.as_ref().map(|next| remedy_json(next, &args.broker));
-            output.json(&json!({"cause": cause, "text": text, "group": group, "details": details, "next": next}))?;
+            // The command was released with an empty `group`, where REST has null.
+            let mut object = json::Explanation { group: Some(explanation.group.clone()), ..explanation.clone().into() };
+            object.next.iter_mut().for_each(|next| next.command = args.broker.for_same_broker(&next.command));
+            output.json(&object)?;
         } else {
             if at > 0 {
                 output.line("")?;

@@ -29,7 +29,7 @@ use crate::input::reading::{self, LINES_AHEAD, Line, Room};
 use crate::input::text;
 use crate::input::time;
 use crate::output::{self, Output, progress};
-use receipt::{ReceiptLine, Tally, words};
+use receipt::{Tally, words};
 use refusals::{Ranges, Refusals};
 
 /// How often one reason is told in full, when many lines have it.
@@ -145,7 +145,7 @@ async fn publish_one(client: &Client, args: &PublishArgs, payload: Vec<u8>) -> R
         .map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
     let mut output = Output::stdout();
     match args.json {
-        true => output.json(&ReceiptLine::of(&published, args.delay_key.is_some()))?,
+        true => output.json(&receipt::object(&published, args.delay_key.is_some()))?,
         false => output.line(words(&published))?,
     }
     output.flush()?;
@@ -231,7 +231,7 @@ async fn report_attempts(mut attempts: mpsc::Receiver<Attempt>, args: &PublishAr
             Ok(published) => {
                 tally.count(&published);
                 if args.json {
-                    output.json(&ReceiptLine::of(&published, args.delay_key.is_some()))?;
+                    output.json(&receipt::object(&published, args.delay_key.is_some()))?;
                 }
                 if attempts.is_empty() {
                     output.flush()?;
@@ -364,7 +364,7 @@ fn report_all_or_none(places: &[u64], results: Vec<Result<Published, qwerq::Erro
     for published in &stored {
         tally.count(published);
         if args.json {
-            output.json(&ReceiptLine::of(published, args.delay_key.is_some()))?;
+            output.json(&receipt::object(published, args.delay_key.is_some()))?;
         }
     }
     if !args.json {

@@ -1,16 +1,14 @@
 //! `qwer-q status`: what is wrong, since when, why, and what helps. The broker finds the troubles and the words; this prints them.
 
-use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::Args;
 use qwerq::Client;
 use qwerq_broker::quantity::{age, bytes, count, counted};
-use qwerq_broker::timestamp;
 use qwerq_broker::troubles::sentence;
-use qwerq_proto::wire::{Remedy, StatusResponse, Trouble};
-use serde_json::{Value, json};
+use qwerq_json::Status;
+use qwerq_proto::wire::StatusResponse;
 
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
@@ -121,7 +119,11 @@ async fn without_leader(args: &StatusArgs) -> Option<StatusResponse> {
 fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
     let mut output = Output::stdout();
     if args.json {
-        output.json(&to_json(status, &args.broker))?;
+        let mut object = Status::from(status.clone());
+        for remedy in object.troubles.iter_mut().flat_map(|trouble| &mut trouble.remedies) {
+            remedy.command = args.broker.for_same_broker(&remedy.command);
+        }
+        output.json(&object)?;
         return output.flush();
     }
     output.line(headline(status, args.queue.0.as_deref()))?;
@@ -171,40 +173,4 @@ fn broker_line(status: &StatusResponse) -> String {
 /// Which releases can open the data, as the end of a line. A broker before 0.1.1 does not say it.
 pub(super) fn format_clause(format: u32, oldest_release: &str) -> String {
     if format == 0 { String::new() } else { format!("; data: format {format}, for release {oldest_release} and later") }
-}
-
-fn to_json(status: &StatusResponse, broker: &BrokerArgs) -> Value {
-    let named = |name: &str| Some(name.to_owned()).filter(|name| !name.is_empty());
-    let trouble = |trouble: &Trouble| {
-        json!({
-            "kind": trouble.kind,
-            "severity": trouble.severity,
-            "queue": named(&trouble.queue),
-            "group": named(&trouble.group),
-            "since": trouble.since_ms.map(timestamp::format_ms),
-            "age_ms": trouble.since_ms.map(|since| status.at_ms.saturating_sub(since)),
-            "text": sentence(trouble),
-            "remedies": trouble.remedies.iter().map(|remedy| remedy_json(remedy, broker)).collect::<Vec<_>>(),
-            "details": trouble.details.iter().collect::<BTreeMap<_, _>>(),
-        })
-    };
-    json!({
-        "troubles": status.troubles.iter().map(trouble).collect::<Vec<_>>(),
-        "total": status.total,
-        "queues": status.queues,
-        "troubled_queues": status.troubled_queues,
-        "at": timestamp::format_ms(status.at_ms),
-        "disk_free_bytes": status.disk_free_bytes,
-        "cluster": named(&status.cluster),
-        "certificate_until": status.certificate_until_ms.map(timestamp::format_ms),
-        "data_format": (status.data_format != 0).then_some(status.data_format),
-        "oldest_release": (status.data_format != 0).then_some(&status.oldest_release),
-        "last_backup": status.last_backup_ms.map(timestamp::format_ms),
-    })
-}
-
-/// A remedy as `--json` has it, here and in `explain`.
-pub(super) fn remedy_json(remedy: &Remedy, broker: &BrokerArgs) -> Value {
-    let arguments: BTreeMap<_, _> = remedy.arguments.iter().collect();
-    json!({"action": remedy.action, "label": remedy.label, "command": broker.for_same_broker(&remedy.command), "arguments": arguments})
 }

@@ -36,6 +36,7 @@ use axum::routing::any;
 use axum::{Extension, Router};
 use qwerq_broker::front_end::{Broker, Caller, FrontEnd, HTTP, LocalSession, Phase, Port, Task};
 use qwerq_broker::metrics::GroupsOf;
+use qwerq_json::ProblemBody;
 use qwerq_proto::ErrorCode;
 use qwerq_web::body;
 use qwerq_web::contracts::TypeCache;
@@ -48,7 +49,7 @@ use utoipa_axum::routes;
 
 use access::Access;
 use deadline::in_time;
-use problem::{Problem, ProblemBody};
+use problem::Problem;
 use proto_text::ProtoText;
 
 /// How long a request may take, its body included, unless it is one that waits.

@@ -14,6 +14,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use qwerq_broker::front_end::Caller;
 use qwerq_broker::token::Who;
+use qwerq_json::ProblemBody;
 use qwerq_proto::ErrorCode;
 use qwerq_web::server::Peer;
 use serde::Deserialize;
@@ -25,7 +26,7 @@ use utoipa::ToSchema;
 use super::HttpState;
 use super::access::Access;
 use super::extract::{JsonBody, NoBody, Nothing};
-use super::problem::{Problem, ProblemBody};
+use super::problem::Problem;
 
 /// Name of the cookie.
 pub(crate) const COOKIE: &str = "qwerq_login";

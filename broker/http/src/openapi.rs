@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 use axum::extract::State;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use qwerq_json::ProblemBody;
 use qwerq_proto::{ErrorCode, name};
 use serde_json::Value;
 use utoipa::OpenApi;
@@ -15,7 +16,7 @@ use utoipa::openapi::security::{ApiKey, ApiKeyValue, Http, HttpAuthScheme, Secur
 use utoipa::openapi::{Content, ContentBuilder, OpenApi as Spec, Ref, RefOr, ResponseBuilder};
 
 use super::login::COOKIE;
-use super::problem::{self, PROBLEM_JSON, ProblemBody};
+use super::problem::{self, PROBLEM_JSON};
 use super::{HttpState, generators, router};
 
 /// The naming rule, as a pattern.

@@ -2,14 +2,11 @@
 //!
 //! The codes and their pages are those of the protocol (docs/errors/). This module only maps each code to a status.
 
-use std::collections::BTreeMap;
-
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use qwerq_json::{NestedError, ProblemBody, RuleViolation};
 use qwerq_proto::{ErrorCode, Excerpt, wire};
-use serde::Serialize;
-use utoipa::ToSchema;
 
 /// The media type of a problem.
 pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
@@ -17,65 +14,9 @@ pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
 /// Where the codes' pages are.
 const PAGES: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/errors/");
 
-/// Why a request was not carried out (RFC 9457).
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Problem)]
-pub(crate) struct ProblemBody {
-    /// The page of the code: meaning, usual cause, what to do.
-    #[serde(rename = "type")]
-    #[schema(example = "https://github.com/jonas/qwer-q/blob/main/docs/errors/queue-not-found.md")]
-    kind: String,
-    /// The code in one sentence.
-    title: String,
-    /// The HTTP status.
-    status: u16,
-    /// What happened this time, and what to do about it.
-    detail: String,
-    /// The stable name of the code.
-    #[schema(example = "queue-not-found")]
-    code: String,
-    /// The stable number of the code; its thousands are the class.
-    #[schema(example = 1003)]
-    number: u32,
-    /// Facts for programs: `queue`, `path`, `offset`, `limit`, ...
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    details: BTreeMap<String, String>,
-    /// When a retry makes sense, in milliseconds from now.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    retry_after_ms: Option<u64>,
-    /// Only of a check of a payload: all value rules that it breaks.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    violations: Vec<RuleViolation>,
-}
-
-/// A value rule that a payload breaks.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct RuleViolation {
-    /// The field, such as `lines[3].quantity`. Empty: the message itself.
-    path: String,
-    /// The id of the rule.
-    #[schema(example = "int64.gt")]
-    rule: String,
-    /// What is wrong, for people.
-    message: String,
-}
-
-impl From<&qwerq_contracts::Violation> for RuleViolation {
-    fn from(violation: &qwerq_contracts::Violation) -> RuleViolation {
-        RuleViolation { path: violation.path.clone(), rule: violation.rule.clone(), message: violation.message.clone() }
-    }
-}
-
-impl ProblemBody {
-    fn to_wire(&self) -> wire::Error {
-        let details = self.details.clone().into_iter().collect();
-        wire::Error { code: self.number, name: self.code.clone(), message: self.detail.clone(), details, ..wire::Error::default() }
-    }
-
-    /// Its HTTP status. For an item of a batch it is the status that the item would have on its own.
-    pub(crate) fn status(&self) -> StatusCode {
-        StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
-    }
+/// The HTTP status of a problem. For an item of a batch it is the status that the item would have on its own.
+pub(crate) fn status_of(body: &ProblemBody) -> StatusCode {
+    StatusCode::from_u16(body.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 /// An error response.
@@ -119,12 +60,19 @@ impl Problem {
 
     /// The same as an error of the protocol.
     pub(crate) fn to_wire(&self) -> wire::Error {
-        self.0.to_wire()
+        let body = &self.0;
+        let details = body.details.clone().into_iter().collect();
+        wire::Error { code: body.number, name: body.code.clone(), message: body.detail.clone(), details, ..wire::Error::default() }
     }
 
     /// Its JSON body, for responses with a result for each item.
     pub(crate) fn into_body(self) -> ProblemBody {
         *self.0
+    }
+
+    /// The same as the field of another object.
+    pub(crate) fn nested(self) -> NestedError {
+        NestedError::Problem(self.0)
     }
 }
 
@@ -147,7 +95,7 @@ impl From<wire::Error> for Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let status = self.0.status();
+        let status = status_of(&self.0);
         let retry_after_s = self.0.retry_after_ms.map(|ms| ms.div_ceil(1_000));
         let refusal = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN).then(|| self.0.to_wire());
         let mut response = (status, Json(self.0)).into_response();

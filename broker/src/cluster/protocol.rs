@@ -10,7 +10,7 @@ const HOST_BYTES_MAX: usize = 255;
 
 impl ClusterStatus {
     /// CLUSTER_STATUS_RESPONSE.
-    pub(crate) fn to_wire(&self) -> wire::ClusterStatusResponse {
+    pub fn to_wire(&self) -> wire::ClusterStatusResponse {
         wire::ClusterStatusResponse {
             cluster_id: self.cluster_id.clone(),
             node_id: self.node_id,
@@ -33,7 +33,8 @@ impl ClusterStatus {
 }
 
 impl Member {
-    fn to_wire(&self) -> wire::ClusterMember {
+    /// A member in CLUSTER_STATUS_RESPONSE.
+    pub fn to_wire(&self) -> wire::ClusterMember {
         wire::ClusterMember {
             id: self.id,
             raft_address: self.raft_address.clone(),

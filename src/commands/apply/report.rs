@@ -4,13 +4,14 @@ use std::path::{Path, PathBuf};
 
 use qwerq_codegen::diagnostic::{Diagnostics, Place};
 use qwerq_contracts::compatibility::{describe, is_break};
+use qwerq_json::Finding;
 use qwerq_proto::controls::named;
 use qwerq_proto::{Excerpt, printable};
 use serde_json::{Value, json};
 
 use super::ApplyArgs;
 use super::plan::{Action, Change, Kind, Plan, Undeclared};
-use crate::commands::schema::{findings_json, print_findings, repository_top};
+use crate::commands::schema::{print_findings, repository_top};
 use crate::failure::Failure;
 use crate::output::annotation::{Annotator, Spot};
 use crate::output::{Output, keys};
@@ -221,7 +222,7 @@ fn lines(change: &Change) -> Vec<String> {
 
 fn change_json(queue: &str, change: &Change) -> Value {
     let values = change.values.iter().map(|value| json!({"key": value.key, "before": value.before, "after": value.after}));
-    let (breaks, warnings) = findings_json(&change.findings);
+    let (breaks, warnings) = Finding::breaks_and_warnings(change.findings.clone());
     json!({
         "action": change.action.sign_and_word().1,
         "kind": change.kind.word(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use qwerq::{ClusterMember, ClusterStatus};
-use serde_json::{Value, json};
+use qwerq_json::{Cluster, role_of};
 use tokio::task::JoinSet;
 
 use crate::broker::BrokerArgs;
@@ -55,7 +55,9 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
     };
     let mut output = Output::stdout();
     if args.json {
-        output.json(&to_json(&status, &versions))?;
+        // These two were released with an empty text, where REST has null.
+        let (cluster_id, state) = (Some(status.cluster_id.clone()), Some(status.state.clone()));
+        output.json(&Cluster { cluster_id, state, ..Cluster::new(status.clone(), &versions) })?;
     } else {
         output.line(headline(&status))?;
         table(&status, &versions).print(&mut output)?;
@@ -157,7 +159,7 @@ fn table(status: &ClusterStatus, versions: &Versions) -> Table {
     for member in &status.members {
         table.row(vec![
             member.id.to_string(),
-            role(status, member).to_owned(),
+            role_of(member, status.leader).unwrap_or("-").to_owned(),
             if member.voter { "yes" } else { "no" }.to_owned(),
             or_dash(&member.client_address),
             or_dash(&member.raft_address),
@@ -174,54 +176,6 @@ fn last_contact(ms: u64) -> String {
     if ms < SILENT_MS { format!("{ms} ms") } else { format!("{ms} ms: no answer") }
 }
 
-/// What a member does: what it says of itself, or what the membership says.
-fn role<'a>(status: &ClusterStatus, member: &'a ClusterMember) -> &'a str {
-    match &*member.role {
-        "" if status.leader == Some(member.id) => "leader",
-        "" if !member.voter => "learner",
-        "" => "-",
-        role => role,
-    }
-}
-
 fn or_dash(text: &str) -> String {
     if text.is_empty() { "-" } else { text }.to_owned()
-}
-
-fn to_json(status: &ClusterStatus, versions: &Versions) -> Value {
-    let members: Vec<Value> = status.members.iter().map(|member| member_json(status, member, versions)).collect();
-    json!({
-        "cluster_id": status.cluster_id,
-        "node_id": status.node_id,
-        "role": status.role,
-        "term": status.term,
-        "leader": status.leader,
-        "last_log_index": status.last_log_index,
-        "last_log_term": status.last_log_term,
-        "committed_index": status.committed_index,
-        "applied_index": status.applied_index,
-        "snapshot_index": status.snapshot_index,
-        "purged_index": status.purged_index,
-        "healing": status.healing,
-        "state": status.state,
-        "data_format": (status.data_format != 0).then_some(status.data_format),
-        "oldest_release": (status.data_format != 0).then_some(&status.oldest_release),
-        "members": members,
-    })
-}
-
-fn member_json(status: &ClusterStatus, member: &ClusterMember, versions: &Versions) -> Value {
-    let known = |text: &str| (!text.is_empty() && text != "-").then(|| text.to_owned());
-    json!({
-        "id": member.id,
-        "raft_address": member.raft_address,
-        "client_address": known(&member.client_address),
-        "http_address": known(&member.http_address),
-        "voter": member.voter,
-        "role": known(role(status, member)),
-        "matched_index": member.matched_index,
-        "lag": member.lag,
-        "last_contact_ms": member.last_contact_ms,
-        "version": versions.get(&member.id),
-    })
 }

@@ -1,15 +1,14 @@
 //! `qwer-q dlq list --by-error`: a line for each kind of error, and the command that redrives its dead letters.
 
 use qwerq::{Client, DeadLetterKind, DeadLetterKinds};
-use qwerq_broker::timestamp;
-use serde_json::json;
+use qwerq_json::LetterKind;
 
 use super::choice::ChoiceArgs;
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
 use crate::input::time;
 use crate::output::search::SearchReport;
-use crate::output::{self, Output, progress};
+use crate::output::{self, Output, progress, with_field};
 
 /// Kinds that people are shown.
 const SHOWN_MAX: usize = 20;
@@ -28,12 +27,7 @@ pub(super) async fn run(client: &Client, choice: &ChoiceArgs, broker_args: &Brok
     for kind in shown {
         let command = broker_args.for_same_broker(&format!("qwer-q dlq redrive {}", choice.arguments_for(kind)));
         if json {
-            let DeadLetterKind { reason, error, example, count, first_ms, last_ms } = kind;
-            let (first_at, last_at) = (timestamp::format_ms(*first_ms), timestamp::format_ms(*last_ms));
-            output.json(&json!({
-                "reason": reason, "error": error, "example": example, "count": count, "first_at": first_at, "last_at": last_at,
-                "command": command,
-            }))?;
+            output.json(&with_field(&LetterKind::from(kind.clone()), "command", command))?;
         } else {
             output.line(sentence(kind))?;
             output.line(format!("    {command}"))?;

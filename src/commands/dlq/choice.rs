@@ -5,9 +5,11 @@ use std::time::SystemTime;
 use clap::Args;
 use qwerq::{Client, DeadLetterFilter, DeadLetterKind, DeadLetterSelection, MessageId, Peeked};
 use qwerq_broker::troubles::shell_word;
+use qwerq_json::Searched;
 use qwerq_proto::name::DLQ_SUFFIX;
 use qwerq_proto::{OWN_DLQ_BASE, queue_option};
-use serde_json::Value;
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::broker::{self, valid_name};
 use crate::failure::Failure;
@@ -96,12 +98,12 @@ impl ChoiceArgs {
         self.expression.iter().fold(self.error.iter().fold(selection, DeadLetterSelection::error), DeadLetterSelection::matching)
     }
 
-    /// What `--json` prints of a redrive or a purge. With `--where` it also says how many dead letters could not be evaluated.
-    pub(super) fn json(&self, mut outcome: Value, unevaluated: u64) -> Value {
-        if self.expression.is_some() {
-            outcome["unevaluated"] = unevaluated.into();
+    /// What `--json` prints of a redrive or a purge. With `--where` it has `unevaluated` also outside `searched`, as it was released.
+    pub(super) fn json(&self, outcome: &impl Serialize, searched: Option<&Searched>) -> Value {
+        match self.expression {
+            Some(_) => output::with_field(outcome, "unevaluated", searched.map_or(0, |searched| searched.unevaluated)),
+            None => json!(outcome),
         }
-        outcome
     }
 
     /// The arguments that select one kind among these dead letters, quoted for a shell.

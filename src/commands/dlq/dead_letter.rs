@@ -1,27 +1,15 @@
-//! What a dead letter tells about itself, in the headers that the broker gave it: a row for people, an object for programs.
+//! A dead letter without its payload: a row for people, an object for programs.
 
 use qwerq::Peeked;
+use qwerq_json::{Letter, Message};
 use qwerq_proto::PRIORITY_DEFAULT;
 use serde_json::{Value, json};
 
-use crate::input::time;
+use crate::output::message_json::on_wire;
 use crate::output::table::{Table, Way};
 
 /// Characters of an error that a row shows.
 const ERROR_CHARS: usize = 60;
-
-/// The headers of a dead letter.
-mod header {
-    pub(super) const REASON: &str = "qwerq-reason";
-    pub(super) const ERROR: &str = "qwerq-error";
-    pub(super) const STACK: &str = "qwerq-stack";
-    pub(super) const SOURCE_QUEUE: &str = "qwerq-source-queue";
-    pub(super) const SOURCE_SEQ: &str = "qwerq-source-seq";
-    pub(super) const GROUP: &str = "qwerq-group";
-    pub(super) const ATTEMPTS: &str = "qwerq-attempts";
-    pub(super) const FIRST_FAILED_AT: &str = "qwerq-first-failed-at";
-    pub(super) const FAILED_AT: &str = "qwerq-failed-at";
-}
 
 /// A table of these rows. It has the columns LANE and PRIORITY only if a row has something other than the default there.
 pub(super) fn table(rows: Vec<Vec<String>>) -> Table {
@@ -47,43 +35,34 @@ pub(super) fn table(rows: Vec<Vec<String>>) -> Table {
     table
 }
 
-/// A dead letter for people; what it does not tell is a dash.
-pub(super) fn row(dead_letter: &Peeked) -> Vec<String> {
-    let told = |name| dead_letter.headers.get(name).filter(|value| !value.is_empty()).unwrap_or("-").to_owned();
+/// A dead letter that `queue` stores.
+pub(super) fn letter(queue: &str, dead_letter: &Peeked) -> Letter {
+    Message::head(queue, &on_wire(dead_letter)).into()
+}
+
+/// A dead letter for people. A missing value is a dash.
+pub(super) fn row(letter: Letter) -> Vec<String> {
+    let cell = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     vec![
-        dead_letter.seq.to_string(),
-        dead_letter.id.to_string(),
-        told(header::REASON),
-        told(header::GROUP),
-        dead_letter.lane.clone().unwrap_or_else(|| "-".to_owned()),
-        dead_letter.priority.to_string(),
-        told(header::ATTEMPTS),
-        told(header::FAILED_AT),
-        shortened(&told(header::ERROR)),
+        letter.message.seq.to_string(),
+        letter.message.id,
+        cell(letter.reason),
+        cell(letter.group),
+        cell(letter.message.lane),
+        letter.message.priority.unwrap_or(PRIORITY_DEFAULT.into()).to_string(),
+        cell(letter.attempts.map(|attempts| attempts.to_string())),
+        cell(letter.failed_at),
+        shortened(&cell(letter.error)),
     ]
 }
 
-/// A dead letter for programs; what it does not tell is null.
-pub(super) fn json(dead_letter: &Peeked) -> Value {
-    let told = |name| dead_letter.headers.get(name).filter(|value| !value.is_empty());
-    let number = |name| told(name).and_then(|value| value.parse::<u64>().ok());
-    json!({
-        "id": dead_letter.id.to_string(),
-        "seq": dead_letter.seq,
-        "reason": told(header::REASON),
-        "error": told(header::ERROR),
-        "stack": told(header::STACK),
-        "source_queue": told(header::SOURCE_QUEUE),
-        "source_seq": number(header::SOURCE_SEQ),
-        "group": told(header::GROUP),
-        "attempts": number(header::ATTEMPTS),
-        "first_failed_at": told(header::FIRST_FAILED_AT),
-        "failed_at": told(header::FAILED_AT),
-        "published_at": time::format(dead_letter.published_at),
-        "lane": dead_letter.lane,
-        "priority": dead_letter.priority,
-        "delay_key": dead_letter.delay_key,
-    })
+/// A dead letter for programs. Unlike REST, it always has `lane`, `priority` and `delay_key`.
+pub(super) fn json(letter: &Letter) -> Value {
+    let mut object = json!(letter);
+    object["lane"] = json!(letter.message.lane);
+    object["priority"] = json!(letter.message.priority.unwrap_or(PRIORITY_DEFAULT.into()));
+    object["delay_key"] = json!(letter.message.delay_key);
+    object
 }
 
 /// One line that fits a terminal; `--json` has the rest.

@@ -29,14 +29,15 @@ pub(super) async fn run(mut args: ListArgs) -> Result<(), Failure> {
         return by_error::run(&client, &args.choice, &args.broker, args.json).await;
     }
     let mut output = Output::stdout();
-    let mut rows = Vec::new();
+    let (queue, mut rows) = (args.choice.dead_letter_queue(), Vec::new());
     let mut dead_letters = DeadLetters::new(&args.choice);
     while let Some(page) = dead_letters.next_page(&client).await? {
+        let letters = page.iter().map(|dead_letter| dead_letter::letter(&queue, dead_letter));
         if args.json {
-            let lines: Vec<_> = page.iter().map(|dead_letter| dead_letter::json(dead_letter).to_string()).collect();
+            let lines: Vec<_> = letters.map(|letter| dead_letter::json(&letter).to_string()).collect();
             dead_letters.print(&mut output, &lines)?;
         } else {
-            rows.extend(page.iter().map(dead_letter::row));
+            rows.extend(letters.map(dead_letter::row));
         }
     }
     drop(dead_letters);

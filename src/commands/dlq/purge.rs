@@ -1,7 +1,7 @@
 //! `qwer-q dlq purge`.
 
 use clap::Args;
-use serde_json::json;
+use qwerq_json::Purged;
 
 use super::choice::ChoiceArgs;
 use crate::broker::{self, BrokerArgs};
@@ -32,14 +32,14 @@ pub(super) async fn run(mut args: PurgeArgs) -> Result<(), Failure> {
     let watcher = |step: &_| report.step(step);
     let selection = args.choice.select(&client, args.choice.filter()).watch(&watcher);
     let purged = selection.purge().await.map_err(|error| broker::failure(error, Some(queue)))?;
-    let unevaluated = report.end();
+    let searched = report.end();
     if purged == 0 && !args.json {
         args.choice.note_source(&client, "purge").await;
     }
     let noun = if purged == 1 { "dead letter" } else { "dead letters" };
     let mut output = Output::stdout();
     match args.json {
-        true => output.json(&args.choice.json(json!({ "purged": purged }), unevaluated))?,
+        true => output.json(&args.choice.json(&Purged { purged, searched: searched.clone() }, searched.as_ref()))?,
         false => output.line(format!("removed {purged} {noun} of {queue}"))?,
     }
     output.flush()

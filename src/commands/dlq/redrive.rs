@@ -2,8 +2,8 @@
 
 use clap::Args;
 use qwerq::{RedriveTo, Redriven};
+use qwerq_json::{self as json, NestedError};
 use qwerq_proto::rate;
-use serde_json::json;
 
 use super::choice::ChoiceArgs;
 use crate::broker::{self, BrokerArgs, valid_name};
@@ -48,15 +48,17 @@ pub(super) async fn run(mut args: RedriveArgs) -> Result<(), Failure> {
         None => selection.redrive(&to).await,
     };
     let done = done.map_err(|error| broker::failure(error, Some(queue)))?;
-    let unevaluated = report.end();
+    let searched = report.end();
     if done.redriven + done.refused == 0 && !args.json {
         args.choice.note_source(&client, "redrive").await;
     }
     let mut output = Output::stdout();
     match args.json {
         true => {
-            let refusal = done.refusal.as_ref().map(ToString::to_string);
-            output.json(&args.choice.json(json!({"redriven": done.redriven, "refused": done.refused, "refusal": refusal}), unevaluated))?;
+            let refusal = done.refusal.as_ref().map(|refusal| NestedError::Text(refusal.to_string()));
+            let (redriven, refused) = (done.redriven, done.refused);
+            let outcome = json::Redriven { redriven, refused, refusal, next: None, wait_ms: None, searched };
+            output.json(&args.choice.json(&outcome, outcome.searched.as_ref()))?;
         }
         false => output.line(redriven_words(&done, queue, &to))?,
     }

@@ -10,11 +10,12 @@ use qwerq_codegen::contract::ContractSource;
 use qwerq_contracts::Contract;
 use qwerq_contracts::compatibility::{Candidate, Verdict, is_break};
 use qwerq_core::options::{Against, Compatibility, Direction, Level};
+use qwerq_json::Finding;
 
 use super::ConfigArgs;
 use super::plan::{self, Plan};
 use crate::broker::{self, BrokerArgs};
-use crate::commands::schema::{findings_json, print_findings};
+use crate::commands::schema::print_findings;
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -64,7 +65,7 @@ impl Checked {
     }
 
     fn json(&self) -> serde_json::Value {
-        let (breaks, warnings) = findings_json(&self.findings);
+        let (breaks, warnings) = Finding::breaks_and_warnings(self.findings.clone());
         serde_json::json!({
             "queue": self.queue,
             "standing": self.standing.name(),

@@ -1,8 +1,9 @@
 //! `qwer-q group info`.
 
 use clap::Args;
+use qwerq_json::Group;
 
-use super::{NameArgs, groups, view};
+use super::{NameArgs, queue_with_controls, view};
 use crate::broker::{BrokerArgs, suggestion};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -21,16 +22,16 @@ pub(super) struct InfoArgs {
 pub(super) async fn run(args: InfoArgs) -> Result<(), Failure> {
     let (queue, name) = args.name.names();
     let client = args.broker.connect().await?;
-    let groups = groups(&client, queue).await?;
-    let Some(group) = groups.iter().find(|group| group.info.name == name) else {
+    let (info, controls) = queue_with_controls(&client, queue).await?;
+    let Some(at) = info.groups.iter().position(|group| group.name == name) else {
         let failure = Failure::failed(format!("group-not-found: the queue {queue} has no consumer group {name}"))
             .next_step(format!("`qwer-q group list -q {queue}` shows those that it has"));
-        return Err(suggestion::of_group(failure, name, &groups.into_iter().map(|group| group.info).collect::<Vec<_>>()));
+        return Err(suggestion::of_group(failure, name, &info.groups));
     };
     let mut output = Output::stdout();
     match args.json {
-        true => output.json(&view::json(group))?,
-        false => view::print(group, &mut output)?,
+        true => output.json(&Group::all(&info, &controls)[at])?,
+        false => view::print(&view::all(&info, &controls)[at], &mut output)?,
     }
     output.flush()
 }

@@ -1,8 +1,9 @@
 //! `qwer-q group list`.
 
 use clap::Args;
+use qwerq_json::Group;
 
-use super::{groups, view};
+use super::{queue_with_controls, view};
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
 use crate::input::queue_arg::QueueArg;
@@ -21,12 +22,12 @@ pub(super) struct ListArgs {
 
 pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
-    let groups = groups(&client, &args.queue).await?;
+    let (queue, controls) = queue_with_controls(&client, &args.queue).await?;
     let mut output = Output::stdout();
     if args.json {
-        groups.iter().try_for_each(|group| output.json(&view::json(group)))?;
+        Group::all(&queue, &controls).iter().try_for_each(|group| output.json(group))?;
     } else {
-        view::table(&groups).print(&mut output)?;
+        view::table(&view::all(&queue, &controls)).print(&mut output)?;
     }
     output.flush()
 }

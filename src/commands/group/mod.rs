@@ -13,13 +13,13 @@ mod update;
 mod view;
 
 use clap::{Args, Subcommand};
-use qwerq::Client;
+use qwerq::{Client, QueueInfo};
+use qwerq_proto::wire::Controls;
 
 use crate::broker::{self, valid_name};
 use crate::failure::Failure;
 
-use view::Group;
-pub(super) use view::{all, json, table};
+pub(super) use view::{all, table};
 
 /// What `--help` says below the flags.
 pub(super) const EXAMPLES: &str = "\
@@ -103,8 +103,8 @@ impl NameArgs {
     }
 }
 
-/// The groups of a queue.
-async fn groups(client: &Client, queue: &str) -> Result<Vec<Group>, Failure> {
+/// A queue with its groups, and their options and pauses.
+async fn queue_with_controls(client: &Client, queue: &str) -> Result<(QueueInfo, Controls), Failure> {
     let info = client.queue_info(queue).await.map_err(|error| broker::failure(error, Some(queue)))?;
-    Ok(all(&info, &client.controls(queue).await?))
+    Ok((info, client.controls(queue).await?))
 }

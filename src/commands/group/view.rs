@@ -1,12 +1,11 @@
-//! How consumer groups are shown: a table for people, an object for programs.
+//! How consumer groups are shown to people.
 
 use qwerq::{GroupInfo, QueueInfo};
 use qwerq_proto::controls::{InForce, filtered_group, summary};
 use qwerq_proto::queue_option::Scope;
 use qwerq_proto::wire::{Controls, GroupControls};
-use serde_json::Value;
 
-use crate::commands::control::{list_cell, pauses_cell, pauses_json};
+use crate::commands::control::{list_cell, pauses_cell};
 use crate::failure::Failure;
 use crate::input::queue_option;
 use crate::output::Output;
@@ -14,7 +13,7 @@ use crate::output::table::{Table, Way};
 
 /// A group's numbers, and the options and pauses that hold for it.
 pub(crate) struct Group {
-    pub(super) info: GroupInfo,
+    info: GroupInfo,
     in_force: InForce,
     /// Its filter with its counts, if it has one.
     filter: Option<GroupControls>,
@@ -88,25 +87,4 @@ pub(super) fn print(group: &Group, output: &mut Output) -> Result<(), Failure> {
     }
     output.line("")?;
     options.print(output)
-}
-
-/// A group for programs.
-pub(crate) fn json(Group { info: group, in_force, filter }: &Group) -> Value {
-    serde_json::json!({
-        "name": group.name,
-        "ack_floor": group.ack_floor,
-        "lag": group.lag,
-        "in_flight": group.in_flight,
-        "backing_off": group.backing_off,
-        "consumers": group.consumers,
-        "blocked_keys": group.blocked_keys,
-        "options": queue_option::json(&in_force.options),
-        "own_options": in_force.own,
-        "paused": !in_force.pauses.is_empty(),
-        "pauses": pauses_json(&in_force.pauses),
-        "where": filter.as_ref().map(|set| &set.filter),
-        "filtered": filter.as_ref().map_or(0, |set| set.filtered),
-        "unevaluated": filter.as_ref().map_or(0, |set| set.unevaluated),
-        "where_error": filter.as_ref().map(|set| &set.filter_error).filter(|error| !error.is_empty()),
-    })
 }

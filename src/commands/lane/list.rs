@@ -1,17 +1,16 @@
 //! `qwer-q lane list`.
 
 use clap::Args;
+use qwerq_json::Lane;
 use qwerq_proto::controls::{lane_name, summary};
-use qwerq_proto::wire::{Lane, Lanes};
-use serde_json::{Value, json};
+use qwerq_proto::wire::Lanes;
 
 use crate::broker::{BrokerArgs, valid_name};
-use crate::commands::control::{self, list_cell, pauses_cell, pauses_json};
+use crate::commands::control::{self, list_cell, pauses_cell};
 use crate::failure::Failure;
 use crate::input::queue_arg::QueueArg;
-use crate::input::queue_option;
-use crate::output::Output;
 use crate::output::table::{Table, Way, age};
+use crate::output::{Output, with_field};
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -38,7 +37,7 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     };
     let mut output = Output::stdout();
     if args.json {
-        lanes.lanes.iter().try_for_each(|lane| output.json(&json(lane, lanes.total)))?;
+        lanes.lanes.iter().try_for_each(|lane| output.json(&with_field(&Lane::from(lane.clone()), "total_lanes", lanes.total)))?;
     } else {
         table(&lanes).print(&mut output)?;
         output.line("")?;
@@ -69,18 +68,4 @@ fn footer(lanes: &Lanes) -> String {
     let part = if shown < total { format!("{shown} of ") } else { String::new() };
     let group = if lanes.group.is_empty() { String::new() } else { format!(" for group {}", lanes.group) };
     format!("{part}{total} {}{group}", if total == 1 { "lane" } else { "lanes" })
-}
-
-fn json(lane: &Lane, total: u64) -> Value {
-    json!({
-        "name": lane.name,
-        "waiting": lane.waiting,
-        "in_flight": lane.in_flight,
-        "oldest_age_ms": lane.oldest_age_ms,
-        "options": lane.options.as_ref().map(queue_option::json),
-        "own_options": lane.own_options,
-        "paused": !lane.pauses.is_empty(),
-        "pauses": pauses_json(&lane.pauses),
-        "total_lanes": total,
-    })
 }

@@ -43,7 +43,7 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
         let page = explained(client.list_messages(&list).await, &client, &args.queue, args.group.as_deref()).await?;
         left = left.saturating_sub(u32::try_from(page.states.len()).expect("a page is small"));
         if args.json {
-            page.states.iter().try_for_each(|state| output.json(&view::json(state)))?;
+            page.states.into_iter().try_for_each(|state| output.json(&qwerq_json::MessageState::from(state)))?;
         } else {
             states.extend(page.states);
         }

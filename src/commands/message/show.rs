@@ -2,7 +2,7 @@
 
 use clap::Args;
 use qwerq::MessageInfo;
-use serde_json::Value;
+use serde_json::json;
 
 use super::{NameArgs, view};
 use crate::broker::BrokerArgs;
@@ -28,7 +28,10 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
     if args.json {
         // The line is not parsed again, because a body may be nested deeper than a JSON parser reads.
         let fields = line.strip_suffix('}').expect("a message is an object");
-        output.bytes_line(format!("{fields},\"groups\":{}}}", states.iter().map(view::json).collect::<Value>()))?;
+        output.bytes_line(format!(
+            "{fields},\"groups\":{}}}",
+            json!(states.into_iter().map(qwerq_json::MessageState::from).collect::<Vec<_>>())
+        ))?;
         return output.flush();
     }
     output.line(&line)?;

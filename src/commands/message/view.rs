@@ -1,8 +1,7 @@
 //! Where a message stands in a group: a table or a sentence for people, an object for programs. The object is that of REST.
 
-use qwerq::{FailedAttempt, MessageId, MessageState};
-use qwerq_broker::{quantity, timestamp};
-use serde_json::{Value, json};
+use qwerq::{FailedAttempt, MessageState};
+use qwerq_broker::quantity;
 
 use crate::input::time;
 use crate::output::table::{Table, Way};
@@ -90,31 +89,4 @@ pub(super) fn failures(failures: &[FailedAttempt]) -> Table {
         table.row(vec![failed.attempt.to_string(), at, cell(&failed.consumer), failed.how.clone(), cell(&failed.error)]);
     }
     table
-}
-
-pub(super) fn json(state: &MessageState) -> Value {
-    let failure = |failed: &FailedAttempt| {
-        json!({
-            "attempt": failed.attempt,
-            "at": timestamp::format_ms(failed.at_ms),
-            "consumer": given(&failed.consumer),
-            "how": failed.how,
-            "error": given(&failed.error),
-        })
-    };
-    json!({
-        "group": state.group,
-        "seq": state.seq,
-        "id": state.id.as_ref().try_into().ok().map(|id| MessageId(id).to_string()),
-        "ordering_key": given(&state.ordering_key),
-        "state": state.state,
-        "attempt": state.attempt,
-        "consumer": given(&state.consumer),
-        "consumer_address": given(&state.consumer_address),
-        "waits_in_client": state.waits_in_client,
-        "held_since": state.held_since_ms.map(timestamp::format_ms),
-        "next_try": state.next_try_ms.map(timestamp::format_ms),
-        "last_error": state.failures.last().and_then(|last| given(&last.error)),
-        "failures": state.failures.iter().map(failure).collect::<Value>(),
-    })
 }

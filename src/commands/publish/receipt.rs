@@ -2,38 +2,19 @@
 //!
 //! Publishing itself is `publish.rs`'s; here are only the words.
 
-use qwerq::{Durability, Published};
-use serde::Serialize;
+use qwerq::Published;
+use qwerq_json::{self as json, NestedError, durability_word};
 
-/// A published message for programs, in the order of its keys.
-#[derive(Debug, Serialize)]
-pub(crate) struct ReceiptLine {
-    id: String,
-    /// None while the message is delayed.
-    seq: Option<u64>,
-    duplicate: bool,
-    /// Of a message with a delay key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    replaced: Option<bool>,
-    durability: &'static str,
-    /// Of the contract; none on a queue without one.
-    version: Option<u32>,
-    /// The violation of a message that went to the dead letter queue instead.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    dead_lettered: Option<String>,
-}
-
-impl ReceiptLine {
-    pub(crate) fn of(published: &Published, has_delay_key: bool) -> ReceiptLine {
-        ReceiptLine {
-            id: published.id.to_string(),
-            seq: published.seq,
-            duplicate: published.duplicate,
-            replaced: has_delay_key.then_some(published.replaced),
-            durability: durability_word(published.durability),
-            version: Some(published.schema_version).filter(|version| *version > 0),
-            dead_lettered: published.dead_lettered.as_ref().map(|violation| violation.message.clone()),
-        }
+/// A published message for programs.
+pub(crate) fn object(published: &Published, has_delay_key: bool) -> json::Published {
+    json::Published {
+        id: published.id.to_string(),
+        seq: published.seq,
+        duplicate: published.duplicate,
+        replaced: has_delay_key.then_some(published.replaced),
+        durability: durability_word(published.durability),
+        version: Some(published.schema_version).filter(|version| *version > 0),
+        dead_lettered: published.dead_lettered.as_ref().map(|violation| NestedError::Text(violation.message.clone())),
     }
 }
 
@@ -87,16 +68,6 @@ impl Tally {
             }
         }
         words
-    }
-}
-
-fn durability_word(durability: Durability) -> &'static str {
-    match durability {
-        Durability::Unspecified => "unspecified",
-        Durability::Fsync => "fsync",
-        Durability::Interval => "interval",
-        Durability::None => "none",
-        Durability::Quorum => "quorum",
     }
 }
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 use qwerq_broker::timestamp;
+use qwerq_json::History;
 use qwerq_proto::duration;
-use qwerq_proto::wire::{HistoryMark, HistoryResponse, HistoryStep};
-use serde_json::{Value, json};
+use qwerq_proto::wire::{HistoryResponse, HistoryStep};
 
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
@@ -43,7 +43,7 @@ pub(super) async fn run(args: HistoryArgs) -> Result<(), Failure> {
     let history = args.broker.connect().await?.history(args.queue.0.as_deref(), args.last).await?;
     let mut output = Output::stdout();
     if args.json {
-        output.json(&json(&history))?;
+        output.json(&History::from(history))?;
         return output.flush();
     }
     if history.steps.is_empty() {
@@ -82,23 +82,4 @@ fn table(history: &HistoryResponse) -> Table {
 fn per_second(count: u64, ms: u64) -> String {
     let hundredths = (count * 100_000).div_ceil(ms.max(1));
     format!("{}.{:02}", hundredths / 100, hundredths % 100)
-}
-
-fn json(history: &HistoryResponse) -> Value {
-    let step = |step: &HistoryStep| {
-        json!({
-            "at": timestamp::format_ms(step.at_ms),
-            "backlog": step.backlog,
-            "oldest_wait_ms": step.oldest_wait_ms,
-            "published": step.published,
-            "acked": step.acked,
-            "failed": step.failed,
-        })
-    };
-    let mark = |mark: &HistoryMark| {
-        let queue = Some(&mark.queue).filter(|queue| !queue.is_empty());
-        json!({"at": timestamp::format_ms(mark.at_ms), "kind": mark.kind, "queue": queue, "text": mark.text})
-    };
-    let (steps, marks): (Value, Value) = (history.steps.iter().map(step).collect(), history.marks.iter().map(mark).collect());
-    json!({"step_ms": history.step_ms, "steps": steps, "marks": marks})
 }

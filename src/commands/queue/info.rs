@@ -1,6 +1,7 @@
 //! `qwer-q queue info`.
 
 use clap::Args;
+use qwerq_json::Queue;
 
 use super::view;
 use crate::broker::BrokerArgs;
@@ -24,7 +25,7 @@ pub(super) async fn run(args: InfoArgs) -> Result<(), Failure> {
     let (queue, controls) = (client.queue_info(&args.queue).await?, client.controls(&args.queue).await?);
     let mut output = Output::stdout();
     if args.json {
-        output.json(&view::json(&queue, &controls))?;
+        output.json(&Queue::new(queue, controls))?;
     } else {
         view::print(&queue, &controls, &mut output)?;
     }

@@ -1,6 +1,7 @@
 //! `qwer-q queue list`.
 
 use clap::Args;
+use qwerq_json::Queue;
 
 use super::view;
 use crate::broker::BrokerArgs;
@@ -20,7 +21,7 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     let queues = args.broker.connect().await?.list_queues_with_controls().await?;
     let mut output = Output::stdout();
     if args.json {
-        queues.iter().try_for_each(|(queue, controls)| output.json(&view::json(queue, controls)))?;
+        queues.into_iter().try_for_each(|(queue, controls)| output.json(&Queue::new(queue, controls)))?;
     } else {
         view::table(&queues).print(&mut output)?;
     }

@@ -1,12 +1,10 @@
 //! `qwer-q queue refusals`.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::Args;
-use qwerq_broker::metrics::{readable_payload, text_of_payload};
+use qwerq_broker::metrics::readable_payload;
 use qwerq_broker::timestamp;
+use qwerq_json as json;
 use qwerq_proto::wire::Refusal;
-use serde_json::{Value, json};
 
 use super::messages;
 use crate::broker::BrokerArgs;
@@ -30,7 +28,7 @@ pub(super) async fn run(args: RefusalsArgs) -> Result<(), Failure> {
     let refusals = args.broker.connect().await?.refusals(queue).await?;
     let mut output = Output::stdout();
     if args.json {
-        refusals.iter().try_for_each(|refusal| output.json(&json(refusal)))?;
+        refusals.into_iter().try_for_each(|refusal| output.json(&json::Refusal::from(refusal)))?;
     } else if refusals.is_empty() {
         output.line(format!("{queue} has no refusals since this broker started"))?;
     } else {
@@ -53,23 +51,4 @@ fn paragraph(refusal: &Refusal) -> Vec<String> {
         format!("  error    {}", refusal.message),
         format!("  payload  {} B{}", refusal.payload_bytes, part(": ", &readable_payload(refusal))),
     ]
-}
-
-fn json(refusal: &Refusal) -> Value {
-    let some = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-    json!({
-        "client": refusal.client,
-        "from": some(&refusal.from),
-        "outcome": refusal.outcome,
-        "code": refusal.code,
-        "field": some(&refusal.field),
-        "rule": some(&refusal.rule),
-        "message": refusal.message,
-        "count": refusal.count,
-        "first_at": timestamp::format_ms(refusal.first_ms),
-        "last_at": timestamp::format_ms(refusal.last_ms),
-        "payload_text": text_of_payload(refusal),
-        "payload_base64": BASE64.encode(&refusal.payload),
-        "payload_bytes": refusal.payload_bytes,
-    })
 }

@@ -1,12 +1,9 @@
-//! How a queue is shown: a table or its facts for people, an object for programs.
-//!
-//! Asking for it is the commands' business.
+//! How a queue is shown to people: in a table, or with all its facts.
 
 use qwerq::{QueueInfo, SchemaVersion};
 use qwerq_broker::timestamp;
 use qwerq_proto::size;
 use qwerq_proto::wire::Controls;
-use serde_json::Value;
 
 use crate::commands::{control, group};
 use crate::failure::Failure;
@@ -91,30 +88,4 @@ fn consumers(queue: &QueueInfo) -> u64 {
 
 fn contract_words(version: &SchemaVersion) -> String {
     format!("{} v{}", version.message_type, version.version)
-}
-
-/// A queue for programs.
-pub(crate) fn json(queue: &QueueInfo, controls: &Controls) -> Value {
-    let groups: Vec<Value> = group::all(queue, controls).iter().map(group::json).collect();
-    serde_json::json!({
-        "name": queue.name,
-        "depth": queue.depth,
-        "bytes": queue.bytes,
-        "ready": queue.ready,
-        "delayed": queue.delayed,
-        "backing_off": queue.backing_off,
-        "in_flight": queue.in_flight,
-        "consumers": consumers(queue),
-        "oldest_wait_ms": queue.oldest_wait_ms,
-        "unmatched": queue.unmatched,
-        "unmatched_dropped": queue.unmatched_dropped,
-        "first_seq": queue.first_seq,
-        "next_seq": queue.next_seq,
-        "created_at": timestamp::format_ms(queue.created_at_ms),
-        "contract": queue.contract.as_ref().map(crate::commands::schema::version_json),
-        "groups": groups,
-        "paused": controls.pause.is_some(),
-        "pauses": control::pauses_json(controls.pause.as_slice()),
-        "options": queue.options.as_ref().map(queue_option::json),
-    })
 }

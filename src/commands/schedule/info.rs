@@ -1,11 +1,8 @@
 //! `qwer-q schedule info`.
 
-use std::collections::BTreeMap;
-
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
+use qwerq_json::Schedule;
+use qwerq_proto::duration;
 use qwerq_proto::wire::{PublishItem, ScheduleInfo, ScheduleTime};
-use qwerq_proto::{PRIORITY_DEFAULT, duration};
 use serde_json::{Value, json};
 
 use super::{NameArgs, view};
@@ -17,15 +14,13 @@ use crate::output::table::Table;
 pub(super) async fn run(args: &NameArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let mut info = client.schedule_info(&args.queue, &args.name).await.map_err(|error| args.failure(error))?;
-    let message = info.message.take().unwrap_or_default();
     let contract = JsonContract::fetch(&client, &args.queue, None).await?;
-    let body = contract.and_then(|contract| contract.decode(&message.payload).ok()).map(|body| json!(body));
     let mut output = Output::stdout();
     if args.json {
-        let mut object = view::json(&info);
-        object["message"] = message_json(&message, body);
-        output.json(&object)?;
+        output.json(&Schedule::new(info, contract.as_ref().map(JsonContract::descriptor)))?;
     } else {
+        let message = info.message.take().unwrap_or_default();
+        let body = contract.and_then(|contract| contract.decode(&message.payload).ok()).map(|body| json!(body));
         let mut table = Table::new(&["FACT", "VALUE"]);
         let facts = facts(&info).into_iter().chain(message_facts(&message, body));
         facts.filter(|(_, value)| !value.is_empty()).for_each(|(name, value)| table.row(vec![name.to_owned(), value]));
@@ -76,25 +71,4 @@ fn message_facts(message: &PublishItem, body: Option<Value>) -> Vec<(&'static st
     ];
     facts.extend(message.headers.iter().map(|header| ("header", format!("{}={}", header.name, header.value))));
     facts
-}
-
-/// The message for programs, as REST gives it.
-fn message_json(message: &PublishItem, body: Option<Value>) -> Value {
-    let headers: BTreeMap<_, _> = message.headers.iter().map(|header| (&header.name, &header.value)).collect();
-    let mut object = json!({
-        "headers": headers,
-        "ordering_key": view::text(&message.ordering_key),
-        "lane": view::text(&message.lane),
-        "priority": message.priority.unwrap_or(PRIORITY_DEFAULT.into()),
-        "ttl_ms": message.ttl_ms,
-    });
-    if let Some(body) = body {
-        object["body"] = body;
-        return object;
-    }
-    if let Ok(text) = std::str::from_utf8(&message.payload) {
-        object["payload_text"] = text.into();
-    }
-    object["payload_base64"] = BASE64.encode(&message.payload).into();
-    object
 }

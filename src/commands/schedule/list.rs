@@ -1,6 +1,7 @@
 //! `qwer-q schedule list`.
 
 use clap::Args;
+use qwerq_json::Schedule;
 
 use super::view;
 use crate::broker::{self, BrokerArgs};
@@ -24,7 +25,7 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     let schedules = args.broker.connect().await?.list_schedules(queue).await.map_err(|error| broker::failure(error, queue))?;
     let mut output = Output::stdout();
     match args.json {
-        true => schedules.iter().try_for_each(|schedule| output.json(&view::json(schedule)))?,
+        true => schedules.into_iter().try_for_each(|schedule| output.json(&Schedule::new(schedule, None)))?,
         false => view::table(&schedules).print(&mut output)?,
     }
     output.flush()

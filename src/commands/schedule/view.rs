@@ -1,8 +1,8 @@
 //! How schedules are shown: a line or a table for people, an object for programs.
 
+use qwerq_json::Schedule;
 use qwerq_proto::duration;
-use qwerq_proto::wire::{ScheduleInfo, ScheduleTime};
-use serde_json::{Value, json};
+use qwerq_proto::wire::ScheduleInfo;
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -17,7 +17,7 @@ pub(super) fn report(as_json: bool, info: &ScheduleInfo, done: &str) -> Result<(
     };
     let mut output = Output::stdout();
     match as_json {
-        true => output.json(&json(info))?,
+        true => output.json(&Schedule::new(info.clone(), None))?,
         false => output.line(format!("schedule {} of {} {done}{next}", info.name, info.queue))?,
     }
     output.flush()
@@ -60,40 +60,4 @@ pub(super) fn state(info: &ScheduleInfo) -> &'static str {
 /// How many times it has missed.
 pub(super) fn missed(info: &ScheduleInfo) -> u64 {
     info.missed_down + info.missed_refused + info.missed_unsettled
-}
-
-/// A text for JSON, which has `null` for an empty one.
-pub(super) fn text(text: &str) -> Option<&str> {
-    (!text.is_empty()).then_some(text)
-}
-
-/// A schedule for programs, as REST gives it.
-pub(super) fn json(info: &ScheduleInfo) -> Value {
-    let local = |time: &Option<ScheduleTime>| time.as_ref().map(|time| time.local.clone());
-    let last_run = info.last_run.as_ref();
-    let last_run =
-        last_run.map(|run| json!({ "scheduled_for": local(&run.scheduled_for), "published_at": local(&run.published_at), "seq": run.seq }));
-    json!({
-        "name": info.name,
-        "queue": info.queue,
-        "cron": text(&info.cron),
-        "every_ms": (info.every_ms > 0).then_some(info.every_ms),
-        "tz": info.tz,
-        "missed": info.missed,
-        "paused": info.paused,
-        "next": info.next.iter().map(|time| &time.local).collect::<Vec<_>>(),
-        "last_run": last_run,
-        "runs": info.runs,
-        "missed_times": {
-            "total": missed(info),
-            "down": info.missed_down,
-            "refused": info.missed_refused,
-            "unsettled": info.missed_unsettled,
-        },
-        "dropped": info.dropped,
-        "waiting": info.waiting,
-        "cause": text(&info.cause),
-        "cause_text": text(&info.cause_text),
-        "warning": text(&info.warning),
-    })
 }

@@ -19,6 +19,7 @@ use qwerq_codegen::lock::LOCK;
 use qwerq_contracts::compatibility::{Verdict, is_break};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::Compatibility;
+use qwerq_json::Finding;
 use serde_json::{Value, json};
 
 use self::against::Project;
@@ -235,7 +236,7 @@ fn by_finding(checked: &[Checked]) -> Vec<(&SchemaFinding, Vec<&str>)> {
 
 impl Checked {
     fn json(&self) -> Value {
-        let (breaks, warnings) = finding::findings_json(&self.findings);
+        let (breaks, warnings) = Finding::breaks_and_warnings(self.findings.clone());
         json!({
             "queue": self.queue,
             "standing": self.standing.name(),

@@ -47,7 +47,7 @@ pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
     };
     let mut output = Output::stdout();
     if args.json {
-        let mut object = finding::verdict_json(&checked);
+        let mut object = serde_json::json!(finding::verdict(&checked));
         if let Some(shadow) = &shadow {
             object["stored"] = shadow.json();
         }

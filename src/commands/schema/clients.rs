@@ -3,9 +3,8 @@
 use clap::Args;
 use qwerq::SchemaClient;
 use qwerq_broker::timestamp;
-use serde_json::{Value, json};
+use qwerq_json as json;
 
-use super::version::hex;
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
 use crate::input::queue_arg::QueueArg;
@@ -28,7 +27,7 @@ pub(super) async fn run(args: ClientsArgs) -> Result<(), Failure> {
     let clients = client.schema_clients(&args.queue).await.map_err(|error| broker::failure(error, Some(&args.queue)))?;
     let mut output = Output::stdout();
     if args.json {
-        clients.iter().try_for_each(|client| output.json(&client_json(client)))?;
+        clients.into_iter().try_for_each(|client| output.json(&json::SchemaClient::from(client)))?;
     } else {
         client_table(&clients).print(&mut output)?;
     }
@@ -68,18 +67,4 @@ fn version_words(client: &SchemaClient) -> String {
         (0, false) => "unknown".to_owned(),
         (version, _) => version.to_string(),
     }
-}
-
-fn client_json(client: &SchemaClient) -> Value {
-    json!({
-        "client": client.client,
-        "client_version": (!client.client_version.is_empty()).then_some(&client.client_version),
-        "role": client.role,
-        "group": (!client.group.is_empty()).then_some(&client.group),
-        "version": (client.version != 0).then_some(client.version),
-        "contract": (!client.contract.is_empty()).then(|| hex(&client.contract)),
-        "reads": client.reads.as_ref().map(|reads| &reads.fields),
-        "connected": client.connected,
-        "last_seen": timestamp::format_ms(client.last_seen_ms),
-    })
 }

@@ -2,11 +2,9 @@
 
 use clap::Args;
 use qwerq::{Client, Schema, SourceFile};
-use qwerq_contracts::bundled;
 use qwerq_contracts::compatibility::{Change, Layer, Rule, Version, compare};
+use qwerq_json::{SchemaChange, SchemaDiff, TextChange, level};
 use qwerq_proto::printable;
-use serde_json::{Value, json};
-use similar::TextDiff;
 
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
@@ -23,7 +21,7 @@ pub(super) struct DiffArgs {
     /// Later version [default: the active one]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     to: Option<u32>,
-    /// Print one JSON object: the changes that break at some level
+    /// Print one JSON object: the changes that break at some level, and the differences of the texts
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -38,12 +36,13 @@ pub(super) async fn run(args: DiffArgs) -> Result<(), Failure> {
     let changes = compare(&old, &new).map_err(|error| Failure::failed(error.to_string()))?;
     let mut output = Output::stdout();
     if args.json {
-        output.json(&json!({
-            "queue": &*args.queue,
-            "from": from.version.version,
-            "to": to.version.version,
-            "changes": changes.iter().map(change_json).collect::<Vec<_>>(),
-        }))?;
+        output.json(&SchemaDiff {
+            queue: args.queue.to_string(),
+            from: from.version.version,
+            to: to.version.version,
+            changes: changes.iter().map(SchemaChange::from).collect(),
+            texts: TextChange::all(&from.sources, &to.sources),
+        })?;
     } else {
         print_texts(&from, &to, &mut output)?;
         for change in &changes {
@@ -73,44 +72,15 @@ fn print_texts(from: &Schema, to: &Schema, output: &mut Output) -> Result<(), Fa
 
 /// How the texts of two versions differ, file by file, as `diff -u` shows it.
 pub(crate) fn file_diffs(from: (&[SourceFile], u32), to: (&[SourceFile], u32)) -> Vec<String> {
-    let mut paths: Vec<&str> = from.0.iter().chain(to.0).filter(|file| bundled::is_shown(file)).map(|file| file.path.as_str()).collect();
-    paths.sort_unstable();
-    paths.dedup();
-    let diff = |path: &str| {
-        let text = |files: &[SourceFile]| files.iter().find(|file| file.path == path).map(|file| file.text.clone()).unwrap_or_default();
-        let (old, new, path) = (text(from.0), text(to.0), printable::line(path));
-        let heads = (format!("{path} (version {})", from.1), format!("{path} (version {})", to.1));
-        (old != new).then(|| TextDiff::from_lines(&old, &new).unified_diff().header(&heads.0, &heads.1).to_string())
-    };
-    paths.into_iter().filter_map(diff).collect()
-}
-
-fn level(layer: Option<Layer>) -> Option<&'static str> {
-    layer.map(|layer| match layer {
-        Layer::Wire => "wire",
-        Layer::Json => "wire-json",
-        Layer::Source => "source",
-    })
+    let heads = |path: &str| [from.1, to.1].map(|version| format!("{} (version {version})", printable::line(path)));
+    TextChange::between(from.0, to.0, &heads).into_iter().map(|change| change.diff).collect()
 }
 
 fn change_words(change: &Change) -> String {
-    let side = |name: &str, layer| level(layer).map(|level| format!("{name} at {level}"));
+    let side = |name: &str, layer: Option<Layer>| layer.map(|layer| format!("{name} at {}", level(layer)));
     let sides: Vec<_> =
         [side("new readers", change.breaks.backward), side("old readers", change.breaks.forward)].into_iter().flatten().collect();
     let otherwise = if change.rule == Rule::ValueRuleStricter { "publishers, if the queue enforces its rules" } else { "nobody for sure" };
     let sides = if sides.is_empty() { otherwise.to_owned() } else { sides.join(", ") };
     format!("{}: {} [{}] breaks {sides}", change.path, change.rule.what(), change.rule)
-}
-
-fn change_json(change: &Change) -> Value {
-    json!({
-        "rule": change.rule.id(),
-        "path": change.path,
-        "before": (!change.before.is_empty()).then_some(&change.before),
-        "after": (!change.after.is_empty()).then_some(&change.after),
-        "breaks_new_readers_at": level(change.breaks.backward),
-        "breaks_old_readers_at": level(change.breaks.forward),
-        "what": change.rule.what(),
-        "instead": change.rule.instead(),
-    })
 }

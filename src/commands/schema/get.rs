@@ -2,13 +2,11 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use base64::Engine;
 use clap::{Args, ValueEnum};
 use qwerq::{Schema, SourceFile};
 use qwerq_contracts::{bundled, proto_text};
-use serde_json::{Value, json};
+use qwerq_json as json;
 
-use super::version::version_json;
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
 use crate::input::queue_arg::QueueArg;
@@ -46,7 +44,7 @@ pub(super) async fn run(args: GetArgs) -> Result<(), Failure> {
         (Some(folder), _) => write_files(&texts(&schema)?, folder, &mut output)?,
         (None, Format::Proto) => print_files(&shown(texts(&schema)?), &mut output)?,
         (None, Format::Descriptor) => output.bytes(&schema.descriptor_set)?,
-        (None, Format::Json) => output.json(&schema_json(&schema))?,
+        (None, Format::Json) => output.json(&json::Schema::new(schema.version, &schema.descriptor_set, schema.sources))?,
     }
     output.flush()
 }
@@ -97,13 +95,4 @@ fn write_files(files: &[SourceFile], folder: &Path, output: &mut Output) -> Resu
         output.line(path.display().to_string())?;
     }
     Ok(())
-}
-
-fn schema_json(schema: &Schema) -> Value {
-    let mut object = version_json(&schema.version);
-    let base64 = base64::engine::general_purpose::STANDARD.encode(&schema.descriptor_set);
-    let sources: Vec<Value> = schema.sources.iter().map(|file| json!({"path": file.path, "text": file.text})).collect();
-    object["descriptor_set_base64"] = base64.into();
-    object["sources"] = sources.into();
-    object
 }

@@ -31,9 +31,8 @@ use crate::failure::Failure;
 
 pub(crate) use breaking::repository_top;
 pub(crate) use diff::file_diffs;
-pub(crate) use finding::{findings_json, print as print_findings};
+pub(crate) use finding::print as print_findings;
 pub(crate) use service::contracts as service_contracts;
-pub(crate) use version::version_json;
 
 /// What `--help` says below the flags.
 pub(super) const EXAMPLES: &str = "\

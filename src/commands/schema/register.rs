@@ -62,7 +62,7 @@ pub(super) async fn run(args: RegisterArgs) -> Result<(), Failure> {
                 let failure = broker::failure(error, Some(&candidate.queue));
                 if args.json && incompatible {
                     let checked = args.protected.register(&client, NewSchema { dry_run: true, force: false, ..candidate }, rules).await?;
-                    output.json(&finding::verdict_json(&checked))?;
+                    output.json(&finding::verdict(&checked))?;
                 }
                 output.flush()?;
                 return Err(failure);
@@ -117,7 +117,7 @@ async fn refuse_new(client: &Client, candidates: &[NewSchema], refusal: Failure)
 
 fn say(registered: &Schema, json: bool, output: &mut Output) -> Result<(), Failure> {
     if json {
-        return output.json(&finding::verdict_json(registered));
+        return output.json(&finding::verdict(registered));
     }
     let version = &registered.version;
     let news = if registered.existed { "known before, now active" } else { "new" };

@@ -8,9 +8,10 @@ use std::time::SystemTime;
 use clap::Args;
 use qwerq::Schema;
 use qwerq_contracts::{Contract, Unknown};
+use qwerq_json::RuleViolation;
 use serde_json::json;
 
-use super::value_rules::{now_ms, violation_json};
+use super::value_rules::now_ms;
 use crate::broker::contract;
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
@@ -92,7 +93,7 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
             "offset": violation.map(|violation| violation.offset),
             "message": violation.map(|violation| &violation.message),
             "rules": options.rules,
-            "violations": broken.iter().map(violation_json).collect::<Vec<_>>(),
+            "violations": broken.iter().map(RuleViolation::from).collect::<Vec<_>>(),
         }))?;
         output.flush()?;
     }

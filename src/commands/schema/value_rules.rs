@@ -3,8 +3,6 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use qwerq::Schema;
-use qwerq_contracts::Violation;
-use serde_json::{Value, json};
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -34,9 +32,4 @@ pub(super) fn print(schema: &Schema, output: &mut Output) -> Result<(), Failure>
 /// `now` of the rules for a message that arrives at that time. It is rounded up, as in the broker.
 pub(super) fn now_ms(arrival: SystemTime) -> u64 {
     u64::try_from(arrival.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() + 1).unwrap_or(u64::MAX)
-}
-
-/// A broken rule for programs.
-pub(super) fn violation_json(violation: &Violation) -> Value {
-    json!({ "path": violation.path, "rule": violation.rule, "message": violation.message })
 }

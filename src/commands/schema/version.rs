@@ -2,7 +2,7 @@
 
 use qwerq::SchemaVersion;
 use qwerq_broker::timestamp;
-use serde_json::{Value, json};
+use qwerq_json::hex;
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -12,7 +12,7 @@ use crate::output::table::{Table, Way};
 pub(super) fn print(versions: &[SchemaVersion], json: bool) -> Result<(), Failure> {
     let mut output = Output::stdout();
     if json {
-        versions.iter().try_for_each(|version| output.json(&version_json(version)))?;
+        versions.iter().try_for_each(|version| output.json(&qwerq_json::SchemaVersion::from(version.clone())))?;
     } else {
         version_table(versions).print(&mut output)?;
     }
@@ -55,26 +55,6 @@ fn state(version: &SchemaVersion) -> &'static str {
     }
 }
 
-/// A version for programs.
-pub(crate) fn version_json(version: &SchemaVersion) -> Value {
-    json!({
-        "queue": version.queue,
-        "version": version.version,
-        "message_type": version.message_type,
-        "reply_type": (!version.reply_type.is_empty()).then_some(&version.reply_type),
-        "fingerprint": hex(&version.fingerprint),
-        "registered_at": timestamp::format_ms(version.registered_at_ms),
-        "registered_by": version.registered_by,
-        "active": version.active,
-        "retired": version.retired,
-    })
-}
-
-/// Bytes in lower-case hexadecimal.
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -88,15 +68,6 @@ mod tests {
             active: true,
             ..SchemaVersion::default()
         }
-    }
-
-    #[test]
-    fn a_version_has_the_same_keys_with_and_without_a_reply() {
-        let object = version_json(&version());
-        assert_eq!(object["reply_type"], Value::Null);
-        assert_eq!(object["fingerprint"], "ab".repeat(32));
-        let reply = SchemaVersion { reply_type: "shop.v1.Receipt".into(), ..version() };
-        assert_eq!(version_json(&reply)["reply_type"], "shop.v1.Receipt");
     }
 
     #[test]

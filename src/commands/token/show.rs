@@ -22,7 +22,7 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
     let token = named(&args.broker.connect().await?, &args.name).await?;
     let mut output = Output::stdout();
     match args.json {
-        true => output.json(&view::json(&token))?,
+        true => output.json(&qwerq_json::Token::from(token.clone()))?,
         false => view::facts(&token).print(&mut output)?,
     }
     output.flush()

@@ -1,11 +1,11 @@
-//! How tokens are shown: a table or facts for people, an object for programs; and a secret, once.
+//! How tokens are shown: a table or facts for people; and a secret, once.
 
 use std::io::{self, IsTerminal};
 
 use qwerq::Token;
 use qwerq_broker::timestamp;
+use qwerq_json as json;
 use qwerq_proto::secret::Secret;
-use serde_json::{Value, json};
 
 use crate::failure::Failure;
 use crate::output::table::{Table, Way};
@@ -50,23 +50,11 @@ fn expires(token: &Token) -> String {
     token.expires_at_ms.map_or_else(|| "never".to_owned(), timestamp::format_ms)
 }
 
-/// A token for programs.
-pub(super) fn json(token: &Token) -> Value {
-    let rights: Vec<Value> = token.rights.iter().map(|right| json!({ "right": right.right, "queues": right.queues })).collect();
-    json!({
-        "name": token.name,
-        "rights": rights,
-        "created_at": (!token.declared).then(|| timestamp::format_ms(token.created_at_ms)),
-        "expires_at": token.expires_at_ms.map(timestamp::format_ms),
-        "created_by": token.created_by,
-    })
-}
-
 /// Prints a new secret: alone on stdout, so that scripts can take it from there.
 pub(super) fn say_secret(name: &str, secret: &Secret, as_json: bool) -> Result<(), Failure> {
     let mut output = Output::stdout();
     match as_json {
-        true => output.json(&json!({ "name": name, "secret": secret.expose() }))?,
+        true => output.json(&json::Secret { name: name.to_owned(), secret: secret.expose().to_owned() })?,
         false => output.line(secret.expose())?,
     }
     output.flush()?;

@@ -56,6 +56,10 @@ impl JsonContract {
         message_descriptor(descriptor_set, message_type).map(|message| JsonContract { message }).map_err(|error| error.to_string())
     }
 
+    pub(crate) fn descriptor(&self) -> &MessageDescriptor {
+        &self.message
+    }
+
     /// The full name of the message type.
     pub fn message_type(&self) -> &str {
         self.message.full_name()

@@ -138,15 +138,6 @@ pub fn shown(options: &QueueOptions) -> Vec<(String, String)> {
     with_flag.map(|(option, value)| (option.key(), written(option, &value))).collect()
 }
 
-/// The options for programs: names as on the wire, times in milliseconds, sizes in bytes; 0 is none.
-pub fn json(options: &QueueOptions) -> serde_json::Value {
-    let value = |value| match value {
-        Value::Text(word) => serde_json::Value::from(word),
-        Value::Number(number) => serde_json::Value::from(number),
-    };
-    given(options).into_iter().map(|(option, of)| (option.name, value(of))).collect()
-}
-
 fn retry_backoff(options: &mut QueueOptions, text: &str) -> Result<(), String> {
     let (first, max) = match text.split_once("..") {
         None if text == "none" => (0, None),

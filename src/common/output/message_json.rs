@@ -1,59 +1,20 @@
-//! A message as one JSON object, as REST gives it: `body` where its contract decodes it, otherwise `payload_base64`, and `payload_text` if it is
-//! text.
+//! Messages of the Rust client as lines of JSON, with the objects of REST.
 //!
-//! Contracts are fetched by the version that the message was accepted under, once each.
+//! It fetches each version of a contract once, to decode the payloads that this version has accepted.
 
+use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap};
 
-use base64::Engine;
-use qwerq::{Client, Delivery, Peeked, StoredMessage};
-use qwerq_contracts::json::Json;
-use qwerq_proto::PRIORITY_DEFAULT;
+use bytes::Bytes;
+use prost_reflect::MessageDescriptor;
+use qwerq::{Client, Delivery, Headers, Peeked, StoredMessage};
+use qwerq_json::{DelayedMessage, Message, hex};
+use qwerq_proto::{PRIORITY_DEFAULT, wire};
 use serde::Serialize;
 
 use crate::broker::contract::JsonContract;
 use crate::failure::Failure;
 use crate::input::time;
-
-/// The line of a message, in the order of its keys.
-#[derive(Debug, Serialize)]
-pub struct MessageLine {
-    id: String,
-    /// None while it is delayed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    seq: Option<u64>,
-    queue: String,
-    /// Of a delivery.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    attempt: Option<u32>,
-    headers: BTreeMap<String, String>,
-    published_at: String,
-    /// Of a delayed message.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    due_at: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ordering_key: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lane: Option<String>,
-    /// Unless it is the default.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    priority: Option<u8>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    delay_key: Option<String>,
-    /// Messages before this one that the group never saw, if there are any.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    skipped: Option<u64>,
-    /// In hexadecimal, where the lease outlives this process.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lease_id: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    body: Option<Json>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    payload_text: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    payload_base64: Option<String>,
-}
 
 /// The contracts of one queue, by version.
 #[derive(Debug, Default)]
@@ -61,40 +22,56 @@ pub struct MessageLines {
     known: HashMap<u32, Option<JsonContract>>,
 }
 
+/// The fields that a `Delivery` and a `Peeked` have in common, as on the wire.
+macro_rules! delivered {
+    ($message:expr) => {
+        wire::Delivered {
+            id: Bytes::copy_from_slice($message.id.as_bytes()),
+            seq: $message.seq,
+            published_at_ms: time::to_ms($message.published_at),
+            headers: headers(&$message.headers),
+            payload: $message.payload.clone(),
+            schema_version: $message.schema_version,
+            ordering_key: $message.ordering_key.clone().unwrap_or_default(),
+            lane: $message.lane.clone().unwrap_or_default(),
+            priority: ($message.priority != PRIORITY_DEFAULT).then_some($message.priority.into()),
+            delay_key: $message.delay_key.clone().unwrap_or_default(),
+            ..wire::Delivered::default()
+        }
+    };
+}
+
 impl MessageLines {
-    /// The line of `delivery`, as text without its line end.
-    pub async fn delivery_line(&mut self, client: &Client, delivery: &Delivery) -> Result<String, Failure> {
-        let line = MessageLine::delivered(delivery);
-        self.text(client, line, delivery.schema_version, &delivery.payload).await
+    /// The line of `delivery`, without its line end.
+    pub(crate) async fn delivery_line(&mut self, client: &Client, delivery: &Delivery) -> Result<String, Failure> {
+        Ok(line(&self.delivery(client, delivery).await?))
     }
 
     /// The same with the lease's id, for a lease that is left to others.
-    pub async fn leased_line(&mut self, client: &Client, delivery: &Delivery) -> Result<String, Failure> {
-        let lease_id = delivery.lease_id().map(|lease| lease.iter().map(|byte| format!("{byte:02x}")).collect());
-        let line = MessageLine { lease_id, ..MessageLine::delivered(delivery) };
-        self.text(client, line, delivery.schema_version, &delivery.payload).await
+    pub(crate) async fn leased_line(&mut self, client: &Client, delivery: &Delivery) -> Result<String, Failure> {
+        let lease_id = delivery.lease_id().map(|lease| hex(&lease[..]));
+        Ok(line(&Message { lease_id, ..self.delivery(client, delivery).await? }))
     }
 
     /// The line of a message of `queue` that nobody leased.
-    pub async fn peeked_line(&mut self, client: &Client, queue: &str, message: &Peeked) -> Result<String, Failure> {
-        let line = MessageLine::peeked(queue, message);
-        self.text(client, line, message.schema_version, &message.payload).await
+    pub(crate) async fn peeked_line(&mut self, client: &Client, queue: &str, message: &Peeked) -> Result<String, Failure> {
+        Ok(line(&Message::new(queue, &on_wire(message), self.descriptor(client, queue, message.schema_version).await?)))
     }
 
     /// The line of a delayed message of `queue`.
-    pub async fn delayed_line(&mut self, client: &Client, queue: &str, delayed: &StoredMessage) -> Result<String, Failure> {
-        let line = MessageLine { seq: None, due_at: delayed.due_at.map(time::format), ..MessageLine::peeked(queue, &delayed.message) };
-        self.text(client, line, delayed.message.schema_version, &delayed.message.payload).await
+    pub(crate) async fn delayed_line(&mut self, client: &Client, queue: &str, delayed: &StoredMessage) -> Result<String, Failure> {
+        let descriptor = self.descriptor(client, queue, delayed.message.schema_version).await?;
+        Ok(line(&DelayedMessage::new(queue, &on_wire(&delayed.message), delayed.due_at.map_or(0, time::to_ms), descriptor)))
     }
 
-    async fn text(&mut self, client: &Client, mut line: MessageLine, version: u32, payload: &[u8]) -> Result<String, Failure> {
-        let contract = self.version(client, &line.queue, version).await?;
-        // What JSON cannot hold (an Any of an unknown type, say) is shown as it is.
-        line.body = contract.and_then(|contract| contract.decode(payload).ok());
-        Ok(super::json_for_stdout(text(line, payload)))
+    async fn delivery(&mut self, client: &Client, delivery: &Delivery) -> Result<Message, Failure> {
+        let descriptor = self.descriptor(client, delivery.queue(), delivery.schema_version).await?;
+        let delivered = wire::Delivered { skipped: delivery.skipped, ..delivered!(delivery) };
+        let attempt = Some(delivery.attempt).filter(|attempt| *attempt > 0);
+        Ok(Message { attempt, ..Message::new(delivery.queue(), &delivered, descriptor) })
     }
 
-    async fn version(&mut self, client: &Client, queue: &str, version: u32) -> Result<Option<&JsonContract>, Failure> {
+    async fn descriptor(&mut self, client: &Client, queue: &str, version: u32) -> Result<Option<&MessageDescriptor>, Failure> {
         if version == 0 {
             return Ok(None);
         }
@@ -102,71 +79,21 @@ impl MessageLines {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => unknown.insert(JsonContract::fetch(client, queue, Some(version)).await?),
         };
-        Ok(contract.as_ref())
+        Ok(contract.as_ref().map(JsonContract::descriptor))
     }
 }
 
-impl MessageLine {
-    fn delivered(delivery: &Delivery) -> MessageLine {
-        MessageLine {
-            id: delivery.id.to_string(),
-            seq: Some(delivery.seq),
-            due_at: None,
-            queue: delivery.queue().to_owned(),
-            attempt: Some(delivery.attempt).filter(|attempt| *attempt > 0),
-            headers: owned(delivery.headers.iter()),
-            published_at: time::format(delivery.published_at),
-            ordering_key: delivery.ordering_key.clone(),
-            lane: delivery.lane.clone(),
-            priority: Some(delivery.priority).filter(|priority| *priority != PRIORITY_DEFAULT),
-            delay_key: delivery.delay_key.clone(),
-            skipped: Some(delivery.skipped).filter(|skipped| *skipped > 0),
-            lease_id: None,
-            body: None,
-            payload_text: None,
-            payload_base64: None,
-        }
-    }
-
-    fn peeked(queue: &str, message: &Peeked) -> MessageLine {
-        MessageLine {
-            id: message.id.to_string(),
-            seq: Some(message.seq),
-            due_at: None,
-            queue: queue.to_owned(),
-            attempt: None,
-            headers: owned(message.headers.iter()),
-            published_at: time::format(message.published_at),
-            ordering_key: message.ordering_key.clone(),
-            lane: message.lane.clone(),
-            priority: Some(message.priority).filter(|priority| *priority != PRIORITY_DEFAULT),
-            delay_key: message.delay_key.clone(),
-            skipped: None,
-            lease_id: None,
-            body: None,
-            payload_text: None,
-            payload_base64: None,
-        }
-    }
+/// A stored message as on the wire, of which the objects are made.
+pub(crate) fn on_wire(message: &Peeked) -> wire::Delivered {
+    delivered!(message)
 }
 
-/// With the body if there is one, else with the bytes.
-fn text(mut line: MessageLine, payload: &[u8]) -> String {
-    if line.body.is_none() {
-        let (text, base64) = text_and_base64(payload);
-        (line.payload_text, line.payload_base64) = (text, Some(base64));
-    }
-    serde_json::to_string(&line).expect("strings and numbers always serialise")
+fn headers(headers: &Headers) -> Vec<wire::Header> {
+    headers.iter().map(|(name, value)| wire::Header { name: name.to_owned(), value: value.to_owned() }).collect()
 }
 
-/// `payload_text`, if the payload is text, and `payload_base64`.
-pub fn text_and_base64(payload: &[u8]) -> (Option<String>, String) {
-    let text = std::str::from_utf8(payload).ok().map(str::to_owned);
-    (text, base64::engine::general_purpose::STANDARD.encode(payload))
-}
-
-fn owned<'a>(headers: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeMap<String, String> {
-    headers.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+fn line(object: &impl Serialize) -> String {
+    super::json_for_stdout(serde_json::to_string(object).expect("strings and numbers always serialise"))
 }
 
 #[cfg(test)]
@@ -174,53 +101,37 @@ mod tests {
     use super::*;
     use crate::broker::contract::tests::contract;
 
-    fn line(body: Option<Json>) -> MessageLine {
-        MessageLine {
-            id: "01J".into(),
-            seq: Some(7),
-            due_at: None,
-            queue: "orders".into(),
-            attempt: Some(1),
-            headers: owned([("source", "shop")].into_iter()),
-            published_at: time::format(std::time::UNIX_EPOCH),
-            ordering_key: None,
-            lane: None,
-            priority: None,
-            delay_key: None,
-            skipped: None,
-            lease_id: None,
-            body,
-            payload_text: None,
-            payload_base64: None,
-        }
+    fn text(payload: &[u8], contract: Option<&JsonContract>) -> String {
+        let headers = vec![wire::Header { name: "source".into(), value: "shop".into() }];
+        let payload = Bytes::copy_from_slice(payload);
+        let delivered = wire::Delivered { id: vec![0; 16].into(), seq: 7, headers, payload, ..wire::Delivered::default() };
+        line(&Message::new("orders", &delivered, contract.map(JsonContract::descriptor)))
     }
 
-    const START: &str =
-        r#"{"id":"01J","seq":7,"queue":"orders","attempt":1,"headers":{"source":"shop"},"published_at":"1970-01-01T00:00:00.000Z","#;
+    const START: &str = concat!(
+        r#"{"id":"00000000000000000000000000","seq":7,"queue":"orders","#,
+        r#""headers":{"source":"shop"},"published_at":"1970-01-01T00:00:00.000Z","#
+    );
 
     #[test]
     fn a_payload_without_a_contract_is_base64_and_text_if_it_is_some() {
-        assert_eq!(text(line(None), b"hi"), format!(r#"{START}"payload_text":"hi","payload_base64":"aGk="}}"#));
-        assert_eq!(text(line(None), b""), format!(r#"{START}"payload_text":"","payload_base64":""}}"#));
-        assert_eq!(text(line(None), b"\xff"), format!(r#"{START}"payload_base64":"/w=="}}"#));
+        assert_eq!(text(b"hi", None), format!(r#"{START}"payload_text":"hi","payload_base64":"aGk="}}"#));
+        assert_eq!(text(b"", None), format!(r#"{START}"payload_text":"","payload_base64":""}}"#));
+        assert_eq!(text(b"\xff", None), format!(r#"{START}"payload_base64":"/w=="}}"#));
     }
 
     #[test]
     fn a_decoded_body_keeps_the_order_of_its_fields() {
         let contract = contract("syntax = \"proto3\"; message A { string z = 1; int32 a = 2; }", "A");
         let payload = contract.encode(r#"{"a": 5, "z": "x"}"#).expect("an A");
-        let body = contract.decode(&payload).expect("an A");
-        assert_eq!(text(line(Some(body)), &payload), format!(r#"{START}"body":{{"z":"x","a":5}}}}"#));
+        assert_eq!(text(&payload, Some(&contract)), format!(r#"{START}"body":{{"z":"x","a":5}}}}"#));
     }
 
     #[test]
-    fn a_body_that_json_cannot_hold_falls_back_to_bytes() {
-        let contract = contract(
-            "syntax = \"proto3\"; import \"google/protobuf/any.proto\"; \
-             message A { google.protobuf.Any any = 1; }",
-            "A",
-        );
-        let payload = b"\x0a\x05\x0a\x03x/Y";
-        assert!(text(line(contract.decode(payload).ok()), payload).contains("payload_base64"));
+    fn a_body_that_json_cannot_hold_falls_back_to_bytes_and_says_why() {
+        let contract =
+            contract("syntax = \"proto3\"; import \"google/protobuf/any.proto\"; message A { google.protobuf.Any any = 1; }", "A");
+        let text = text(b"\x0a\x05\x0a\x03x/Y", Some(&contract));
+        assert!(text.contains("payload_base64") && text.contains("body_error"), "{text}");
     }
 }

@@ -67,6 +67,13 @@ impl Output {
     }
 }
 
+/// An object of REST with one more field. REST has that fact in the page around the object, or does not need it.
+pub(crate) fn with_field(object: &impl Serialize, name: &str, value: impl Into<serde_json::Value>) -> serde_json::Value {
+    let mut object = serde_json::json!(object);
+    object[name] = value.into();
+    object
+}
+
 /// Prints one line of text, which is all that a command has to say.
 pub fn say(text: impl AsRef<str>) -> Result<(), Failure> {
     let mut output = Output::stdout();

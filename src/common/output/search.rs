@@ -32,6 +32,7 @@ impl SearchReport {
         }
         total.read += step.read;
         total.unevaluated += step.unevaluated;
+        total.left = step.left;
         self.bar.set_message(format!(": {} read, at most {} left", HumanCount(total.read), HumanCount(step.left)));
     }
 
@@ -42,9 +43,11 @@ impl SearchReport {
         if lines.is_empty() || self.total().read == 0 { print() } else { self.bar.suspend(print) }
     }
 
-    /// Gives the account now. Returns how many messages could not be evaluated.
-    pub fn end(self) -> u64 {
-        self.total().unevaluated
+    /// Reports now. Returns the sum of all steps, if the broker has read a message.
+    pub(crate) fn end(self) -> Option<qwerq_json::Searched> {
+        let mut sum = None;
+        qwerq_json::Searched::add(&mut sum, Some(self.total().clone()).filter(|total| total.read > 0));
+        sum
     }
 
     fn total(&self) -> MutexGuard<'_, Searched> {

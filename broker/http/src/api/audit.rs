@@ -1,7 +1,7 @@
 //! /api/v1/audit: who has changed what, and who was refused.
 
 use axum::Json;
-use qwerq_broker::timestamp::format_ms;
+use qwerq_json::AuditRecord;
 use qwerq_proto::{op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -38,90 +38,9 @@ pub(crate) struct AuditQuery {
 /// Records, the newest first.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct AuditPage {
-    records: Vec<Record>,
+    records: Vec<AuditRecord>,
     /// There may be more: ask again with `before` set to this.
     next: Option<u64>,
-}
-
-/// Something that was changed, or refused.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = AuditRecord)]
-pub(crate) struct Record {
-    /// Its place in the trail; null: refusals of this minute, which are still being summed up.
-    number: Option<u64>,
-    /// When it happened, or the first time of several.
-    #[schema(format = DateTime)]
-    at: String,
-    /// Whose token was presented: `admin`, or `anybody` where the broker has none; `broker`: it did so by itself.
-    #[schema(example = "admin")]
-    who: String,
-    /// Address of the other side.
-    #[schema(example = "10.0.0.7:51312")]
-    from: String,
-    /// The way in: `protocol`, `websocket`, `http`, `sqs` or `setup`.
-    #[schema(example = "protocol")]
-    by: String,
-    /// What the client calls itself.
-    client: String,
-    /// What was done, such as `queue.update`.
-    #[schema(example = "queue.update")]
-    action: String,
-    /// The queue that it was done to.
-    queue: Option<String>,
-    /// The group, message type, version or node that it is about.
-    subject: Option<String>,
-    /// What has changed.
-    changes: Vec<Changed>,
-    /// `done`, or the name of the error.
-    #[schema(example = "done")]
-    outcome: String,
-    /// Why it was refused.
-    reason: Option<String>,
-    /// How often, if it was refused: the same within a minute is one record.
-    count: u64,
-    /// The last time of several.
-    #[schema(format = DateTime)]
-    until: Option<String>,
-}
-
-/// A value that has changed.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = AuditChange)]
-pub(crate) struct Changed {
-    #[schema(example = "max_deliveries")]
-    name: String,
-    /// Null: it was not there.
-    #[schema(example = "5")]
-    before: Option<String>,
-    /// Null: it is gone.
-    #[schema(example = "10")]
-    after: Option<String>,
-}
-
-fn told(text: String) -> Option<String> {
-    Some(text).filter(|text| !text.is_empty())
-}
-
-impl From<wire::AuditRecord> for Record {
-    fn from(record: wire::AuditRecord) -> Record {
-        let changed = |value: wire::AuditValue| Changed { name: value.name, before: told(value.before), after: told(value.after) };
-        Record {
-            number: record.number,
-            at: format_ms(record.at_ms),
-            who: record.who,
-            from: record.from,
-            by: record.by,
-            client: record.client,
-            action: record.action,
-            queue: told(record.queue),
-            subject: told(record.subject),
-            changes: record.values.into_iter().map(changed).collect(),
-            outcome: record.outcome,
-            reason: told(record.reason),
-            count: record.count.max(1),
-            until: (record.until_ms > 0).then(|| format_ms(record.until_ms)),
-        }
-    }
 }
 
 /// List who has changed what, and who was refused
@@ -140,5 +59,5 @@ pub(crate) async fn list(Session(mut session): Session, Query(query): Query<Audi
         before: query.before,
     };
     let listed = session.ask(op::Audit, &audit).await?;
-    Ok(Json(AuditPage { records: listed.records.into_iter().map(Record::from).collect(), next: listed.next }))
+    Ok(Json(AuditPage { records: listed.records.into_iter().map(AuditRecord::from).collect(), next: listed.next }))
 }

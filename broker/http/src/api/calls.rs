@@ -9,6 +9,7 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
+use qwerq_json::{CallAnswer, Payload, headers};
 use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use qwerq_web::server::Peer;
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,7 @@ use crate::HttpState;
 use crate::extract::{BodyKind, Path, RawBody, Session, parse};
 use crate::problem::Problem;
 
-use super::message::{MESSAGE_HEADER, Payload, Wanted, content_type, headers, message_header};
+use super::message::{MESSAGE_HEADER, Wanted, content_type, message_header};
 use super::new_headers::NewHeaders;
 use super::new_message::payload;
 use super::refusals::note;
@@ -53,17 +54,6 @@ pub(crate) struct CallRequest {
     /// How long to wait for the reply; 30 s unless said, 5 minutes at most.
     #[schema(minimum = 1, maximum = 300000, example = 5000)]
     timeout_ms: Option<u64>,
-}
-
-/// A reply.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct CallAnswer {
-    #[serde(flatten)]
-    payload: Payload,
-    headers: BTreeMap<String, String>,
-    /// The version of the contract that checked it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    schema_version: Option<u32>,
 }
 
 /// What the header of a raw reply says.

@@ -8,7 +8,7 @@ use axum::Json;
 use axum::extract::State;
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
-use qwerq_broker::timestamp;
+use qwerq_json::{Letter, LetterKind, Message, Purged, Redriven, Searched};
 use qwerq_proto::error_kind::Tally;
 use qwerq_proto::rate::Pace;
 use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, Opcode, name, op, queue_option, wire};
@@ -22,13 +22,12 @@ use utoipa_axum::routes;
 
 use crate::HttpState;
 use crate::extract::{JsonBody, Path, Query, Session, limit};
-use crate::problem::{Problem, ProblemBody};
+use crate::problem::Problem;
 
-use super::message::{Message, parse_id};
+use super::message::{decode_all, parse_id};
 use super::new_message;
 use super::peek::{STEPS_MAX, time};
-use super::queues::Purged;
-use super::searched::{self, Searched};
+use super::searched;
 
 /// How long one request redrives at a rate. It stays below the timeouts of this server and of usual proxies.
 const PACED_TIME_MAX: Duration = Duration::from_secs(25);
@@ -107,47 +106,6 @@ pub(crate) struct LetterPage {
     searched: Option<Searched>,
 }
 
-/// A dead letter: the message, and what its headers say of its end.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Letter {
-    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged` or `unmatched`.
-    reason: Option<String>,
-    /// In words; for a payload that breaks the contract with its field path, offset and version.
-    error: Option<String>,
-    source_queue: Option<String>,
-    source_seq: Option<u64>,
-    /// The group that gave it up.
-    group: Option<String>,
-    attempts: Option<u64>,
-    first_failed_at: Option<String>,
-    failed_at: Option<String>,
-    /// Where the handler failed, if its client has said so.
-    stack: Option<String>,
-    #[serde(flatten)]
-    message: Message,
-}
-
-impl Letter {
-    fn new(message: Message, headers: &[wire::Header]) -> Letter {
-        let told = |name: &str| {
-            headers.iter().find(|header| header.name == name).map(|header| header.value.clone()).filter(|value| !value.is_empty())
-        };
-        let number = |name| told(name).and_then(|value| value.parse().ok());
-        Letter {
-            reason: told("qwerq-reason"),
-            error: told("qwerq-error"),
-            source_queue: told("qwerq-source-queue"),
-            source_seq: number("qwerq-source-seq"),
-            group: told("qwerq-group"),
-            attempts: number("qwerq-attempts"),
-            first_failed_at: told("qwerq-first-failed-at"),
-            failed_at: told("qwerq-failed-at"),
-            stack: told("qwerq-stack"),
-            message,
-        }
-    }
-}
-
 /// List dead letters
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/dlq", tag = "dead letters",
@@ -190,16 +148,16 @@ pub(crate) async fn list(
         };
         (letters.from_seq, letters.max) = (next, u32::try_from(limit - page.messages.len()).expect("1,000 at most"));
     }
-    let messages = Message::all(&mut session, &state.contracts, &queue, &page.messages).await;
+    let messages = decode_all(&mut session, &state.contracts, &queue, &page.messages).await;
     let holder = holder(&session, &queue).await;
     let own = format!("{queue}{}", name::DLQ_SUFFIX);
     let messages = messages.into_iter().zip(&page.messages).map(|(message, delivered)| match delivered.seq.checked_sub(OWN_DLQ_BASE) {
-        Some(seq) => message.stored_at(&own, seq),
-        None => message.stored_at(&holder, delivered.seq),
+        Some(seq) => Message { queue: own.clone(), seq, ..message },
+        None => Message { queue: holder.clone(), ..message },
     });
     let full = page.messages.len() >= limit;
     let after_last = page.messages.last().filter(|_| full).map(|last| last.seq + 1);
-    let letters = messages.zip(&page.messages).map(|(message, delivered)| Letter::new(message, &delivered.headers)).collect();
+    let letters = messages.map(Letter::from).collect();
     Ok(Json(LetterPage { letters, next: page.next_seq.or(after_last), searched }))
 }
 
@@ -238,25 +196,6 @@ pub(crate) struct LetterKinds {
     searched: Option<Searched>,
 }
 
-/// Dead letters with the same reason, whose errors differ only in numbers and ids. `reason` and `error` select them in the other routes.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct LetterKind {
-    #[schema(example = "max-deliveries")]
-    reason: String,
-    /// Their error, with `<*>` for each value that differs among them.
-    #[schema(example = "order <*>: partner answered 502")]
-    error: String,
-    /// The whole error of the newest one.
-    example: String,
-    count: u64,
-    /// When the first one became a dead letter.
-    #[schema(format = DateTime)]
-    first_at: String,
-    /// When the last one did.
-    #[schema(format = DateTime)]
-    last_at: String,
-}
-
 /// Count dead letters by error
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/dlq/by-error", tag = "dead letters",
@@ -281,15 +220,7 @@ pub(crate) async fn by_error(
         }
     }
     let (kinds, others) = tally.finish();
-    let kind = |wire::DeadLetterKind { reason, error, example, count, first_ms, last_ms }| LetterKind {
-        reason,
-        error,
-        example,
-        count,
-        first_at: timestamp::format_ms(first_ms),
-        last_at: timestamp::format_ms(last_ms),
-    };
-    Ok(Json(LetterKinds { kinds: kinds.into_iter().map(kind).collect(), others, searched }))
+    Ok(Json(LetterKinds { kinds: kinds.into_iter().map(LetterKind::from).collect(), others, searched }))
 }
 
 /// Which dead letters go where.
@@ -357,25 +288,6 @@ impl RedriveRequest {
     }
 }
 
-/// What became of dead letters.
-#[derive(Debug, Default, Serialize, ToSchema)]
-pub(crate) struct Redriven {
-    redriven: u64,
-    /// Letters that stay.
-    refused: u64,
-    /// Why the first of them does.
-    refusal: Option<ProblemBody>,
-    /// A redrive with a rate has not ended. Send the request again with `after` set to this, and with `max` less those that are done.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next: Option<String>,
-    /// With `next`: how long to wait before that request, to keep the rate.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    wait_ms: Option<u64>,
-    /// Only with `where`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    searched: Option<Searched>,
-}
-
 /// Redrive dead letters
 ///
 /// Back to the group that gave them up, with attempts from one; an empty object means all of them. One that cannot be handled as it is may
@@ -419,7 +331,7 @@ pub(crate) async fn redrive(
             Searched::add(&mut all.searched, done.searched);
             all.redriven += done.redriven;
             all.refused += done.refused;
-            all.refusal = all.refusal.or_else(|| done.refusal.map(|error| Problem::from(error).into_body()));
+            all.refusal = all.refusal.or_else(|| done.refusal.map(|error| Problem::from(error).nested()));
             left.took(done.redriven + done.refused);
             match done.next_seq {
                 Some(next) => letters.from_seq = next,

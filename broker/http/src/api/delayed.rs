@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::State;
-use qwerq_broker::timestamp;
+use qwerq_json::{Cancelled, DelayedMessage, non_empty};
 use qwerq_proto::{op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -13,7 +13,7 @@ use crate::HttpState;
 use crate::extract::{JsonBody, Path, Query, Session, limit};
 use crate::problem::Problem;
 
-use super::message::{Payload, headers, id_text, parse_id};
+use super::message::parse_id;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(list_delayed)).routes(routes!(cancel_delayed))
@@ -41,34 +41,6 @@ pub(crate) struct DelayedPage {
     next: Option<String>,
 }
 
-/// A message that is not due yet. It has no position.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct DelayedMessage {
-    #[schema(example = "01KBCS6XTW0000000000000001")]
-    id: String,
-    queue: String,
-    headers: std::collections::BTreeMap<String, String>,
-    #[schema(format = DateTime)]
-    published_at: String,
-    #[schema(format = DateTime)]
-    due_at: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    delay_key: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ordering_key: Option<String>,
-    /// Absent: the unnamed lane.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lane: Option<String>,
-    /// Absent: 4.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    priority: Option<u32>,
-    /// The version of the contract that it keeps.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    schema_version: Option<u32>,
-    #[serde(flatten)]
-    payload: Payload,
-}
-
 /// List delayed messages
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/delayed", tag = "messages",
@@ -84,7 +56,6 @@ pub(crate) async fn list_delayed(
     let max = u32::try_from(limit(query.limit, 20, 1_000)?).expect("1,000 at most");
     let (after, delay_key) = (query.after.unwrap_or_default(), query.delay_key.unwrap_or_default());
     let page = session.ask(op::PeekDelayed, &wire::PeekDelayed { queue: queue.clone(), after, max, delay_key }).await?;
-    let given = |text: String| Some(text).filter(|text| !text.is_empty());
     let (mut messages, mut known) = (Vec::with_capacity(page.messages.len()), (0, None));
     for stored in page.messages {
         let message = stored.message.unwrap_or_default();
@@ -92,21 +63,10 @@ pub(crate) async fn list_delayed(
         if known.0 != version {
             known = (version, if version == 0 { None } else { state.contracts.version(&mut session, &queue, version).await });
         }
-        messages.push(DelayedMessage {
-            id: id_text(&message.id),
-            queue: queue.clone(),
-            headers: headers(&message.headers),
-            published_at: timestamp::format_ms(message.published_at_ms),
-            due_at: timestamp::format_ms(stored.due_at_ms.unwrap_or_default()),
-            payload: Payload::new(&message.payload, known.1.as_ref().map(|typed| &typed.types.message)),
-            delay_key: given(message.delay_key),
-            ordering_key: given(message.ordering_key),
-            lane: given(message.lane),
-            priority: message.priority,
-            schema_version: Some(version).filter(|version| *version > 0),
-        });
+        let descriptor = known.1.as_ref().map(|typed| &typed.types.message);
+        messages.push(DelayedMessage::new(&queue, &message, stored.due_at_ms.unwrap_or_default(), descriptor));
     }
-    Ok(Json(DelayedPage { messages, next: given(page.next) }))
+    Ok(Json(DelayedPage { messages, next: non_empty(page.next) }))
 }
 
 /// The message to cancel. Give one of both.
@@ -117,13 +77,6 @@ pub(crate) struct Cancel {
     delay_key: Option<String>,
     /// The broker searches for it, so a delay key is faster.
     id: Option<String>,
-}
-
-/// What a cancel did.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Cancelled {
-    /// The message is removed, and nobody gets it. Otherwise the queue has no such message, or it is due already.
-    removed: bool,
 }
 
 /// Cancel a delayed message

@@ -1,8 +1,7 @@
 //! /api/v1/queues/{queue}/explain: why messages are not delivered.
 
-use std::collections::BTreeMap;
-
 use axum::Json;
+use qwerq_json::Explanation;
 use qwerq_proto::{op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -14,7 +13,6 @@ use crate::extract::{Path, Query, Session};
 use crate::problem::Problem;
 
 use super::message::parse_id;
-use super::status::Remedy;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(explain))
@@ -41,21 +39,6 @@ pub(crate) struct Explanations {
     explanations: Vec<Explanation>,
 }
 
-/// Why something does not move.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Explanation {
-    group: Option<String>,
-    /// `leased`, `backing-off`, `key-blocked`, `no-consumer`, ...
-    #[schema(example = "no-consumer")]
-    cause: String,
-    /// The cause in a sentence.
-    text: String,
-    /// Facts for programs.
-    details: BTreeMap<String, String>,
-    /// What to do about it. None if nothing needs to be done.
-    next: Option<Remedy>,
-}
-
 /// Why something does not move
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/explain", tag = "queues",
@@ -75,12 +58,5 @@ pub(crate) async fn explain(
         ordering_key: query.key.unwrap_or_default(),
     };
     let explained = session.ask(op::Explain, &request).await?;
-    let explanation = |found: wire::Explanation| Explanation {
-        group: Some(found.group).filter(|group| !group.is_empty()),
-        cause: found.cause,
-        text: found.text,
-        details: found.details.into_iter().collect(),
-        next: found.next.map(Remedy::from),
-    };
-    Ok(Json(Explanations { explanations: explained.explanations.into_iter().map(explanation).collect() }))
+    Ok(Json(Explanations { explanations: explained.explanations.into_iter().map(Explanation::from).collect() }))
 }

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use qwerq_broker::timestamp;
+use qwerq_json::{Message, MessageState, non_empty};
 use qwerq_proto::{ErrorCode, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -14,7 +14,7 @@ use crate::HttpState;
 use crate::extract::{NoBody, Nothing, Path, Query, RawBody, Session, limit, parse};
 use crate::problem::Problem;
 
-use super::message::{Message, id_text};
+use super::message::decode_all;
 use super::pauses::one_group;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
@@ -63,82 +63,6 @@ pub(crate) struct MessageStates {
     next: Option<String>,
 }
 
-/// Where a message stands in a group.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct MessageState {
-    group: String,
-    seq: u64,
-    #[schema(example = "01KBCS6XTW0000000000000001")]
-    id: String,
-    ordering_key: Option<String>,
-    /// `in-flight`, `retrying`, `snoozed`, `waiting` or `settled`.
-    #[schema(example = "retrying")]
-    state: String,
-    /// The attempt that runs, or else the next one; 0 if the message is settled.
-    attempt: u32,
-    /// The client that holds it.
-    consumer: Option<String>,
-    /// The address and port of that client.
-    consumer_address: Option<String>,
-    /// It waits in that client and has not begun, as far as the broker knows.
-    waits_in_client: bool,
-    /// When that client got it.
-    #[schema(format = DateTime)]
-    held_since: Option<String>,
-    /// When its next attempt is due.
-    #[schema(format = DateTime)]
-    next_try: Option<String>,
-    /// The reason of its last failed attempt.
-    last_error: Option<String>,
-    /// Its last failed attempts since the broker started, the oldest first. A list has only the last one.
-    failures: Vec<FailedAttempt>,
-}
-
-/// An attempt that has failed.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct FailedAttempt {
-    attempt: u32,
-    #[schema(format = DateTime)]
-    at: String,
-    consumer: Option<String>,
-    /// `nack`, `timeout`, `disconnect` or `operator`.
-    #[schema(example = "nack")]
-    how: String,
-    /// The consumer's reason. A long one has lost its middle.
-    error: Option<String>,
-}
-
-fn given(text: String) -> Option<String> {
-    Some(text).filter(|text| !text.is_empty())
-}
-
-impl From<wire::MessageState> for MessageState {
-    fn from(state: wire::MessageState) -> MessageState {
-        let failure = |failed: wire::FailedAttempt| FailedAttempt {
-            attempt: failed.attempt,
-            at: timestamp::format_ms(failed.at_ms),
-            consumer: given(failed.consumer),
-            how: failed.how,
-            error: given(failed.error),
-        };
-        MessageState {
-            group: state.group,
-            seq: state.seq,
-            id: id_text(&state.id),
-            ordering_key: given(state.ordering_key),
-            state: state.state,
-            attempt: state.attempt,
-            consumer: given(state.consumer),
-            consumer_address: given(state.consumer_address),
-            waits_in_client: state.waits_in_client,
-            held_since: state.held_since_ms.map(timestamp::format_ms),
-            next_try: state.next_try_ms.map(timestamp::format_ms),
-            last_error: state.failures.last().and_then(|last| given(last.error.clone())),
-            failures: state.failures.into_iter().map(failure).collect(),
-        }
-    }
-}
-
 /// List the messages that are in flight or retrying
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/groups/{group}/messages", tag = "groups",
@@ -154,7 +78,7 @@ pub(crate) async fn list_messages(
     let (state, after) = (query.state.unwrap_or_default(), query.after.unwrap_or_default());
     let list = wire::MessageList { queue, group: one_group(group)?, state, after, max };
     let page = session.ask(op::MessageList, &list).await?;
-    Ok(Json(MessageStates { messages: page.states.into_iter().map(MessageState::from).collect(), next: given(page.next) }))
+    Ok(Json(MessageStates { messages: page.states.into_iter().map(MessageState::from).collect(), next: non_empty(page.next) }))
 }
 
 /// A message with its payload, and where it stands in a group.
@@ -177,7 +101,7 @@ pub(crate) async fn show_message(
 ) -> Result<Json<MessageInGroup>, Problem> {
     let name = path.into_wire()?;
     let mut info = session.ask(op::MessageGet, &name).await?;
-    let message = Message::all(&mut session, &state.contracts, &name.queue, info.message.as_slice()).await.pop();
+    let message = decode_all(&mut session, &state.contracts, &name.queue, info.message.as_slice()).await.pop();
     let found = message.zip(info.states.pop()).map(|(message, state)| Json(MessageInGroup { state: state.into(), message }));
     found.ok_or_else(|| Problem::new(ErrorCode::Internal, "the broker has answered without the message"))
 }

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
-use qwerq_proto::controls::{InForce, filtered_group};
+use qwerq_json::{Group, GroupEffect};
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, Opcode, change_effect, op, wire};
 use serde::{Deserialize, Serialize};
@@ -19,101 +19,12 @@ use crate::extract::{JsonBody, Path, Query, Session};
 use crate::problem::Problem;
 
 use super::own_options::GroupOptions;
-use super::pauses::{Pause, control, one_group};
-use super::queue_options::QueueOptions;
+use super::pauses::{control, one_group};
 use super::{searched, start_at};
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     let groups = OpenApiRouter::new().routes(routes!(list)).routes(routes!(info, create, update, delete));
     groups.routes(routes!(seek)).routes(routes!(preview)).routes(routes!(commit))
-}
-
-/// A consumer group, as it is now.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Group {
-    #[schema(example = "billing")]
-    name: String,
-    /// The first position that the group has not settled.
-    ack_floor: u64,
-    /// Messages that it has not settled.
-    lag: u64,
-    in_flight: u64,
-    backing_off: u64,
-    consumers: u32,
-    /// Ordering keys whose next message waits for the one before it.
-    blocked_keys: u64,
-    /// The options that a group can have, as they are in force.
-    options: QueueOptions,
-    /// The names of those whose value is the group's own.
-    own_options: Vec<&'static str>,
-    /// It gets no messages, because it or its queue is paused.
-    paused: bool,
-    pauses: Vec<Pause>,
-    /// Its filter: it gets only messages whose payload matches this CEL expression.
-    #[serde(rename = "where")]
-    filter: Option<String>,
-    /// Messages that did not match its filter, and were settled.
-    filtered: u64,
-    /// Messages that its filter could not evaluate since the broker's start. The group gets them.
-    unevaluated: u64,
-    /// Why its filter does not compile. The group then gets all messages.
-    where_error: Option<String>,
-    /// Only after a change of its filter: what its author may not expect.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(required = false)]
-    notes: Vec<String>,
-    /// Only after a seek: what it has done to messages.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    effect: Option<GroupEffect>,
-}
-
-/// What a seek or the deletion of a group does to messages.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct GroupEffect {
-    /// Messages that the group has not settled and no longer gets.
-    dropped: u64,
-    /// Messages that leave the queue, because no group waits for them any more.
-    removed: u64,
-    /// Messages that the group has settled or skipped, and now gets.
-    repeated: u64,
-}
-
-impl From<wire::Done> for GroupEffect {
-    fn from(done: wire::Done) -> GroupEffect {
-        GroupEffect { dropped: done.dropped(), removed: done.removed(), repeated: done.repeated() }
-    }
-}
-
-impl Group {
-    /// The groups of a queue, by name.
-    pub(super) fn all(queue: &wire::QueueInfo, controls: &wire::Controls) -> Vec<Group> {
-        let group = |group: &wire::GroupInfo| {
-            let wire::GroupInfo { name, ack_floor, lag, in_flight, backing_off, consumers, blocked_keys } = group.clone();
-            let InForce { options, own: own_options, pauses } = InForce::of(queue, controls, &name);
-            let (options, paused, pauses) = (options.into(), !pauses.is_empty(), pauses.into_iter().map(Pause::from).collect());
-            let set = filtered_group(controls, &name).cloned().unwrap_or_default();
-            Group {
-                name,
-                ack_floor,
-                lag,
-                in_flight,
-                backing_off,
-                consumers,
-                blocked_keys,
-                options,
-                own_options,
-                paused,
-                pauses,
-                filter: Some(set.filter).filter(|filter| !filter.is_empty()),
-                filtered: set.filtered,
-                unevaluated: set.unevaluated,
-                where_error: Some(set.filter_error).filter(|error| !error.is_empty()),
-                notes: Vec::new(),
-                effect: None,
-            }
-        };
-        queue.groups.iter().map(group).collect()
-    }
 }
 
 /// The groups of a queue.

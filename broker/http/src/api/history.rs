@@ -2,10 +2,10 @@
 
 use axum::Json;
 use qwerq_broker::front_end::LocalSession;
-use qwerq_broker::timestamp;
+use qwerq_json::History;
 use qwerq_proto::{ErrorCode, op, wire};
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
+use serde::Deserialize;
+use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -25,48 +25,6 @@ pub(crate) struct HistoryQuery {
     /// At most a week; the default is an hour. Up to an hour a step has 10 seconds, and otherwise 10 minutes.
     #[param(maximum = 604800000)]
     span_ms: Option<u64>,
-}
-
-/// What this node has recorded while it led.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct History {
-    /// The length of a step.
-    step_ms: u64,
-    /// The oldest first. A step in which the node did not lead, or kept no history of the queue, is missing.
-    steps: Vec<HistoryStep>,
-    /// The oldest first.
-    marks: Vec<HistoryMark>,
-}
-
-/// The figures of one step.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct HistoryStep {
-    /// When it ended.
-    #[schema(format = DateTime)]
-    at: String,
-    /// The most messages that were due and not settled.
-    backlog: u64,
-    /// The longest wait of a message for a consumer.
-    oldest_wait_ms: u64,
-    /// Messages that were published in it.
-    published: u64,
-    /// Messages that were acknowledged in it.
-    acked: u64,
-    /// Attempts that failed in it.
-    failed: u64,
-}
-
-/// An event that may explain a curve.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct HistoryMark {
-    #[schema(format = DateTime)]
-    at: String,
-    /// `contract`, `consumer-lost` or `start`.
-    #[schema(example = "contract")]
-    kind: String,
-    /// Null: it is about the broker.
-    queue: Option<String>,
-    text: String,
 }
 
 /// The history of the broker
@@ -100,20 +58,5 @@ pub(crate) async fn queue_history(
 
 async fn ask(session: &mut LocalSession, queue: String, query: &HistoryQuery) -> Result<Json<History>, Problem> {
     let found = session.ask(op::History, &wire::History { queue, span_ms: query.span_ms.unwrap_or(0) }).await?;
-    let step = |wire::HistoryStep { at_ms, backlog, oldest_wait_ms, published, acked, failed }| HistoryStep {
-        at: timestamp::format_ms(at_ms),
-        backlog,
-        oldest_wait_ms,
-        published,
-        acked,
-        failed,
-    };
-    let mark = |wire::HistoryMark { at_ms, kind, queue, text }| HistoryMark {
-        at: timestamp::format_ms(at_ms),
-        kind,
-        queue: Some(queue).filter(|queue| !queue.is_empty()),
-        text,
-    };
-    let (steps, marks) = (found.steps.into_iter().map(step).collect(), found.marks.into_iter().map(mark).collect());
-    Ok(Json(History { step_ms: found.step_ms, steps, marks }))
+    Ok(Json(found.into()))
 }

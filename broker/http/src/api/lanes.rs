@@ -3,6 +3,7 @@
 //! A lane's name stands in the body, because a path cannot hold every text: not the empty one, nor `..`.
 
 use axum::Json;
+use qwerq_json::{Lane, non_empty};
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{op, wire};
 use serde::{Deserialize, Serialize};
@@ -15,31 +16,10 @@ use crate::extract::{JsonBody, Path, Query, Session, limit};
 use crate::problem::Problem;
 
 use super::own_options::LaneOptions;
-use super::pauses::{Controlled, Pause, control, one_group};
-use super::queue_options::QueueOptions;
+use super::pauses::{Controlled, control, one_group};
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(list, update)).routes(routes!(pause)).routes(routes!(resume))
-}
-
-/// A lane with its numbers. Delayed messages are not counted.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Lane {
-    /// Empty: the unnamed lane.
-    #[schema(example = "acme")]
-    name: String,
-    /// Messages that a group has neither settled nor leased.
-    waiting: u64,
-    in_flight: u64,
-    /// How long the oldest of the waiting messages has waited.
-    oldest_age_ms: Option<u64>,
-    /// `max_in_flight` and `rate` as they are in force for this lane.
-    options: QueueOptions,
-    /// The names of those options that come from an exception.
-    own_options: Vec<String>,
-    /// The lane itself is paused.
-    paused: bool,
-    pauses: Vec<Pause>,
 }
 
 /// The largest lanes, and all with an exception or a pause.
@@ -79,17 +59,7 @@ pub(crate) async fn list(
     let limit = u32::try_from(limit(query.limit, 20, 1_000)?).expect("the limit is small");
     let request = wire::LaneList { queue, group: query.group.unwrap_or_default(), limit };
     let wire::Lanes { lanes, total, group, notes } = session.ask(op::LaneList, &request).await?;
-    let lanes = lanes.into_iter().map(|lane| Lane {
-        name: lane.name,
-        waiting: lane.waiting,
-        in_flight: lane.in_flight,
-        oldest_age_ms: lane.oldest_age_ms,
-        options: lane.options.unwrap_or_default().into(),
-        own_options: lane.own_options,
-        paused: !lane.pauses.is_empty(),
-        pauses: lane.pauses.into_iter().map(Pause::from).collect(),
-    });
-    Ok(Json(Lanes { lanes: lanes.collect(), total, group: Some(group).filter(|group| !group.is_empty()), notes }))
+    Ok(Json(Lanes { lanes: lanes.into_iter().map(Lane::from).collect(), total, group: non_empty(group), notes }))
 }
 
 /// The limits of one lane.

@@ -8,6 +8,7 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
+use qwerq_json::{Message, ProblemBody};
 use qwerq_proto::op::Operation;
 use qwerq_proto::{ErrorCode, excerpt, op, wire};
 use qwerq_web::server::Peer;
@@ -19,9 +20,9 @@ use utoipa_axum::routes;
 
 use crate::HttpState;
 use crate::extract::{JsonBody, Path, Session};
-use crate::problem::{Problem, ProblemBody};
+use crate::problem::Problem;
 
-use super::message::{self, Message, Wanted};
+use super::message::{self, Wanted, decode_all};
 use super::start_at;
 
 /// Longest wait of a fetch.
@@ -107,7 +108,7 @@ pub(crate) async fn fetch(
     };
     let fetched: wire::Fetched = Peer::while_there(peer.as_deref(), session.ask(op::Fetch, &fetch)).await??;
     let messages = match wanted {
-        Wanted::Json => Message::all(&mut session, &state.contracts, &queue, &fetched.messages).await,
+        Wanted::Json => decode_all(&mut session, &state.contracts, &queue, &fetched.messages).await,
         Wanted::Raw => Vec::new(),
     };
     message::answer(wanted, &queue, &fetched.messages, FetchAnswer { messages })

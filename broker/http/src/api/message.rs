@@ -1,169 +1,40 @@
-//! A message in JSON: `body` where its contract decodes it, `payload_base64` otherwise.
+//! Messages in a response: as JSON, or as one raw payload with the other fields in a header.
 
 use std::collections::BTreeMap;
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
-use qwerq_broker::timestamp;
 use qwerq_core::MessageId;
+use qwerq_json::Message;
 use qwerq_proto::{ErrorCode, wire};
+use qwerq_web::contracts::{TypeCache, Typed};
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::problem::Problem;
-use qwerq_contracts::json::{self, Json};
-use qwerq_web::contracts::{TypeCache, Typed};
-
-use super::schema_version::hex;
 
 /// The header that carries the other fields of a message when the body is its raw payload.
 pub(crate) const MESSAGE_HEADER: &str = "qwerq-message";
 
-/// A stored message, or a delivery of one.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Message {
-    /// A ULID, unless its publisher chose another.
-    #[schema(example = "01KBCS6XTW0000000000000001")]
-    id: String,
-    /// Its position in the queue, or offset in the stream.
-    seq: u64,
-    queue: String,
-    headers: BTreeMap<String, String>,
-    #[schema(format = DateTime)]
-    published_at: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ordering_key: Option<String>,
-    /// Absent: the unnamed lane.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lane: Option<String>,
-    /// 0 to 9; a higher priority goes first. Absent: 4.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    priority: Option<u32>,
-    /// The name that it has, or had, as a delayed message.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    delay_key: Option<String>,
-    /// The version of the contract that it keeps.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    schema_version: Option<u32>,
-    /// Of a delivery: 1 for the first.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    attempt: Option<u32>,
-    /// Of a delivery from a stream: messages before this one that retention took away unseen.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    skipped: Option<u64>,
-    /// Of a delivery: what settles it, in hexadecimal.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lease_id: Option<String>,
-    /// Of a delivery: how long the lease lasts.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lease_ms: Option<u64>,
-    /// The payload in protobuf's JSON, where the contract decodes it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Value>)]
-    body: Option<Json>,
-    /// Why a contract does not decode it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    body_error: Option<String>,
-    /// The payload, where there is no body and it is text.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    payload_text: Option<String>,
-    /// The payload, where there is no body.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    payload_base64: Option<String>,
-}
-
-impl Message {
-    /// A message without its payload.
-    fn head(queue: &str, delivered: &wire::Delivered) -> Message {
-        let leased = !delivered.lease_id.is_empty();
-        Message {
-            id: id_text(&delivered.id),
-            seq: delivered.seq,
-            queue: queue.to_owned(),
-            headers: headers(&delivered.headers),
-            published_at: timestamp::format_ms(delivered.published_at_ms),
-            ordering_key: Some(delivered.ordering_key.clone()).filter(|key| !key.is_empty()),
-            lane: Some(delivered.lane.clone()).filter(|lane| !lane.is_empty()),
-            priority: delivered.priority,
-            delay_key: Some(delivered.delay_key.clone()).filter(|key| !key.is_empty()),
-            schema_version: Some(delivered.schema_version).filter(|version| *version > 0),
-            attempt: leased.then_some(delivered.attempt),
-            skipped: Some(delivered.skipped).filter(|skipped| *skipped > 0),
-            lease_id: leased.then(|| hex(&delivered.lease_id)),
-            lease_ms: leased.then_some(delivered.lease_ms),
-            body: None,
-            body_error: None,
-            payload_text: None,
-            payload_base64: None,
+/// Converts messages, each by the contract version that accepted it.
+pub(crate) async fn decode_all(
+    session: &mut LocalSession,
+    contracts: &TypeCache,
+    queue: &str,
+    delivered: &[wire::Delivered],
+) -> Vec<Message> {
+    let mut known: BTreeMap<u32, Option<Typed>> = BTreeMap::new();
+    let mut messages = Vec::with_capacity(delivered.len());
+    for delivered in delivered {
+        let version = delivered.schema_version;
+        if version != 0 && !known.contains_key(&version) {
+            known.insert(version, contracts.version(session, queue, version).await);
         }
+        let typed = known.get(&version).and_then(Option::as_ref);
+        messages.push(Message::new(queue, delivered, typed.map(|typed| &typed.types.message)));
     }
-
-    /// A message with its payload, decoded by the contract if there is one.
-    pub(crate) fn new(queue: &str, delivered: &wire::Delivered, typed: Option<&Typed>) -> Message {
-        let mut message = Message::head(queue, delivered);
-        let payload = Payload::new(&delivered.payload, typed.map(|typed| &typed.types.message));
-        (message.body, message.body_error) = (payload.body, payload.body_error);
-        (message.payload_text, message.payload_base64) = (payload.payload_text, payload.payload_base64);
-        message
-    }
-
-    /// Converts messages, each by the contract version that it was accepted under.
-    pub(crate) async fn all(session: &mut LocalSession, contracts: &TypeCache, queue: &str, delivered: &[wire::Delivered]) -> Vec<Message> {
-        let mut known: BTreeMap<u32, Option<Typed>> = BTreeMap::new();
-        let mut messages = Vec::with_capacity(delivered.len());
-        for delivered in delivered {
-            let version = delivered.schema_version;
-            if version != 0 && !known.contains_key(&version) {
-                known.insert(version, contracts.version(session, queue, version).await);
-            }
-            let typed = known.get(&version).and_then(Option::as_ref);
-            messages.push(Message::new(queue, delivered, typed));
-        }
-        messages
-    }
-
-    /// The same message in another queue than the one whose contract it has.
-    pub(crate) fn stored_at(self, queue: &str, seq: u64) -> Message {
-        Message { queue: queue.to_owned(), seq, ..self }
-    }
-}
-
-/// A payload in JSON.
-#[derive(Debug, Default, Serialize, ToSchema)]
-pub(crate) struct Payload {
-    /// In protobuf's JSON, where the contract decodes it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Value>)]
-    pub(crate) body: Option<Json>,
-    /// Why the contract does not.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) body_error: Option<String>,
-    /// As text, where there is no body and it is text.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) payload_text: Option<String>,
-    /// As it is, where there is no body.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) payload_base64: Option<String>,
-}
-
-impl Payload {
-    pub(crate) fn new(payload: &Bytes, descriptor: Option<&prost_reflect::MessageDescriptor>) -> Payload {
-        let raw = |body_error: Option<String>| Payload {
-            body_error,
-            payload_text: std::str::from_utf8(payload).ok().map(str::to_owned),
-            payload_base64: Some(BASE64.encode(payload)),
-            ..Payload::default()
-        };
-        match descriptor.map(|descriptor| json::encode(descriptor, payload)) {
-            Some(Ok(body)) => Payload { body: Some(body), ..Payload::default() },
-            Some(Err(error)) => raw(Some(error.to_string())),
-            None => raw(None),
-        }
-    }
+    messages
 }
 
 /// The form of the response that a client asks for.
@@ -220,16 +91,6 @@ pub(crate) fn message_header(value: &impl Serialize) -> Result<HeaderValue, Prob
         }
     }
     HeaderValue::from_str(&escaped).map_err(|_| Problem::new(ErrorCode::Internal, "the message's facts do not fit a header; ask for JSON"))
-}
-
-/// Headers as an object.
-pub(crate) fn headers(headers: &[wire::Header]) -> BTreeMap<String, String> {
-    headers.iter().map(|header| (header.name.clone(), header.value.clone())).collect()
-}
-
-/// Formats an id.
-pub(crate) fn id_text(bytes: &Bytes) -> String {
-    <[u8; 16]>::try_from(&bytes[..]).map_or_else(|_| hex(bytes), |bytes| MessageId(bytes).to_string())
 }
 
 /// Parses an id.

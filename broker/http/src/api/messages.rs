@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
+use qwerq_json::{Message, ProblemBody, Published, Searched, durability_word, id_text};
 use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -15,41 +16,19 @@ use utoipa_axum::routes;
 
 use crate::HttpState;
 use crate::extract::{BodyKind, OneOrMany, Path, Query, RawBody, Session, parse_element, parse_one_or_many};
-use crate::problem::{Problem, ProblemBody};
+use crate::problem::{Problem, status_of};
 
-use super::message::{self, Message, Wanted, id_text};
+use super::message::{self, Wanted, decode_all};
 use super::new_message::{Converted, NewMessage};
 use super::peek::{Found, PeekFilter, peek};
 use super::refusals::note;
-use super::searched::{self, Searched};
+use super::searched;
 
 /// If more messages of an array cannot be read, the request is refused as a whole, because each problem takes much more room than its cause.
 const UNREADABLE_MAX: usize = 10_000;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(look, publish))
-}
-
-/// What became of a published message.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Published {
-    #[schema(example = "01KBCS6XTW0000000000000001")]
-    id: String,
-    /// Its position; none while it is delayed.
-    seq: Option<u64>,
-    /// The idempotency key was seen before: id and position are the first message's.
-    duplicate: bool,
-    /// Of a message with a `delay_key`: it has replaced a delayed message. Absent: it has not.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    replaced: Option<bool>,
-    /// When it is safe: `fsync`, `interval` or `none`.
-    #[schema(example = "fsync")]
-    durability: &'static str,
-    /// The version of the contract that checked it.
-    version: Option<u32>,
-    /// It breaks the contract and went to the dead letters: what is wrong with it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    dead_lettered: Option<ProblemBody>,
 }
 
 /// One message, or an array of them.
@@ -86,7 +65,7 @@ impl IntoResponse for PublishedMany {
     fn into_response(self) -> Response {
         let mut statuses = self.results.iter().filter_map(|result| match result {
             PublishResult::Published(_) => None,
-            PublishResult::Refused { error } => Some(error.status()),
+            PublishResult::Refused { error } => Some(status_of(error)),
         });
         let status = match (self.published, statuses.next()) {
             (0, Some(first)) if statuses.all(|status| status == first) => first,
@@ -271,7 +250,7 @@ async fn publish_many(
 fn published(result: wire::PublishResult, durability: &'static str) -> Result<Published, Problem> {
     let dead_lettered = match (result.error, result.dead_lettered) {
         (Some(error), false) => return Err(error.into()),
-        (violation, _) => violation.map(|violation| Problem::from(violation).into_body()),
+        (violation, _) => violation.map(|violation| Problem::from(violation).nested()),
     };
     Ok(Published {
         id: id_text(&result.id),
@@ -282,17 +261,6 @@ fn published(result: wire::PublishResult, durability: &'static str) -> Result<Pu
         version: Some(result.schema_version).filter(|version| *version > 0),
         dead_lettered,
     })
-}
-
-/// The name of a durability.
-pub(crate) fn durability_word(durability: wire::Durability) -> &'static str {
-    match durability {
-        wire::Durability::Unspecified => "unspecified",
-        wire::Durability::Fsync => "fsync",
-        wire::Durability::Interval => "interval",
-        wire::Durability::None => "none",
-        wire::Durability::Quorum => "quorum",
-    }
 }
 
 /// Stored messages, oldest first.
@@ -308,7 +276,7 @@ pub(crate) struct MessagePage {
 
 impl MessagePage {
     pub(crate) async fn of(session: &mut LocalSession, state: &HttpState, queue: &str, found: &Found) -> MessagePage {
-        let messages = Message::all(session, &state.contracts, queue, &found.messages).await;
+        let messages = decode_all(session, &state.contracts, queue, &found.messages).await;
         MessagePage { messages, next: found.next, searched: found.searched.clone() }
     }
 }

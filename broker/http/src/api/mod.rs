@@ -1,18 +1,17 @@
 //! REST under /api/v1, with one file for each resource. Handlers convert between JSON and the protocol's messages, and know no rule of the
 //! broker. They ask through a session, and each refusal becomes a problem.
 //!
-//! The JSON is that of the command line's `--json`: names as on the wire, times in RFC 3339, durations in milliseconds.
+//! The objects that the command line prints too are in `qwerq-json`. Requests, and the pages around those objects, are here.
 
 mod audit;
 mod backup;
 mod calls;
 mod candidate;
 pub(super) mod clients;
-pub(super) mod cluster;
+mod cluster;
 mod dead_letters;
 mod delayed;
 mod explain;
-mod finding;
 mod group_messages;
 mod groups;
 mod history;
@@ -25,12 +24,10 @@ mod new_message;
 mod own_options;
 mod pauses;
 mod peek;
-mod queue_options;
 mod queues;
 mod refusals;
 mod schedule;
 mod schedules;
-mod schema_version;
 mod schemas;
 mod searched;
 mod start_at;

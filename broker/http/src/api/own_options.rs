@@ -1,12 +1,13 @@
 //! Changes of the options of a group or a lane in JSON. Each field takes what the same field of a queue's options takes, or `inherit`.
 //!
-//! The table of [`qwerq_proto::queue_option`] says which options these are. `queue_options.rs` reads their values.
+//! The table of [`qwerq_proto::queue_option`] says which options these are.
 
 use std::borrow::Cow;
 use std::fmt;
 
 use qwerq_broker::queue_options::options_on_wire;
 use qwerq_core::options::SchemaMode;
+use qwerq_json::option_schema;
 use qwerq_proto::controls::{INHERIT, NO_FILTER};
 use qwerq_proto::queue_option::{Field, Scope, given};
 use qwerq_proto::{excerpt, wire};
@@ -15,8 +16,6 @@ use serde::{Deserialize, Deserializer};
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{AdditionalProperties, ObjectBuilder, OneOfBuilder, Schema, SchemaType, Type};
 use utoipa::{PartialSchema, ToSchema};
-
-use super::queue_options::property;
 
 /// The field with the filter of a group.
 const WHERE: &str = "where";
@@ -101,7 +100,7 @@ impl<const OF_LANE: bool> PartialSchema for OwnOptions<OF_LANE> {
             .additional_properties(Some(AdditionalProperties::FreeForm(false)));
         let options = defaults.into_iter().filter(|(option, _)| option.scope >= Self::SCOPE);
         let object = options.fold(object, |object, (option, default)| {
-            let value = property(Self::SCOPE.describing(option), default);
+            let value = option_schema(Self::SCOPE.describing(option), default);
             let inherit = ObjectBuilder::new().schema_type(Type::String).enum_values(Some([INHERIT]));
             match option.field {
                 Field::Text(_) => object.property(option.name, value),

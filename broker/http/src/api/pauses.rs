@@ -2,7 +2,7 @@
 
 use axum::Json;
 use qwerq_broker::front_end::LocalSession;
-use qwerq_broker::timestamp;
+use qwerq_json::Pause;
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{op, wire};
 use serde::{Deserialize, Serialize};
@@ -17,22 +17,6 @@ use crate::problem::Problem;
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     let of_queues = OpenApiRouter::new().routes(routes!(pause_queue)).routes(routes!(resume_queue));
     of_queues.routes(routes!(pause_group)).routes(routes!(resume_group))
-}
-
-/// A pause that has not ended.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Pause {
-    /// The group that it was set for; null: it holds for all groups.
-    group: Option<String>,
-    /// When it ends; null: when somebody resumes.
-    #[schema(format = DateTime)]
-    until: Option<String>,
-}
-
-impl From<wire::Pause> for Pause {
-    fn from(pause: wire::Pause) -> Pause {
-        Pause { group: Some(pause.group).filter(|group| !group.is_empty()), until: pause.until_ms.map(timestamp::format_ms) }
-    }
 }
 
 /// How long a pause lasts.

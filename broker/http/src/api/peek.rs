@@ -4,13 +4,13 @@
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::timestamp;
+use qwerq_json::Searched;
 use qwerq_proto::{ErrorCode, op, wire};
 
 use crate::extract;
 use crate::problem::Problem;
 
 use super::message::parse_id;
-use super::searched::Searched;
 
 /// The default number of messages in a response.
 const PAGE: usize = 20;

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use qwerq_broker::front_end::LocalSession;
-use qwerq_broker::timestamp;
+use qwerq_json::{Purged, Queue, QueueOptions};
 use qwerq_proto::controls::paired;
 use qwerq_proto::{ErrorCode, op, queue_update, wire};
 use serde::{Deserialize, Serialize};
@@ -15,11 +15,6 @@ use crate::HttpState;
 use crate::extract::{JsonBody, NoBody, Nothing, Path, Query, Session, limit};
 use crate::problem::Problem;
 
-use super::groups::Group;
-use super::pauses::Pause;
-use super::queue_options::QueueOptions;
-use super::schema_version::SchemaVersion;
-
 /// The default number of queues on a page.
 const PAGE: usize = 100;
 
@@ -30,78 +25,10 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(list)).routes(routes!(info, create, update, delete)).routes(routes!(purge))
 }
 
-/// A queue or stream, as it is now.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Queue {
-    #[schema(example = "orders")]
-    name: String,
-    /// Messages stored and not settled by all groups, delayed ones included.
-    depth: u64,
-    bytes: u64,
-    ready: u64,
-    delayed: u64,
-    backing_off: u64,
-    in_flight: u64,
-    /// The consumers of all its groups.
-    consumers: u64,
-    /// How long the oldest message has waited for a consumer. Null: none waits.
-    oldest_wait_ms: Option<u64>,
-    /// Messages that have matched the filter of no group, since the broker's start.
-    unmatched: u64,
-    /// Those of them that it has dropped. The others became dead letters.
-    unmatched_dropped: u64,
-    /// Position of the oldest message that is still there.
-    first_seq: u64,
-    /// Position that the next message gets.
-    next_seq: u64,
-    #[schema(format = DateTime)]
-    created_at: String,
-    /// The active version of its contract, if it has one.
-    contract: Option<SchemaVersion>,
-    groups: Vec<Group>,
-    /// No group gets messages.
-    paused: bool,
-    /// The pause of the queue, if it has one.
-    pauses: Vec<Pause>,
-    /// Every option, as in force.
-    options: QueueOptions,
-    /// Only after a change of options: what it means for the messages that are stored already.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(required = false)]
-    notes: Vec<String>,
-}
-
-impl Queue {
-    /// Asks for the queue's controls too.
-    async fn of(session: &mut LocalSession, queue: wire::QueueInfo) -> Result<Queue, Problem> {
-        let controls = session.ask(op::ControlsGet, &wire::QueueName { name: queue.name.clone() }).await?;
-        Ok(Queue::with((queue, controls)))
-    }
-
-    fn with((queue, controls): (wire::QueueInfo, wire::Controls)) -> Queue {
-        Queue {
-            groups: Group::all(&queue, &controls),
-            consumers: queue.groups.iter().map(|group| u64::from(group.consumers)).sum(),
-            oldest_wait_ms: queue.oldest_wait_ms,
-            unmatched: queue.unmatched,
-            unmatched_dropped: queue.unmatched_dropped,
-            paused: controls.pause.is_some(),
-            pauses: controls.pause.into_iter().map(Pause::from).collect(),
-            name: queue.name,
-            depth: queue.depth,
-            bytes: queue.bytes,
-            ready: queue.ready,
-            delayed: queue.delayed,
-            backing_off: queue.backing_off,
-            in_flight: queue.in_flight,
-            first_seq: queue.first_seq,
-            next_seq: queue.next_seq,
-            created_at: timestamp::format_ms(queue.created_at_ms),
-            contract: queue.contract.map(SchemaVersion::from),
-            options: queue.options.unwrap_or_default().into(),
-            notes: Vec::new(),
-        }
-    }
+/// Asks for the controls of a queue, and makes its object.
+async fn with_controls(session: &mut LocalSession, queue: wire::QueueInfo) -> Result<Queue, Problem> {
+    let controls = session.ask(op::ControlsGet, &wire::QueueName { name: queue.name.clone() }).await?;
+    Ok(Queue::new(queue, controls))
 }
 
 /// A page of queues, by name.
@@ -141,7 +68,10 @@ pub(crate) async fn list(Session(mut session): Session, Query(query): Query<List
     };
     let listed = session.ask(op::QueueList, &list).await?;
     let next = Some(listed.next).filter(|next| !next.is_empty());
-    Ok(Json(QueuePage { queues: paired(listed.queues, listed.controls).map(Queue::with).collect(), next }))
+    Ok(Json(QueuePage {
+        queues: paired(listed.queues, listed.controls).map(|(queue, controls)| Queue::new(queue, controls)).collect(),
+        next,
+    }))
 }
 
 /// Look at a queue
@@ -151,7 +81,7 @@ pub(crate) async fn list(Session(mut session): Session, Query(query): Query<List
 )]
 pub(crate) async fn info(Session(mut session): Session, Path(name): Path<String>) -> Result<Json<Queue>, Problem> {
     let queue = session.ask(op::QueueInfo, &wire::QueueName { name }).await?;
-    Queue::of(&mut session, queue).await.map(Json)
+    with_controls(&mut session, queue).await.map(Json)
 }
 
 /// Make a queue
@@ -169,7 +99,7 @@ pub(crate) async fn create(
 ) -> Result<Json<Queue>, Problem> {
     let create = wire::QueueCreate { name, options: Some(options.into()) };
     let queue = session.ask(op::QueueCreate, &create).await?;
-    Queue::of(&mut session, queue).await.map(Json)
+    with_controls(&mut session, queue).await.map(Json)
 }
 
 /// Change options of a queue
@@ -189,7 +119,7 @@ pub(crate) async fn update(
     let queue =
         session.ask(op::QueueUpdate, &wire::QueueUpdate { name, options: Some(changes.clone()), ..wire::QueueUpdate::default() }).await?;
     let notes = queue_update::notes(&changes, &queue);
-    Ok(Json(Queue { notes, ..Queue::of(&mut session, queue).await? }))
+    Ok(Json(Queue { notes, ..with_controls(&mut session, queue).await? }))
 }
 
 /// What goes with a queue.
@@ -226,15 +156,6 @@ pub(crate) async fn delete(
     }
     gone?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// How many messages are gone.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Purged {
-    pub(super) purged: u64,
-    /// Only for dead letters with `where`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) searched: Option<super::searched::Searched>,
 }
 
 /// Remove all messages of a queue

@@ -1,16 +1,13 @@
-//! A schedule in JSON: what a request sets of it, and what a response shows.
+//! The body of a request that creates or changes a schedule.
 
-use std::collections::BTreeMap;
-
-use qwerq_proto::{PRIORITY_DEFAULT, wire};
+use qwerq_proto::wire;
 use qwerq_web::contracts::Typed;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::problem::Problem;
 
-use super::message::{Payload, headers};
 use super::new_headers::NewHeaders;
 use super::new_message::payload;
 
@@ -38,7 +35,7 @@ pub(crate) struct ScheduleSettings {
     #[schema(example = "CgNvLTE=")]
     payload_base64: Option<String>,
     /// They replace all former headers.
-    #[schema(value_type = Option<BTreeMap<String, String>>)]
+    #[schema(value_type = Option<std::collections::BTreeMap<String, String>>)]
     headers: Option<NewHeaders>,
     /// Default: the name of the schedule. Empty: none.
     ordering_key: Option<String>,
@@ -83,111 +80,5 @@ impl ScheduleSettings {
             priority,
             ttl_ms,
         })
-    }
-}
-
-/// A schedule as it is now. Its times have the offset of its zone.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Schedule {
-    #[schema(example = "nightly")]
-    name: String,
-    queue: String,
-    cron: Option<String>,
-    every_ms: Option<u64>,
-    tz: String,
-    /// `last` or `all`.
-    missed: String,
-    paused: bool,
-    /// Its next five times; in a list only one. A paused schedule has none.
-    next: Vec<String>,
-    last_run: Option<ScheduleRun>,
-    /// How many messages it has published.
-    runs: u64,
-    missed_times: MissedTimes,
-    /// Times that a pause or an update has dropped.
-    dropped: u64,
-    /// Times that are due and wait.
-    waiting: u64,
-    /// Why it does not publish: `unsettled`, `refused`, `clock-set-back` or `unknown-times`.
-    cause: Option<String>,
-    /// The same in a sentence.
-    cause_text: Option<String>,
-    /// Other schedulers read its cron expression differently. The sentence says how.
-    warning: Option<String>,
-    /// Only when one schedule is read.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    message: Option<ScheduleMessage>,
-}
-
-/// The newest message of a schedule.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ScheduleRun {
-    #[schema(format = DateTime)]
-    scheduled_for: String,
-    #[schema(format = DateTime)]
-    published_at: String,
-    seq: u64,
-}
-
-/// Times that got no message, by the reason.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct MissedTimes {
-    total: u64,
-    /// No broker ran, or the clock was set forward.
-    down: u64,
-    /// The queue refused the message.
-    refused: u64,
-    /// No group had settled the previous message.
-    unsettled: u64,
-}
-
-/// The message that a schedule publishes.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ScheduleMessage {
-    headers: BTreeMap<String, String>,
-    ordering_key: Option<String>,
-    lane: Option<String>,
-    priority: u32,
-    ttl_ms: Option<u64>,
-    #[serde(flatten)]
-    payload: Payload,
-}
-
-impl Schedule {
-    /// `typed` is the queue's contract, for the message.
-    pub(crate) fn new(info: wire::ScheduleInfo, typed: Option<&Typed>) -> Schedule {
-        let text = |text: String| Some(text).filter(|text| !text.is_empty());
-        let local = |time: Option<wire::ScheduleTime>| time.unwrap_or_default().local;
-        let (down, refused, unsettled) = (info.missed_down, info.missed_refused, info.missed_unsettled);
-        Schedule {
-            name: info.name,
-            queue: info.queue,
-            cron: text(info.cron),
-            every_ms: Some(info.every_ms).filter(|interval| *interval > 0),
-            tz: info.tz,
-            missed: info.missed,
-            paused: info.paused,
-            next: info.next.into_iter().map(|time| time.local).collect(),
-            last_run: info.last_run.map(|run| ScheduleRun {
-                scheduled_for: local(run.scheduled_for),
-                published_at: local(run.published_at),
-                seq: run.seq,
-            }),
-            runs: info.runs,
-            missed_times: MissedTimes { total: down + refused + unsettled, down, refused, unsettled },
-            dropped: info.dropped,
-            waiting: info.waiting,
-            cause: text(info.cause),
-            cause_text: text(info.cause_text),
-            warning: text(info.warning),
-            message: info.message.map(|message| ScheduleMessage {
-                headers: headers(&message.headers),
-                ordering_key: text(message.ordering_key),
-                lane: text(message.lane),
-                priority: message.priority.unwrap_or(PRIORITY_DEFAULT.into()),
-                ttl_ms: message.ttl_ms,
-                payload: Payload::new(&message.payload, typed.map(|typed| &typed.types.message)),
-            }),
-        }
     }
 }

@@ -1,10 +1,11 @@
-//! /api/v1/queues/{queue}/schedules: messages that the broker publishes at set times. `schedule.rs` has their JSON.
+//! /api/v1/queues/{queue}/schedules: messages that the broker publishes at set times. `schedule.rs` has the body of a request.
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
+use qwerq_json::Schedule;
 use qwerq_proto::{Opcode, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -16,7 +17,7 @@ use crate::extract::{JsonBody, NoBody, Nothing, Path, Query, Session};
 use crate::problem::Problem;
 
 use super::new_message::no_payload;
-use super::schedule::{Schedule, ScheduleSettings};
+use super::schedule::ScheduleSettings;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     let schedules = OpenApiRouter::new().routes(routes!(list_all)).routes(routes!(list)).routes(routes!(info, create, update, delete));
@@ -86,7 +87,7 @@ pub(crate) async fn info(
 ) -> Result<Json<Schedule>, Problem> {
     let info = session.ask(op::ScheduleInfo, &wire::ScheduleName { queue, name }).await?;
     let typed = state.contracts.active(&mut session, Opcode::ScheduleInfo, &info.queue).await.unwrap_or_default();
-    Ok(Json(Schedule::new(info, typed.as_ref())))
+    Ok(Json(Schedule::new(info, typed.as_ref().map(|typed| &typed.types.message))))
 }
 
 /// Create a schedule

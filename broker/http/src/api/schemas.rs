@@ -1,20 +1,15 @@
 //! /api/v1/schemas: contracts, their versions, and what a new one would break.
 
-use std::collections::BTreeSet;
-
 use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
-use qwerq_broker::timestamp;
 use qwerq_broker::token::Right;
+use qwerq_json::{Schema, SchemaChange, SchemaClient, SchemaDiff, SchemaVersion, TextChange, Verdict};
 use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use serde::{Deserialize, Serialize};
-use similar::TextDiff;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -26,8 +21,6 @@ use qwerq_contracts::compatibility::{Version, compare, is_break};
 use qwerq_contracts::{bundled, proto_text};
 
 use super::candidate::{Candidate, CandidateQuery, Proposed, ServiceCandidate};
-use super::finding::{SchemaChange, Verdict};
-use super::schema_version::{SchemaVersion, hex};
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new()
@@ -214,24 +207,6 @@ pub(crate) enum Format {
     Descriptor,
 }
 
-/// A version with its files.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Schema {
-    #[serde(flatten)]
-    version: SchemaVersion,
-    /// A google.protobuf.FileDescriptorSet with all imports, in base64.
-    descriptor_set_base64: String,
-    /// The files as people wrote them; none of a contract that came as descriptors.
-    sources: Vec<Source>,
-}
-
-/// A file of .proto text.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Source {
-    path: String,
-    text: String,
-}
-
 /// Look at a version of a contract
 ///
 /// As JSON, as .proto text (several files with their names between them, as comments), or as the binary FileDescriptorSet.
@@ -253,12 +228,7 @@ pub(crate) async fn version(
 ) -> Result<Response, Problem> {
     let schema = schema_of(&mut session, queue, number(&version)?).await?;
     match query.format {
-        Format::Json => {
-            let sources = schema.sources.into_iter().map(|file| Source { path: file.path, text: file.text }).collect();
-            let descriptor_set_base64 = BASE64.encode(&schema.descriptor_set);
-            let version = schema.version.unwrap_or_default().into();
-            Ok(Json(Schema { version, descriptor_set_base64, sources }).into_response())
-        }
+        Format::Json => Ok(Json(Schema::new(schema.version.unwrap_or_default(), &schema.descriptor_set, schema.sources)).into_response()),
         Format::Proto => {
             let mut files = match schema.sources.is_empty() {
                 false => schema.sources,
@@ -360,26 +330,6 @@ pub(crate) struct DiffQuery {
     to: Option<u32>,
 }
 
-/// What changed between two versions.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct SchemaDiff {
-    queue: String,
-    from: u32,
-    to: u32,
-    /// What breaks somebody at some level.
-    changes: Vec<SchemaChange>,
-    /// The texts' differences, where there is text.
-    texts: Vec<TextChange>,
-}
-
-/// A file's difference.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct TextChange {
-    path: String,
-    /// As `diff -u` shows it.
-    diff: String,
-}
-
 /// Compare two versions
 #[utoipa::path(
     get, path = "/api/v1/schemas/{queue}/diff", tag = "schemas",
@@ -398,7 +348,7 @@ pub(crate) async fn diff(
         let changes = compare(&old, &new).map_err(|error| Problem::new(error.code(), error.to_string()))?;
         let changes = changes.iter().map(SchemaChange::from).collect();
         let number = |schema: &wire::SchemaResponse| schema.version.as_ref().map_or(0, |version| version.version);
-        Ok(SchemaDiff { queue, from: number(&from), to: number(&to), changes, texts: text_changes(&from, &to) })
+        Ok(SchemaDiff { queue, from: number(&from), to: number(&to), changes, texts: TextChange::all(&from.sources, &to.sources) })
     });
     compared.await.unwrap_or_else(|_| Err(Problem::new(ErrorCode::Internal, "the versions cannot be compared"))).map(Json)
 }
@@ -417,44 +367,10 @@ fn linked(schema: &wire::SchemaResponse) -> Result<Version, Problem> {
         .map_err(|error| Problem::new(ErrorCode::Internal, format!("cannot read version {}: {error}", version.version)))
 }
 
-fn text_changes(from: &wire::SchemaResponse, to: &wire::SchemaResponse) -> Vec<TextChange> {
-    let paths: BTreeSet<&str> =
-        from.sources.iter().chain(&to.sources).filter(|file| bundled::is_shown(file)).map(|file| file.path.as_str()).collect();
-    let text = |schema: &wire::SchemaResponse, path: &str| {
-        schema.sources.iter().find(|file| file.path == path).map(|file| file.text.clone()).unwrap_or_default()
-    };
-    let change = |path: &str| {
-        let (old, new) = (text(from, path), text(to, path));
-        let diff = TextDiff::from_lines(&old, &new).unified_diff().header(path, path).to_string();
-        (old != new).then(|| TextChange { path: path.to_owned(), diff })
-    };
-    paths.into_iter().filter_map(change).collect()
-}
-
 /// Who publishes to a queue and consumes from it.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct SchemaClients {
     clients: Vec<SchemaClient>,
-}
-
-/// Somebody who uses a contract.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct SchemaClient {
-    /// What it calls itself.
-    client: String,
-    client_version: Option<String>,
-    /// `publish`, `consume`, ...
-    role: String,
-    group: Option<String>,
-    /// The version that it was generated from, if it declares one that is known.
-    version: Option<u32>,
-    /// The fingerprint that it declares, in hexadecimal.
-    contract: Option<String>,
-    /// The fields that it reads; null: all.
-    reads: Option<Vec<String>>,
-    connected: bool,
-    #[schema(format = DateTime)]
-    last_seen: String,
 }
 
 /// Who uses a contract
@@ -464,16 +380,5 @@ pub(crate) struct SchemaClient {
 )]
 pub(crate) async fn clients(Session(mut session): Session, Path(queue): Path<String>) -> Result<Json<SchemaClients>, Problem> {
     let found = session.ask(op::SchemaClients, &wire::QueueName { name: queue }).await?;
-    let client = |client: wire::SchemaClient| SchemaClient {
-        client: client.client,
-        client_version: Some(client.client_version).filter(|version| !version.is_empty()),
-        role: client.role,
-        group: Some(client.group).filter(|group| !group.is_empty()),
-        version: Some(client.version).filter(|version| *version > 0),
-        contract: Some(hex(&client.contract)).filter(|contract| !contract.is_empty()),
-        reads: client.reads.map(|reads| reads.fields),
-        connected: client.connected,
-        last_seen: timestamp::format_ms(client.last_seen_ms),
-    };
-    Ok(Json(SchemaClients { clients: found.clients.into_iter().map(client).collect() }))
+    Ok(Json(SchemaClients { clients: found.clients.into_iter().map(SchemaClient::from).collect() }))
 }

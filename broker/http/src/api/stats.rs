@@ -9,14 +9,13 @@ use qwerq_broker::front_end::Caller;
 use qwerq_broker::metrics::GroupsOf;
 use qwerq_broker::queue_options::options_on_wire;
 use qwerq_core::options::SchemaMode;
+use qwerq_json::QueueOptions;
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::HttpState;
-
-use super::queue_options::QueueOptions;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(stats))

@@ -3,8 +3,8 @@
 use axum::Json;
 use axum::http::StatusCode;
 use qwerq_broker::front_end::LocalSession;
-use qwerq_broker::timestamp;
 use qwerq_broker::token;
+use qwerq_json::{Secret, Token, TokenRight};
 use qwerq_proto::{ErrorCode, duration, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -17,49 +17,6 @@ use crate::problem::Problem;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(list, create)).routes(routes!(info, revoke)).routes(routes!(rotate))
-}
-
-/// A right, for the queues of a pattern.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct TokenRight {
-    /// `publish`, `consume`, `call`, `serve`, `look`, `contract`, `manage` or `admin`.
-    #[schema(example = "publish")]
-    right: String,
-    /// Names of queues, in which `*` stands for any characters; `admin` is for all of them. `consume` also takes `QUEUE:GROUP`, which
-    /// limits it to that group.
-    #[serde(default)]
-    #[schema(example = "invoices.*")]
-    queues: String,
-}
-
-/// A token. Its secret is not kept.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Token {
-    #[schema(example = "billing")]
-    name: String,
-    rights: Vec<TokenRight>,
-    /// When it was made, or last rotated. Of one that stands in the broker's settings nobody knows.
-    #[schema(format = DateTime)]
-    created_at: Option<String>,
-    /// When it ends by itself.
-    #[schema(format = DateTime)]
-    expires_at: Option<String>,
-    /// Who made it: a token's name, `admin` for `--auth-token`, `anybody`, or `settings`.
-    created_by: String,
-}
-
-impl From<wire::Token> for Token {
-    fn from(token: wire::Token) -> Token {
-        let right = |right: wire::TokenRight| TokenRight { right: right.right, queues: right.queues };
-        Token {
-            name: token.name,
-            rights: token.rights.into_iter().map(right).collect(),
-            created_at: (!token.declared).then(|| timestamp::format_ms(token.created_at_ms)),
-            expires_at: token.expires_at_ms.map(timestamp::format_ms),
-            created_by: token.created_by,
-        }
-    }
 }
 
 /// All tokens.
@@ -89,15 +46,6 @@ pub(crate) struct Rotation {
     /// For how long the former secret is valid too, such as `1h`; not at all unless said.
     #[schema(example = "1h")]
     keep_former: Option<String>,
-}
-
-/// What is said once.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Secret {
-    #[schema(example = "billing")]
-    name: String,
-    /// What clients present. Nobody can ask for it again.
-    secret: String,
 }
 
 /// List all tokens

@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use qwerq_core::options::Rules;
+use qwerq_json::RuleViolation;
 use qwerq_proto::{ErrorCode, Opcode};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -12,7 +13,7 @@ use utoipa_axum::routes;
 
 use crate::HttpState;
 use crate::extract::{JsonBody, Path, Session};
-use crate::problem::{Problem, RuleViolation};
+use crate::problem::Problem;
 
 use super::new_message;
 

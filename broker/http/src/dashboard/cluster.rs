@@ -5,15 +5,14 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use qwerq_broker::front_end::{ClusterStatus, Member, runs_alone};
 use qwerq_broker::quantity::count;
-
-use crate::api::cluster::role_of;
+use qwerq_json::role_of;
 
 use super::frame::{ErrorPage, Frame, Look, Section, page};
 use super::visit::Visit;
 
 struct MemberView {
     id: u64,
-    role: &'static str,
+    role: String,
     leads: bool,
     votes: &'static str,
     clients: String,
@@ -104,7 +103,7 @@ impl MemberView {
         let or_dash = |text: &str| if text.is_empty() { "–".to_owned() } else { text.to_owned() };
         MemberView {
             id: member.id,
-            role: role_of(member, status.leader).map_or("–", |role| role.name()),
+            role: role_of(&member.to_wire(), status.leader).unwrap_or("–").to_owned(),
             leads: status.leader == Some(member.id),
             votes: if member.voter { "yes" } else { "no" },
             clients: or_dash(&member.client_address),

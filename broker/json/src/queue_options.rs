@@ -16,7 +16,7 @@ use utoipa::{PartialSchema, ToSchema};
 /// The options of a queue. A missing option takes the broker's default when the queue is created, and keeps its value when the queue is
 /// changed.
 #[derive(Debug, Default)]
-pub(crate) struct QueueOptions(wire::QueueOptions);
+pub struct QueueOptions(wire::QueueOptions);
 
 static NAMES: LazyLock<Vec<&'static str>> = LazyLock::new(|| QUEUE_OPTIONS.iter().map(|option| option.name).collect());
 
@@ -93,14 +93,17 @@ impl PartialSchema for QueueOptions {
                  changed. docs/queues.md says what each means.",
             ))
             .additional_properties(Some(AdditionalProperties::FreeForm(false)));
-        let object =
-            given(&defaults).into_iter().fold(object, |object, (option, default)| object.property(option.name, property(option, default)));
+        let object = given(&defaults)
+            .into_iter()
+            .fold(object, |object, (option, default)| object.property(option.name, option_schema(option, default)));
         object.into()
     }
 }
 
+/// The schema of one option, with `default` as its example.
 #[expect(deprecated, reason = "`example`, not `examples`, is what derived schemas have")]
-pub(super) fn property(option: &QueueOption, default: Value) -> ObjectBuilder {
+#[must_use]
+pub fn option_schema(option: &QueueOption, default: Value) -> ObjectBuilder {
     let number = |format| {
         let number = ObjectBuilder::new().schema_type(SchemaType::from_iter([Type::Integer, Type::Null]));
         number.format(Some(SchemaFormat::KnownFormat(format))).minimum(Some(0))

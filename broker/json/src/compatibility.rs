@@ -1,0 +1,199 @@
+//! What a compatibility check of two versions has found.
+
+use qwerq_contracts::compatibility::{Change, Layer, is_break};
+use qwerq_proto::wire;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::non_empty;
+
+/// The verdict on a candidate.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Verdict {
+    /// The queue of the contract.
+    pub queue: String,
+    /// The rule allows it.
+    pub allowed: bool,
+    /// The rule, such as `wire-json,full,last`.
+    #[schema(example = "wire-json,full,last")]
+    pub compatibility: String,
+    /// The version that it is, or would be.
+    pub version: u32,
+    /// The content was known, so it makes no new version.
+    pub existed: bool,
+    /// Changes that break the rule.
+    pub breaks: Vec<Finding>,
+    /// Changes that the rule allows, but that may surprise a client.
+    pub warnings: Vec<Finding>,
+    /// With `known-clients`: the clients that nothing breaks, though the rule refuses it.
+    pub trusted: Vec<String>,
+    /// With `known-clients`: why the broker applied the whole rule nevertheless.
+    pub untrusted_because: Option<String>,
+    /// How many value rules the version has.
+    pub value_rules: u32,
+    /// The queue's option `rules`: `off`, `warn` or `enforce`.
+    #[schema(value_type = String)]
+    pub rules: Option<String>,
+    /// Value rules that have no effect, each with its place and the reason.
+    pub rule_warnings: Vec<String>,
+}
+
+impl From<wire::SchemaResponse> for Verdict {
+    fn from(response: wire::SchemaResponse) -> Verdict {
+        let version = response.version.unwrap_or_default();
+        let (breaks, warnings) = Finding::breaks_and_warnings(response.findings);
+        Verdict {
+            queue: version.queue,
+            allowed: !response.refused,
+            compatibility: response.compatibility,
+            version: version.version,
+            existed: response.existed,
+            breaks,
+            warnings,
+            trusted: response.trusted,
+            untrusted_because: non_empty(response.untrusted_because),
+            value_rules: response.value_rules,
+            rules: Some(response.rules),
+            rule_warnings: response.rule_warnings,
+        }
+    }
+}
+
+/// A difference between two versions that breaks a client, or may surprise one.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Finding {
+    /// A heading of docs/compatibility.md.
+    pub rule: String,
+    /// The declaring message and field, the enum and value, or the type itself.
+    pub path: String,
+    /// What the old version has.
+    pub before: Option<String>,
+    /// What the new version has.
+    pub after: Option<String>,
+    /// `file:line:column`
+    pub old_place: Option<String>,
+    /// The same in the new version.
+    pub new_place: Option<String>,
+    /// Readers of the new version cannot read old messages.
+    pub breaks_new_readers: bool,
+    /// Readers of the old version cannot read new messages.
+    pub breaks_old_readers: bool,
+    /// What the rule is about.
+    pub what: String,
+    /// How to make the change without a break.
+    pub instead: String,
+    /// The version that was compared with.
+    pub version: u32,
+    /// Clients that read messages: those that it breaks first, at most 20 of either kind.
+    pub clients: Vec<FindingClient>,
+}
+
+impl Finding {
+    /// Returns the breaks, and the warnings.
+    #[must_use]
+    pub fn breaks_and_warnings(findings: Vec<wire::SchemaFinding>) -> (Vec<Finding>, Vec<Finding>) {
+        let (breaks, warnings): (Vec<_>, Vec<_>) = findings.into_iter().partition(is_break);
+        (breaks.into_iter().map(Finding::from).collect(), warnings.into_iter().map(Finding::from).collect())
+    }
+}
+
+impl From<wire::SchemaFinding> for Finding {
+    fn from(finding: wire::SchemaFinding) -> Finding {
+        Finding {
+            rule: finding.rule,
+            path: finding.path,
+            before: non_empty(finding.before),
+            after: non_empty(finding.after),
+            old_place: non_empty(finding.old_place),
+            new_place: non_empty(finding.new_place),
+            breaks_new_readers: finding.breaks_new_readers,
+            breaks_old_readers: finding.breaks_old_readers,
+            what: finding.what,
+            instead: finding.instead,
+            version: finding.version,
+            clients: finding.clients.into_iter().map(FindingClient::from).collect(),
+        }
+    }
+}
+
+/// A known client that a finding concerns.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct FindingClient {
+    /// The name of the client.
+    pub client: String,
+    /// The version that the client reports.
+    pub client_version: Option<String>,
+    /// `consume`, `call` or `serve`.
+    pub role: String,
+    /// The consumer group.
+    pub group: Option<String>,
+    /// The change breaks this client.
+    pub breaks: bool,
+    /// The field that has changed and that it reads.
+    pub reads: Option<String>,
+    /// It is connected now.
+    pub connected: bool,
+    /// How long ago it was last seen.
+    pub unseen_ms: u64,
+}
+
+impl From<wire::FindingClient> for FindingClient {
+    fn from(client: wire::FindingClient) -> FindingClient {
+        FindingClient {
+            client: client.client,
+            client_version: non_empty(client.client_version),
+            role: client.role,
+            group: non_empty(client.group),
+            breaks: client.breaks,
+            reads: non_empty(client.reads),
+            connected: client.connected,
+            unseen_ms: client.unseen_ms,
+        }
+    }
+}
+
+/// A change between two versions.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct SchemaChange {
+    /// A heading of docs/compatibility.md.
+    pub rule: String,
+    /// The message and field, the enum and value, or the type.
+    pub path: String,
+    /// What the old version has.
+    pub before: Option<String>,
+    /// What the new version has.
+    pub after: Option<String>,
+    /// The lowest level at which it breaks new readers of old messages: `wire`, `wire-json` or `source`.
+    pub breaks_new_readers_at: Option<&'static str>,
+    /// The same of old readers of new messages.
+    pub breaks_old_readers_at: Option<&'static str>,
+    /// What the rule is about.
+    pub what: String,
+    /// How to make the change without a break.
+    pub instead: String,
+}
+
+impl From<&Change> for SchemaChange {
+    fn from(change: &Change) -> SchemaChange {
+        SchemaChange {
+            rule: change.rule.id().to_owned(),
+            path: change.path.clone(),
+            before: non_empty(change.before.clone()),
+            after: non_empty(change.after.clone()),
+            breaks_new_readers_at: change.breaks.backward.map(level),
+            breaks_old_readers_at: change.breaks.forward.map(level),
+            what: change.rule.what().to_owned(),
+            instead: change.rule.instead().to_owned(),
+        }
+    }
+}
+
+/// The name of a layer in a compatibility rule.
+#[must_use]
+pub fn level(layer: Layer) -> &'static str {
+    match layer {
+        Layer::Wire => "wire",
+        Layer::Json => "wire-json",
+        Layer::Source => "source",
+    }
+}

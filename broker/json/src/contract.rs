@@ -1,0 +1,172 @@
+//! Versions of a contract, the differences between two, and the clients that use them.
+
+use std::collections::BTreeSet;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use qwerq_broker::timestamp::format_ms;
+use qwerq_contracts::bundled;
+use qwerq_proto::wire;
+use serde::Serialize;
+use similar::TextDiff;
+use utoipa::ToSchema;
+
+use crate::non_empty;
+use crate::{SchemaChange, hex};
+
+/// One version of a queue's contract.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct SchemaVersion {
+    /// The name of the queue.
+    pub queue: String,
+    /// 1, 2, 3...
+    pub version: u32,
+    /// Full name of the message type.
+    #[schema(example = "shop.v1.Order")]
+    pub message_type: String,
+    /// Full name of the type of replies, when the queue can be called.
+    pub reply_type: Option<String>,
+    /// SHA-256 of the content, in hexadecimal.
+    pub fingerprint: String,
+    /// When it was registered.
+    #[schema(format = DateTime)]
+    pub registered_at: String,
+    /// Who registered it.
+    pub registered_by: String,
+    /// The broker validates against it if a publisher declares no version.
+    pub active: bool,
+    /// Its publishers are refused.
+    pub retired: bool,
+}
+
+impl From<wire::SchemaVersion> for SchemaVersion {
+    fn from(version: wire::SchemaVersion) -> SchemaVersion {
+        SchemaVersion {
+            queue: version.queue,
+            version: version.version,
+            message_type: version.message_type,
+            reply_type: non_empty(version.reply_type),
+            fingerprint: hex(&version.fingerprint),
+            registered_at: format_ms(version.registered_at_ms),
+            registered_by: version.registered_by,
+            active: version.active,
+            retired: version.retired,
+        }
+    }
+}
+
+/// A version with its files.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Schema {
+    /// The version.
+    #[serde(flatten)]
+    pub version: SchemaVersion,
+    /// A google.protobuf.FileDescriptorSet with all imports, in base64.
+    pub descriptor_set_base64: String,
+    /// The .proto files. A contract that was registered as descriptors has none.
+    pub sources: Vec<Source>,
+}
+
+impl Schema {
+    /// `descriptor_set` is encoded as on the wire.
+    #[must_use]
+    pub fn new(version: wire::SchemaVersion, descriptor_set: &[u8], sources: Vec<wire::SourceFile>) -> Schema {
+        let sources = sources.into_iter().map(|file| Source { path: file.path, text: file.text }).collect();
+        Schema { version: version.into(), descriptor_set_base64: BASE64.encode(descriptor_set), sources }
+    }
+}
+
+/// A file of .proto text.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Source {
+    /// The name of the file.
+    pub path: String,
+    /// Its content.
+    pub text: String,
+}
+
+/// What changed between two versions.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct SchemaDiff {
+    /// The name of the queue.
+    pub queue: String,
+    /// The earlier version.
+    pub from: u32,
+    /// The later version.
+    pub to: u32,
+    /// The changes that break readers at some level.
+    pub changes: Vec<SchemaChange>,
+    /// The texts' differences, where there is text.
+    pub texts: Vec<TextChange>,
+}
+
+/// A file's difference.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct TextChange {
+    /// The name of the file.
+    pub path: String,
+    /// As `diff -u` shows it.
+    pub diff: String,
+}
+
+impl TextChange {
+    /// The files that differ between two versions, by name. `heads` returns the two header lines for a file's name.
+    pub fn between(from: &[wire::SourceFile], to: &[wire::SourceFile], heads: &dyn Fn(&str) -> [String; 2]) -> Vec<TextChange> {
+        fn text<'a>(files: &'a [wire::SourceFile], path: &str) -> &'a str {
+            files.iter().find(|file| file.path == path).map_or("", |file| &file.text)
+        }
+        let paths: BTreeSet<&str> = from.iter().chain(to).filter(|file| bundled::is_shown(file)).map(|file| file.path.as_str()).collect();
+        let change = |path: &str| {
+            let [old_head, new_head] = heads(path);
+            let diff = TextDiff::from_lines(text(from, path), text(to, path)).unified_diff().header(&old_head, &new_head).to_string();
+            TextChange { path: path.to_owned(), diff }
+        };
+        paths.into_iter().filter(|path| text(from, path) != text(to, path)).map(change).collect()
+    }
+
+    /// The same with the file's name as both header lines, so that `patch` can apply it.
+    #[must_use]
+    pub fn all(from: &[wire::SourceFile], to: &[wire::SourceFile]) -> Vec<TextChange> {
+        TextChange::between(from, to, &|path| [path.to_owned(), path.to_owned()])
+    }
+}
+
+/// A client that uses a contract.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct SchemaClient {
+    /// The name of the client.
+    pub client: String,
+    /// The version that the client reports.
+    pub client_version: Option<String>,
+    /// `publish`, `consume`, ...
+    pub role: String,
+    /// The consumer group.
+    pub group: Option<String>,
+    /// The version that it was generated from, if it declares one that is known.
+    pub version: Option<u32>,
+    /// The fingerprint that it declares, in hexadecimal.
+    pub contract: Option<String>,
+    /// The fields that it reads; null: all.
+    pub reads: Option<Vec<String>>,
+    /// It is connected now.
+    pub connected: bool,
+    /// When it was last connected.
+    #[schema(format = DateTime)]
+    pub last_seen: String,
+}
+
+impl From<wire::SchemaClient> for SchemaClient {
+    fn from(client: wire::SchemaClient) -> SchemaClient {
+        SchemaClient {
+            client: client.client,
+            client_version: non_empty(client.client_version),
+            role: client.role,
+            group: non_empty(client.group),
+            version: Some(client.version).filter(|version| *version > 0),
+            contract: non_empty(hex(&client.contract)),
+            reads: client.reads.map(|reads| reads.fields),
+            connected: client.connected,
+            last_seen: format_ms(client.last_seen_ms),
+        }
+    }
+}

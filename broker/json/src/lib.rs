@@ -1,0 +1,53 @@
+//! The JSON objects that REST returns and that `--json` prints, each made from a message of the protocol. Their doc comments are the
+//! descriptions in the OpenAPI document.
+//!
+//! Names are those of the wire, times are in RFC 3339, and durations in milliseconds. Released fields keep their names, types and meaning.
+//! A field that only an older broker leaves empty is an `Option` here, but not in the schema. The crate sends no request.
+
+mod audit;
+mod cluster;
+mod compatibility;
+mod contract;
+mod dead_letter;
+mod group;
+mod history;
+mod message;
+mod message_state;
+mod problem;
+mod queue;
+mod queue_options;
+mod refusal;
+mod schedule;
+mod status;
+mod token;
+
+pub use audit::{AuditChange, AuditRecord};
+pub use cluster::{Cluster, ClusterMember, role_of};
+pub use compatibility::{Finding, FindingClient, SchemaChange, Verdict, level};
+pub use contract::{Schema, SchemaClient, SchemaDiff, SchemaVersion, Source, TextChange};
+pub use dead_letter::{Letter, LetterKind, Purged, Redriven, Searched};
+pub use group::{Group, GroupEffect, Lane, Pause};
+pub use history::{History, HistoryMark, HistoryStep};
+pub use message::{CallAnswer, Cancelled, DelayedMessage, Message, Payload, Published, durability_word, headers, id_text};
+pub use message_state::{FailedAttempt, MessageState};
+pub use problem::{NestedError, ProblemBody, RuleViolation};
+pub use queue::Queue;
+pub use queue_options::{QueueOptions, option_schema};
+pub use refusal::Refusal;
+pub use schedule::{MissedTimes, Schedule, ScheduleMessage, ScheduleRun};
+pub use status::{Explanation, Remedy, Status, Trouble};
+pub use token::{Secret, Token, TokenRight};
+
+/// The protocol has an empty text where JSON has null.
+#[inline]
+#[must_use]
+pub fn non_empty(text: String) -> Option<String> {
+    (!text.is_empty()).then_some(text)
+}
+
+/// Bytes in lower-case hexadecimal.
+#[inline]
+#[must_use]
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -1,0 +1,266 @@
+//! Messages and their payloads: `body` where a contract decodes the payload, and `payload_base64` otherwise.
+//!
+//! Each fetched message passes through these functions. They are `#[inline]`, so that the optimised crate of the caller compiles them.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use prost_reflect::MessageDescriptor;
+use qwerq_broker::timestamp::format_ms;
+use qwerq_contracts::json::{self, Json};
+use qwerq_core::MessageId;
+use qwerq_proto::wire;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::non_empty;
+use crate::{NestedError, ProblemBody, hex};
+
+/// A stored message, or a delivery of one.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Message {
+    /// A ULID, unless its publisher chose another.
+    #[schema(example = "01KBCS6XTW0000000000000001")]
+    pub id: String,
+    /// Its position in the queue or stream.
+    pub seq: u64,
+    /// The name of the queue.
+    pub queue: String,
+    /// Of a delivery: 1 for the first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<u32>,
+    /// The headers of the message.
+    pub headers: BTreeMap<String, String>,
+    /// When it was published.
+    #[schema(format = DateTime)]
+    pub published_at: String,
+    /// Its ordering key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ordering_key: Option<String>,
+    /// Absent: the unnamed lane.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lane: Option<String>,
+    /// 0 to 9; a higher priority goes first. Absent: 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub priority: Option<u32>,
+    /// The name that it has, or had, as a delayed message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delay_key: Option<String>,
+    /// The version of the contract that accepted it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema_version: Option<u32>,
+    /// Of a delivery from a stream: messages before this one that retention removed before the group got them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub skipped: Option<u64>,
+    /// Of a delivery: the id of its lease, in hexadecimal. An ack presents it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease_id: Option<String>,
+    /// Of a delivery: how long the lease lasts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease_ms: Option<u64>,
+    /// The payload in protobuf's JSON, where the contract decodes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Value>)]
+    pub body: Option<Json>,
+    /// Why a contract does not decode it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub body_error: Option<String>,
+    /// The payload, where there is no body and it is text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payload_text: Option<String>,
+    /// The payload, where there is no body.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payload_base64: Option<String>,
+}
+
+impl Message {
+    /// A message without its payload.
+    #[inline]
+    #[must_use]
+    pub fn head(queue: &str, delivered: &wire::Delivered) -> Message {
+        let leased = !delivered.lease_id.is_empty();
+        Message {
+            id: id_text(&delivered.id),
+            seq: delivered.seq,
+            queue: queue.to_owned(),
+            attempt: leased.then_some(delivered.attempt),
+            headers: headers(&delivered.headers),
+            published_at: format_ms(delivered.published_at_ms),
+            ordering_key: non_empty(delivered.ordering_key.clone()),
+            lane: non_empty(delivered.lane.clone()),
+            priority: delivered.priority,
+            delay_key: non_empty(delivered.delay_key.clone()),
+            schema_version: Some(delivered.schema_version).filter(|version| *version > 0),
+            skipped: Some(delivered.skipped).filter(|skipped| *skipped > 0),
+            lease_id: leased.then(|| hex(&delivered.lease_id)),
+            lease_ms: leased.then_some(delivered.lease_ms),
+            body: None,
+            body_error: None,
+            payload_text: None,
+            payload_base64: None,
+        }
+    }
+
+    /// A message with its payload. `descriptor` is its type, if it has a contract.
+    #[inline]
+    #[must_use]
+    pub fn new(queue: &str, delivered: &wire::Delivered, descriptor: Option<&MessageDescriptor>) -> Message {
+        let Payload { body, body_error, payload_text, payload_base64 } = Payload::new(&delivered.payload, descriptor);
+        Message { body, body_error, payload_text, payload_base64, ..Message::head(queue, delivered) }
+    }
+}
+
+/// A message that is not due yet. It has no position.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct DelayedMessage {
+    /// The id of the message.
+    #[schema(example = "01KBCS6XTW0000000000000001")]
+    pub id: String,
+    /// The name of the queue.
+    pub queue: String,
+    /// The headers of the message.
+    pub headers: BTreeMap<String, String>,
+    /// When it was published.
+    #[schema(format = DateTime)]
+    pub published_at: String,
+    /// When it becomes due.
+    #[schema(format = DateTime)]
+    pub due_at: String,
+    /// Its ordering key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ordering_key: Option<String>,
+    /// Absent: the unnamed lane.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lane: Option<String>,
+    /// Absent: 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub priority: Option<u32>,
+    /// Its delay key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delay_key: Option<String>,
+    /// The version of the contract that accepted it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema_version: Option<u32>,
+    /// Its payload.
+    #[serde(flatten)]
+    pub payload: Payload,
+}
+
+impl DelayedMessage {
+    /// `descriptor` is its type, if it has a contract.
+    #[must_use]
+    pub fn new(queue: &str, message: &wire::Delivered, due_at_ms: u64, descriptor: Option<&MessageDescriptor>) -> DelayedMessage {
+        let Message { id, queue, headers, published_at, ordering_key, lane, priority, delay_key, schema_version, .. } =
+            Message::head(queue, message);
+        let (due_at, payload) = (format_ms(due_at_ms), Payload::new(&message.payload, descriptor));
+        DelayedMessage { id, queue, headers, published_at, due_at, ordering_key, lane, priority, delay_key, schema_version, payload }
+    }
+}
+
+/// A payload in JSON.
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub struct Payload {
+    /// In protobuf's JSON, where the contract decodes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Value>)]
+    pub body: Option<Json>,
+    /// Why the contract does not decode it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub body_error: Option<String>,
+    /// As text, where there is no body and it is text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payload_text: Option<String>,
+    /// In base64, where there is no body.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payload_base64: Option<String>,
+}
+
+impl Payload {
+    /// `descriptor` is its type, if it has a contract.
+    #[inline]
+    #[must_use]
+    pub fn new(payload: &[u8], descriptor: Option<&MessageDescriptor>) -> Payload {
+        let raw = |body_error: Option<String>| Payload {
+            body: None,
+            body_error,
+            payload_text: std::str::from_utf8(payload).ok().map(str::to_owned),
+            payload_base64: Some(BASE64.encode(payload)),
+        };
+        match descriptor.map(|descriptor| json::encode(descriptor, payload)) {
+            Some(Ok(body)) => Payload { body: Some(body), ..Payload::default() },
+            Some(Err(error)) => raw(Some(error.to_string())),
+            None => raw(None),
+        }
+    }
+}
+
+/// What became of a published message.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Published {
+    /// The id of the message.
+    #[schema(example = "01KBCS6XTW0000000000000001")]
+    pub id: String,
+    /// Its position; none while it is delayed.
+    pub seq: Option<u64>,
+    /// The idempotency key was seen before: id and position are the first message's.
+    pub duplicate: bool,
+    /// Of a message with a `delay_key`: it has replaced a delayed message. Absent: it has not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaced: Option<bool>,
+    /// The durability of the write: `fsync`, `interval` or `none`.
+    #[schema(example = "fsync")]
+    pub durability: &'static str,
+    /// The version of the contract that checked it.
+    pub version: Option<u32>,
+    /// It breaks the contract and went to the dead letters: what is wrong with it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<ProblemBody>)]
+    pub dead_lettered: Option<NestedError>,
+}
+
+/// The name of a durability.
+#[must_use]
+pub fn durability_word(durability: wire::Durability) -> &'static str {
+    match durability {
+        wire::Durability::Unspecified => "unspecified",
+        wire::Durability::Fsync => "fsync",
+        wire::Durability::Interval => "interval",
+        wire::Durability::None => "none",
+        wire::Durability::Quorum => "quorum",
+    }
+}
+
+/// What a cancel did.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Cancelled {
+    /// The message is removed, and nobody gets it. Otherwise the queue has no such message, or it is due already.
+    pub removed: bool,
+}
+
+/// The reply to a call.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct CallAnswer {
+    /// Its payload.
+    #[serde(flatten)]
+    pub payload: Payload,
+    /// The headers of the message.
+    pub headers: BTreeMap<String, String>,
+    /// The version of the contract that checked it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema_version: Option<u32>,
+}
+
+/// Headers as an object.
+#[inline]
+#[must_use]
+pub fn headers(headers: &[wire::Header]) -> BTreeMap<String, String> {
+    headers.iter().map(|header| (header.name.clone(), header.value.clone())).collect()
+}
+
+/// Formats an id.
+#[inline]
+#[must_use]
+pub fn id_text(bytes: &[u8]) -> String {
+    <[u8; 16]>::try_from(bytes).map_or_else(|_| hex(bytes), |bytes| MessageId(bytes).to_string())
+}

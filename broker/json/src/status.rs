@@ -1,0 +1,139 @@
+//! Troubles, explanations, and the commands that help.
+
+use std::collections::BTreeMap;
+
+use qwerq_broker::timestamp::format_ms;
+use qwerq_broker::troubles;
+use qwerq_proto::wire;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::non_empty;
+
+/// The state of the broker and of the queues that the token may look at.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Status {
+    /// The worst first.
+    pub troubles: Vec<Trouble>,
+    /// How many troubles there are in all. 0: all is well.
+    pub total: u64,
+    /// How many queues and streams were checked.
+    pub queues: u64,
+    /// How many of them have a trouble.
+    pub troubled_queues: u64,
+    /// The broker's time.
+    #[schema(format = DateTime)]
+    pub at: String,
+    /// Free space on the disk of the data directory.
+    pub disk_free_bytes: u64,
+    /// The cluster in a few words. None if the broker runs alone.
+    pub cluster: Option<String>,
+    /// When the broker's certificate expires.
+    #[schema(format = DateTime)]
+    pub certificate_until: Option<String>,
+    /// When the last backup was made.
+    #[schema(format = DateTime)]
+    pub last_backup: Option<String>,
+    /// The format of the stored data.
+    #[schema(value_type = u32)]
+    pub data_format: Option<u32>,
+    /// The oldest release that reads this format.
+    #[schema(value_type = String)]
+    pub oldest_release: Option<String>,
+}
+
+impl From<wire::StatusResponse> for Status {
+    fn from(status: wire::StatusResponse) -> Status {
+        let trouble = |trouble: wire::Trouble| Trouble {
+            text: troubles::sentence(&trouble),
+            kind: trouble.kind,
+            severity: trouble.severity,
+            queue: non_empty(trouble.queue),
+            group: non_empty(trouble.group),
+            since: trouble.since_ms.map(format_ms),
+            age_ms: trouble.since_ms.map(|since| status.at_ms.saturating_sub(since)),
+            remedies: trouble.remedies.into_iter().map(Remedy::from).collect(),
+            details: trouble.details.into_iter().collect(),
+        };
+        Status {
+            troubles: status.troubles.into_iter().map(trouble).collect(),
+            total: status.total,
+            queues: status.queues,
+            troubled_queues: status.troubled_queues,
+            at: format_ms(status.at_ms),
+            disk_free_bytes: status.disk_free_bytes,
+            cluster: non_empty(status.cluster),
+            certificate_until: status.certificate_until_ms.map(format_ms),
+            last_backup: status.last_backup_ms.map(format_ms),
+            data_format: (status.data_format != 0).then_some(status.data_format),
+            oldest_release: non_empty(status.oldest_release),
+        }
+    }
+}
+
+/// One thing that is wrong.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Trouble {
+    /// The stable name of its kind.
+    #[schema(example = "stuck-keys")]
+    pub kind: String,
+    /// `bad` or `warn`.
+    pub severity: String,
+    /// None for a trouble of the broker.
+    pub queue: Option<String>,
+    /// The consumer group.
+    pub group: Option<String>,
+    /// None if the broker does not know.
+    #[schema(format = DateTime)]
+    pub since: Option<String>,
+    /// How long it has lasted.
+    pub age_ms: Option<u64>,
+    /// What is wrong and why, for people.
+    pub text: String,
+    /// What helps, the most likely remedy first.
+    pub remedies: Vec<Remedy>,
+    /// Facts for programs, such as `client`, `field`, `key`, `seq` and `error`.
+    pub details: BTreeMap<String, String>,
+}
+
+/// A command that helps.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Remedy {
+    /// The stable name of the action.
+    #[schema(example = "message-reject")]
+    pub action: String,
+    /// A few words for a button.
+    pub label: String,
+    /// The command line, quoted for a POSIX shell.
+    pub command: String,
+    /// The values in the command.
+    pub arguments: BTreeMap<String, String>,
+}
+
+impl From<wire::Remedy> for Remedy {
+    fn from(wire::Remedy { action, label, command, arguments }: wire::Remedy) -> Remedy {
+        Remedy { action, label, command, arguments: arguments.into_iter().collect() }
+    }
+}
+
+/// Why a message, an ordering key or a group is waiting.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Explanation {
+    /// The consumer group.
+    pub group: Option<String>,
+    /// `leased`, `backing-off`, `key-blocked`, `no-consumer`, ...
+    #[schema(example = "no-consumer")]
+    pub cause: String,
+    /// The cause in a sentence.
+    pub text: String,
+    /// Facts for programs.
+    pub details: BTreeMap<String, String>,
+    /// What to do about it. None if nothing needs to be done.
+    pub next: Option<Remedy>,
+}
+
+impl From<wire::Explanation> for Explanation {
+    fn from(wire::Explanation { group, cause, text, details, next }: wire::Explanation) -> Explanation {
+        Explanation { group: non_empty(group), cause, text, details: details.into_iter().collect(), next: next.map(Remedy::from) }
+    }
+}

@@ -1,0 +1,61 @@
+//! Tokens, their rights, and new secrets.
+
+use qwerq_broker::timestamp::format_ms;
+use qwerq_proto::wire;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// A right, for the queues of a pattern.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TokenRight {
+    /// `publish`, `consume`, `call`, `serve`, `look`, `contract`, `manage` or `admin`.
+    #[schema(example = "publish")]
+    pub right: String,
+    /// Names of queues, in which `*` stands for any characters; `admin` is for all of them. `consume` also takes `QUEUE:GROUP`, which
+    /// limits it to that group.
+    #[serde(default)]
+    #[schema(example = "invoices.*")]
+    pub queues: String,
+}
+
+/// A token. Its secret is not kept.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Token {
+    /// Its name.
+    #[schema(example = "billing")]
+    pub name: String,
+    /// What it may do.
+    pub rights: Vec<TokenRight>,
+    /// When it was created or last rotated. Null: it is declared in the broker's settings.
+    #[schema(format = DateTime)]
+    pub created_at: Option<String>,
+    /// When it expires.
+    #[schema(format = DateTime)]
+    pub expires_at: Option<String>,
+    /// Who created it: a token's name, `admin` for `--auth-token`, `anybody`, or `settings`.
+    pub created_by: String,
+}
+
+impl From<wire::Token> for Token {
+    fn from(token: wire::Token) -> Token {
+        let right = |right: wire::TokenRight| TokenRight { right: right.right, queues: right.queues };
+        Token {
+            name: token.name,
+            rights: token.rights.into_iter().map(right).collect(),
+            created_at: (!token.declared).then(|| format_ms(token.created_at_ms)),
+            expires_at: token.expires_at_ms.map(format_ms),
+            created_by: token.created_by,
+        }
+    }
+}
+
+/// A new secret. It is returned only once.
+#[derive(Serialize, ToSchema)]
+pub struct Secret {
+    /// Its name.
+    #[schema(example = "billing")]
+    pub name: String,
+    /// The secret that clients present. The broker stores only its hash.
+    pub secret: String,
+}
