@@ -14,16 +14,16 @@ mod commands;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, FromArgMatches};
+use clap::FromArgMatches;
 use qwerq_cli::{broker, failure, input, output};
 
 use broker::suggestion;
-use commands::Arguments;
+use commands::{Arguments, command_line};
 
 /// Does what the command line asks for; the code is that of the process.
 #[must_use]
 pub fn run() -> ExitCode {
-    let matches = match Arguments::command().try_get_matches() {
+    let matches = match command_line().try_get_matches() {
         Ok(matches) => matches,
         Err(error) => {
             let Some(text) = output::secrets::hidden_in_usage(&error) else { error.exit() };
@@ -31,7 +31,7 @@ pub fn run() -> ExitCode {
             return failure::Failure::usage(text).exit_code();
         }
     };
-    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut Arguments::command()).exit());
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command_line()).exit());
     let code = match arguments.command.run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {

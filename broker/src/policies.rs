@@ -98,7 +98,8 @@ impl Policies {
 
 /// What a strict queue says to a message while it has no contract.
 pub(crate) fn contract_required(queue: &str) -> wire::Error {
-    let text =
-        format!("queue `{queue}` has no contract and the mode is strict; register one: qwer-q schema register -q {queue} -p FILE -m TYPE");
+    let text = format!(
+        "queue `{queue}` has no contract and the mode is strict; register one: qwer-q contract register -q {queue} -p FILE -m TYPE"
+    );
     ErrorCode::ContractRequired.with(text).detail("queue", queue)
 }

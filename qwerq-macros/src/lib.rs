@@ -116,7 +116,7 @@ pub fn consumer(arguments: TokenStream, item: TokenStream) -> TokenStream {
 
 /// Makes a typed client and server of a trait: `#[qwerq::service("pricing")] trait Pricing`.
 ///
-/// Each method is the contract on the queue `pricing.<method>`, as `qwer-q schema register --service` makes it, and is checked against
+/// Each method is the contract on the queue `pricing.<method>`, as `qwer-q contract register --service` makes it, and is checked against
 /// `qwerq.lock`. The attribute makes `PricingClient`, which has the methods, and `PricingServer`, which `App::service` takes with what
 /// implements the trait.
 ///

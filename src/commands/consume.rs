@@ -15,10 +15,10 @@ use qwerq::{Client, ConsumeOptions, Delivery, FetchOptions, Settlement, StartAt,
 use qwerq_proto::duration;
 use tokio::time::{Instant, timeout_at};
 
-use crate::broker::{self, BrokerArgs, ReconnectArgs, valid_name};
+use crate::broker::{self, BrokerArgs, ReconnectArgs};
 use crate::failure::Failure;
 use crate::input::interruption::Interruption;
-use crate::input::queue_arg::QueueArg;
+use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 use crate::input::{filter, setting, start_at};
 use crate::output;
 use news::Before;
@@ -48,12 +48,15 @@ Examples:
   qwer-q consume orders --tail --where 'total_cents > 10000'";
 
 #[derive(Debug, Args)]
+#[command(mut_arg(
+    "group",
+    group_help(
+        "Consumer group, created if it does not exist, unless the queue has --groups declared [default: `default` for a queue, none for a stream]"
+    )
+))]
 pub(crate) struct ConsumeArgs {
     #[command(flatten)]
-    queue: QueueArg,
-    /// Consumer group, created if it does not exist, unless the queue has --groups declared [default: `default` for a queue, none for a stream]
-    #[arg(short, long, value_name = "GROUP", value_parser = valid_name)]
-    group: Option<String>,
+    target: QueueAndGroupArgs,
     /// Stop after this number of messages
     #[arg(short = 'n', long = "count", value_name = "N", value_parser = setting::count::<u64>)]
     count: Option<u64>,
@@ -84,7 +87,7 @@ pub(crate) fn run(args: ConsumeArgs) -> Result<(), Failure> {
     if args.filter.is_some() && !args.tail {
         return Err(Failure::usage("--where needs --tail, because the consumers of a group share its messages").next_step(format!(
             "add --tail, or give a group the filter: `qwer-q group create GROUP -q {} --where EXPRESSION`",
-            args.queue
+            args.target.queue
         )));
     }
     broker::block_on(consume(args))
@@ -112,20 +115,20 @@ async fn subscribe(
     interruption: &Interruption,
 ) -> Result<(), Failure> {
     let options = ConsumeOptions {
-        group: args.group.clone().unwrap_or_default(),
+        group: args.target.group.clone().unwrap_or_default(),
         prefetch: args.count.map_or(PREFETCH, prefetch),
         start_at: args.from,
         tail: args.tail,
         ..ConsumeOptions::new()
     };
     let opened = match &args.filter {
-        Some(expression) => client.tail_where(&args.queue, expression, options).await,
-        None => client.consume(&args.queue, options).await,
+        Some(expression) => client.tail_where(&args.target.queue, expression, options).await,
+        None => client.consume(&args.target.queue, options).await,
     };
-    let mut subscription = opened.map_err(|error| broker::failure(error, Some(&args.queue)))?;
+    let mut subscription = opened.map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
     before.tell(args, subscription.group(), subscription.group_existed());
     let outcome = match subscription.group().is_empty() && *settle != Settle::Settled(Settlement::Ack) {
-        true => Err(Failure::usage(format!("without a consumer group, a reader of {} has nothing to settle", args.queue))
+        true => Err(Failure::usage(format!("without a consumer group, a reader of {} has nothing to settle", args.target.queue))
             .next_step("give a group with --group")),
         false => {
             let mut printer = Printer::new(client, settle);
@@ -250,13 +253,13 @@ async fn fetch(
     before: &Before,
     interruption: &Interruption,
 ) -> Result<(), Failure> {
-    let group = args.group.as_deref().unwrap_or("default");
+    let group = args.target.group.as_deref().unwrap_or("default");
     let mut is_first = true;
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut unread = std::pin::pin!(output::stdout_closed());
     while left > 0 {
         let options = FetchOptions {
-            group: args.group.clone().unwrap_or_default(),
+            group: args.target.group.clone().unwrap_or_default(),
             max: prefetch(left),
             wait: args.wait.unwrap_or(FETCH_WAIT),
             detached: true,
@@ -265,7 +268,7 @@ async fn fetch(
         };
         // A fetch that is given up releases what still comes.
         let fetched = tokio::select! {
-            fetched = client.fetch(&args.queue, options) => fetched.map_err(|error| broker::failure(error, Some(&args.queue)))?,
+            fetched = client.fetch(&args.target.queue, options) => fetched.map_err(|error| broker::failure(error, Some(&args.target.queue)))?,
             () = interruption.happened() => return Ok(()),
             gone = &mut unread => return Err(gone),
         };

@@ -6,9 +6,9 @@ use clap::Args;
 use qwerq::{Explain, Explanation, MessageId};
 use qwerq_json as json;
 
-use crate::broker::{self, BrokerArgs, valid_name};
+use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
-use crate::input::queue_arg::QueueArg;
+use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 use crate::output::Output;
 
 /// What `--help` says below the flags.
@@ -21,17 +21,15 @@ Examples:
   qwer-q explain orders --key customer-7 --json | jq -r .cause";
 
 #[derive(Debug, Args)]
+#[command(mut_arg("group", group_help("Consumer group to ask about [default: all groups]")))]
 pub(crate) struct ExplainArgs {
     #[command(flatten)]
-    queue: QueueArg,
-    /// Consumer group to ask about [default: all groups]
-    #[arg(short, long, value_name = "GROUP", value_parser = valid_name)]
-    group: Option<String>,
+    target: QueueAndGroupArgs,
     /// Ask about the message with that id
     #[arg(long, value_name = "ID", conflicts_with_all = ["seq", "key"])]
     id: Option<MessageId>,
     /// Ask about the message at that position
-    #[arg(long, value_name = "SEQ", conflicts_with = "key")]
+    #[arg(long, value_name = "POSITION", conflicts_with = "key")]
     seq: Option<u64>,
     /// Ask about an ordering key: what its next message waits for
     #[arg(long, value_name = "KEY")]
@@ -50,13 +48,13 @@ pub(crate) fn run(args: ExplainArgs) -> Result<(), Failure> {
 async fn explain(args: ExplainArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let request = Explain {
-        queue: args.queue.to_string(),
-        group: args.group.unwrap_or_default(),
+        queue: args.target.queue.clone(),
+        group: args.target.group.unwrap_or_default(),
         id: args.id.map(|id| id.as_bytes().to_vec().into()).unwrap_or_default(),
         seq: args.seq,
         ordering_key: args.key.unwrap_or_default(),
     };
-    let explanations = client.explain(request).await.map_err(|error| broker::failure(error, Some(&args.queue)))?;
+    let explanations = client.explain(request).await.map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
     let mut output = Output::stdout();
     for (at, explanation) in explanations.iter().enumerate() {
         if args.json {

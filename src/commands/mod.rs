@@ -13,6 +13,7 @@ mod cluster;
 mod compact;
 mod completions;
 mod consume;
+mod contract;
 mod control;
 mod dlq;
 mod doctor;
@@ -21,6 +22,7 @@ mod export;
 mod r#gen;
 mod group;
 mod health;
+mod help;
 mod lane;
 mod man;
 mod message;
@@ -30,7 +32,6 @@ mod publish;
 mod queue;
 mod restore;
 mod schedule;
-mod schema;
 mod serve;
 mod status;
 #[cfg(test)]
@@ -41,16 +42,21 @@ use clap::{Parser, Subcommand};
 
 use crate::failure::Failure;
 
+pub(crate) use help::command_line;
+
 const EXIT_CODES: &str = "\
+`qwer-q COMMAND --help` shows the flags and examples of a command.
+
 Exit codes: 0 done, 1 failed or refused, 2 wrong usage, 3 cannot reach the broker; `status --check` and `apply --dry-run` add 4, `gen verify` 4 and 5
 
 Examples:
   qwer-q serve
-  qwer-q schema register orders -p shop.proto -m shop.v1.Order
-  echo '{\"id\": \"o-1\"}' | qwer-q publish orders
+  qwer-q apply     # the queues and contracts of qwerq.toml
+  qwer-q gen       # typed clients for them
+  qwer-q publish orders '{\"id\": \"o-1\"}'
   qwer-q consume orders -n 1";
 
-/// The typed, docker-first message queue: broker, schema registry, compiler and tools.
+/// The typed, docker-first message queue: broker, contracts, compiler and tools.
 #[derive(Debug, Parser)]
 #[command(name = "qwer-q", version, max_term_width = 120, after_help = EXIT_CODES)]
 pub(crate) struct Arguments {
@@ -67,43 +73,43 @@ pub(crate) enum Command {
     /// Run a broker with a small shop at work, to look around
     #[command(after_help = qwerq_demo::EXAMPLES)]
     Demo(qwerq_demo::DemoArgs),
-    /// Make a broker match qwerq.toml: queues, options, contracts, groups and schedules
+    /// Make a broker's queues and contracts match qwerq.toml
     #[command(after_help = apply::EXAMPLES)]
     Apply(apply::ApplyArgs),
-    /// Write qwerq.toml and the .proto files from the queues of a broker
+    /// Write qwerq.toml and the .proto files from a broker
     #[command(after_help = export::EXAMPLES)]
     Export(export::ExportArgs),
     /// List, create, change, show, pause, purge and delete queues
     #[command(after_help = queue::EXAMPLES)]
     Queue(queue::QueueArgs),
-    /// Register and read the contracts of queues
-    #[command(after_help = schema::EXAMPLES)]
-    Schema(schema::SchemaArgs),
+    /// Show, check and roll back contracts; `schema` is the same
+    #[command(visible_alias = "schema", after_help = contract::EXAMPLES)]
+    Contract(contract::ContractArgs),
     /// Publish messages: JSON lines from stdin, a text, or bytes
     #[command(after_help = publish::EXAMPLES)]
     Publish(publish::PublishArgs),
     /// Consume messages, and print each as a line of JSON
     #[command(after_help = consume::EXAMPLES)]
     Consume(consume::ConsumeArgs),
-    /// Show stored messages without consuming them
+    /// Print or search stored messages without consuming them
     #[command(after_help = peek::EXAMPLES)]
     Peek(peek::PeekArgs),
     /// Remove a delayed message before it is due
     #[command(after_help = cancel::EXAMPLES)]
     Cancel(cancel::CancelArgs),
-    /// List, create, show, limit, pause, move and delete the consumer groups of a queue
+    /// List, create, limit, pause, move and delete consumer groups
     #[command(after_help = group::EXAMPLES)]
     Group(group::GroupArgs),
     /// List, limit and pause the lanes of a queue
     #[command(after_help = lane::EXAMPLES)]
     Lane(lane::LaneArgs),
-    /// List the messages that are in flight or retrying; show, retry, reject or drop one
+    /// List messages by state; show, retry, reject or drop one
     #[command(after_help = message::EXAMPLES)]
     Message(message::MessageArgs),
     /// List dead letters, send them back, or remove them
     #[command(after_help = dlq::EXAMPLES)]
     Dlq(dlq::DlqArgs),
-    /// Publish a message at set times: create, change, show, pause and delete schedules
+    /// Publish a message at set times
     #[command(after_help = schedule::EXAMPLES)]
     Schedule(schedule::ScheduleArgs),
     /// Send a request to a queue and print the reply
@@ -112,10 +118,10 @@ pub(crate) enum Command {
     /// Show what is wrong, since when, why, and the command that helps
     #[command(after_help = status::EXAMPLES)]
     Status(status::StatusArgs),
-    /// Explain why a message, an ordering key or a consumer group is waiting
+    /// Explain why a message, an ordering key or a group is waiting
     #[command(after_help = explain::EXAMPLES)]
     Explain(explain::ExplainArgs),
-    /// Show the nodes of a cluster, add and remove nodes, and choose the leader
+    /// Show, add and remove nodes, and choose the leader
     #[command(after_help = cluster::EXAMPLES)]
     Cluster(cluster::ClusterArgs),
     /// Create, list, rotate and revoke access tokens
@@ -124,13 +130,13 @@ pub(crate) enum Command {
     /// List who changed what, from where, and who was refused
     #[command(after_help = audit::EXAMPLES)]
     Audit(audit::AuditArgs),
-    /// Generate typed clients from the contracts of a broker or from .proto files
+    /// Generate typed clients from contracts
     #[command(after_help = r#gen::EXAMPLES)]
     Gen(r#gen::GenArgs),
-    /// Create certificates for brokers, and the authority that signs them
+    /// Create certificates for brokers, and their authority
     #[command(after_help = cert::EXAMPLES)]
     Cert(cert::CertArgs),
-    /// Measure a broker, and compare it with the machine that it runs on
+    /// Measure a broker, and compare it with its machine
     #[command(after_help = qwerq_bench::EXAMPLES)]
     Bench(qwerq_bench::BenchArgs),
     /// Check whether a broker is ready
@@ -142,10 +148,10 @@ pub(crate) enum Command {
     /// Check a backup, or make a data directory of it
     #[command(after_help = restore::EXAMPLES)]
     Restore(restore::RestoreArgs),
-    /// Find damage in the data directory of a stopped broker, and repair it
+    /// Find and repair damage in the data of a stopped broker
     #[command(after_help = doctor::EXAMPLES)]
     Doctor(doctor::DoctorArgs),
-    /// Give the unused room of a stopped broker back to the disk, and write its data in the oldest format
+    /// Shrink a stopped broker's data, and write its oldest format
     #[command(after_help = compact::EXAMPLES)]
     Compact(compact::CompactArgs),
     /// Print the completions of commands and flags for a shell
@@ -165,7 +171,7 @@ impl Command {
             Command::Apply(args) => apply::run(&args),
             Command::Export(args) => export::run(&args),
             Command::Queue(args) => queue::run(args),
-            Command::Schema(args) => schema::run(args),
+            Command::Contract(args) => contract::run(args),
             Command::Publish(args) => publish::run(args),
             Command::Consume(args) => consume::run(args),
             Command::Peek(args) => peek::run(args),

@@ -34,7 +34,7 @@ pub(crate) struct PeekArgs {
     #[arg(short = 'n', long = "count", value_name = "N", default_value = "10", value_parser = setting::count::<u64>)]
     count: u64,
     /// Begin at this position
-    #[arg(long, value_name = "SEQ", default_value_t = 0)]
+    #[arg(long, value_name = "POSITION", default_value_t = 0)]
     from_seq: u64,
     /// Show only messages whose payload matches this CEL expression
     #[arg(long = "where", value_name = "EXPRESSION", conflicts_with_all = ["delayed", "delay_key"], value_parser = filter::parse)]

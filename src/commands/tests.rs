@@ -9,6 +9,18 @@ fn the_command_line_is_consistent() {
 }
 
 #[test]
+fn the_first_page_lists_each_command_once_in_80_columns() {
+    let mut listed: Vec<&str> = help::GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+    let root = Arguments::command();
+    let mut commands: Vec<&str> = root.get_subcommands().map(clap::Command::get_name).collect();
+    listed.sort_unstable();
+    commands.sort_unstable();
+    assert_eq!(listed, commands, "put a new command under a heading in help.rs");
+    let page = command_line().term_width(80).render_long_help().to_string();
+    assert_eq!(page.lines().find(|line| line.chars().count() > 80), None);
+}
+
+#[test]
 fn every_command_shows_examples() {
     fn check(command: &clap::Command) {
         let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
@@ -29,7 +41,7 @@ fn reference() -> String {
         page.push_str(&format!("\n## {name}\n\n```text\n{}\n```\n", help.join("\n").trim_end()));
         command.get_subcommands_mut().filter(|child| child.get_name() != "help").for_each(|child| add(child, page));
     }
-    let mut root = Arguments::command().term_width(110);
+    let mut root = command_line().term_width(110);
     root.build();
     let mut page = "<!-- Made from the command line by `cargo xtask bless`; do not edit it. -->\n# The command line, flag by flag\n\n\
                     What `--help` says, for reading and searching. [The command line](cli.md) goes by task.\n"

@@ -230,7 +230,9 @@ fn next_step(refusal: &Refusal, queue: Option<&str>) -> Option<String> {
         }
         Code::QueueFull => {
             let limit = refusal.detail("limit").unwrap_or("max_messages").replace('_', "-");
-            format!("`qwer-q queue info {queue}` shows which group is behind; `qwer-q queue update {queue} --{limit} N` raises the limit")
+            format!(
+                "`qwer-q queue info {queue}` shows the backlog of each group; `qwer-q queue update {queue} --{limit} N` raises the limit"
+            )
         }
         Code::MessageTooLarge => {
             format!("send a smaller message, or raise the limit with `qwer-q queue update {queue} --max-message-bytes SIZE`")
@@ -242,11 +244,11 @@ fn next_step(refusal: &Refusal, queue: Option<&str>) -> Option<String> {
         Code::Unauthorized => "set the token with --auth-token or QWERQ_AUTH_TOKEN".into(),
         Code::Forbidden => "use another token, or ask an admin to create one with that right".into(),
         Code::SchemaViolation => {
-            format!("correct the payload; `qwer-q schema get -q {queue}` shows the contract")
+            format!("correct the payload; `qwer-q contract get -q {queue}` shows the contract")
         }
-        Code::InvalidExpression => format!("correct the expression; `qwer-q schema get -q {queue}` shows the fields"),
+        Code::InvalidExpression => format!("correct the expression; `qwer-q contract get -q {queue}` shows the fields"),
         Code::ContractRequired | Code::SchemaNotFound => {
-            format!("`qwer-q schema register -q {queue} -p FILE -m TYPE` gives it a contract")
+            format!("`qwer-q contract register -q {queue} -p FILE -m TYPE` gives it a contract")
         }
         Code::TypeNotFound => "give the full name with its package, such as shop.v1.Order".into(),
         Code::ReservedQueue => "publish to the queue itself; only the broker writes to .dlq".into(),
@@ -273,7 +275,7 @@ mod tests {
             Failure::from(qwerq::Error::from(violation)).report(),
             "error: schema-violation: orders: field `quantity` has wire type 2, not 0\n  \
              offset: 17\n  path: lines[3].quantity\n  \
-             next: correct the payload; `qwer-q schema get -q orders` shows the contract\n"
+             next: correct the payload; `qwer-q contract get -q orders` shows the contract\n"
         );
     }
 

@@ -32,7 +32,7 @@ fn every_way_to_publish_arrives_as_it_was_given() {
     let file = broker.data().with_file_name("payload.bin");
     fs::write(&file, [0, 1, 0xff]).expect("the directory is ours");
     let said = done(&broker, &["publish", "-q", "plain", "--body", "{not json", "-H", "source=shop", "-H", "eq=a=b", "--key", "k-7"]);
-    contains_all(&said, &["published ", "seq 0", "fsync"]);
+    contains_all(&said, &["published ", "position 0", "fsync"]);
     done(&broker, &["publish", "-q", "plain", "--hex", "00ff"]);
     let receipt = json_lines(&broker, &["publish", "-q", "plain", "--hex", "", "--json"]).remove(0);
     assert_eq!((&receipt["seq"], &receipt["duplicate"], &receipt["durability"]), (&json!(2), &json!(false), &json!("fsync")));
@@ -107,7 +107,7 @@ fn a_refused_message_is_explained_and_the_others_go_on() {
     done(&broker, &["schema", "register", "-q", "legacy", "-p", &data("legacy.proto"), "-m", "t2.R"]);
     let said = fails(&broker, 1, &["publish", "-q", "legacy", "--hex", "0a0161 1202 0801"]);
     contains_all(&said, &["error: schema-violation: ", "path: sub.id\n", "offset: 5\n", "version: 1\n", "next: correct the payload"]);
-    contains_all(&said, &["`qwer-q schema get -q legacy`"]);
+    contains_all(&said, &["`qwer-q contract get -q legacy`"]);
 
     // The second is no R, the third is one that lacks a required field, which only the broker sees.
     let input = "{\"id\": \"a\"}\n{\"idd\": \"b\"}\n{\"nums\": [1]}\n{\"id\": \"d\"}\n";
@@ -131,10 +131,10 @@ fn queues_are_made_shown_and_deleted() {
     done(&broker, &["queue", "create", "jobs", "--max-deliveries", "9", "--visibility-timeout", "2m"]);
     contains_all(&fails(&broker, 1, &["queue", "create", "jobs", "--max-deliveries", "8"]), &["queue-exists", "`qwer-q queue info jobs`"]);
     done(&broker, &["publish", "-q", "jobs", "--body", "x"]);
-    contains_all(&done(&broker, &["queue", "list"]), &["QUEUE", "DEPTH", "jobs"]);
+    contains_all(&done(&broker, &["queue", "list"]), &["QUEUE", "BACKLOG", "jobs"]);
     let listed = json_lines(&broker, &["queue", "list", "--json"]);
     assert_eq!((listed.len(), &listed[0]["name"], &listed[0]["depth"]), (1, &json!("jobs"), &json!(1)));
-    contains_all(&done(&broker, &["queue", "info", "jobs"]), &["depth", "max_deliveries", "9"]);
+    contains_all(&done(&broker, &["queue", "info", "jobs"]), &["backlog", "max_deliveries", "9"]);
     assert_eq!(json_lines(&broker, &["queue", "info", "jobs", "--json"])[0]["options"]["max_deliveries"], 9);
     done(&broker, &["queue", "delete", "jobs", "--yes"]);
     contains_all(&fails(&broker, 1, &["queue", "info", "jobs"]), &["queue-not-found", "jobs", "qwer-q queue create jobs"]);

@@ -55,7 +55,7 @@ fn a_list_says_who_holds_a_message_since_when_and_why_another_has_failed() {
     worker.settle(Opcode::ExtendVisibility, &delivered[1], wire::Settle::default());
     assert_eq!(json(&broker, "message list orders -g billing --state in-flight"), all[1..]);
     let table = done(&broker, &words("message list orders -g billing"));
-    contains_all(&table, &["HELD SINCE", "NEXT TRY", "ada", r"partner answered 502\n\u001b[2J"]);
+    contains_all(&table, &["HELD SINCE", "NEXT ATTEMPT", "ada", r"partner answered 502\n\u001b[2J"]);
     assert_eq!(table.lines().count(), 3);
     contains_all(&fails(&broker, 1, &words("message list orders -g biling")), &["group-not-found", "billing"]);
     done(&broker, &words("queue purge orders --yes"));
@@ -153,7 +153,7 @@ fn a_change_that_does_not_apply_says_why_and_changes_nothing() {
         ("message retry orders -g billing --seq 0", ["wrong-message-state", "settled already", "dead letter"]),
         ("message retry orders -g billing --seq 1", ["wrong-message-state", "no attempt", "state: waiting"]),
         ("message drop orders -g billing --seq 2", ["message-not-found", "position 2", "qwer-q explain orders --seq 2"]),
-        ("message show orders --seq 0", ["message-not-found", "position 0", "delayed, settled or a dead letter"]),
+        ("message show orders --seq 2", ["message-not-found", "position 2", "qwer-q message list orders"]),
         ("message drop orders --seq 1", ["group-required", "2 groups", "group list"]),
         ("message reject orders.dlq -g repair --seq 0", ["wrong-message-state", "dead letter already", "message drop"]),
     ] {

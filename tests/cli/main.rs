@@ -18,10 +18,14 @@ mod demo;
 mod effects;
 // Dead letters by their error, and redrives at a rate.
 mod error_kinds;
+// The first page of the help, and the ways to write a command.
+mod first_steps;
 // Text, addresses and variables in the forms in which people have them.
 mod forms;
 // `message`: looking at single messages, and retrying, rejecting or dropping one.
 mod interventions;
+// `--json` prints the objects of REST.
+mod json_objects;
 // `lane`: the list, exceptions and pauses.
 mod lanes;
 // The options of `publish` and `consume`.
@@ -40,6 +44,8 @@ mod search;
 mod secrets;
 // `status`, and the next step of `explain`.
 mod status;
+// `message list` and `message show` in every state.
+mod states;
 // Tables that fit the terminal.
 mod terminal;
 // Tokens with rights.

@@ -25,7 +25,7 @@ fn a_known_idempotency_key_stores_nothing_and_says_so() {
     assert_eq!((&first["duplicate"], &second["duplicate"]), (&json!(false), &json!(true)));
     assert_eq!((&second["id"], &second["seq"]), (&first["id"], &json!(0)));
     let said = done(&broker, &["publish", "-q", "q", "--body", "c", "--idempotency-key", "k-1"]);
-    contains_all(&said, &["was published before", "seq 0", "idempotency key"]);
+    contains_all(&said, &["was published before", "position 0", "idempotency key"]);
     let lines = with_stdin(&broker, &["publish", "-q", "q", "--idempotency-key", "k-2"], "a\nb\nc\n");
     assert_eq!(stdout(&lines), "published 3 messages, 2 of them known by the idempotency key\n");
     assert_eq!(info(&broker, "q")["depth"], 2);
@@ -57,7 +57,7 @@ fn publish_says_when_it_has_replaced_a_delayed_message() {
     assert_eq!(stdout(&with_stdin(&broker, &args, "a\nb\n")), "published 2 messages, 2 of them in place of a delayed message\n");
     contains_all(
         &done(&broker, &["publish", "q", "now", "--delay-key", "k"]),
-        &["seq 0", "it replaced the message with the same delay key"],
+        &["position 0", "it replaced the message with the same delay key"],
     );
     assert_eq!(json_lines(&broker, &["peek", "q"])[0]["delay_key"], "k");
 }

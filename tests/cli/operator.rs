@@ -156,12 +156,12 @@ fn groups_begin_where_they_are_told_and_are_listed_and_deleted() {
         assert_eq!(done(&broker, &args), format!("group {name} of orders is ready\n"));
         assert_eq!(group(&broker, "orders", name)["lag"], lag, "{name}");
     }
-    contains_all(&done(&broker, &["group", "list", "-q", "orders"]), &["GROUP", "LAG", "all", "new", "two"]);
+    contains_all(&done(&broker, &["group", "list", "-q", "orders"]), &["GROUP", "BACKLOG", "all", "new", "two"]);
     let names: Vec<_> =
         json_lines(&broker, &["group", "list", "-q", "orders", "--json"]).iter().map(|group| group["name"].clone()).collect();
     assert_eq!(names, ["all", "late", "new", "two"]);
     assert_eq!(texts(&json_lines(&broker, &["consume", "-q", "orders", "-g", "two", "-n", "2"])), ["b", "c"]);
-    contains_all(&done(&broker, &["group", "info", "two", "-q", "orders"]), &["ACK FLOOR", "two"]);
+    contains_all(&done(&broker, &["group", "info", "two", "-q", "orders"]), &["POSITION", "two"]);
 
     contains_all(&fails(&broker, 1, &["group", "create", "all", "-q", "orders"]), &["group-exists", "next: "]);
     contains_all(&done(&broker, &["group", "delete", "all", "-q", "orders"]), &["group all of orders is deleted\n"]);

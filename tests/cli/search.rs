@@ -104,7 +104,8 @@ fn dead_letters_are_listed_counted_redriven_and_purged_by_their_payloads() {
     assert_eq!(json_lines(&broker, &["dlq", "redrive", "orders", "--json", "--where", last, "--error", "no stock"])[0]["redriven"], 2);
     assert_eq!(drain(&mut raw, "orders", "billing"), [2_496, 2_498]);
     let output = broker.run(&["dlq", "purge", "orders", "--yes", "--json", "--where", DIVIDING]);
-    assert_eq!(stdout(&output), "{\"purged\":2,\"unevaluated\":1}\n");
+    let purged: serde_json::Value = serde_json::from_str(&stdout(&output)).expect("one object");
+    assert_eq!([&purged["purged"], &purged["unevaluated"], &purged["searched"]["unevaluated"]], [2, 1, 1]);
     contains_all(&stderr(&output), &["1 message could not be evaluated"]);
     assert_eq!(raw.info("orders.dlq").depth, 2_496);
     contains_all(&done(&broker, &["audit", "--json"]), &[DIVIDING, "total_cents > 249400"]);

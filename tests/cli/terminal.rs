@@ -56,7 +56,7 @@ fn a_mistyped_name_that_made_a_queue_is_noticed() {
     let broker = broker();
     let said = |queue: &str| shown(broker.command(&["publish", "-q", queue, "--body", "{}"]), 200).join("\n");
     let first = said("parcels");
-    contains_all(&first, &["(seq 0, fsync)", "the first message of `parcels`, which has no contract", "`qwer-q queue list`"]);
+    contains_all(&first, &["(position 0, fsync)", "the first message of `parcels`, which has no contract", "`qwer-q queue list`"]);
     for queue in ["parcels", QUEUE] {
         let later = said(queue);
         assert!(later.contains("published") && !later.contains("contract"), "{later}");

@@ -155,8 +155,8 @@ fn a_sample_that_no_contract_takes_is_named_and_can_be_left_out() {
         contains_all(&(stdout(&output) + &stderr(&output)), &["optional bool last", "1 of 3", "takes all 2 samples"]);
     }
     done(&broker, &["publish", "bytes", "--hex", "0aff"]);
-    contains_all(&fails(&broker, 1, &["schema", "infer", "-q", "bytes", "--skip-invalid"]), &["seq 0 of bytes: not JSON"]);
+    contains_all(&fails(&broker, 1, &["schema", "infer", "-q", "bytes", "--skip-invalid"]), &["position 0 of bytes: not JSON"]);
     tried(&broker, "typed", "{\"id\": \"a\"}\n");
-    contains_all(&fails(&broker, 1, &["schema", "infer", "-q", "typed"]), &["is protobuf", "qwer-q schema get typed"]);
+    contains_all(&fails(&broker, 1, &["schema", "infer", "-q", "typed"]), &["is protobuf", "qwer-q contract get typed"]);
     contains_all(&fails(&broker, 1, &["schema", "infer", "absent.jsonl"]), &["cannot read absent.jsonl"]);
 }

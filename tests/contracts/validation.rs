@@ -94,7 +94,7 @@ fn strict_mode_refuses_a_queue_without_a_contract_and_says_what_to_do() {
     let result = raw.publish_payloads("untyped", &[b"x"]).remove(0);
     let error = result.error.expect("refused");
     assert_eq!(error.name, "contract-required");
-    assert!(error.message.contains("qwer-q schema register -q untyped"), "{}", error.message);
+    assert!(error.message.contains("qwer-q contract register -q untyped"), "{}", error.message);
     // Nor does whoever would consume it make the queue.
     raw.send(
         Opcode::Consume,

@@ -42,7 +42,7 @@ fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-/// Runs `qwer-q schema COMMAND` with a `Mail` of these fields. `Err`: what it says.
+/// Runs `qwer-q contract COMMAND` with a `Mail` of these fields. `Err`: what it says.
 fn schema(broker: &Broker, command: &str, fields: &str) -> Result<(), String> {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let file = folder.path().join("mail.proto");
@@ -98,7 +98,10 @@ fn the_field_gives_the_lane_from_the_next_publish_on_and_after_a_start() {
 fn a_wrong_path_is_refused_and_changes_nothing() {
     let broker = Broker::start(&[]);
     done(&broker, &words("queue create mails"));
-    contains_all(&fails(&broker, 1, &words("queue update mails --lane-by customer.id")), &["has none", "qwer-q schema register -q mails"]);
+    contains_all(
+        &fails(&broker, 1, &words("queue update mails --lane-by customer.id")),
+        &["has none", "qwer-q contract register -q mails"],
+    );
     schema(&broker, "register mails", FIRST).expect("a first version");
     let long = "a".repeat(257);
     for (path, said) in [("custmer.id", "did you mean `customer.id`?"), ("customer", "is a message"), ("$.region", "dots"), (&long, "256")]
@@ -113,7 +116,7 @@ fn a_wrong_path_is_refused_and_changes_nothing() {
 #[test]
 fn a_queue_that_is_created_with_the_option_waits_for_a_contract_with_the_field() {
     let broker = Broker::start(&[]);
-    contains_all(&done(&broker, &words("queue create mails --lane-by custmer.id")), &["is ready", "qwer-q schema register -q mails"]);
+    contains_all(&done(&broker, &words("queue create mails --lane-by custmer.id")), &["is ready", "qwer-q contract register -q mails"]);
     let mut raw = Raw::hello(broker.address);
     assert_eq!(outcomes(&raw.publish(&request("mails", [mail("acme", "eu")]))), ["contract-required"]);
     let refused = schema(&broker, "register mails", FIRST).expect_err("it has no such field");

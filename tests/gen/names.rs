@@ -87,7 +87,7 @@ fn a_checkout_with_other_line_ends_or_byte_order_marks_is_up_to_date() {
     let utf16: Vec<u8> = clients.encode_utf16().flat_map(u16::to_le_bytes).collect();
     fs::write(project.path("src/queues/clients.rs"), utf16).expect("it can be written");
     contains_all(&project.ends(1, NOBODY, &["--check"]), &["clients.rs: stale\n", "it is UTF-16"]);
-    contains_all(&project.ends(0, NOBODY, &[]), &["wrote src/queues/clients.rs"]);
+    contains_all(&project.ends(0, NOBODY, &[]), &[" in src/queues"]);
 }
 
 #[test]

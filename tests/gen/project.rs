@@ -13,10 +13,7 @@ fn a_repository_is_generated_from_the_broker_and_checked_and_made_again_without_
     register(&broker, "stock", "", &[]);
     let project = Project::new(TWO_OUTPUTS);
     let said = project.ok(&broker.broker(), &[]);
-    contains_all(
-        &said,
-        &["wrote src/queues/clients.rs", "wrote web/queues/queues.ts", "wrote qwerq.lock", "wrote qwerq.descriptors.binpb"],
-    );
+    contains_all(&said, &[" in src/queues", " in web/queues", "wrote qwerq.lock", "wrote qwerq.descriptors.binpb"]);
     let lock = project.read("qwerq.lock");
     contains_all(
         &lock,
@@ -191,7 +188,7 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
     assert_eq!(done(&broker, &["schema", "get", "-q", "orders"]), order(""));
     project.ok(NOBODY, &["--check"]);
 
-    contains_all(&project.ok(&broker.broker(), &["push", "--record"]), &["wrote src/queues/clients.rs", "wrote qwerq.lock"]);
+    contains_all(&project.ok(&broker.broker(), &["push", "--record"]), &[" in src/queues", "wrote qwerq.lock"]);
     contains_all(&project.read("qwerq.lock"), &["version = 1\n"]);
     contains_all(&project.read("src/queues/clients.rs"), &["VERSION: u32 = 1;"]);
     project.ok(NOBODY, &["--check"]);
@@ -261,15 +258,30 @@ fn watch_follows_the_registry_and_qwerq_toml_and_survives_mistakes() {
     let broker = broker_with_orders();
     let project = Project::new(TWO_OUTPUTS);
     let mut watch = Watch::start(&project, &broker.broker());
-    contains_all(&watch.until(" unchanged"), &["wrote src/queues/clients.rs", "wrote qwerq.lock"]);
+    contains_all(&watch.until(" unchanged"), &[" in src/queues", "wrote qwerq.lock"]);
     register(&broker, "orders", "  string note = 2;\n", &[]);
     let said = watch.until(" unchanged");
-    contains_all(&said, &["wrote src/queues/shop/v1/mod.rs", "wrote qwerq.lock"]);
-    assert!(!said.contains("src/queues/shop/mod.rs"), "only what changed: {said}");
+    contains_all(&said, &[" in src/queues", "wrote qwerq.lock"]);
+    assert!(!said.contains("wrote 4 files in src/queues"), "only what changed: {said}");
     project.write("qwerq.toml", "[[output]\n");
     project.write("qwerq.toml", "[[output]]\nlang = \"rust\"\nout = \"elsewhere\"\n");
     // A file is seen empty while it is written, so that there may be a run in between.
-    watch.until("wrote elsewhere/clients.rs");
+    watch.until(" in elsewhere");
+}
+
+#[test]
+fn the_output_is_counted_and_marked_as_generated() {
+    let project = Project::new(RUST_FROM_PROTO);
+    project.write("proto/shop/v1/order.proto", &order(""));
+    project.write("src/queues/mine.rs", "");
+    let said = project.ok(NOBODY, &[]);
+    assert!(said.contains("wrote 4 files in src/queues\n") && !said.contains(".rs"), "{said}");
+    let attributes = project.read("src/queues/.gitattributes");
+    contains_all(&attributes, &["\n/clients.rs linguist-generated", "\n/shop/v1/mod.rs linguist-generated"]);
+    assert!(!attributes.contains("mine.rs") && !attributes.contains('*'), "{attributes}");
+    // Earlier releases did not write the file, and an upgrade must not fail CI.
+    std::fs::remove_file(project.path("src/queues/.gitattributes")).expect("it is there");
+    project.ok(NOBODY, &["--check"]);
 }
 
 #[test]
@@ -279,7 +291,7 @@ fn watch_follows_proto_files_without_a_broker() {
     let mut watch = Watch::start(&project, NOBODY);
     watch.until(" unchanged");
     project.write("proto/shop/v1/order.proto", &order("  string note = 2;\n"));
-    watch.until("wrote src/queues/shop/v1/mod.rs");
+    watch.until(" in src/queues");
     watch.until(" unchanged");
     project.ok(NOBODY, &["--check"]);
 }
@@ -346,7 +358,7 @@ fn a_broker_without_contracts_gives_untyped_clients_and_types_come_later() {
     let broker = Broker::start(&[]);
     let project = Project::new(TWO_OUTPUTS);
     let said = project.ends(0, &broker.broker(), &[]);
-    contains_all(&said, &["there is no contract, so the client in src/queues is untyped", "`qwer-q schema register`"]);
+    contains_all(&said, &["there is no contract, so the client in src/queues is untyped", "`qwer-q contract register`"]);
     contains_all(&said, &["no queue with a contract matches orders*, so the client in web/queues is untyped"]);
     contains_all(&project.read("src/queues/clients.rs"), &["pub async fn connect", "pub fn client(&self)"]);
     contains_all(&project.read("web/queues/queues.ts"), &["export async function connect", "readonly client: Client"]);

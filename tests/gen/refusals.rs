@@ -188,11 +188,11 @@ fn watch_reruns_what_changed_and_follows_the_configuration() {
     watch.until(" unchanged");
     let before = times(&project);
     project.write("proto/shop/v1/order.proto", &order("  int64 total_cents = 2;\n  string note = 3;\n"));
-    contains_all(&watch.until(" unchanged"), &["wrote go/queues/shop/v1/order.pb.go", "wrote qwerq.lock"]);
+    contains_all(&watch.until(" unchanged"), &[" in go/queues", "wrote qwerq.lock"]);
     let after: BTreeSet<_> = times(&project).into_iter().collect();
     assert!(before.iter().filter(|(path, _)| path.to_string_lossy().contains("/qwerq/")).all(|file| after.contains(file)));
     project.edit("qwerq.toml", "out = \"src/queues\"", "out = \"src/other\"");
-    watch.until("wrote src/other/clients.rs");
+    watch.until(" in src/other");
 }
 
 #[test]

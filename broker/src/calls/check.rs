@@ -135,7 +135,7 @@ fn reply_type_missing(queue: &str, version: &ContractVersion) -> wire::Error {
     ErrorCode::ReplyTypeMissing
         .with(format!(
             "the contract of queue `{queue}` has no reply type; register it with one: \
-             qwer-q schema register -q {queue} -p FILE -m {message_type} --reply TYPE"
+             qwer-q contract register -q {queue} -p FILE -m {message_type} --reply TYPE"
         ))
         .detail("queue", queue)
         .detail("version", version.version)

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::ApplyArgs;
 use super::plan::{Action, Change, Kind, Plan, Undeclared};
-use crate::commands::schema::{print_findings, repository_top};
+use crate::commands::contract::{print_findings, repository_top};
 use crate::failure::Failure;
 use crate::output::annotation::{Annotator, Spot};
 use crate::output::{Output, keys};

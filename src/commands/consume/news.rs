@@ -29,14 +29,14 @@ impl Before {
         if !is_terminal && args.from.is_none() {
             return Ok(before);
         }
-        match client.queue_info(&args.queue).await {
+        match client.queue_info(&args.target.queue).await {
             Ok(queue) => {
                 before.is_stream = queue.options.is_some_and(|options| options.mode.as_deref() == Some("stream"));
                 before.groups = Some(queue.groups.into_iter().map(|group| group.name).collect());
             }
             Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => {
                 let names: Vec<String> = client.list_queues().await?.into_iter().map(|queue| queue.name).collect();
-                before.meant = suggestion::alike(&args.queue, &names);
+                before.meant = suggestion::alike(&args.target.queue, &names);
             }
             // Whoever may consume need not be allowed to look: then there is nothing to compare with.
             Err(error) if error.code() == Some(ErrorCode::Forbidden) => before.is_terminal = false,
@@ -51,7 +51,7 @@ impl Before {
 
     /// Says what is new, now that the command consumes in `group`, which is empty for a reader without one.
     pub(super) fn tell(&self, args: &ConsumeArgs, group: &str, group_existed: bool) {
-        let queue = &args.queue;
+        let queue = &args.target.queue;
         if args.from.is_some() && group_existed {
             output::note(format!(
                 "note: the group {group} exists and continues where it was, so --from has no effect; \

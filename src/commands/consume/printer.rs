@@ -159,10 +159,11 @@ async fn settle(client: &Client, batch: Vec<Delivery>, settlement: &Settlement) 
             Ok(()) => {}
             // At least once: it is printed again when it comes again.
             Err(error) if error.code() == Some(ErrorCode::StaleLease) || error.is_retryable() => {
-                output::note(format!("note: seq {seq} was not {} and is delivered again: {error}", past(settlement)));
+                output::note(format!("note: the message at position {seq} was not {} and is delivered again: {error}", past(settlement)));
             }
             Err(error) => {
-                return Err(Failure::from(error).context(format!("seq {seq} was not {} and is delivered again", past(settlement))));
+                return Err(Failure::from(error)
+                    .context(format!("the message at position {seq} was not {} and is delivered again", past(settlement))));
             }
         }
     }

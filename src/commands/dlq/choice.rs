@@ -11,9 +11,10 @@ use qwerq_proto::{OWN_DLQ_BASE, queue_option};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::broker::{self, valid_name};
+use super::dead_letter::DeadLetter;
+use crate::broker;
 use crate::failure::Failure;
-use crate::input::queue_arg::QueueArg;
+use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 use crate::input::{filter, setting, time};
 use crate::output::search::SearchReport;
 use crate::output::{self, Output};
@@ -26,17 +27,15 @@ const REASONS: &[&str] = &["max-deliveries", "rejected", "invalid", "expired", "
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Which dead letters")]
-pub(super) struct ChoiceArgs {
+#[command(mut_arg("group", group_help("Only those of this consumer group")))]
+pub(crate) struct ChoiceArgs {
     #[command(flatten)]
-    queue: QueueArg,
-    /// Only those of this consumer group
-    #[arg(short, long, value_name = "GROUP", value_parser = valid_name)]
-    group: Option<String>,
+    target: QueueAndGroupArgs,
     /// Only the message with this id
     #[arg(long, value_name = "ID")]
     id: Option<MessageId>,
     /// Only those with this reason
-    #[arg(long, value_name = "max-deliveries|rejected|invalid|expired|damaged", value_parser = |text: &str| setting::one_of(text, REASONS))]
+    #[arg(long, value_name = "max-deliveries|rejected|invalid|expired|damaged|unmatched", value_parser = |text: &str| setting::one_of(text, REASONS))]
     reason: Option<String>,
     /// Only those with this kind of error, as `dlq list --by-error` prints it; <*> stands for any number or id
     #[arg(long, value_name = "KIND", allow_hyphen_values = true)]
@@ -59,14 +58,20 @@ pub(super) struct ChoiceArgs {
 }
 
 impl ChoiceArgs {
+    /// The dead letters of a queue or one of its groups: those with `id` if it is given, and at most `count`.
+    pub(crate) fn of(target: &QueueAndGroupArgs, id: Option<MessageId>, count: Option<u64>) -> ChoiceArgs {
+        let target = target.clone();
+        ChoiceArgs { target, id, count, reason: None, error: None, expression: None, since: None, until: None, means_own: false }
+    }
+
     /// The queue that the dead letters come from; naming its dead letter queue means the same.
     pub(super) fn queue(&self) -> &str {
-        self.queue.strip_suffix(DLQ_SUFFIX).unwrap_or(&self.queue)
+        self.target.queue.strip_suffix(DLQ_SUFFIX).unwrap_or(&self.target.queue)
     }
 
     /// Finds out what the name `QUEUE.dlq` means. If the broker does not say, the request itself gets the error.
     pub(super) async fn resolve(&mut self, client: &Client) {
-        if self.queue.ends_with(DLQ_SUFFIX) {
+        if self.target.queue.ends_with(DLQ_SUFFIX) {
             let options = client.queue_info(self.queue()).await.ok().and_then(|info| info.options);
             self.means_own = options.is_some_and(|options| queue_option::dead_letter_queue(&options).is_some());
         }
@@ -74,16 +79,25 @@ impl ChoiceArgs {
 
     /// The name by which the broker finds the dead letters.
     fn meant(&self) -> &str {
-        if self.means_own { &self.queue } else { self.queue() }
+        if self.means_own { &self.target.queue } else { self.queue() }
     }
 
-    pub(super) fn dead_letter_queue(&self) -> String {
+    pub(crate) fn dead_letter_queue(&self) -> String {
         format!("{}{DLQ_SUFFIX}", self.queue())
+    }
+
+    /// The queue in which the broker looks first: the one that the option `dead_letter_queue` names, or else `QUEUE.dlq`.
+    async fn holder(&self, client: &Client) -> String {
+        let options = client.queue_info(self.meant()).await.ok().and_then(|info| info.options).unwrap_or_default();
+        match queue_option::dead_letter_queue(&options) {
+            Some(named) if client.queue_info(named).await.is_ok() => named.to_owned(),
+            _ => self.dead_letter_queue(),
+        }
     }
 
     pub(super) fn filter(&self) -> DeadLetterFilter {
         DeadLetterFilter {
-            group: self.group.clone(),
+            group: self.target.group.clone(),
             id: self.id,
             reason: self.reason.clone(),
             since: self.since,
@@ -109,7 +123,7 @@ impl ChoiceArgs {
     /// The arguments that select one kind among these dead letters, quoted for a shell.
     pub(super) fn arguments_for(&self, kind: &DeadLetterKind) -> String {
         let flags = [
-            ("-g", self.group.clone()),
+            ("-g", self.target.group.clone()),
             ("--id", self.id.map(|id| id.to_string())),
             ("--where", self.expression.clone()),
             ("--since", self.since.map(time::format)),
@@ -143,17 +157,19 @@ impl ChoiceArgs {
 }
 
 /// The chosen dead letters, oldest first.
-pub(super) struct DeadLetters<'a> {
+pub(crate) struct DeadLetters<'a> {
     choice: &'a ChoiceArgs,
     /// Where the next page begins, if there may be one.
     from_seq: Option<u64>,
     left: u64,
+    /// The queue in which the broker looks first, once it is known.
+    holder: Option<String>,
     report: SearchReport,
 }
 
 impl<'a> DeadLetters<'a> {
-    pub(super) fn new(choice: &'a ChoiceArgs) -> DeadLetters<'a> {
-        DeadLetters { choice, from_seq: Some(0), left: choice.count.unwrap_or(u64::MAX), report: SearchReport::new() }
+    pub(crate) fn new(choice: &'a ChoiceArgs) -> DeadLetters<'a> {
+        DeadLetters { choice, from_seq: Some(0), left: choice.count.unwrap_or(u64::MAX), holder: None, report: SearchReport::new() }
     }
 
     /// Hides the progress of the search while `lines` are printed.
@@ -162,18 +178,28 @@ impl<'a> DeadLetters<'a> {
     }
 
     /// The next of them; none when there are no more. A page may be empty.
-    pub(super) async fn next_page(&mut self, client: &Client) -> Result<Option<Vec<Peeked>>, Failure> {
+    pub(crate) async fn next_page(&mut self, client: &Client) -> Result<Option<Vec<DeadLetter>>, Failure> {
         let Some(from_seq) = self.from_seq.filter(|_| self.left > 0) else {
             return Ok(None);
         };
         let filter = DeadLetterFilter { max: Some(self.left.min(PAGE)), ..self.choice.filter() };
         let page = self.choice.select(client, filter).watch(&|step| self.report.step(step)).page(from_seq).await;
-        let mut page = page.map_err(|error| broker::failure(error, Some(self.choice.queue())))?;
+        let page = page.map_err(|error| broker::failure(error, Some(self.choice.queue())))?;
         self.left = self.left.saturating_sub(u64::try_from(page.letters.len()).expect("a page is small"));
         // A search has read beyond its last match, and must not count those dead letters twice.
         let after_last = page.letters.last().filter(|_| self.choice.expression.is_none()).map(|last| last.seq + 1);
         self.from_seq = page.next_seq.or(after_last);
-        page.letters.iter_mut().for_each(|dead_letter| dead_letter.seq %= OWN_DLQ_BASE);
-        Ok(Some(page.letters))
+        let holder = match self.holder.take() {
+            Some(holder) => holder,
+            None => self.choice.holder(client).await,
+        };
+        let dead_letter = |mut message: Peeked| {
+            let queue = if message.seq < OWN_DLQ_BASE { holder.clone() } else { self.choice.dead_letter_queue() };
+            message.seq %= OWN_DLQ_BASE;
+            DeadLetter { queue, message }
+        };
+        let dead_letters = page.letters.into_iter().map(dead_letter).collect();
+        self.holder = Some(holder);
+        Ok(Some(dead_letters))
     }
 }

@@ -11,9 +11,22 @@ use crate::output::table::{Table, Way};
 /// Characters of an error that a row shows.
 const ERROR_CHARS: usize = 60;
 
+/// A dead letter, and the queue that stores it.
+pub(crate) struct DeadLetter {
+    pub(crate) queue: String,
+    pub(crate) message: Peeked,
+}
+
+impl DeadLetter {
+    /// Its object without the payload.
+    pub(crate) fn letter(&self) -> Letter {
+        Message::head(&self.queue, &on_wire(&self.message)).into()
+    }
+}
+
 /// A table of these rows. It has the columns LANE and PRIORITY only if a row has something other than the default there.
-pub(super) fn table(rows: Vec<Vec<String>>) -> Table {
-    let columns = [">SEQ", "ID", "REASON", "GROUP", "LANE", ">PRIORITY", ">ATTEMPTS", "FAILED AT", "ERROR"];
+pub(crate) fn table(rows: Vec<Vec<String>>) -> Table {
+    let columns = [">POSITION", "ID", "REASON", "GROUP", "LANE", ">PRIORITY", ">ATTEMPTS", "FAILED AT", "ERROR"];
     let defaults = [("LANE", "-".to_owned()), (">PRIORITY", PRIORITY_DEFAULT.to_string())];
     let is_unused = |at: usize| defaults.iter().any(|(name, default)| *name == columns[at] && rows.iter().all(|row| row[at] == *default));
     let shown: Vec<usize> = (0..columns.len()).filter(|at| !is_unused(*at)).collect();
@@ -26,7 +39,7 @@ pub(super) fn table(rows: Vec<Vec<String>>) -> Table {
         ("PRIORITY", Way::Out),
         ("GROUP", Way::KeepStart(12)),
         ("LANE", Way::KeepStart(12)),
-        ("SEQ", Way::Out),
+        ("POSITION", Way::Out),
         ("ERROR", Way::KeepStart(8)),
     ];
     ways.retain(|(name, _)| head.iter().any(|column| column.trim_start_matches('>') == *name));
@@ -35,13 +48,8 @@ pub(super) fn table(rows: Vec<Vec<String>>) -> Table {
     table
 }
 
-/// A dead letter that `queue` stores.
-pub(super) fn letter(queue: &str, dead_letter: &Peeked) -> Letter {
-    Message::head(queue, &on_wire(dead_letter)).into()
-}
-
 /// A dead letter for people. A missing value is a dash.
-pub(super) fn row(letter: Letter) -> Vec<String> {
+pub(crate) fn row(letter: Letter) -> Vec<String> {
     let cell = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     vec![
         letter.message.seq.to_string(),
@@ -57,7 +65,7 @@ pub(super) fn row(letter: Letter) -> Vec<String> {
 }
 
 /// A dead letter for programs. Unlike REST, it always has `lane`, `priority` and `delay_key`.
-pub(super) fn json(letter: &Letter) -> Value {
+pub(crate) fn json(letter: &Letter) -> Value {
     let mut object = json!(letter);
     object["lane"] = json!(letter.message.lane);
     object["priority"] = json!(letter.message.priority.unwrap_or(PRIORITY_DEFAULT.into()));

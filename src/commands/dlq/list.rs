@@ -2,8 +2,9 @@
 
 use clap::Args;
 
+use super::by_error;
 use super::choice::{ChoiceArgs, DeadLetters};
-use super::{by_error, dead_letter};
+use super::dead_letter::{self, DeadLetter};
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -29,10 +30,10 @@ pub(super) async fn run(mut args: ListArgs) -> Result<(), Failure> {
         return by_error::run(&client, &args.choice, &args.broker, args.json).await;
     }
     let mut output = Output::stdout();
-    let (queue, mut rows) = (args.choice.dead_letter_queue(), Vec::new());
+    let mut rows = Vec::new();
     let mut dead_letters = DeadLetters::new(&args.choice);
     while let Some(page) = dead_letters.next_page(&client).await? {
-        let letters = page.iter().map(|dead_letter| dead_letter::letter(&queue, dead_letter));
+        let letters = page.iter().map(DeadLetter::letter);
         if args.json {
             let lines: Vec<_> = letters.map(|letter| dead_letter::json(&letter).to_string()).collect();
             dead_letters.print(&mut output, &lines)?;

@@ -1,10 +1,10 @@
 //! `qwer-q dlq`: the dead letters of a queue.
 //!
-//! One file a verb. Which dead letters are meant is in `choice.rs`, what a dead letter tells about itself in `dead_letter.rs`.
+//! One file a verb. Which dead letters are meant is in `choice.rs`, and how one is shown in `dead_letter.rs`.
 
 mod by_error;
-mod choice;
-mod dead_letter;
+pub(super) mod choice;
+pub(super) mod dead_letter;
 mod list;
 mod peek;
 mod purge;

@@ -29,7 +29,7 @@ pub(super) async fn run(mut args: PeekArgs) -> Result<(), Failure> {
     while let Some(page) = dead_letters.next_page(&client).await? {
         let mut lines = Vec::new();
         for dead_letter in &page {
-            lines.push(contracts.peeked_line(&client, &queue, dead_letter).await?);
+            lines.push(contracts.peeked_line(&client, &queue, &dead_letter.message).await?);
         }
         dead_letters.print(&mut output, &lines)?;
     }

@@ -68,7 +68,7 @@ pub(super) fn of(contracts: &BTreeMap<String, Schema>, present: &[String]) -> Re
         if texts.is_empty() {
             let failure = Failure::failed("the contracts cannot be written; nothing is written").excerpt(why);
             return Err(
-                failure.next_step("export the other queues with --queue, and this one with `qwer-q schema get --format descriptor`")
+                failure.next_step("export the other queues with --queue, and this one with `qwer-q contract get --format descriptor`")
             );
         }
         let mut has_culprit = false;

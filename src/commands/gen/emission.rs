@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use qwerq_broker::quantity::counted;
 use qwerq_codegen::contract::{ContractSource, Request};
 use qwerq_codegen::groups::Groups;
 use qwerq_codegen::lock::Lock;
@@ -63,11 +64,8 @@ impl Emission {
         let (mut written, mut removed, mut unchanged) = (0, 0, 0);
         for (out, generated) in &self.outputs {
             let done = generated.write(out).map_err(|error| Failure::failed(error.to_string()))?;
-            for path in &done.written {
-                output.line(format!("wrote {}", out.join(path).display()))?;
-            }
-            for path in &done.removed {
-                output.line(format!("removed {}", out.join(path).display()))?;
+            for (verb, files) in [("wrote", &done.written), ("removed", &done.removed)].into_iter().filter(|(_, files)| !files.is_empty()) {
+                output.line(format!("{verb} {} in {}", counted(files.len() as u64, "file", "files"), out.display()))?;
             }
             written += done.written.len();
             removed += done.removed.len();
@@ -209,7 +207,7 @@ fn no_contract(target: &Target) -> String {
 
 fn untyped(target: &Target) -> String {
     let (why, out) = (no_contract(target), target.out.display());
-    format!("note: {why}, so the client in {out} is untyped; register a contract with `qwer-q schema register`, and run this again")
+    format!("note: {why}, so the client in {out} is untyped; register a contract with `qwer-q contract register`, and run this again")
 }
 
 /// Whether the target was generated from contracts before: the lock has one for it, or its folder has files that an untyped client has not.

@@ -42,11 +42,8 @@ Examples:
   qwer-q gen --locked              # the same from qwerq.lock, offline
   qwer-q gen --check               # in CI, offline: is the code the lock's?
   qwer-q gen verify                # for CI: is the lock what the broker has?
-  qwer-q gen --lang rust --out src/qwerq
-  qwer-q gen --lang rust --out src/qwerq --from proto/
-  qwer-q gen --lang rust --out src/qwerq --check
-  qwer-q gen --lang go --out queues
-  qwer-q gen --lang python --out queues";
+  qwer-q gen --dry-run             # name each file that would change
+  qwer-q gen --lang go --out queues --from proto/      # without qwerq.toml";
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -163,7 +160,7 @@ fn generate(args: &RunArgs) -> Result<(), Failure> {
     if let Some(folder) = &args.emit_proto {
         if contracts.contracts.is_empty() {
             let failure = Failure::failed("there is no contract, so there is nothing to write");
-            return Err(failure.next_step("register one with `qwer-q schema register`"));
+            return Err(failure.next_step("register one with `qwer-q contract register`"));
         }
         return proto_tree::write(&contracts.contracts, folder);
     }

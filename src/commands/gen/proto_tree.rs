@@ -30,7 +30,7 @@ fn files(contracts: &[ContractSource]) -> Result<BTreeMap<String, (&str, String)
     for contract in contracts {
         let files = proto_text::print(&contract.descriptor_set).map_err(|why| {
             Failure::failed(format!("the contract of {} cannot be written as text: {why}", contract.queue)).next_step(format!(
-                "`qwer-q schema get -q {} --format descriptor` gives its descriptors, which every protobuf tool reads",
+                "`qwer-q contract get -q {} --format descriptor` gives its descriptors, which every protobuf tool reads",
                 contract.queue
             ))
         })?;
@@ -44,7 +44,7 @@ fn files(contracts: &[ContractSource]) -> Result<BTreeMap<String, (&str, String)
             if *text != file.text {
                 let failure = Failure::failed(format!("{} is not the same in the contracts of {queue} and {}", file.path, contract.queue));
                 return Err(
-                    failure.next_step(format!("`qwer-q schema get -q {} --output DIR` writes the files of one queue", contract.queue))
+                    failure.next_step(format!("`qwer-q contract get -q {} --output DIR` writes the files of one queue", contract.queue))
                 );
             }
         }

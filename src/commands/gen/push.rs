@@ -9,7 +9,7 @@ use super::emission::Emission;
 use super::plan::{self, Plan};
 use super::{ConfigArgs, ForceArgs, failure, repository};
 use crate::broker::{self, BrokerArgs};
-use crate::commands::schema::print_findings;
+use crate::commands::contract::print_findings;
 use crate::failure::Failure;
 use crate::output::Output;
 

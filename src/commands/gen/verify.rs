@@ -15,7 +15,7 @@ use qwerq_json::Finding;
 use super::ConfigArgs;
 use super::plan::{self, Plan};
 use crate::broker::{self, BrokerArgs};
-use crate::commands::schema::print_findings;
+use crate::commands::contract::print_findings;
 use crate::failure::Failure;
 use crate::output::Output;
 

@@ -3,7 +3,7 @@
 use clap::Args;
 use qwerq::{ErrorCode, GroupChange, GroupEffect};
 
-use super::NameArgs;
+use super::GroupOfQueueArgs;
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
 use crate::output::say;
@@ -17,7 +17,7 @@ pub(super) struct ChangeArgs {
     broker: BrokerArgs,
 }
 
-pub(super) async fn run(name: &NameArgs, change: GroupChange, args: ChangeArgs) -> Result<(), Failure> {
+pub(super) async fn run(name: &GroupOfQueueArgs, change: GroupChange, args: ChangeArgs) -> Result<(), Failure> {
     let (queue, group) = name.names();
     let client = args.broker.connect().await?;
     let effect = match args.dry_run {
@@ -27,7 +27,7 @@ pub(super) async fn run(name: &NameArgs, change: GroupChange, args: ChangeArgs) 
     let effect = effect.map_err(|error| match error.code() {
         Some(ErrorCode::Unsupported) if args.dry_run => {
             Failure::failed("unsupported: this broker is too old for --dry-run; nothing has changed")
-                .next_step(format!("`qwer-q group info {group} -q {queue}` shows the messages that the group has not settled, as LAG"))
+                .next_step(format!("`qwer-q group info {group} -q {queue}` shows the backlog of the group"))
         }
         _ => broker::failure(error, Some(queue)),
     })?;

@@ -4,7 +4,7 @@ use clap::Args;
 use qwerq::StartAt;
 use qwerq_proto::wire;
 
-use super::NameArgs;
+use super::GroupOfQueueArgs;
 use crate::broker::BrokerArgs;
 use crate::commands::{control, preview};
 use crate::failure::Failure;
@@ -15,7 +15,7 @@ use crate::output::{note, say};
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
     #[command(flatten)]
-    name: NameArgs,
+    name: GroupOfQueueArgs,
     /// Where it begins
     #[arg(long, value_name = start_at::FORMS, value_parser = start_at::parse, default_value = "beginning")]
     from: StartAt,

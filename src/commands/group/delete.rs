@@ -3,14 +3,14 @@
 use clap::Args;
 use qwerq::GroupChange;
 
-use super::NameArgs;
+use super::GroupOfQueueArgs;
 use super::change::{self, ChangeArgs};
 use crate::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(super) struct DeleteArgs {
     #[command(flatten)]
-    name: NameArgs,
+    name: GroupOfQueueArgs,
     #[command(flatten)]
     change: ChangeArgs,
 }

@@ -3,7 +3,7 @@
 use clap::Args;
 use qwerq_json::Group;
 
-use super::{NameArgs, queue_with_controls, view};
+use super::{GroupOfQueueArgs, queue_with_controls, view};
 use crate::broker::{BrokerArgs, suggestion};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -11,7 +11,7 @@ use crate::output::Output;
 #[derive(Debug, Args)]
 pub(super) struct InfoArgs {
     #[command(flatten)]
-    name: NameArgs,
+    name: GroupOfQueueArgs,
     /// Print one JSON object
     #[arg(long)]
     json: bool,
@@ -24,9 +24,7 @@ pub(super) async fn run(args: InfoArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let (info, controls) = queue_with_controls(&client, queue).await?;
     let Some(at) = info.groups.iter().position(|group| group.name == name) else {
-        let failure = Failure::failed(format!("group-not-found: the queue {queue} has no consumer group {name}"))
-            .next_step(format!("`qwer-q group list -q {queue}` shows those that it has"));
-        return Err(suggestion::of_group(failure, name, &info.groups));
+        return Err(suggestion::no_group(queue, name, &info.groups));
     };
     let mut output = Output::stdout();
     match args.json {

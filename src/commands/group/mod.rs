@@ -16,8 +16,9 @@ use clap::{Args, Subcommand};
 use qwerq::{Client, QueueInfo};
 use qwerq_proto::wire::Controls;
 
-use crate::broker::{self, valid_name};
+use crate::broker;
 use crate::failure::Failure;
+use crate::input::queue_arg::GroupOfQueueArgs;
 
 pub(super) use view::{all, table};
 
@@ -25,11 +26,11 @@ pub(super) use view::{all, table};
 pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q group list orders
-  qwer-q group create audit -q orders --from end
-  qwer-q group create eu -q orders --where 'customer.region == \"EU\"'
-  qwer-q group update crm -q orders --rate 100/s
-  qwer-q group pause crm -q orders --for 1h
-  qwer-q group seek audit -q events --from time=2026-12-01T08:00:00Z";
+  qwer-q group create orders -g audit --from end
+  qwer-q group create orders -g eu --where 'customer.region == \"EU\"'
+  qwer-q group update orders -g crm --rate 100/s
+  qwer-q group pause orders -g crm --for 1h
+  qwer-q group seek events -g audit --from time=2026-12-01T08:00:00Z";
 
 #[derive(Debug, Args)]
 pub(crate) struct GroupArgs {
@@ -43,31 +44,33 @@ enum GroupCommand {
     #[command(after_help = "Examples:\n  qwer-q group list orders\n  qwer-q group list orders --json | jq -r .name")]
     List(list::ListArgs),
     /// Create a consumer group, so that it keeps messages for its first consumer
-    #[command(after_help = "Examples:\n  qwer-q group create billing -q orders\n  qwer-q group create audit -q orders --from end\n  \
-        qwer-q group create eu -q orders --where 'customer.region == \"EU\"'\n  \
-        qwer-q group create replay -q events --from time=2026-12-01T08:00:00Z")]
+    #[command(after_help = "Examples:\n  qwer-q group create orders -g billing\n  qwer-q group create orders -g audit --from end\n  \
+        qwer-q group create orders -g eu --where 'customer.region == \"EU\"'\n  \
+        qwer-q group create events -g replay --from time=2026-12-01T08:00:00Z")]
     Create(create::CreateArgs),
     /// Give a consumer group a filter, or its own limits and retry rules. `none` is no limit, and `inherit` returns to the queue's value
-    #[command(after_help = "Examples:\n  qwer-q group update crm -q orders --rate 100/s --max-in-flight 5\n  \
-        qwer-q group update mail -q orders --max-deliveries 10 --retry-backoff 1m..1h\n  \
-        qwer-q group update large -q orders --where 'total_cents > 10000'\n  \
-        qwer-q group update crm -q orders --rate inherit")]
+    #[command(after_help = "Examples:\n  qwer-q group update orders -g crm --rate 100/s --max-in-flight 5\n  \
+        qwer-q group update orders -g mail --max-deliveries 10 --retry-backoff 1m..1h\n  \
+        qwer-q group update orders -g large --where 'total_cents > 10000'\n  \
+        qwer-q group update orders -g crm --rate inherit")]
     Update(update::UpdateArgs),
     /// Stop the deliveries to a consumer group. Its consumers keep the messages that they have
-    #[command(after_help = "Examples:\n  qwer-q group pause crm -q orders\n  qwer-q group pause crm -q orders --for 1h")]
+    #[command(after_help = "Examples:\n  qwer-q group pause orders -g crm\n  qwer-q group pause orders -g crm --for 1h")]
     Pause(pause::PauseArgs),
     /// End the pause of a consumer group
-    #[command(after_help = "Examples:\n  qwer-q group resume crm -q orders")]
+    #[command(after_help = "Examples:\n  qwer-q group resume orders -g crm")]
     Resume(pause::ResumeArgs),
-    /// Show how far a consumer group is, its filter and its options
-    #[command(after_help = "Examples:\n  qwer-q group info billing -q orders\n  qwer-q group info billing -q orders --json | jq .lag")]
+    /// Show the position and the backlog of a consumer group, its filter and its options
+    #[command(
+        after_help = "Examples:\n  qwer-q group info orders -g billing\n  qwer-q group info orders -g billing --json | jq .in_flight"
+    )]
     Info(info::InfoArgs),
     /// Move a consumer group to another position. Its leases and attempts end. A queue has only the messages that are still stored
-    #[command(after_help = "Examples:\n  qwer-q group seek audit -q events --from beginning\n  \
-        qwer-q group seek audit -q events --from offset=1200")]
+    #[command(after_help = "Examples:\n  qwer-q group seek events -g audit --from beginning\n  \
+        qwer-q group seek events -g audit --from offset=1200")]
     Seek(seek::SeekArgs),
     /// Delete a consumer group with its progress
-    #[command(after_help = "Examples:\n  qwer-q group delete billing -q orders --dry-run\n  qwer-q group delete billing -q orders")]
+    #[command(after_help = "Examples:\n  qwer-q group delete orders -g billing --dry-run\n  qwer-q group delete orders -g billing")]
     Delete(delete::DeleteArgs),
 }
 
@@ -84,23 +87,6 @@ pub(crate) fn run(args: GroupArgs) -> Result<(), Failure> {
             GroupCommand::Delete(args) => delete::run(args).await,
         }
     })
-}
-
-#[derive(Debug, Args)]
-struct NameArgs {
-    /// Name of the consumer group
-    #[arg(value_name = "GROUP", value_parser = valid_name)]
-    name: String,
-    /// Queue or stream
-    #[arg(short, long, value_name = "QUEUE", value_parser = valid_name)]
-    queue: String,
-}
-
-impl NameArgs {
-    /// The queue and the group.
-    fn names(&self) -> (&str, &str) {
-        (&self.queue, &self.name)
-    }
 }
 
 /// A queue with its groups, and their options and pauses.

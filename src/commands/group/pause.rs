@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::NameArgs;
+use super::GroupOfQueueArgs;
 use crate::broker::BrokerArgs;
 use crate::commands::control::{self, Change, ForArgs};
 use crate::failure::Failure;
@@ -10,7 +10,7 @@ use crate::failure::Failure;
 #[derive(Debug, Args)]
 pub(super) struct PauseArgs {
     #[command(flatten)]
-    name: NameArgs,
+    name: GroupOfQueueArgs,
     #[command(flatten)]
     length: ForArgs,
     #[command(flatten)]
@@ -20,7 +20,7 @@ pub(super) struct PauseArgs {
 #[derive(Debug, Args)]
 pub(super) struct ResumeArgs {
     #[command(flatten)]
-    name: NameArgs,
+    name: GroupOfQueueArgs,
     #[command(flatten)]
     broker: BrokerArgs,
 }

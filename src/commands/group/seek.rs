@@ -3,7 +3,7 @@
 use clap::Args;
 use qwerq::{GroupChange, StartAt};
 
-use super::NameArgs;
+use super::GroupOfQueueArgs;
 use super::change::{self, ChangeArgs};
 use crate::failure::Failure;
 use crate::input::start_at;
@@ -11,7 +11,7 @@ use crate::input::start_at;
 #[derive(Debug, Args)]
 pub(super) struct SeekArgs {
     #[command(flatten)]
-    name: NameArgs,
+    name: GroupOfQueueArgs,
     /// Where it continues
     #[arg(long, value_name = start_at::FORMS, value_parser = start_at::parse)]
     from: StartAt,

@@ -3,7 +3,7 @@
 use clap::Args;
 use qwerq_proto::controls::named;
 
-use super::NameArgs;
+use super::GroupOfQueueArgs;
 use crate::broker::BrokerArgs;
 use crate::commands::control::{self, Change};
 use crate::commands::preview;
@@ -14,7 +14,7 @@ use crate::input::own_options::OwnOptionArgs;
 #[derive(Debug, Args)]
 pub(super) struct UpdateArgs {
     #[command(flatten)]
-    name: NameArgs,
+    name: GroupOfQueueArgs,
     /// It gets only messages whose payload matches this CEL expression, also of those that wait; `none` removes the filter
     #[arg(long = "where", value_name = "EXPRESSION|none", value_parser = filter::parse_change)]
     filter: Option<String>,

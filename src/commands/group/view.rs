@@ -32,13 +32,13 @@ pub(crate) fn all(queue: &QueueInfo, controls: &Controls) -> Vec<Group> {
 /// Groups in a table, for people. It has columns for pauses and options only if a group has a pause, a limit, a filter or an own
 /// option.
 pub(crate) fn table(groups: &[Group]) -> Table {
-    let columns = ["GROUP", ">ACK FLOOR", ">LAG", ">IN FLIGHT", ">BACKING OFF", ">CONSUMERS", ">BLOCKED KEYS", "PAUSED", "OPTIONS"];
+    let columns = ["GROUP", ">POSITION", ">BACKLOG", ">IN FLIGHT", ">RETRYING", ">CONSUMERS", ">BLOCKED KEYS", "PAUSED", "OPTIONS"];
     let ways = [
         ("GROUP", Way::KeepStart(20)),
         ("BLOCKED KEYS", Way::Out),
-        ("BACKING OFF", Way::Out),
+        ("RETRYING", Way::Out),
         ("GROUP", Way::KeepStart(12)),
-        ("ACK FLOOR", Way::Out),
+        ("POSITION", Way::Out),
         ("OPTIONS", Way::KeepStart(16)),
         ("PAUSED", Way::KeepStart(12)),
     ];

@@ -5,20 +5,18 @@ use qwerq_json::Lane;
 use qwerq_proto::controls::{lane_name, summary};
 use qwerq_proto::wire::Lanes;
 
-use crate::broker::{BrokerArgs, valid_name};
+use crate::broker::BrokerArgs;
 use crate::commands::control::{self, list_cell, pauses_cell};
 use crate::failure::Failure;
-use crate::input::queue_arg::QueueArg;
+use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 use crate::output::table::{Table, Way, age};
 use crate::output::{Output, with_field};
 
 #[derive(Debug, Args)]
+#[command(mut_arg("group", group_help("Count for this consumer group; without it for all groups")))]
 pub(super) struct ListArgs {
     #[command(flatten)]
-    queue: QueueArg,
-    /// Count for this consumer group; without it for all groups
-    #[arg(short, long, value_name = "GROUP", value_parser = valid_name)]
-    group: Option<String>,
+    target: QueueAndGroupArgs,
     /// How many of the largest lanes, at most 1000
     #[arg(short = 'n', long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     limit: u32,
@@ -30,10 +28,10 @@ pub(super) struct ListArgs {
 }
 
 pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
-    let (client, group) = (args.broker.connect().await?, args.group.as_deref());
-    let lanes = match client.list_lanes(&args.queue, group, args.limit).await {
+    let (client, group) = (args.broker.connect().await?, args.target.group.as_deref());
+    let lanes = match client.list_lanes(&args.target.queue, group, args.limit).await {
         Ok(lanes) => lanes,
-        Err(error) => return Err(control::failure(&client, error, &args.queue, group).await),
+        Err(error) => return Err(control::failure(&client, error, &args.target.queue, group).await),
     };
     let mut output = Output::stdout();
     if args.json {

@@ -43,7 +43,7 @@ pub(super) struct DropArgs {
 
 pub(super) async fn retry(args: ChangeArgs) -> Result<(), Failure> {
     let (client, seq) = args.find().await?;
-    let (queue, group) = (&*args.name.queue, args.group());
+    let (queue, group) = (&*args.name.target.queue, args.group());
     args.check(&client, client.retry_message(queue, group, seq).await).await?;
     // The retry is done, so a failure of this request is none of the command.
     let explain = Explain { queue: queue.to_owned(), group: group.to_owned(), seq: Some(seq), ..Explain::default() };
@@ -54,21 +54,21 @@ pub(super) async fn retry(args: ChangeArgs) -> Result<(), Failure> {
 
 pub(super) async fn reject(RejectArgs { change: args, reason }: RejectArgs) -> Result<(), Failure> {
     let (client, seq) = args.find().await?;
-    args.check(&client, client.reject_message(&args.name.queue, args.group(), seq, &reason.unwrap_or_default()).await).await?;
+    args.check(&client, client.reject_message(&args.name.target.queue, args.group(), seq, &reason.unwrap_or_default()).await).await?;
     args.print("reject", seq, &format!("{} is a dead letter now", args.words(seq)), &[])
 }
 
 pub(super) async fn drop(DropArgs { change: args, confirmation }: DropArgs) -> Result<(), Failure> {
     let (client, seq) = args.find().await?;
     confirmation.ask_people(&format!("drop {} unhandled", args.words(seq)))?;
-    args.check(&client, client.drop_message(&args.name.queue, args.group(), seq).await).await?;
+    args.check(&client, client.drop_message(&args.name.target.queue, args.group(), seq).await).await?;
     args.print("drop", seq, &format!("dropped {}", args.words(seq)), &[])
 }
 
 impl ChangeArgs {
     /// Empty: the queue's only group.
     fn group(&self) -> &str {
-        self.name.group.as_deref().unwrap_or_default()
+        self.name.target.group.as_deref().unwrap_or_default()
     }
 
     /// Connects, and finds the position of the message.
@@ -76,18 +76,18 @@ impl ChangeArgs {
         let client = self.broker.connect().await?;
         let seq = match self.name.seq {
             Some(seq) => seq,
-            None => self.name.find(&client).await?.message.seq,
+            None => explained(self.name.get(&client).await, &client, &self.name.target).await?.message.seq,
         };
         Ok((client, seq))
     }
 
     async fn check(&self, client: &Client, outcome: Result<(), qwerq::Error>) -> Result<(), Failure> {
-        explained(outcome, client, &self.name.queue, self.name.group.as_deref()).await
+        explained(outcome, client, &self.name.target).await
     }
 
     fn words(&self, seq: u64) -> String {
-        let group = self.name.group.as_ref().map(|group| format!(" for group {group}")).unwrap_or_default();
-        format!("message {seq} of {}{group}", self.name.queue)
+        let group = self.name.target.group.as_ref().map(|group| format!(" for group {group}")).unwrap_or_default();
+        format!("message {seq} of {}{group}", self.name.target.queue)
     }
 
     fn print(&self, action: &str, seq: u64, done: &str, notes: &[String]) -> Result<(), Failure> {

@@ -1,27 +1,37 @@
-//! `qwer-q message list`.
+//! `qwer-q message list`. Each state has its own source in the broker, and its own columns.
 
 use clap::Args;
-use qwerq::MessageList;
+use futures_util::future::join_all;
+use qwerq::{Client, ErrorCode, MessageList, MessageState, Peeked};
+use qwerq_json::{self as json, DelayedMessage, Payload};
+use serde::Serialize;
 
 use super::{explained, view};
-use crate::broker::{BrokerArgs, valid_name};
+use crate::broker::{BrokerArgs, suggestion};
+use crate::commands::dlq::choice::{ChoiceArgs, DeadLetters};
+use crate::commands::dlq::dead_letter;
 use crate::failure::Failure;
-use crate::input::queue_arg::QueueArg;
+use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 use crate::input::setting;
-use crate::output::Output;
+use crate::output::message_json::delayed_object;
+use crate::output::table::Table;
+use crate::output::{Output, with_field};
 
 /// Messages of one request.
 const PAGE: u32 = 1_000;
 
+/// Messages whose states are asked for at the same time.
+const ASKED_AT_ONCE: u32 = 32;
+
+const STATES: &[&str] = &["delayed", "waiting", "in-flight", "retrying", "snoozed", "dead"];
+
 #[derive(Debug, Args)]
+#[command(mut_arg("group", group_help("Only those of this consumer group; delayed messages are the same for all groups")))]
 pub(super) struct ListArgs {
     #[command(flatten)]
-    queue: QueueArg,
-    /// Only those of this consumer group
-    #[arg(short, long, value_name = "GROUP", value_parser = valid_name)]
-    group: Option<String>,
-    /// Only those that a consumer holds, or only those that wait for their next attempt
-    #[arg(long, value_name = "in-flight|retrying|snoozed", value_parser = |text: &str| setting::one_of(text, &["in-flight", "retrying", "snoozed"]))]
+    target: QueueAndGroupArgs,
+    /// delayed, waiting, in-flight, retrying, snoozed or dead [default: in-flight, retrying and snoozed]
+    #[arg(long, value_name = "STATE", value_parser = |text: &str| setting::one_of(text, STATES))]
     state: Option<String>,
     /// At most this number, the oldest ones
     #[arg(short = 'n', long, value_name = "N", value_parser = setting::count::<u32>)]
@@ -33,27 +43,129 @@ pub(super) struct ListArgs {
     broker: BrokerArgs,
 }
 
-pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
-    let (client, mut output) = (args.broker.connect().await?, Output::stdout());
-    let (queue, group, state) = (args.queue.to_string(), args.group.clone().unwrap_or_default(), args.state.unwrap_or_default());
-    let mut list = MessageList { queue, group, state, ..MessageList::default() };
-    let (mut left, mut states) = (args.count.unwrap_or(u32::MAX), Vec::new());
-    while left > 0 {
-        list.max = left.min(PAGE);
-        let page = explained(client.list_messages(&list).await, &client, &args.queue, args.group.as_deref()).await?;
-        left = left.saturating_sub(u32::try_from(page.states.len()).expect("a page is small"));
-        if args.json {
-            page.states.into_iter().try_for_each(|state| output.json(&qwerq_json::MessageState::from(state)))?;
-        } else {
-            states.extend(page.states);
+/// Prints JSON at once, or collects the rows of a table.
+struct Listing<Row> {
+    output: Output,
+    /// `None`: JSON is printed.
+    rows: Option<Vec<Row>>,
+    /// How many messages may still be listed.
+    left: u32,
+}
+
+impl<Row> Listing<Row> {
+    fn new(args: &ListArgs) -> Listing<Row> {
+        Listing { output: Output::stdout(), rows: (!args.json).then(Vec::new), left: args.count.unwrap_or(u32::MAX) }
+    }
+
+    /// Ignores a message beyond the count.
+    fn add<Object: Serialize>(&mut self, row: Row, object: impl FnOnce(Row) -> Object) -> Result<(), Failure> {
+        let Some(left) = self.left.checked_sub(1) else { return Ok(()) };
+        self.left = left;
+        match &mut self.rows {
+            Some(rows) => rows.push(row),
+            None => self.output.json(&object(row))?,
         }
+        Ok(())
+    }
+
+    fn end(mut self, table: impl FnOnce(Vec<Row>) -> Table) -> Result<(), Failure> {
+        if let Some(rows) = self.rows {
+            table(rows).print(&mut self.output)?;
+        }
+        self.output.flush()
+    }
+}
+
+pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
+    let client = args.broker.connect().await?;
+    match args.state.as_deref().unwrap_or_default() {
+        "delayed" => delayed(&client, &args).await,
+        "waiting" => waiting(&client, &args).await,
+        "dead" => dead(&client, &args).await,
+        state => attempted(&client, &args, state).await,
+    }
+}
+
+/// The messages that a group has got and not settled. An empty `state` stands for all of them.
+async fn attempted(client: &Client, args: &ListArgs, state: &str) -> Result<(), Failure> {
+    let (queue, group) = (args.target.queue.clone(), args.target.group.clone().unwrap_or_default());
+    let mut list = MessageList { queue, group, state: state.to_owned(), ..MessageList::default() };
+    let mut listing = Listing::new(args);
+    while listing.left > 0 {
+        list.max = listing.left.min(PAGE);
+        let page = explained(client.list_messages(&list).await, client, &args.target).await?;
+        page.states.into_iter().try_for_each(|state| listing.add(state, json::MessageState::from))?;
         if page.next.is_empty() {
             break;
         }
         list.after = page.next;
     }
-    if !args.json {
-        view::table(&states, args.group.is_none()).print(&mut output)?;
+    listing.end(|states| view::table(&states, args.target.group.is_none()))
+}
+
+/// The messages that are due, and that a group has not got yet. The broker has no list of them, so this reads the stored messages and asks
+/// for the state of each one. It ends where the queue ended at its start.
+async fn waiting(client: &Client, args: &ListArgs) -> Result<(), Failure> {
+    let (queue, group) = (&args.target.queue, args.target.group.as_deref());
+    let info = explained(client.queue_info(queue).await, client, &args.target).await?;
+    let floor = info.groups.iter().filter(|known| group.is_none_or(|group| known.name == group)).map(|known| known.ack_floor).min();
+    if let (Some(group), None) = (group, floor) {
+        return Err(suggestion::no_group(queue, group, &info.groups));
     }
-    output.flush()
+    let (mut listing, mut from) = (Listing::new(args), floor.unwrap_or_default());
+    while listing.left > 0 && from < info.next_seq {
+        let page = explained(client.peek(queue, from, ASKED_AT_ONCE).await, client, &args.target).await?;
+        let Some(last) = page.last() else { break };
+        from = last.seq + 1;
+        for found in join_all(page.iter().map(|message| client.message(queue, group, message.seq))).await {
+            if found.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::MessageNotFound)) {
+                // It was settled meanwhile.
+                continue;
+            }
+            let found = explained(found, client, &args.target).await?;
+            let states = if found.states.is_empty() { vec![waiting_for_a_group(&found.message)] } else { found.states };
+            let mut waiting = states.into_iter().filter(|state| state.state == "waiting");
+            waiting.try_for_each(|state| listing.add(state, json::MessageState::from))?;
+        }
+    }
+    listing.end(|states| view::waiting_table(&states))
+}
+
+/// The state of a message in a queue without groups.
+fn waiting_for_a_group(message: &Peeked) -> MessageState {
+    MessageState {
+        seq: message.seq,
+        id: message.id.as_bytes().to_vec().into(),
+        ordering_key: message.ordering_key.clone().unwrap_or_default(),
+        state: "waiting".to_owned(),
+        attempt: 1,
+        ..MessageState::default()
+    }
+}
+
+async fn delayed(client: &Client, args: &ListArgs) -> Result<(), Failure> {
+    let (queue, mut listing, mut after) = (&args.target.queue, Listing::new(args), None::<String>);
+    while listing.left > 0 {
+        let page = explained(client.peek_delayed(queue, after.as_deref(), listing.left.min(PAGE)).await, client, &args.target).await?;
+        for message in &page.messages {
+            let row = DelayedMessage { payload: Payload::default(), ..delayed_object(queue, message, None) };
+            listing.add(row, |row| with_field(&row, "state", "delayed"))?;
+        }
+        after = page.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    listing.end(view::delayed_table)
+}
+
+async fn dead(client: &Client, args: &ListArgs) -> Result<(), Failure> {
+    let choice = ChoiceArgs::of(&args.target, None, args.count.map(u64::from));
+    let (mut dead_letters, mut listing) = (DeadLetters::new(&choice), Listing::new(args));
+    while let Some(page) = dead_letters.next_page(client).await? {
+        for found in page {
+            listing.add(found.letter(), |letter| with_field(&dead_letter::json(&letter), "state", "dead"))?;
+        }
+    }
+    listing.end(|letters| dead_letter::table(letters.into_iter().map(dead_letter::row).collect()))
 }

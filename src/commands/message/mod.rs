@@ -1,4 +1,4 @@
-//! `qwer-q message`: single messages of a consumer group.
+//! `qwer-q message`: single messages, in every state.
 //!
 //! `change.rs` has the three verbs that change a message, and `view.rs` how its state is printed.
 
@@ -10,10 +10,10 @@ mod view;
 use clap::{ArgGroup, Args, Subcommand};
 use qwerq::{Client, ErrorCode, MessageId, MessageInfo};
 
-use crate::broker::{self, valid_name};
+use crate::broker;
 use crate::commands::control;
 use crate::failure::Failure;
-use crate::input::queue_arg::QueueArg;
+use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 
 /// What `--help` says below the flags.
 pub(super) const EXAMPLES: &str = "\
@@ -30,23 +30,25 @@ pub(crate) struct MessageArgs {
 
 #[derive(Debug, Subcommand)]
 enum MessageCommand {
-    /// List the messages that are in flight or retrying, with consumer, times and last error
+    /// List the messages in a state: delayed, waiting, in flight, retrying or dead
     #[command(after_help = "Times are in UTC.\n\nExamples:\n  qwer-q message list orders -g billing --state in-flight\n  \
+        qwer-q message list orders --state waiting -n 20\n  qwer-q message list orders --state dead\n  \
         qwer-q message list orders --state retrying --json | jq -r .last_error")]
     List(list::ListArgs),
-    /// Show one message with its payload and its failed attempts
+    /// Show one message in any state, with its payload and its failed attempts
     #[command(after_help = "Examples:\n  qwer-q message show orders -g billing --seq 1200\n  \
-        qwer-q message show orders --id 01KBM2Q8ZC3F8H4T0V5W6X7Y8Z --json | jq .body")]
+        qwer-q message show orders --id 01KBM2Q8ZC3F8H4T0V5W6X7Y8Z --json | jq .body\n  \
+        qwer-q message show reminders --delay-key order-17")]
     Show(show::ShowArgs),
-    /// Try a message again now. It stays the first one of its ordering key
+    /// Retry a message now. It stays the first one of its ordering key
     #[command(after_help = "A running attempt ends and counts. The broker cannot stop its handler.\n\n\
         Examples:\n  qwer-q message retry orders -g billing --seq 1200")]
     Retry(change::ChangeArgs),
-    /// Make a message a dead letter of one group. The next one of its ordering key follows
+    /// Reject a message: it becomes a dead letter of one group. The next one of its ordering key follows
     #[command(after_help = "Examples:\n  qwer-q message reject orders -g billing --seq 1200\n  \
         qwer-q message reject orders -g billing --seq 7 --reason 'no such customer'")]
     Reject(change::RejectArgs),
-    /// Settle a message for one group without handling it. The next one of its ordering key follows
+    /// Drop a message: one group settles it without handling it. The next one of its ordering key follows
     #[command(after_help = "`message reject` keeps the message as a dead letter instead.\n\n\
         Examples:\n  qwer-q message drop orders -g billing --seq 1200")]
     Drop(change::DropArgs),
@@ -67,14 +69,12 @@ pub(crate) fn run(args: MessageArgs) -> Result<(), Failure> {
 /// One message.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("message").required(true)))]
+#[command(mut_arg("group", group_help("Consumer group; a change needs it if the queue has several")))]
 struct NameArgs {
     #[command(flatten)]
-    queue: QueueArg,
-    /// Consumer group; a change needs it if the queue has several
-    #[arg(short, long, value_name = "GROUP", value_parser = valid_name)]
-    group: Option<String>,
+    target: QueueAndGroupArgs,
     /// The message at this position
-    #[arg(long, value_name = "SEQ", group = "message")]
+    #[arg(long, value_name = "POSITION", group = "message")]
     seq: Option<u64>,
     /// The message with this id. The broker searches for it, so a position is faster
     #[arg(long, value_name = "ID", group = "message")]
@@ -82,17 +82,19 @@ struct NameArgs {
 }
 
 impl NameArgs {
-    async fn find(&self, client: &Client) -> Result<MessageInfo, Failure> {
-        let found = match (self.id, self.group.as_deref()) {
-            (Some(id), group) => client.message_by_id(&self.queue, group, id).await,
-            (None, group) => client.message(&self.queue, group, self.seq.expect("clap demands it or the id")).await,
-        };
-        explained(found, client, &self.queue, self.group.as_deref()).await
+    /// The stored message, with its state in the group or in all groups.
+    async fn get(&self, client: &Client) -> Result<MessageInfo, qwerq::Error> {
+        let (queue, group) = (&self.target.queue, self.target.group.as_deref());
+        match self.id {
+            Some(id) => client.message_by_id(queue, group, id).await,
+            None => client.message(queue, group, self.seq.expect("clap demands it or the id")).await,
+        }
     }
 }
 
 /// The outcome of a request. A failure names the group that may have been meant.
-async fn explained<T>(outcome: Result<T, qwerq::Error>, client: &Client, queue: &str, group: Option<&str>) -> Result<T, Failure> {
+async fn explained<T>(outcome: Result<T, qwerq::Error>, client: &Client, target: &QueueAndGroupArgs) -> Result<T, Failure> {
+    let (queue, group) = (target.queue.as_str(), target.group.as_deref());
     match outcome {
         Ok(done) => Ok(done),
         Err(error) if error.code() == Some(ErrorCode::GroupNotFound) => Err(control::failure(client, error, queue, group).await),

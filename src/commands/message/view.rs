@@ -1,7 +1,8 @@
-//! Where a message stands in a group: a table or a sentence for people, an object for programs. The object is that of REST.
+//! The states of messages for people: tables and sentences.
 
 use qwerq::{FailedAttempt, MessageState};
 use qwerq_broker::quantity;
+use qwerq_json::{DelayedMessage, Letter, id_text};
 
 use crate::input::time;
 use crate::output::table::{Table, Way};
@@ -35,7 +36,7 @@ fn with_age(ms: u64) -> String {
 
 /// A row for each message. Only `with_groups` it has the column GROUP.
 pub(super) fn table(states: &[MessageState], with_groups: bool) -> Table {
-    let columns = ["GROUP", ">SEQ", "KEY", "STATE", ">ATTEMPT", "CONSUMER", "HELD SINCE", "NEXT TRY", "LAST ERROR"];
+    let columns = ["GROUP", ">POSITION", "KEY", "STATE", ">ATTEMPT", "CONSUMER", "HELD SINCE", "NEXT ATTEMPT", "LAST ERROR"];
     let ways = [
         ("LAST ERROR", Way::KeepStart(24)),
         ("STATE", Way::Out),
@@ -43,6 +44,7 @@ pub(super) fn table(states: &[MessageState], with_groups: bool) -> Table {
         ("CONSUMER", Way::KeepStart(10)),
         ("ATTEMPT", Way::Out),
         ("LAST ERROR", Way::KeepStart(10)),
+        ("KEY", Way::Out),
     ];
     let first = usize::from(!with_groups);
     let mut table = Table::new(&columns[first..]).giving_way(&ways);
@@ -63,6 +65,31 @@ pub(super) fn table(states: &[MessageState], with_groups: bool) -> Table {
         table.row(row[first..].to_vec());
     }
     table
+}
+
+pub(super) fn waiting_table(states: &[MessageState]) -> Table {
+    let mut table = Table::new(&["GROUP", ">POSITION", "ID", "KEY"]).giving_way(&[("KEY", Way::KeepStart(12))]);
+    for state in states {
+        table.row(vec![cell(&state.group), state.seq.to_string(), id_text(&state.id), cell(&state.ordering_key)]);
+    }
+    table
+}
+
+pub(super) fn delayed_table(messages: Vec<DelayedMessage>) -> Table {
+    let ways = [("KEY", Way::KeepStart(12)), ("DELAY KEY", Way::KeepStart(12))];
+    let mut table = Table::new(&["ID", "DUE AT", "DELAY KEY", "KEY"]).giving_way(&ways);
+    for DelayedMessage { id, due_at, delay_key, ordering_key, .. } in messages {
+        table.row(vec![id, due_at, cell(&delay_key.unwrap_or_default()), cell(&ordering_key.unwrap_or_default())]);
+    }
+    table
+}
+
+/// `group billing: dead since TIME (rejected): no such customer`.
+pub(super) fn dead_sentence(letter: &Letter) -> String {
+    let part =
+        |before: &str, text: &Option<String>, after: &str| text.as_ref().map(|text| format!("{before}{text}{after}")).unwrap_or_default();
+    let (group, since) = (part("group ", &letter.group, ": "), part(" since ", &letter.failed_at, ""));
+    format!("{group}dead{since}{}{}", part(" (", &letter.reason, ")"), part(": ", &letter.error, ""))
 }
 
 pub(super) fn sentence(state: &MessageState) -> String {

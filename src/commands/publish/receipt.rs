@@ -25,7 +25,7 @@ pub(crate) fn words(published: &Published) -> String {
         return format!("{} went to the dead letter queue ({durability}): {}", published.id, violation.message);
     }
     let place = match published.seq {
-        Some(seq) => format!("seq {seq}"),
+        Some(seq) => format!("position {seq}"),
         None => "delayed".to_owned(),
     };
     match published.duplicate {

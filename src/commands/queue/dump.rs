@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use super::dump_file::{End, Entry, Head, put_line};
 use super::messages;
-use crate::broker::{self, BrokerArgs, valid_name};
+use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
-use crate::input::queue_arg::QueueArg;
+use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 use crate::output::{self, Output, progress};
 
 /// Messages of one request to an older broker.
@@ -25,18 +25,16 @@ Examples:
   qwer-q queue dump orders -b old:9876 | qwer-q queue load orders -b new:9876";
 
 #[derive(Debug, Args)]
+#[command(mut_arg("group", group_help("Leave out the messages that this consumer group has settled")))]
 pub(super) struct DumpArgs {
     #[command(flatten)]
-    queue: QueueArg,
-    /// Leave out the messages that this consumer group has settled
-    #[arg(short, long, value_name = "GROUP", value_parser = valid_name)]
-    group: Option<String>,
+    target: QueueAndGroupArgs,
     #[command(flatten)]
     broker: BrokerArgs,
 }
 
 pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
-    let (client, queue, group) = (args.broker.connect().await?, &*args.queue, args.group.as_deref());
+    let (client, queue, group) = (args.broker.connect().await?, &*args.target.queue, args.target.group.as_deref());
     let failure = |error| broker::failure(error, Some(queue));
     let info = client.queue_info(queue).await.map_err(failure)?;
     let mut file = DumpFile { count: 0, progress: progress::counter("{spinner} {human_pos} messages, {per_sec}", true) };

@@ -53,8 +53,8 @@ enum QueueCommand {
     #[command(after_help = "Examples:\n  qwer-q queue update jobs --max-deliveries 10\n  \
         qwer-q queue update jobs --visibility-timeout 2m --on-failure drop")]
     Update(update::UpdateArgs),
-    /// Show a queue's options, depth and consumer groups
-    #[command(after_help = "Examples:\n  qwer-q queue info orders\n  qwer-q queue info orders --json | jq .depth")]
+    /// Show a queue's options, backlog and consumer groups
+    #[command(after_help = "Examples:\n  qwer-q queue info orders\n  qwer-q queue info orders --json | jq .in_flight")]
     Info(info::InfoArgs),
     /// Show who has sent messages that a queue refused, and what was wrong with them
     #[command(after_help = "Examples:\n  qwer-q queue refusals orders\n  qwer-q queue refusals orders --json | jq -r .client")]

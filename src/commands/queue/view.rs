@@ -23,7 +23,7 @@ pub(crate) fn table(queues: &[(QueueInfo, Controls)]) -> Table {
         ("CONTRACT", Way::Out),
     ];
     let columns =
-        ["QUEUE", "MODE", ">DEPTH", ">BYTES", ">IN FLIGHT", ">DELAYED", ">GROUPS", "CONTRACT", ">CONSUMERS", ">OLDEST WAIT", "PAUSED"];
+        ["QUEUE", "MODE", ">BACKLOG", ">BYTES", ">IN FLIGHT", ">DELAYED", ">GROUPS", "CONTRACT", ">CONSUMERS", ">OLDEST WAIT", "PAUSED"];
     let shown = columns.len() - usize::from(queues.iter().all(|(_, controls)| controls.pause.is_none()));
     let mut table = Table::new(&columns[..shown]).giving_way(&ways);
     for (queue, controls) in queues {
@@ -54,16 +54,16 @@ pub(crate) fn print(queue: &QueueInfo, controls: &Controls, output: &mut Output)
         ("contract", contract),
         ("created_at", timestamp::format_ms(queue.created_at_ms)),
         ("paused", controls.pause.as_ref().map_or_else(|| "no".to_owned(), |pause| timestamp::until(pause.until_ms))),
-        ("depth", queue.depth.to_string()),
+        ("backlog", queue.depth.to_string()),
         ("bytes", size::format(queue.bytes)),
         ("ready", queue.ready.to_string()),
         ("delayed", queue.delayed.to_string()),
-        ("backing_off", queue.backing_off.to_string()),
+        ("retrying", queue.backing_off.to_string()),
         ("in_flight", queue.in_flight.to_string()),
         ("consumers", consumers(queue).to_string()),
         ("oldest_wait", queue.oldest_wait_ms.map_or_else(|| "-".to_owned(), age)),
-        ("first_seq", queue.first_seq.to_string()),
-        ("next_seq", queue.next_seq.to_string()),
+        ("first_position", queue.first_seq.to_string()),
+        ("next_position", queue.next_seq.to_string()),
     ];
     let mut table = Table::new(&["FACT", "VALUE"]);
     let unmatched = (queue.unmatched > 0).then(|| ("unmatched", format!("{} ({} dropped)", queue.unmatched, queue.unmatched_dropped)));

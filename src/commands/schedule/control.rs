@@ -28,7 +28,7 @@ pub(super) async fn resume(args: &NameArgs) -> Result<(), Failure> {
 
 pub(super) async fn run(args: &NameArgs) -> Result<(), Failure> {
     let info = args.broker.connect().await?.run_schedule(&args.queue, &args.name).await.map_err(|error| args.failure(error))?;
-    view::report(args.json, &info, &format!("has published its message as seq {}", info.last_run.as_ref().map_or(0, |run| run.seq)))
+    view::report(args.json, &info, &format!("has published its message at position {}", info.last_run.as_ref().map_or(0, |run| run.seq)))
 }
 
 pub(super) async fn delete(DeleteArgs { confirmation, schedule: args }: DeleteArgs) -> Result<(), Failure> {

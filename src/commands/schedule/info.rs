@@ -34,7 +34,7 @@ fn facts(info: &ScheduleInfo) -> Vec<(&'static str, String)> {
     let local = |time: &Option<ScheduleTime>| time.as_ref().map(|time| time.local.clone()).unwrap_or_default();
     let last_run = info.last_run.as_ref();
     let last_run =
-        last_run.map(|run| format!("{}, published at {} as seq {}", local(&run.scheduled_for), local(&run.published_at), run.seq));
+        last_run.map(|run| format!("{}, published at {}, position {}", local(&run.scheduled_for), local(&run.published_at), run.seq));
     let counted = |count: u64, why: &str| if count == 0 { String::new() } else { format!("{count} {why}") };
     let mut facts = vec![
         ("name", info.name.clone()),

@@ -1,4 +1,4 @@
-//! The compiler of .proto text that the broker is given for what comes over HTTP: the same that `schema register` uses.
+//! The compiler of .proto text that the broker is given for what comes over HTTP: the same that `contract register` uses.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use qwerq_codegen::compile::{Compiled, compile_texts, read_descriptor_set};
 use qwerq_http::proto_text::{CompiledService, CompiledText, Definition, ProtoText};
 use qwerq_proto::wire::SourceFile;
 
-use crate::commands::schema::service_contracts;
+use crate::commands::contract::service_contracts;
 
 /// Most words and signs of all files. The compiler takes some hundred bytes for each, and the descriptors of more hardly fit a frame.
 const WORDS_MAX: usize = 1_000_000;

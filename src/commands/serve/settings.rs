@@ -366,7 +366,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "DURATION",
         default: "30d",
-        doc: "How long the broker must have recorded its clients before `schema register --compatibility-for known-clients` uses the \
+        doc: "How long the broker must have recorded its clients before `contract register --compatibility-for known-clients` uses the \
               records.",
         set: |s, text| store(&mut s.clients_known_after, duration::parse(text)),
     },

@@ -56,7 +56,7 @@ impl JsonContract {
         message_descriptor(descriptor_set, message_type).map(|message| JsonContract { message }).map_err(|error| error.to_string())
     }
 
-    pub(crate) fn descriptor(&self) -> &MessageDescriptor {
+    pub fn descriptor(&self) -> &MessageDescriptor {
         &self.message
     }
 

@@ -33,6 +33,12 @@ pub fn of_group(failure: Failure, missing: &str, groups: &[qwerq::GroupInfo]) ->
     alike(missing, &names).into_iter().fold(failure, |failure, alike| failure.context(format!("did you mean {alike}?")))
 }
 
+/// The failure for a group that is not among the `groups` of its queue.
+pub fn no_group(queue: &str, missing: &str, groups: &[qwerq::GroupInfo]) -> Failure {
+    let failure = Failure::failed(format!("group-not-found: the queue {queue} has no consumer group {missing}"));
+    of_group(failure.next_step(format!("`qwer-q group list -q {queue}` shows those that it has")), missing, groups)
+}
+
 fn queues(matches: &ArgMatches) -> Option<Vec<String>> {
     let command = deepest(matches);
     command.try_contains_id("auth_token").ok()?;

@@ -1,8 +1,8 @@
 //! The queue that a command is about, by its position or by `-q`: `consume orders` is `consume -q orders`. Commands that send one message take
 //! it behind the queue: `publish orders '{"id": "o-1"}'`.
 //!
-//! What stands beside `-q` could be a queue or a message, so it is refused. The commands of `group` keep a `-q` of their own, since their
-//! position is the group's.
+//! In a command that takes a group, the word beside `-q` is the group: `consume billing -q orders` is `consume orders -g billing`. In other
+//! commands it could be a queue or a message, so it is refused.
 
 use std::fmt;
 use std::ops::Deref;
@@ -18,10 +18,13 @@ use crate::broker::valid_name;
 mod id {
     pub(super) const FLAG: &str = "queue";
     pub(super) const POSITION: &str = "queue_by_position";
+    pub(super) const GROUP: &str = "group";
     pub(super) const BODY: &str = "body_by_position";
     /// Other arguments that bring a message.
     pub(super) const SOURCES: &[&str] = &["body", "hex", "raw"];
 }
+
+const QUEUE_HELP: &str = "Name of the queue";
 
 /// A queue that must be named.
 #[derive(Debug, Clone)]
@@ -30,6 +33,32 @@ pub struct QueueArg(String);
 /// A queue that may be named.
 #[derive(Debug, Clone)]
 pub struct OptionalQueueArg(pub Option<String>);
+
+/// A queue, and a consumer group that may be named. A command describes its group with [`group_help`].
+#[derive(Debug, Clone)]
+pub struct QueueAndGroupArgs {
+    pub queue: String,
+    pub group: Option<String>,
+}
+
+/// A consumer group that must be named, and its queue.
+#[derive(Debug, Clone)]
+pub struct GroupOfQueueArgs {
+    queue: String,
+    group: String,
+}
+
+impl GroupOfQueueArgs {
+    /// The queue and the group.
+    pub fn names(&self) -> (&str, &str) {
+        (&self.queue, &self.group)
+    }
+}
+
+/// Sets the help of `-g`: `#[command(mut_arg("group", group_help("...")))]`.
+pub fn group_help(help: &'static str) -> impl FnOnce(Arg) -> Arg {
+    move |flag| flag.help(help)
+}
 
 /// A queue, and one message for it if it is not given in another way. It must be the first of a command's fields: others are taken out of the
 /// matches, and it looks at them.
@@ -65,7 +94,7 @@ fn position(id: &'static str, name: &'static str, help: &'static str) -> Arg {
 }
 
 /// Adds both ways to name the queue.
-fn add_queue(command: Command, is_required: bool) -> Command {
+fn add_queue(command: Command, is_required: bool, help: &'static str) -> Command {
     let flag = Arg::new(id::FLAG)
         .short('q')
         .long("queue")
@@ -73,7 +102,26 @@ fn add_queue(command: Command, is_required: bool) -> Command {
         .help("Name of the queue, as a flag")
         .help_heading(Resettable::Reset);
     let group = ArgGroup::new("queue_by_either").args([id::POSITION, id::FLAG]).multiple(true).required(is_required);
-    command.arg(position(id::POSITION, "QUEUE", "Name of the queue")).arg(flag).group(group)
+    command.arg(position(id::POSITION, "QUEUE", help)).arg(flag).group(group)
+}
+
+fn add_queue_and_group(command: Command) -> Command {
+    let flag = Arg::new(id::GROUP).short('g').long("group").value_name("GROUP").help("Name of the consumer group").value_parser(valid_name);
+    add_queue(command, true, "Name of the queue; beside -q, the name of the group").arg(flag)
+}
+
+/// The queue and the group, in either order.
+fn queue_and_group(matches: &ArgMatches) -> Result<(String, Option<String>), clap::Error> {
+    let named = |id| matches.get_one::<String>(id);
+    if let (Some(group), Some(queue), None) = (named(id::POSITION), named(id::FLAG), named(id::GROUP)) {
+        return Ok((checked("queue", queue)?, Some(checked("group", group)?)));
+    }
+    let how = |word: &str, _: &str| format!("-q names the queue and -g the group, so '{word}' is one name too many; leave one out");
+    Ok((required(queue(matches, how)?)?, named(id::GROUP).cloned()))
+}
+
+fn checked(noun: &str, name: &str) -> Result<String, clap::Error> {
+    valid_name(name).map_err(|why| error(ErrorKind::ValueValidation, format!("'{name}' is not the name of a {noun}: {why}")))
 }
 
 /// The queue that was named. `how` says how to write what may have been meant, if it was named in both ways.
@@ -83,10 +131,7 @@ fn queue(matches: &ArgMatches, how: impl Fn(&str, &str) -> String) -> Result<Opt
         (Some(word), Some(queue)) => return Err(error(ErrorKind::ArgumentConflict, how(word, queue))),
         (word, queue) => word.or(queue),
     };
-    let checked = queue.map(|queue| {
-        valid_name(queue).map_err(|why| error(ErrorKind::ValueValidation, format!("'{queue}' is not the name of a queue: {why}")))
-    });
-    checked.transpose()
+    queue.map(|queue| checked("queue", queue)).transpose()
 }
 
 fn error(kind: ErrorKind, message: String) -> clap::Error {
@@ -117,11 +162,13 @@ macro_rules! arguments {
     };
 }
 
-arguments!(QueueArg, |command| add_queue(command, true));
-arguments!(OptionalQueueArg, |command| add_queue(command, false));
+arguments!(QueueArg, |command| add_queue(command, true, QUEUE_HELP));
+arguments!(OptionalQueueArg, |command| add_queue(command, false, QUEUE_HELP));
+arguments!(QueueAndGroupArgs, add_queue_and_group);
+arguments!(GroupOfQueueArgs, add_queue_and_group);
 arguments!(QueueAndBodyArgs, |command| {
     let body = position(id::BODY, "BODY", "One message, like --body").value_parser(text::argument);
-    add_queue(command, true).arg(body)
+    add_queue(command, true, QUEUE_HELP).arg(body)
 });
 
 impl FromArgMatches for QueueArg {
@@ -142,6 +189,36 @@ impl FromArgMatches for OptionalQueueArg {
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         *self = OptionalQueueArg::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl FromArgMatches for QueueAndGroupArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<QueueAndGroupArgs, clap::Error> {
+        let (queue, group) = queue_and_group(matches)?;
+        // `consume orders -q orders` names the queue twice. Taken for a group, it would create one that keeps all messages.
+        if group.as_ref() == Some(&queue) && !matches.contains_id(id::GROUP) {
+            let message = format!("'{queue}' is named twice; give the queue once, and a group of the same name by `-g {queue}`");
+            return Err(error(ErrorKind::ArgumentConflict, message));
+        }
+        Ok(QueueAndGroupArgs { queue, group })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = QueueAndGroupArgs::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl FromArgMatches for GroupOfQueueArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<GroupOfQueueArgs, clap::Error> {
+        let (queue, group) = queue_and_group(matches)?;
+        let missing = || error(ErrorKind::MissingRequiredArgument, "name the queue and the group, as `QUEUE -g GROUP`".to_owned());
+        Ok(GroupOfQueueArgs { queue, group: group.ok_or_else(missing)? })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = GroupOfQueueArgs::from_arg_matches(matches)?;
         Ok(())
     }
 }

@@ -23,12 +23,12 @@ fn before(text: &str, now: SystemTime) -> Result<SystemTime, String> {
 }
 
 /// `2026-12-01T11:48:03.250Z`.
-pub(crate) fn format(time: SystemTime) -> String {
+pub fn format(time: SystemTime) -> String {
     timestamp::format_ms(to_ms(time))
 }
 
 /// Milliseconds since the Unix epoch.
-pub(crate) fn to_ms(time: SystemTime) -> u64 {
+pub fn to_ms(time: SystemTime) -> u64 {
     u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -43,25 +43,25 @@ macro_rules! delivered {
 
 impl MessageLines {
     /// The line of `delivery`, without its line end.
-    pub(crate) async fn delivery_line(&mut self, client: &Client, delivery: &Delivery) -> Result<String, Failure> {
+    pub async fn delivery_line(&mut self, client: &Client, delivery: &Delivery) -> Result<String, Failure> {
         Ok(line(&self.delivery(client, delivery).await?))
     }
 
     /// The same with the lease's id, for a lease that is left to others.
-    pub(crate) async fn leased_line(&mut self, client: &Client, delivery: &Delivery) -> Result<String, Failure> {
+    pub async fn leased_line(&mut self, client: &Client, delivery: &Delivery) -> Result<String, Failure> {
         let lease_id = delivery.lease_id().map(|lease| hex(&lease[..]));
         Ok(line(&Message { lease_id, ..self.delivery(client, delivery).await? }))
     }
 
     /// The line of a message of `queue` that nobody leased.
-    pub(crate) async fn peeked_line(&mut self, client: &Client, queue: &str, message: &Peeked) -> Result<String, Failure> {
+    pub async fn peeked_line(&mut self, client: &Client, queue: &str, message: &Peeked) -> Result<String, Failure> {
         Ok(line(&Message::new(queue, &on_wire(message), self.descriptor(client, queue, message.schema_version).await?)))
     }
 
     /// The line of a delayed message of `queue`.
-    pub(crate) async fn delayed_line(&mut self, client: &Client, queue: &str, delayed: &StoredMessage) -> Result<String, Failure> {
+    pub async fn delayed_line(&mut self, client: &Client, queue: &str, delayed: &StoredMessage) -> Result<String, Failure> {
         let descriptor = self.descriptor(client, queue, delayed.message.schema_version).await?;
-        Ok(line(&DelayedMessage::new(queue, &on_wire(&delayed.message), delayed.due_at.map_or(0, time::to_ms), descriptor)))
+        Ok(line(&delayed_object(queue, delayed, descriptor)))
     }
 
     async fn delivery(&mut self, client: &Client, delivery: &Delivery) -> Result<Message, Failure> {
@@ -84,8 +84,13 @@ impl MessageLines {
 }
 
 /// A stored message as on the wire, of which the objects are made.
-pub(crate) fn on_wire(message: &Peeked) -> wire::Delivered {
+pub fn on_wire(message: &Peeked) -> wire::Delivered {
     delivered!(message)
+}
+
+/// A delayed message of `queue`. `descriptor` is its type, if it has a contract.
+pub fn delayed_object(queue: &str, delayed: &StoredMessage, descriptor: Option<&MessageDescriptor>) -> DelayedMessage {
+    DelayedMessage::new(queue, &on_wire(&delayed.message), delayed.due_at.map_or(0, time::to_ms), descriptor)
 }
 
 fn headers(headers: &Headers) -> Vec<wire::Header> {

@@ -68,7 +68,7 @@ impl Output {
 }
 
 /// An object of REST with one more field. REST has that fact in the page around the object, or does not need it.
-pub(crate) fn with_field(object: &impl Serialize, name: &str, value: impl Into<serde_json::Value>) -> serde_json::Value {
+pub fn with_field(object: &impl Serialize, name: &str, value: impl Into<serde_json::Value>) -> serde_json::Value {
     let mut object = serde_json::json!(object);
     object[name] = value.into();
     object

@@ -44,7 +44,7 @@ impl SearchReport {
     }
 
     /// Reports now. Returns the sum of all steps, if the broker has read a message.
-    pub(crate) fn end(self) -> Option<qwerq_json::Searched> {
+    pub fn end(self) -> Option<qwerq_json::Searched> {
         let mut sum = None;
         qwerq_json::Searched::add(&mut sum, Some(self.total().clone()).filter(|total| total.read > 0));
         sum

@@ -44,7 +44,7 @@ impl QueueContract {
 fn contract_unknown(queue: &str) -> wire::Error {
     let text = format!(
         "queue `{queue}` does not know the contract that the client was generated from; register it: \
-         qwer-q schema register -q {queue} -p FILE -m TYPE"
+         qwer-q contract register -q {queue} -p FILE -m TYPE"
     );
     ErrorCode::ContractUnknown.with(text).detail("queue", queue)
 }

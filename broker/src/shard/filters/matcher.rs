@@ -83,7 +83,7 @@ impl Matcher {
 fn no_contract(queue: &str) -> wire::Error {
     let queue = excerpt(queue);
     let text = format!(
-        "a filter reads the fields of a contract, and queue `{queue}` has none; register one with `qwer-q schema register -q {queue} -p FILE -m TYPE`"
+        "a filter reads the fields of a contract, and queue `{queue}` has none; register one with `qwer-q contract register -q {queue} -p FILE -m TYPE`"
     );
     ErrorCode::ContractRequired.with(text).detail("queue", queue)
 }

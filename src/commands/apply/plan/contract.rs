@@ -16,7 +16,7 @@ use super::{Change, Kind, Planner, Run, differences};
 use crate::broker::contract::JsonContract;
 use crate::broker::predefined::{self, Predefined};
 use crate::commands::apply::steps::{Phase, Step};
-use crate::commands::schema::file_diffs;
+use crate::commands::contract::file_diffs;
 
 /// A compiled contract.
 pub(super) struct Typed {

@@ -310,7 +310,7 @@ pub(in crate::shard::admin) fn no_such_version(queue: &Queue, version: u32) -> w
         (Some(first), Some(last), version) => {
             format!("queue `{}` has no version {version}; it has {} to {}", queue.name, first.version, last.version)
         }
-        _ => format!("queue `{0}` has no contract; register one: qwer-q schema register -q {0} -p FILE -m TYPE", queue.name),
+        _ => format!("queue `{0}` has no contract; register one: qwer-q contract register -q {0} -p FILE -m TYPE", queue.name),
     };
     ErrorCode::SchemaNotFound.with(text).detail("queue", &queue.name)
 }

@@ -1,4 +1,4 @@
-//! `schema breaking`: what the contracts of a repository would break, compared with an earlier state of them. No broker is asked.
+//! `contract breaking`: what the contracts of a repository would break, compared with an earlier state of them. No broker is asked.
 //!
 //! `against` finds the earlier state, `revision` takes it out of git, `contracts` reads either state, `annotation` is for pull requests.
 
@@ -229,7 +229,7 @@ fn by_finding(checked: &[Checked]) -> Vec<(&SchemaFinding, Vec<&str>)> {
             found[place].1.push(&one.queue);
         }
     }
-    // Breaks first, as `schema check` has them.
+    // Breaks first, as `contract check` has them.
     found.sort_by_key(|(finding, _)| !is_break(finding));
     found
 }

@@ -1,4 +1,4 @@
-//! `schema clients`: who publishes to a queue and consumes from it, with which version.
+//! `contract clients`: who publishes to a queue and consumes from it, with which version.
 
 use clap::Args;
 use qwerq::SchemaClient;

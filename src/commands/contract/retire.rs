@@ -1,4 +1,4 @@
-//! `qwer-q schema retire`.
+//! `qwer-q contract retire`.
 
 use clap::Args;
 

@@ -1,4 +1,4 @@
-//! `schema infer`: a .proto for samples of JSON. The text goes to stdout, and what the user must know about it to stderr.
+//! `contract infer`: a .proto for samples of JSON. The text goes to stdout, and what the user must know about it to stderr.
 //!
 //! `samples` reads them, and `qwerq_codegen::infer` makes and checks the contract.
 
@@ -118,7 +118,10 @@ fn explain(inferred: &Inferred, samples: &Samples, taken: usize, queue: Option<&
         named.extend((paths.len() > NAMED_MAX).then(|| format!("and {} more", paths.len() - NAMED_MAX)));
         output::note(format!("  {}{}{}", change.sentence(), if named.is_empty() { "" } else { ": " }, named.join(", ")));
     }
-    output::note(format!("next: save and review it, then `qwer-q schema register {} -p FILE -m {message_type}`", queue.unwrap_or("QUEUE")));
+    output::note(format!(
+        "next: save and review it, then `qwer-q contract register {} -p FILE -m {message_type}`",
+        queue.unwrap_or("QUEUE")
+    ));
 }
 
 fn inferred_json(inferred: &Inferred, taken: usize) -> Value {

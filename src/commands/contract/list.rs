@@ -1,4 +1,4 @@
-//! `qwer-q schema list`.
+//! `qwer-q contract list`.
 
 use clap::Args;
 

@@ -1,4 +1,4 @@
-//! `qwer-q schema history`.
+//! `qwer-q contract history`.
 
 use clap::Args;
 

@@ -1,4 +1,4 @@
-//! `schema get`: one version as text, as descriptors, or as everything that is known of it.
+//! `contract get`: one version as text, as descriptors, or as everything that is known of it.
 
 use std::path::{Component, Path, PathBuf};
 

@@ -112,7 +112,7 @@ impl Shadow {
             let others = queue.refused.iter().filter(|refused| refused.violation.kind != ViolationKind::Rule);
             for refused in others.chain(&queue.breaking_rules) {
                 let (seq, version, violation) = (refused.seq, refused.schema_version, &refused.violation);
-                output.line(format!("stored: {} seq {seq}, accepted under version {version}: {violation}", queue.queue))?;
+                output.line(format!("stored: {} position {seq}, accepted under version {version}: {violation}", queue.queue))?;
             }
             if self.has_rules {
                 let count = queue.breaking_rules.len();

@@ -1,4 +1,4 @@
-//! `schema register`: a candidate becomes a queue's contract, or a service the contracts of several.
+//! `contract register`: a candidate becomes a queue's contract, or a service the contracts of several.
 
 use clap::Args;
 use qwerq::{Client, ErrorCode, NewSchema, Schema};
@@ -77,7 +77,7 @@ fn candidates(args: &RegisterArgs) -> Result<Vec<NewSchema>, Failure> {
     match (&args.service, &args.queue.0, &args.message) {
         (Some(service), prefix, _) => args.file.service(service, prefix.as_deref()),
         (None, Some(queue), Some(message)) => Ok(vec![args.file.message(queue, message, args.reply.as_deref())?]),
-        (None, None, _) => Err(Failure::usage("the queue is missing").next_step("write `qwer-q schema register QUEUE -p FILE -m TYPE`")),
+        (None, None, _) => Err(Failure::usage("the queue is missing").next_step("write `qwer-q contract register QUEUE -p FILE -m TYPE`")),
         (None, _, None) => unreachable!("clap requires it without --service"),
     }
 }

@@ -23,9 +23,9 @@ const PAGE: u32 = 256;
 #[derive(Debug)]
 pub(super) struct Samples {
     pub(super) texts: Vec<Bytes>,
-    /// The seq of each, or the line on which it begins.
+    /// The position of each, or the line on which it begins.
     numbers: Vec<u64>,
-    /// `line`, or `seq`.
+    /// `line`, or `position`.
     unit: &'static str,
     /// The queue or the file.
     source: String,
@@ -38,7 +38,7 @@ impl Samples {
     }
 
     pub(super) async fn of_queue(client: &Client, queue: &str, count: Option<usize>) -> Result<Samples, Failure> {
-        let mut samples = Samples { texts: Vec::new(), numbers: Vec::new(), unit: "seq", source: queue.to_owned() };
+        let mut samples = Samples { texts: Vec::new(), numbers: Vec::new(), unit: "position", source: queue.to_owned() };
         let (mut bytes, mut from_seq) = (0, 0);
         'pages: loop {
             let page = client.peek(queue, from_seq, PAGE).await.map_err(|error| broker::failure(error, Some(queue)))?;
@@ -54,11 +54,11 @@ impl Samples {
                 }
                 if message.schema_version != 0 {
                     return Err(Failure::failed(format!(
-                        "the message with seq {} of {queue} is protobuf by a contract, not JSON",
+                        "the message at position {} of {queue} is protobuf by a contract, not JSON",
                         message.seq
                     ))
                     .next_step(format!(
-                        "`qwer-q schema get {queue}` prints the contract; -n {} takes the messages before it",
+                        "`qwer-q contract get {queue}` prints the contract; -n {} takes the messages before it",
                         samples.texts.len()
                     )));
                 }

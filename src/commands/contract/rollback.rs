@@ -1,4 +1,4 @@
-//! `qwer-q schema rollback`.
+//! `qwer-q contract rollback`.
 
 use clap::Args;
 

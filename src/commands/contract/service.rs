@@ -1,4 +1,4 @@
-//! `schema register --service`: a contract for each rpc of a service, each on a queue of its own.
+//! `contract register --service`: a contract for each rpc of a service, each on a queue of its own.
 //!
 //! It finds the service; how its rpcs become queues is in `qwerq_codegen::service`, and registering is the caller's, which is the command or
 //! the broker's REST.

@@ -1,4 +1,4 @@
-//! `schema validate`: would the queue accept this message?
+//! `contract validate`: would the queue accept this message?
 //!
 //! The broker's own validator checks, here, by the version and the options that the queue has now; nothing is published.
 
@@ -108,7 +108,7 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
                 });
             let others = broken.iter().skip(1).map(|other| format!("also: {other}"));
             let failure = others.fold(failure, Failure::context);
-            Err(failure.next_step(format!("correct the message; `qwer-q schema get -q {}` shows the contract", args.target.queue)))
+            Err(failure.next_step(format!("correct the message; `qwer-q contract get -q {}` shows the contract", args.target.queue)))
         }
         Ok(()) if args.json => Ok(()),
         Ok(()) => {
@@ -141,7 +141,7 @@ impl MessageArgs {
             (None, Some(bytes), _) => Ok(Message::Bytes(bytes.0.clone())),
             (None, None, Some(path)) => read_raw(path).map(Message::Bytes),
             (None, None, None) => {
-                let next = format!("write `qwer-q schema validate {} BODY`, or give it by --hex or --raw", target.queue);
+                let next = format!("write `qwer-q contract validate {} BODY`, or give it by --hex or --raw", target.queue);
                 Err(Failure::usage("no message is given").next_step(next))
             }
         }

@@ -1,4 +1,4 @@
-//! `schema diff`: what changed between two versions: the texts, and what that breaks at which level.
+//! `contract diff`: what changed between two versions: the texts, and what that breaks at which level.
 
 use clap::Args;
 use qwerq::{Client, Schema, SourceFile};

@@ -1,4 +1,4 @@
-//! `qwer-q schema delete`.
+//! `qwer-q contract delete`.
 
 use clap::Args;
 

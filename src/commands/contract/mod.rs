@@ -1,0 +1,131 @@
+//! `qwer-q contract`: contracts and their versions, one file a verb.
+//!
+//! `.proto` files are compiled here, by `qwerq-codegen`; the broker gets descriptors and keeps the text beside them. What is shared:
+//! `source` is the candidate on the command line, `finding` what a compatibility check found, `version` how versions are shown.
+
+mod breaking;
+mod check;
+mod clients;
+mod delete;
+mod diff;
+mod finding;
+mod get;
+mod history;
+mod infer;
+mod list;
+mod protected;
+mod register;
+mod retire;
+mod rollback;
+mod service;
+mod shadow;
+mod source;
+mod validate;
+mod value_rules;
+mod version;
+
+use clap::{Args, Subcommand};
+
+use crate::broker;
+use crate::failure::Failure;
+
+pub(crate) use breaking::repository_top;
+pub(crate) use diff::file_diffs;
+pub(crate) use finding::print as print_findings;
+pub(crate) use service::contracts as service_contracts;
+
+/// What `--help` says below the flags.
+pub(super) const EXAMPLES: &str = "\
+`apply` registers the contracts that qwerq.toml names, and `apply --dry-run` checks them.
+
+Examples:
+  qwer-q contract list
+  qwer-q contract get orders
+  qwer-q contract clients orders
+  qwer-q contract rollback orders --version 1";
+
+#[derive(Debug, Args)]
+pub(crate) struct ContractArgs {
+    #[command(subcommand)]
+    command: ContractCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum ContractCommand {
+    /// Register a message type as the contract of a queue, or a service with one queue per rpc
+    #[command(after_help = "Examples:\n  qwer-q contract register orders -p shop.proto -m shop.v1.Order\n  \
+        qwer-q contract register orders -p shop/v1/order.proto -m shop.v1.Order -I .\n  \
+        qwer-q contract register quotes -p shop.proto -m shop.Ask --reply shop.Quote\n  \
+        qwer-q contract register -p shop.proto --service shop.Pricing")]
+    Register(register::RegisterArgs),
+    /// Print a .proto that takes samples of JSON, from a queue or a file; nothing is registered
+    #[command(after_help = "Examples:\n  qwer-q contract infer -q orders -m shop.v1.Order > order.proto\n  \
+        qwer-q contract infer orders.jsonl\n  jq -c .order events.jsonl | qwer-q contract infer -m Order")]
+    Infer(infer::InferArgs),
+    /// List the contracts of all queues, or all versions of one contract
+    #[command(after_help = "Examples:\n  qwer-q contract list\n  qwer-q contract list orders\n  \
+        qwer-q contract list --json | jq -r .message_type")]
+    List(list::ListArgs),
+    /// Print a queue's contract
+    #[command(after_help = "Examples:\n  qwer-q contract get orders\n  \
+        qwer-q contract get orders --version 2 --format json\n  \
+        qwer-q contract get orders --format descriptor > orders.binpb\n  \
+        qwer-q contract get orders --output proto/")]
+    Get(get::GetArgs),
+    /// List all versions of a queue's contract
+    #[command(after_help = "Examples:\n  qwer-q contract history orders\n  qwer-q contract history orders --json")]
+    History(history::HistoryArgs),
+    /// Show what a new version would break, without registering it
+    #[command(after_help = "Examples:\n  qwer-q contract check orders -p shop.proto -m shop.v1.Order\n  \
+        qwer-q contract check orders -p shop.proto -m shop.v1.Order --last 1000\n  \
+        qwer-q contract check orders -p shop.proto -m shop.v1.Order --json\n\n\
+        Exit code: 0 allowed, 1 refused.")]
+    Check(check::CheckArgs),
+    /// Show what the contracts of this repository break, compared with a git ref, a folder or a lock. This needs no broker
+    #[command(after_help = "Exit code: 0 nothing breaks, 1 something does, 2 they cannot be compared.\n\n\
+        Examples:\n  qwer-q contract breaking --against main\n  qwer-q contract breaking --against HEAD^ --annotations github\n  \
+        qwer-q contract breaking --against v1.4 --compatibility source\n  \
+        qwer-q contract breaking --against old/qwerq.lock\n  qwer-q contract breaking --from proto --against main")]
+    Breaking(breaking::BreakingArgs),
+    /// Check whether a queue would accept a message, without publishing it
+    #[command(after_help = "Examples:\n  qwer-q contract validate orders '{\"id\":\"o-1\"}'\n  \
+        qwer-q contract validate orders --hex 0a036f2d31\n  qwer-q contract validate orders --raw message.bin\n\n\
+        Exit code: 0 accepted, 1 refused.")]
+    Validate(validate::ValidateArgs),
+    /// Show what changed between two versions
+    #[command(after_help = "Examples:\n  qwer-q contract diff orders --from 1 --to 2\n  qwer-q contract diff orders --from 1")]
+    Diff(diff::DiffArgs),
+    /// Make an earlier version the active one again
+    #[command(after_help = "Examples:\n  qwer-q contract rollback orders --version 1")]
+    Rollback(rollback::RollbackArgs),
+    /// Refuse the publishers of a version from now on
+    #[command(after_help = "Examples:\n  qwer-q contract retire orders --version 1\n\n\
+        To use a retired version again, roll back to it or register it again.")]
+    Retire(retire::RetireArgs),
+    /// Delete all versions of a queue's contract; its messages stay
+    #[command(after_help = "Examples:\n  qwer-q contract delete orders")]
+    Delete(delete::DeleteArgs),
+    /// Show which clients publish to a queue and consume from it, and their versions
+    #[command(after_help = "Examples:\n  qwer-q contract clients orders\n  qwer-q contract clients orders --json")]
+    Clients(clients::ClientsArgs),
+}
+
+pub(crate) fn run(args: ContractArgs) -> Result<(), Failure> {
+    broker::block_on(async {
+        match args.command {
+            ContractCommand::Register(args) => register::run(args).await,
+            ContractCommand::Infer(args) => infer::run(args).await,
+            ContractCommand::List(args) => list::run(args).await,
+            ContractCommand::Get(args) => get::run(args).await,
+            ContractCommand::History(args) => history::run(args).await,
+            ContractCommand::Check(args) => check::run(args).await,
+            ContractCommand::Breaking(args) => breaking::run(&args),
+            ContractCommand::Validate(args) => validate::run(args).await,
+            ContractCommand::Diff(args) => diff::run(args).await,
+            ContractCommand::Rollback(args) => rollback::run(args).await,
+            ContractCommand::Retire(args) => retire::run(args).await,
+            ContractCommand::Delete(args) => delete::run(args).await,
+            ContractCommand::Clients(args) => clients::run(args).await,
+        }
+    })
+}
