@@ -84,8 +84,8 @@ impl Access {
 
     /// Refuses a request from a page of another site if it changes something or opens a WebSocket.
     fn check_origin(&self, request: &Request) -> Result<(), Problem> {
-        let harmless = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
-        if harmless && !request.headers().contains_key(header::UPGRADE) {
+        let is_safe_method = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
+        if is_safe_method && !request.headers().contains_key(header::UPGRADE) {
             return Ok(());
         }
         for origin in request.headers().get_all(header::ORIGIN) {
@@ -124,14 +124,14 @@ impl Access {
         if named.peek().is_none() {
             return Err(foreign_host(""));
         }
-        match named.find(|host| !self.is_ours(host)) {
+        match named.find(|host| !self.is_allowed_host(host)) {
             Some(foreign) => Err(foreign_host(&foreign)),
             None => Ok(()),
         }
     }
 
     /// Whether `host`, as a Host header has it, is an address, localhost or an allowed name.
-    fn is_ours(&self, host: &str) -> bool {
+    fn is_allowed_host(&self, host: &str) -> bool {
         let Ok(authority) = host.parse::<Authority>() else {
             return false;
         };
@@ -149,10 +149,10 @@ impl Access {
 
 /// Middleware for scrapers: it requires the token if one is set, and does not check the host name.
 pub(crate) async fn require_token(State(access): State<Arc<Access>>, mut request: Request, next: Next) -> Response {
-    match decide(&access, &mut request, |access, request| access.check_token(request).map(Some)).await {
+    match authorize(&access, &mut request, |access, request| access.check_token(request).map(Some)).await {
         Ok(()) => next.run(request).await,
         Err(problem) => {
-            let address = presented_from(&request);
+            let address = token_sender(&request);
             refused(&access, address, problem).await
         }
     }
@@ -181,45 +181,45 @@ pub(crate) async fn guard(State(access): State<Arc<Access>>, request: Request, n
 type Checks = fn(&Access, &Request) -> Result<Option<Who>, Problem>;
 
 /// Runs `checks`. A node of a cluster refuses a request with a token only after it has learned the newest tokens.
-async fn decide(access: &Access, request: &mut Request, checks: Checks) -> Result<(), Problem> {
+async fn authorize(access: &Access, request: &mut Request, checks: Checks) -> Result<(), Problem> {
     let mut decided = checks(access, request);
-    let is_stranger = |problem: &Problem| problem.code() == ErrorCode::Unauthorized.name() || access.tokens().are_none();
-    if let Some(address) = presented_from(request).filter(|_| decided.as_ref().is_err_and(is_stranger)) {
+    let is_unknown_token = |problem: &Problem| problem.code() == ErrorCode::Unauthorized.name() || access.tokens().are_none();
+    if let Some(address) = token_sender(request).filter(|_| decided.as_ref().is_err_and(is_unknown_token)) {
         access.broker.learn_tokens(Some(address)).await?;
         decided = checks(access, request);
     }
     if let Some(who) = decided? {
-        introduce(request, who);
+        attach_caller(request, who);
     }
     Ok(())
 }
 
-/// Answers a request of a page or a client that `checks` let in.
+/// Runs `checks` and then the handler, and handles CORS.
 async fn guarded(access: &Access, mut request: Request, next: Next, checks: Checks) -> Response {
     let foreign = access.allowed_origin(&request);
-    let response = match decide(access, &mut request, checks).await {
-        // A browser sends no token with a preflight, so the preflight is answered before the token is checked. It only tells who may ask.
+    let response = match authorize(access, &mut request, checks).await {
+        // A browser sends no token with a preflight, so the preflight is answered before the token is checked. It reveals only which origins are allowed.
         _ if foreign.is_some() && is_preflight(&request) => preflight(),
         Ok(()) => next.run(request).await,
         Err(problem) => {
-            let address = presented_from(&request);
+            let address = token_sender(&request);
             refused(access, address, problem).await
         }
     };
     match foreign {
-        Some(origin) => shared_with(origin, response),
+        Some(origin) => with_cors_headers(origin, response),
         None => response,
     }
 }
 
-/// Lets handlers know who has sent a request.
-fn introduce(request: &mut Request, who: Who) {
+/// Adds the authenticated caller to the request as an extension.
+fn attach_caller(request: &mut Request, who: Who) {
     let peer = request.extensions().get::<Peer>().map_or_else(String::new, |peer| peer.address.to_string());
     request.extensions_mut().insert(Arc::new(Caller { who, peer: peer.into(), way: Way::Http }));
 }
 
 /// The client's address, if the request has presented a token.
-fn presented_from(request: &Request) -> Option<IpAddr> {
+fn token_sender(request: &Request) -> Option<IpAddr> {
     let peer = request.extensions().get::<Peer>().filter(|_| request.headers().contains_key(header::AUTHORIZATION));
     peer.map(|peer| peer.address.ip())
 }
@@ -250,7 +250,7 @@ fn preflight() -> Response {
 }
 
 /// Lets a page of `origin` read the response.
-fn shared_with(origin: HeaderValue, mut response: Response) -> Response {
+fn with_cors_headers(origin: HeaderValue, mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(CORS_RESPONSE_HEADERS));
@@ -264,7 +264,7 @@ fn foreign_host(host: &str) -> Problem {
 }
 
 /// Middleware for all responses: it adds the security headers for browsers.
-pub(crate) async fn careful(request: Request, next: Next) -> Response {
+pub(crate) async fn security_headers(request: Request, next: Next) -> Response {
     let mut response = next.run(request).await;
     let headers = response.headers_mut();
     for (name, value) in [

@@ -14,7 +14,7 @@ use qwerq_web::deadline::{Overdue, within};
 use super::problem::Problem;
 
 /// Middleware that gives a request `limit`, its body included.
-pub(crate) async fn in_time(State(limit): State<Duration>, request: Request, next: Next) -> Response {
+pub(crate) async fn with_timeout(State(limit): State<Duration>, request: Request, next: Next) -> Response {
     match within(limit, request, |request| next.run(request)).await {
         Ok(response) => response,
         Err(Overdue::Unread(error)) => {
@@ -41,7 +41,7 @@ mod tests {
     async fn only_a_request_that_did_not_arrive_whole_invites_a_repeat() {
         let reads = post(|_: Bytes| std::future::pending::<()>());
         let router = Router::new().route("/reads", reads).route("/ignores", post(std::future::pending::<()>));
-        let router = router.route_layer(from_fn_with_state(Duration::from_secs(60), in_time));
+        let router = router.route_layer(from_fn_with_state(Duration::from_secs(60), with_timeout));
         for (path, rest, status) in [
             ("/reads", "Content-Length: 4\r\n\r\nbo", 408),
             ("/reads", "Transfer-Encoding: chunked\r\n\r\n2\r\nbo\r\n", 408),

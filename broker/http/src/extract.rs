@@ -94,12 +94,12 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
     }
 }
 
-/// An empty object: there is nothing to say.
+/// An empty object.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Nothing {}
 
-/// No body, or one that says nothing.
+/// No body, or an empty object.
 #[derive(Debug)]
 pub(crate) struct NoBody;
 
@@ -173,7 +173,7 @@ pub(crate) fn parse_one_or_many<T: DeserializeOwned>(bytes: &[u8]) -> Result<One
     Ok(OneOrMany::Many(items))
 }
 
-/// What a body holds that may be an array.
+/// A body that is one object, or an array of them.
 #[derive(Debug)]
 pub(crate) enum OneOrMany<'a, T> {
     /// An object.

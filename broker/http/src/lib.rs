@@ -11,9 +11,10 @@ mod api;
 mod asyncapi;
 mod dashboard;
 mod deadline;
+mod denials;
 mod events;
 mod extract;
-mod generators;
+mod generator_workarounds;
 mod json_text;
 mod login;
 mod metrics;
@@ -22,7 +23,6 @@ mod problem;
 pub mod proto_text;
 mod readiness;
 mod trouble;
-mod turned_away;
 mod ws;
 
 use std::sync::Arc;
@@ -48,11 +48,11 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use access::Access;
-use deadline::in_time;
+use deadline::with_timeout;
 use problem::Problem;
 use proto_text::ProtoText;
 
-/// How long a request may take, its body included, unless it is one that waits.
+/// How long a request may take, its body included, unless it is a long poll.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The front end that serves HTTP on `port`. `proto_text` compiles contracts that are uploaded as text.
@@ -79,7 +79,7 @@ impl HttpState {
         HttpState { leaders: Arc::default(), access, broker, feed: events::Feed::default(), contracts: Arc::default(), proto_text }
     }
 
-    /// Opens a session for the sender of a request. `schema clients` shows it under the name `client`.
+    /// Opens a session for the sender of a request. `contract clients` shows it under the name `client`.
     fn session(&self, caller: Arc<Caller>, client: &str) -> LocalSession {
         self.broker.session(caller, client)
     }
@@ -118,25 +118,25 @@ fn router(state: HttpState) -> (Router, OpenApi) {
         router.method_not_allowed_fallback(method_not_allowed)
     };
     let access = state.access();
-    let long_polls = api::long_poll_routes().route_layer(from_fn_with_state(api::LONG_POLL_TIMEOUT, in_time));
-    let prompt = api::routes().routes(routes!(asyncapi::asyncapi_json)).route_layer(from_fn_with_state(REQUEST_TIMEOUT, in_time));
+    let long_polls = api::long_poll_routes().route_layer(from_fn_with_state(api::LONG_POLL_TIMEOUT, with_timeout));
+    let immediate = api::routes().routes(routes!(asyncapi::asyncapi_json)).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout));
     let events = OpenApiRouter::new().route("/api/v1/ws", any(events::events));
-    let api = prompt.merge(long_polls).merge(events).route_layer(from_fn_with_state(state.clone(), when_ready));
+    let api = immediate.merge(long_polls).merge(events).route_layer(from_fn_with_state(state.clone(), when_ready));
     let scraped = group(scraped()).layer(from_fn_with_state(Arc::clone(access), access::require_token));
-    let open = group(open().route_layer(from_fn_with_state(REQUEST_TIMEOUT, in_time)))
+    let open = group(open().route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout)))
         .layer(from_fn_with_state(Arc::clone(access), access::without_token));
     let pages = dashboard::pages().route_layer(from_fn_with_state(state.clone(), when_ready));
-    let pages = guarded().merge(pages).route_layer(from_fn_with_state(REQUEST_TIMEOUT, in_time));
+    let pages = guarded().merge(pages).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout));
     let guarded = group(pages.merge(api))
         .fallback(not_found)
-        .layer(from_fn_with_state(Arc::clone(access), login::while_it_lasts))
+        .layer(from_fn_with_state(Arc::clone(access), login::end_with_login))
         .layer(from_fn_with_state(Arc::clone(access), access::guard))
         .layer(from_fn(dashboard::instead_of_problems));
     let all = group(probes()).merge(scraped).merge(open).merge(guarded);
     let all = all
         .layer(DefaultBodyLimit::max(body::BYTES_MAX))
-        .layer(from_fn(access::careful))
-        .layer(from_fn_with_state(state.clone(), turned_away::note))
+        .layer(from_fn(access::security_headers))
+        .layer(from_fn_with_state(state.clone(), denials::record))
         .with_state(state);
     (all, document)
 }
@@ -173,28 +173,28 @@ async fn when_ready(State(state): State<HttpState>, request: Request, next: Next
     }
 }
 
-/// The process runs and answers
-#[utoipa::path(get, path = "/healthz", tag = "operation", security(()), responses((status = 200, description = "It does", body = String, content_type = "text/plain")))]
+/// Liveness probe
+#[utoipa::path(get, path = "/healthz", tag = "operation", security(()), responses((status = 200, description = "The probe passes", body = String, content_type = "text/plain")))]
 async fn healthz() -> &'static str {
     "ok\n"
 }
 
-/// What is to be ready.
+/// Options of the readiness probe.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 struct ReadyQuery {
-    /// Of a cluster only the node that leads.
+    /// In a cluster, only the leader is ready.
     leader: bool,
 }
 
-/// The broker takes requests, or knows which node of its cluster does
+/// Readiness probe: the broker takes requests, or knows the leader of its cluster
 #[utoipa::path(
     get, path = "/readyz", tag = "operation", security(()), params(ReadyQuery),
     responses(
-        (status = 200, description = "It does", body = String, content_type = "text/plain"),
-        (status = 400, description = "The query is no good", body = ProblemBody, content_type = "application/problem+json"),
-        (status = 503, description = "It is starting or draining, or a node that is not fit to follow, or, if that was asked, does not lead", body = String, content_type = "text/plain"),
+        (status = 200, description = "The probe passes", body = String, content_type = "text/plain"),
+        (status = 400, description = "The query is not valid", body = ProblemBody, content_type = "application/problem+json"),
+        (status = 503, description = "It is starting, draining or catching up, knows no leader, or with `leader` is not the leader", body = String, content_type = "text/plain"),
     )
 )]
 async fn readyz(State(state): State<HttpState>, extract::Query(query): extract::Query<ReadyQuery>) -> Response {
@@ -210,12 +210,12 @@ async fn readyz(State(state): State<HttpState>, extract::Query(query): extract::
     responses((status = 200, description = "In Prometheus's text format", body = String, content_type = "text/plain"))
 )]
 async fn scrape(State(state): State<HttpState>, Extension(caller): Extension<Arc<Caller>>) -> Response {
-    let most = if state.broker.config().metrics_per_queue == Some(true) { usize::MAX } else { metrics::QUEUES_ONE_BY_ONE };
+    let most = if state.broker.config().metrics_per_queue == Some(true) { usize::MAX } else { metrics::LABELLED_QUEUES_MAX };
     let stats = state.broker.stats(&caller, GroupsOf::AtMost(most)).await;
-    let one_by_one = state.broker.config().metrics_per_queue;
+    let per_queue = state.broker.config().metrics_per_queue;
     let text = match state.broker.cluster_status() {
-        Some(status) => metrics::render_node(state.broker.metrics(), &stats, one_by_one, &status, &state.leaders),
-        None => metrics::render(state.broker.metrics(), &stats, one_by_one),
+        Some(status) => metrics::render_node(state.broker.metrics(), &stats, per_queue, &status, &state.leaders),
+        None => metrics::render(state.broker.metrics(), &stats, per_queue),
     };
     ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response()
 }

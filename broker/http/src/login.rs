@@ -1,7 +1,7 @@
 //! Logins of browsers. A browser sends the token once, and gets a cookie that scripts cannot read.
 //!
 //! A login is a random id, and this process keeps its digest. A restart ends all logins. Clients that send the token with each request need
-//! no login. What a login has opened ends with it: see [`while_it_lasts`].
+//! no login. Long polls and WebSockets end with their login: see [`end_with_login`].
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -37,23 +37,23 @@ const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
 /// The most logins at a time. Beyond that, the token with the most logins loses its oldest one.
 const LOGINS_MAX: usize = 1_024;
 
-/// Who has logged in.
+/// The active logins.
 #[derive(Debug, Default)]
 pub(crate) struct Logins {
     /// By the digest of the id. So the time of a look-up does not reveal how much of an id was right.
-    known: Mutex<HashMap<[u8; 32], Known>>,
+    known: Mutex<HashMap<[u8; 32], LoginState>>,
 }
 
 /// One login.
 #[derive(Debug)]
-struct Known {
+struct LoginState {
     who: Who,
     until: Instant,
-    /// Nothing is sent. Each [`End`] learns that the login is gone when this is dropped.
+    /// Carries no values. Dropping it wakes each [`LoginEnd`].
     alive: watch::Sender<()>,
 }
 
-impl Known {
+impl LoginState {
     fn is_valid(&self) -> bool {
         self.until > Instant::now() && self.who.check().is_ok()
     }
@@ -61,12 +61,12 @@ impl Known {
 
 /// The end of the login that a request came with, as an extension of the request.
 #[derive(Debug, Clone)]
-pub(crate) struct End {
+pub(crate) struct LoginEnd {
     until: Instant,
     alive: watch::Receiver<()>,
 }
 
-impl End {
+impl LoginEnd {
     /// Completes at the logout, or when the time of the login is over.
     pub(crate) async fn reached(mut self) {
         let _either = timeout_at(self.until.into(), self.alive.changed()).await;
@@ -87,17 +87,17 @@ impl Logins {
                 known.remove(&oldest);
             }
         }
-        known.insert(digest(&id), Known { who, until: Instant::now() + LIFETIME, alive: watch::Sender::new(()) });
+        known.insert(digest(&id), LoginState { who, until: Instant::now() + LIFETIME, alive: watch::Sender::new(()) });
         id
     }
 
-    /// Who has logged in and sends this request. A login ends with its token.
+    /// The owner of the login cookie of a request. A login ends with its token.
     pub(crate) fn whose(&self, headers: &HeaderMap) -> Option<Who> {
         self.find(headers, |login| login.who.clone())
     }
 
     /// Reads the valid login of a request.
-    fn find<T>(&self, headers: &HeaderMap, read: impl Fn(&Known) -> T) -> Option<T> {
+    fn find<T>(&self, headers: &HeaderMap, read: impl Fn(&LoginState) -> T) -> Option<T> {
         let known = self.lock();
         cookies(headers).find_map(|id| known.get(&digest(id)).filter(|login| login.is_valid())).map(read)
     }
@@ -109,7 +109,7 @@ impl Logins {
         });
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<[u8; 32], Known>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<[u8; 32], LoginState>> {
         // A panic cannot leave the data inconsistent.
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -126,13 +126,13 @@ fn cookies(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 }
 
 /// Middleware behind the check of access. A request that came with a login, such as a fetch that waits, ends when the login ends. A
-/// WebSocket outlives its request, so it gets the [`End`] and must watch it itself.
-pub(crate) async fn while_it_lasts(State(access): State<Arc<Access>>, mut request: Request, next: Next) -> Response {
+/// WebSocket outlives its request, so it gets the [`LoginEnd`] and must watch it itself.
+pub(crate) async fn end_with_login(State(access): State<Arc<Access>>, mut request: Request, next: Next) -> Response {
     let needs_token = request.extensions().get::<Arc<Caller>>().is_some_and(|caller| !matches!(caller.who, Who::Anybody(_)));
     if !needs_token || request.headers().contains_key(header::AUTHORIZATION) {
         return next.run(request).await;
     }
-    if let Some(end) = access.logins().find(request.headers(), |login| End { until: login.until, alive: login.alive.subscribe() }) {
+    if let Some(end) = access.logins().find(request.headers(), |login| LoginEnd { until: login.until, alive: login.alive.subscribe() }) {
         request.extensions_mut().insert(end.clone());
         tokio::select! {
             biased;
@@ -143,7 +143,7 @@ pub(crate) async fn while_it_lasts(State(access): State<Arc<Access>>, mut reques
     ([(header::WWW_AUTHENTICATE, "Bearer")], Problem::new(ErrorCode::Unauthorized, "the login has ended; log in again")).into_response()
 }
 
-/// What a login presents.
+/// The body of a login.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Login {
@@ -153,8 +153,7 @@ pub(crate) struct Login {
 
 /// Log in
 ///
-/// Sets the cookie that a browser presents instead of the token. A broker without a token has nothing to log in to, and says so by
-/// setting none.
+/// Sets the cookie that a browser presents instead of the token. A broker without tokens sets no cookie.
 #[utoipa::path(
     post, path = "/api/v1/login", tag = "access", security(()), request_body = Login,
     responses(
@@ -191,7 +190,7 @@ pub(crate) async fn login(
 /// Log out
 #[utoipa::path(
     post, path = "/api/v1/logout", tag = "access", security(()), request_body = Nothing,
-    responses((status = 204, description = "Logged out", headers(("set-cookie" = String, description = "Takes the cookie back"))))
+    responses((status = 204, description = "Logged out", headers(("set-cookie" = String, description = "Deletes the cookie"))))
 )]
 pub(crate) async fn logout(State(state): State<HttpState>, headers: HeaderMap, NoBody: NoBody) -> Response {
     state.access().logins().end(&headers);

@@ -17,27 +17,27 @@ use utoipa::openapi::{Content, ContentBuilder, OpenApi as Spec, Ref, RefOr, Resp
 
 use super::login::COOKIE;
 use super::problem::{self, PROBLEM_JSON};
-use super::{HttpState, generators, router};
+use super::{HttpState, generator_workarounds, router};
 
 /// The naming rule, as a pattern.
 const NAME: &str = "^[A-Za-z0-9][A-Za-z0-9._-]*$";
 
-/// What stands above the routes.
+/// The parts of the document that belong to no route.
 #[derive(OpenApi)]
 #[openapi(
     info(title = "QWER-Q", description = "The HTTP side of a broker. docs/rest.md is the guide, docs/errors/ explains every code."),
     components(schemas(ProblemBody)),
     security(("token" = []), ("login" = [])),
     tags(
-        (name = "queues", description = "Queues and streams: make, look at, change, empty, delete"),
-        (name = "messages", description = "Publish, look, fetch, settle"),
+        (name = "queues", description = "Queues and streams: create, read, update, purge, delete"),
+        (name = "messages", description = "Publish, peek, fetch, settle"),
         (name = "groups", description = "Consumer groups: their progress, options and pauses"),
         (name = "lanes", description = "Lanes of a queue: their sizes, exceptions and pauses"),
-        (name = "dead letters", description = "What failed: look, redrive, remove"),
+        (name = "dead letters", description = "Dead letters: list, redrive, purge"),
         (name = "schedules", description = "Messages that the broker publishes at set times"),
         (name = "schemas", description = "Contracts and their versions"),
         (name = "calls", description = "Requests with one reply"),
-        (name = "streams", description = "Reading from a place"),
+        (name = "streams", description = "Reading from a position"),
         (name = "operation", description = "Probes, metrics and this document"),
         (name = "access", description = "Tokens, and logins of browsers"),
         (name = "dashboard", description = "Pages for people"),
@@ -196,7 +196,7 @@ fn text(mut document: Spec) -> String {
     complete(&mut document);
     let mut document = serde_json::to_value(document).expect("maps with text for keys");
     name_unsigned(&mut document);
-    generators::suit(&mut document);
+    generator_workarounds::apply(&mut document);
     document.to_string()
 }
 

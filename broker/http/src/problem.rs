@@ -100,7 +100,7 @@ impl IntoResponse for Problem {
         let refusal = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN).then(|| self.0.to_wire());
         let mut response = (status, Json(self.0)).into_response();
         if let Some(refusal) = refusal {
-            // For `turned_away.rs`.
+            // For `denials.rs`.
             response.extensions_mut().insert(refusal);
         }
         let headers = response.headers_mut();

@@ -195,7 +195,7 @@ impl Payload {
     }
 }
 
-/// What became of a published message.
+/// The result of a publish.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Published {
     /// The id of the message.

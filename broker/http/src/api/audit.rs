@@ -25,12 +25,12 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 pub(crate) struct AuditQuery {
     /// Only of this queue.
     queue: Option<String>,
-    /// Only of what happened at or after then.
+    /// Only of what happened at or after this time.
     #[param(format = DateTime)]
     since: Option<String>,
     /// Only records before this number.
     before: Option<u64>,
-    /// At most so many; 100 unless said, 1,000 at most.
+    /// The size of the page: 100 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
@@ -39,7 +39,7 @@ pub(crate) struct AuditQuery {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct AuditPage {
     records: Vec<AuditRecord>,
-    /// There may be more: ask again with `before` set to this.
+    /// There may be more: request the next page with `before` set to this.
     next: Option<u64>,
 }
 

@@ -22,10 +22,10 @@ use crate::HttpState;
 use crate::extract::{BodyKind, Path, RawBody, Session, parse};
 use crate::problem::Problem;
 
-use super::message::{MESSAGE_HEADER, Wanted, content_type, message_header};
+use super::message::{MESSAGE_HEADER, ResponseFormat, content_type, message_header};
 use super::new_headers::NewHeaders;
 use super::new_message::payload;
-use super::refusals::note;
+use super::refusals::record_refusals;
 
 /// Longest time that a caller can wait over HTTP.
 pub(crate) const TIMEOUT_MS_MAX: u64 = 300_000;
@@ -51,12 +51,12 @@ pub(crate) struct CallRequest {
     payload_base64: Option<String>,
     #[schema(value_type = BTreeMap<String, String>)]
     headers: NewHeaders,
-    /// How long to wait for the reply; 30 s unless said, 5 minutes at most.
+    /// How long to wait for the reply: 30 s by default, and at most 5 minutes.
     #[schema(minimum = 1, maximum = 300000, example = 5000)]
     timeout_ms: Option<u64>,
 }
 
-/// What the header of a raw reply says.
+/// The fields in the header `qwerq-message` of a raw reply.
 #[derive(Debug, Serialize)]
 struct ReplyHead {
     headers: BTreeMap<String, String>,
@@ -91,8 +91,8 @@ pub(crate) async fn call(
     request_headers: HeaderMap,
     body: Result<RawBody, Problem>,
 ) -> Result<Response, Problem> {
-    // What is refused here never reaches the broker, so it is noted here.
-    let refused = |session: &LocalSession, problem: &Problem, sent: &[u8]| note(session, Right::Call, &queue, [(problem, sent)]);
+    // What is refused here never reaches the broker, so it is recorded here.
+    let refused = |session: &LocalSession, problem: &Problem, sent: &[u8]| record_refusals(session, Right::Call, &queue, [(problem, sent)]);
     let RawBody(body) = body.inspect_err(|problem| refused(&session, problem, &[]))?;
     session.demand(Opcode::Call, Right::Call, &queue)?;
     let is_raw = BodyKind::of(&request_headers) == Some(BodyKind::Raw);
@@ -126,7 +126,7 @@ pub(crate) async fn call(
         return Err(failed(&queue, error));
     }
     let schema_version = Some(reply.schema_version).filter(|version| *version > 0);
-    if Wanted::of(&request_headers) == Wanted::Raw {
+    if ResponseFormat::of(&request_headers) == ResponseFormat::Raw {
         let head = message_header(&ReplyHead { headers: headers(&reply.headers), schema_version })?;
         let names = [(header::HeaderName::from_static(MESSAGE_HEADER), head), (header::CONTENT_TYPE, content_type(reply.schema_version))];
         return Ok((names, reply.payload).into_response());

@@ -33,7 +33,7 @@ pub(crate) struct Candidate {
     message_type: Option<String>,
     /// Full name of the type of replies, for a queue that can be called.
     reply_type: Option<String>,
-    /// Register although the compatibility rule says no.
+    /// Register although it breaks the compatibility rule.
     force: bool,
     /// `known-clients`: refuse only what breaks a client that the broker knows.
     compatibility_for: String,
@@ -41,7 +41,7 @@ pub(crate) struct Candidate {
     rules: String,
 }
 
-/// The rest of a descriptor set that is the body itself.
+/// The other fields, if the body is a raw descriptor set.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
@@ -50,7 +50,7 @@ pub(crate) struct CandidateQuery {
     message_type: Option<String>,
     /// Of a body that is a descriptor set: full name of the type of replies.
     reply_type: Option<String>,
-    /// Of a body that is a descriptor set: register although the compatibility rule says no.
+    /// Of a body that is a descriptor set: register although it breaks the compatibility rule.
     force: bool,
     /// Of a body that is a descriptor set: `known-clients` refuses only what breaks a client that the broker knows.
     compatibility_for: String,
@@ -59,12 +59,12 @@ pub(crate) struct CandidateQuery {
 }
 
 /// The registration that a request proposes. The queue is the last part of the request's path.
-pub(crate) struct Proposed(pub(crate) wire::SchemaRegister);
+pub(crate) struct ProposedContract(pub(crate) wire::SchemaRegister);
 
-impl FromRequest<HttpState> for Proposed {
+impl FromRequest<HttpState> for ProposedContract {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, state: &HttpState) -> Result<Proposed, Problem> {
+    async fn from_request(request: Request, state: &HttpState) -> Result<ProposedContract, Problem> {
         let (mut parts, body) = request.into_parts();
         let Path(queue) = Path::<String>::from_request_parts(&mut parts, state).await?;
         let Query(query) = Query::from_request_parts(&mut parts, state).await?;
@@ -74,7 +74,7 @@ impl FromRequest<HttpState> for Proposed {
         let RawBody(body) = RawBody::from_request(Request::from_parts(parts, body), state).await?;
         // The broker compiles nothing for a caller without the right.
         state.broker.demand(&caller, if is_check { "contract.check" } else { "contract.register" }, Right::Contract, &queue)?;
-        read(&state.proto_text, queue, query, kind, body).await.map(Proposed)
+        read(&state.proto_text, queue, query, kind, body).await.map(ProposedContract)
     }
 }
 
@@ -138,7 +138,7 @@ pub(crate) struct ServiceCandidate {
     descriptor_set_base64: Option<String>,
     /// What the queues' names begin with, instead of the service's name: `GetQuote` of `shop.Pricing` goes to `pricing.get_quote`.
     queue: Option<String>,
-    /// Register although the compatibility rule says no.
+    /// Register although it breaks the compatibility rule.
     #[serde(default)]
     force: bool,
     /// `off`, `warn` or `enforce`: sets the option `rules` of each queue.
@@ -197,10 +197,10 @@ async fn compiling<T: Send + 'static>(
     work: impl FnOnce(&dyn ProtoText) -> Result<T, String> + Send + 'static,
 ) -> Result<T, Problem> {
     static COMPILER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    let (proto_text, turn) = (Arc::clone(proto_text), COMPILER.lock().await);
+    let (proto_text, lock) = (Arc::clone(proto_text), COMPILER.lock().await);
     let compile = move || {
-        // The turn lasts as long as the work, even if the client has left.
-        let _turn = turn;
+        // The lock is held until the compiler ends, even if the client has left.
+        let _lock = lock;
         work(&*proto_text)
     };
     match tokio::task::spawn_blocking(compile).await {

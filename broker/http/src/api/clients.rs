@@ -21,17 +21,17 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(consumers)).routes(routes!(connections))
 }
 
-/// Somebody who gets messages or calls.
+/// A consumer, a reader of a stream, or a responder.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Consumer {
     /// Number of its connection; `/api/v1/connections` has the same.
     pub(crate) session: u64,
-    /// What the client calls itself.
+    /// The name of the client.
     pub(crate) client: String,
     /// Its number on that connection; a fetch that waits has none.
     pub(crate) subscription: Option<u32>,
     pub(crate) queue: String,
-    /// None of a reader without a group, and of a responder.
+    /// Null for a reader without a group, and for a responder.
     pub(crate) group: Option<String>,
     /// `consume`, `fetch`, `read` or `serve`.
     #[schema(example = "consume")]
@@ -43,7 +43,7 @@ pub(crate) struct Consumer {
     pub(crate) concurrency: Option<u32>,
     /// Messages, or calls, that it holds.
     pub(crate) in_flight: u64,
-    /// A lease of it expired, so it gets nothing until its connection shows a sign of life.
+    /// A lease of it expired, so it gets nothing until its connection sends a frame.
     pub(crate) silent: bool,
     /// The mean time from delivery to settlement of its recent messages. None before its first settlement.
     pub(crate) settlement_ms: Option<u64>,
@@ -76,13 +76,13 @@ impl From<ConsumerInfo> for Consumer {
     }
 }
 
-/// Everybody who gets messages or calls.
+/// All consumers, readers and responders.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Consumers {
     consumers: Vec<Consumer>,
 }
 
-/// Whose consumers.
+/// Which consumers.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
@@ -91,7 +91,7 @@ pub(crate) struct ConsumersQuery {
     queue: Option<String>,
 }
 
-/// Who consumes, fetches, reads and serves
+/// List consumers, readers and responders
 #[utoipa::path(
     get, path = "/api/v1/consumers", tag = "operation", params(ConsumersQuery),
     responses((status = 200, description = "Consumers by connection, then responders", body = Consumers))
@@ -142,10 +142,10 @@ pub(crate) async fn all(state: &HttpState, caller: &Caller, queue: Option<&str>)
 pub(crate) struct Connection {
     /// Its number in this process.
     pub(crate) session: u64,
-    /// Address and port of the other side.
+    /// The address and port of the client.
     #[schema(example = "127.0.0.1:53412")]
     pub(crate) peer: String,
-    /// What the client calls itself.
+    /// The name of the client.
     pub(crate) client: String,
     #[schema(format = DateTime)]
     pub(crate) connected_at: String,
@@ -161,9 +161,9 @@ pub(crate) struct Connections {
     connections: Vec<Connection>,
 }
 
-/// Who is connected
+/// List connections
 ///
-/// Requests over HTTP are not: they come and go. Needs the right `admin`.
+/// HTTP connections are not listed. Needs the right `admin`.
 #[utoipa::path(
     get, path = "/api/v1/connections", tag = "operation",
     responses((status = 200, description = "Connections, oldest first", body = Connections))

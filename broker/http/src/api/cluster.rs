@@ -28,7 +28,7 @@ pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(add)).routes(routes!(remove)).routes(routes!(transfer))
 }
 
-/// A node to take up.
+/// A node to add.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewMember {
@@ -40,7 +40,7 @@ pub(crate) struct NewMember {
     raft_address: String,
 }
 
-/// Who is to lead.
+/// The target of a leadership transfer.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Transfer {
@@ -49,10 +49,10 @@ pub(crate) struct Transfer {
     id: u64,
 }
 
-/// Who leads, and how far behind the others are
+/// Get the leader and the replication lag of each member
 #[utoipa::path(
     get, path = "/api/v1/cluster", tag = "operation",
-    responses((status = 200, description = "The cluster as this node sees it; 404: it runs alone", body = Cluster))
+    responses((status = 200, description = "The cluster as this node sees it; 404: it is not in a cluster", body = Cluster))
 )]
 pub(crate) async fn status(State(state): State<HttpState>) -> Result<Json<Cluster>, Problem> {
     let status = status_of(&state)?;
@@ -60,7 +60,7 @@ pub(crate) async fn status(State(state): State<HttpState>) -> Result<Json<Cluste
     Ok(Json(Cluster::new(status.to_wire(), &own_version)))
 }
 
-/// Takes up a node: it copies what there is, then it votes
+/// Add a node: it catches up as a learner, and then becomes a voter
 #[utoipa::path(
     post, path = "/api/v1/cluster/members", tag = "operation", request_body = NewMember,
     responses((status = 204, description = "It is a voting member"))
@@ -70,23 +70,23 @@ pub(crate) async fn add(
     Extension(caller): Extension<Arc<Caller>>,
     JsonBody(new): JsonBody<NewMember>,
 ) -> Result<StatusCode, Problem> {
-    carry_out(&state, &caller, Change::Add(ClusterNode { id: new.id, raft_address: new.raft_address })).await
+    apply_change(&state, &caller, Change::Add(ClusterNode { id: new.id, raft_address: new.raft_address })).await
 }
 
-/// Lets a node go, dead or alive
+/// Remove a node, whether it runs or not
 #[utoipa::path(
     delete, path = "/api/v1/cluster/members/{id}", tag = "operation", params(("id" = u64, Path, description = "The node's number", minimum = 1)),
-    responses((status = 204, description = "It is no member any more"))
+    responses((status = 204, description = "It is removed"))
 )]
 pub(crate) async fn remove(
     State(state): State<HttpState>,
     Extension(caller): Extension<Arc<Caller>>,
     Path(id): Path<u64>,
 ) -> Result<StatusCode, Problem> {
-    carry_out(&state, &caller, Change::Remove(id)).await
+    apply_change(&state, &caller, Change::Remove(id)).await
 }
 
-/// Has another node lead
+/// Transfer the leadership
 #[utoipa::path(
     post, path = "/api/v1/cluster/transfer", tag = "operation", request_body = Transfer,
     responses((status = 204, description = "It leads"))
@@ -96,14 +96,14 @@ pub(crate) async fn transfer(
     Extension(caller): Extension<Arc<Caller>>,
     JsonBody(to): JsonBody<Transfer>,
 ) -> Result<StatusCode, Problem> {
-    carry_out(&state, &caller, Change::Transfer(to.id)).await
+    apply_change(&state, &caller, Change::Transfer(to.id)).await
 }
 
 fn status_of(state: &HttpState) -> Result<ClusterStatus, Problem> {
     state.broker.cluster_status().ok_or_else(|| Problem::from(runs_alone()).with_status(StatusCode::NOT_FOUND))
 }
 
-async fn carry_out(state: &HttpState, caller: &Arc<Caller>, change: Change) -> Result<StatusCode, Problem> {
+async fn apply_change(state: &HttpState, caller: &Arc<Caller>, change: Change) -> Result<StatusCode, Problem> {
     // A missing right is reported first, and then a missing cluster, with its own status.
     if caller.who.is_admin() {
         status_of(state)?;

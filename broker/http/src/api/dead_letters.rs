@@ -56,15 +56,15 @@ pub(crate) struct LettersQuery {
     #[serde(rename = "where")]
     #[param(rename = "where")]
     filter: Option<String>,
-    /// Only those that became dead letters at or after then.
+    /// Only those that became dead letters at or after this time.
     #[param(format = DateTime)]
     since: Option<String>,
-    /// Only those that became dead letters before then.
+    /// Only those that became dead letters before this time.
     #[param(format = DateTime)]
     until: Option<String>,
     /// From this position in the dead letter queue on.
     from_seq: u64,
-    /// At most so many; 100 unless said, 1,000 at most.
+    /// The size of the page: 100 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
@@ -85,13 +85,13 @@ pub(crate) struct LetterChoice {
     /// Only those whose payload matches this CEL expression.
     #[serde(rename = "where")]
     filter: Option<String>,
-    /// Only those that became dead letters at or after then.
+    /// Only those that became dead letters at or after this time.
     #[schema(format = DateTime)]
     since: Option<String>,
-    /// Only those that became dead letters before then.
+    /// Only those that became dead letters before this time.
     #[schema(format = DateTime)]
     until: Option<String>,
-    /// At most so many, the oldest ones.
+    /// At most this number, the oldest ones.
     max: Option<u32>,
 }
 
@@ -99,7 +99,7 @@ pub(crate) struct LetterChoice {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct LetterPage {
     letters: Vec<Letter>,
-    /// There may be more: ask again with `from_seq` set to this.
+    /// There may be more: request the next page with `from_seq` set to this.
     next: Option<u64>,
     /// Only with `where`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -121,7 +121,7 @@ pub(crate) async fn list(
     const LIMIT: usize = 100;
     const LIMIT_MAX: usize = 1_000;
     let limit = limit(query.limit, LIMIT, LIMIT_MAX)?;
-    let queue = meant(&session, queue).await;
+    let queue = lookup_name(&session, queue).await;
     let mut letters = wire::DeadLetters {
         queue: queue.clone(),
         group: query.group.unwrap_or_default(),
@@ -141,15 +141,15 @@ pub(crate) async fn list(
         bytes += step.messages.iter().map(|message| message.payload.len()).sum::<usize>();
         page.messages.extend(step.messages);
         page.next_seq = step.next_seq;
-        // A search goes on by itself, because its steps may be very short. So does a list that has reached `QUEUE.dlq`.
-        let goes_on = searched.is_some() || step.next_seq == Some(OWN_DLQ_BASE);
-        let Some(next) = step.next_seq.filter(|_| goes_on && page.messages.len() < limit && bytes < SEARCHED_BYTES) else {
+        // A step of a search may find little, so the handler takes the next one. It does the same when a list reaches `QUEUE.dlq`.
+        let continues = searched.is_some() || step.next_seq == Some(OWN_DLQ_BASE);
+        let Some(next) = step.next_seq.filter(|_| continues && page.messages.len() < limit && bytes < SEARCHED_BYTES) else {
             break;
         };
         (letters.from_seq, letters.max) = (next, u32::try_from(limit - page.messages.len()).expect("1,000 at most"));
     }
     let messages = decode_all(&mut session, &state.contracts, &queue, &page.messages).await;
-    let holder = holder(&session, &queue).await;
+    let holder = dead_letter_queue(&session, &queue).await;
     let own = format!("{queue}{}", name::DLQ_SUFFIX);
     let messages = messages.into_iter().zip(&page.messages).map(|(message, delivered)| match delivered.seq.checked_sub(OWN_DLQ_BASE) {
         Some(seq) => Message { queue: own.clone(), seq, ..message },
@@ -176,10 +176,10 @@ pub(crate) struct KindsQuery {
     #[serde(rename = "where")]
     #[param(rename = "where")]
     filter: Option<String>,
-    /// Only those that became dead letters at or after then.
+    /// Only those that became dead letters at or after this time.
     #[param(format = DateTime)]
     since: Option<String>,
-    /// Only those that became dead letters before then.
+    /// Only those that became dead letters before this time.
     #[param(format = DateTime)]
     until: Option<String>,
 }
@@ -208,8 +208,8 @@ pub(crate) async fn by_error(
     Query(KindsQuery { group, reason, error, filter, since, until }): Query<KindsQuery>,
 ) -> Result<Json<LetterKinds>, Problem> {
     let (mut tally, mut searched) = (Tally::default(), None);
-    for mut letters in
-        (LetterChoice { group, reason, error, filter, since, until, ..LetterChoice::default() }).into_wire(meant(&session, queue).await)?
+    for mut letters in (LetterChoice { group, reason, error, filter, since, until, ..LetterChoice::default() })
+        .into_wire(lookup_name(&session, queue).await)?
     {
         loop {
             let step = session.ask(op::DeadLettersByError, &letters).await?;
@@ -223,7 +223,7 @@ pub(crate) async fn by_error(
     Ok(Json(LetterKinds { kinds: kinds.into_iter().map(LetterKind::from).collect(), others, searched }))
 }
 
-/// Which dead letters go where.
+/// Which dead letters to redrive, and their target.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct RedriveRequest {
@@ -239,17 +239,17 @@ pub(crate) struct RedriveRequest {
     /// Only those whose payload matches this CEL expression.
     #[serde(rename = "where")]
     filter: Option<String>,
-    /// Only those that became dead letters at or after then.
+    /// Only those that became dead letters at or after this time.
     #[schema(format = DateTime)]
     since: Option<String>,
-    /// Only those that became dead letters before then.
+    /// Only those that became dead letters before this time.
     #[schema(format = DateTime)]
     until: Option<String>,
-    /// At most so many, the oldest ones.
+    /// At most this number, the oldest ones.
     max: Option<u32>,
     /// To this queue instead of the one that they come from.
     to: Option<String>,
-    /// Publish them anew, for every group, instead of to the group that gave them up.
+    /// Publish them anew, for every group, instead of to the group in which they failed.
     all_groups: bool,
     /// No faster than this. The request then ends after 25 s at most, with a `next` if dead letters are left. Not with `ids`.
     #[schema(example = "10/s")]
@@ -290,12 +290,12 @@ impl RedriveRequest {
 
 /// Redrive dead letters
 ///
-/// Back to the group that gave them up, with attempts from one; an empty object means all of them. One that cannot be handled as it is may
-/// go with another payload.
+/// They go back to the group in which they failed, and their attempts start again. An empty object means all of them. A single dead
+/// letter can get a new payload.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/dlq/redrive", tag = "dead letters",
     params(("queue" = String, Path, description = "The queue that they come from")), request_body = RedriveRequest,
-    responses((status = 200, description = "How many went, and how many stay", body = Redriven))
+    responses((status = 200, description = "How many were redriven, and how many were refused", body = Redriven))
 )]
 pub(crate) async fn redrive(
     State(state): State<HttpState>,
@@ -309,9 +309,9 @@ pub(crate) async fn redrive(
     let (pace, positions) = request.pace()?.unzip();
     let RedriveRequest { group, ids, reason, error, filter, since, until, max, to, all_groups, .. } = request;
     let choice = LetterChoice { group, ids, reason, error, filter, since, until, max };
-    let (mut all, mut left, deadline) = (Redriven::default(), Left::of(&choice), Instant::now() + PACED_TIME_MAX);
+    let (mut all, mut left, deadline) = (Redriven::default(), Remaining::of(&choice), Instant::now() + PACED_TIME_MAX);
     let (to, mut end_seq) = (to.unwrap_or_default(), positions.as_ref().map(|positions| positions.end));
-    for mut letters in choice.into_wire(meant(&session, queue).await)? {
+    for mut letters in choice.into_wire(lookup_name(&session, queue).await)? {
         letters.from_seq = positions.as_ref().map_or(0, |positions| positions.start);
         let mut due = Instant::now();
         while left.limit(&mut letters) {
@@ -342,7 +342,7 @@ pub(crate) async fn redrive(
     Ok(Json(all))
 }
 
-/// Remove dead letters for good
+/// Purge dead letters
 ///
 /// An empty object means all of them.
 #[utoipa::path(
@@ -356,8 +356,8 @@ pub(crate) async fn purge(
     JsonBody(choice): JsonBody<LetterChoice>,
 ) -> Result<Json<Purged>, Problem> {
     let (mut purged, mut searched) = (0, None);
-    let mut left = Left::of(&choice);
-    for mut letters in choice.into_wire(meant(&session, queue).await)? {
+    let mut left = Remaining::of(&choice);
+    for mut letters in choice.into_wire(lookup_name(&session, queue).await)? {
         while left.limit(&mut letters) {
             let done = session.ask(op::DeadLettersPurge, &letters).await?;
             Searched::add(&mut searched, done.searched);
@@ -398,11 +398,11 @@ impl LetterChoice {
 }
 
 /// How many dead letters may still be taken. `None`: there is no limit.
-struct Left(Option<u64>);
+struct Remaining(Option<u64>);
 
-impl Left {
-    fn of(choice: &LetterChoice) -> Left {
-        Left(choice.max.map(u64::from))
+impl Remaining {
+    fn of(choice: &LetterChoice) -> Remaining {
+        Remaining(choice.max.map(u64::from))
     }
 
     /// Sets the limit of the next request. Returns false if nothing may be taken any more.
@@ -418,14 +418,14 @@ impl Left {
 }
 
 /// The name by which the broker finds the dead letters. `QUEUE.dlq` means the same as `QUEUE`, unless that names a dead letter queue.
-async fn meant(session: &LocalSession, queue: String) -> String {
+async fn lookup_name(session: &LocalSession, queue: String) -> String {
     let Some(source) = queue.strip_suffix(name::DLQ_SUFFIX) else { return queue };
     let view = if session.caller().who.knows(source) { session.broker().queue(source).await } else { None };
     if view.is_some_and(|view| queue_option::dead_letter_queue(&view.options).is_some()) { queue } else { source.to_owned() }
 }
 
 /// The queue in which the broker looks first for the dead letters of this name.
-async fn holder(session: &LocalSession, queue: &str) -> String {
+async fn dead_letter_queue(session: &LocalSession, queue: &str) -> String {
     let view = session.broker().queue(queue).await;
     if let Some(named) = view.as_ref().and_then(|view| queue_option::dead_letter_queue(&view.options))
         && session.broker().queue(named).await.is_some_and(|named| named.options.mode() == "queue")

@@ -28,7 +28,7 @@ pub(crate) struct DelayedQuery {
     after: Option<String>,
     /// Only the message with this delay key.
     delay_key: Option<String>,
-    /// At most so many; 20 unless said, 1,000 at most.
+    /// The size of the page: 20 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
@@ -37,7 +37,7 @@ pub(crate) struct DelayedQuery {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct DelayedPage {
     messages: Vec<DelayedMessage>,
-    /// There are more: ask again with `after` set to this.
+    /// There are more: request the next page with `after` set to this.
     next: Option<String>,
 }
 

@@ -39,7 +39,7 @@ pub(crate) struct Explanations {
     explanations: Vec<Explanation>,
 }
 
-/// Why something does not move
+/// Explain why messages are waiting
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/explain", tag = "queues",
     params(("queue" = String, Path, description = "Its name"), ExplainQuery),

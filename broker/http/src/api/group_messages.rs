@@ -1,4 +1,4 @@
-//! /api/v1/queues/{queue}/groups/{group}/messages: the messages that a group has begun, and retrying, rejecting or dropping one.
+//! /api/v1/queues/{queue}/groups/{group}/messages: the messages that are in flight or retrying, and retrying, rejecting or dropping one.
 
 use axum::Json;
 use axum::extract::State;
@@ -27,12 +27,12 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct StatesQuery {
-    /// `in-flight`, `retrying` or `snoozed`; all unless said.
+    /// `in-flight`, `retrying` or `snoozed`. Default: all three.
     #[param(pattern = "^(in-flight|retrying|snoozed)?$")]
     state: Option<String>,
     /// The `next` of the page before.
     after: Option<String>,
-    /// At most so many; 100 unless said, 1,000 at most.
+    /// The size of the page: 100 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
@@ -59,7 +59,7 @@ impl MessagePath {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct MessageStates {
     messages: Vec<MessageState>,
-    /// There are more: ask again with `after` set to this.
+    /// There are more: request the next page with `after` set to this.
     next: Option<String>,
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct MessageStates {
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/groups/{group}/messages", tag = "groups",
     params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "The group"), StatesQuery),
-    responses((status = 200, description = "Messages that the group has begun and not settled", body = MessageStates))
+    responses((status = 200, description = "Messages that the group has got and not settled", body = MessageStates))
 )]
 pub(crate) async fn list_messages(
     Session(mut session): Session,
@@ -81,7 +81,7 @@ pub(crate) async fn list_messages(
     Ok(Json(MessageStates { messages: page.states.into_iter().map(MessageState::from).collect(), next: non_empty(page.next) }))
 }
 
-/// A message with its payload, and where it stands in a group.
+/// A message with its payload, and its state in a group.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct MessageInGroup {
     #[serde(flatten)]
@@ -92,7 +92,7 @@ pub(crate) struct MessageInGroup {
 /// Show a message with its failed attempts
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/groups/{group}/messages/{seq}", tag = "groups", params(MessagePath),
-    responses((status = 200, description = "The message, and where it stands in the group", body = MessageInGroup))
+    responses((status = 200, description = "The message, and its state in the group", body = MessageInGroup))
 )]
 pub(crate) async fn show_message(
     State(state): State<HttpState>,
@@ -106,7 +106,7 @@ pub(crate) async fn show_message(
     found.ok_or_else(|| Problem::new(ErrorCode::Internal, "the broker has answered without the message"))
 }
 
-/// Try a message again now
+/// Retry a message now
 ///
 /// A running attempt ends and counts. The message stays the first one of its ordering key.
 #[utoipa::path(
@@ -131,7 +131,7 @@ pub(crate) struct RejectReason {
     reason: Option<String>,
 }
 
-/// Make a message a dead letter
+/// Reject a message: make it a dead letter
 ///
 /// For this group only, and whatever the queue's `on_failure` is. The body may be empty.
 #[utoipa::path(
@@ -148,12 +148,12 @@ pub(crate) async fn reject_message(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Settle a message without handling it
+/// Drop a message: settle it without handling it
 ///
 /// For this group only. Nothing can bring it back once all groups of a queue have settled it.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/groups/{group}/messages/{seq}/drop", tag = "groups", params(MessagePath),
-    request_body = Nothing, responses((status = 204, description = "The group is done with it"))
+    request_body = Nothing, responses((status = 204, description = "It is settled"))
 )]
 pub(crate) async fn drop_message(
     Session(mut session): Session,

@@ -19,7 +19,7 @@ use crate::extract::{JsonBody, Path, Query, Session};
 use crate::problem::Problem;
 
 use super::own_options::GroupOptions;
-use super::pauses::{control, one_group};
+use super::pauses::{Target, control};
 use super::{searched, start_at};
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
@@ -33,7 +33,7 @@ pub(crate) struct Groups {
     groups: Vec<Group>,
 }
 
-/// Where a group begins or goes on.
+/// The new position of a group.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SeekTo {
@@ -46,7 +46,7 @@ pub(crate) struct SeekTo {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewGroup {
-    /// `beginning`, which it is unless said, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`.
+    /// `beginning` (the default), `end`, `offset=N` or `time=2026-12-01T11:48:03Z`.
     #[schema(example = "beginning")]
     from: Option<String>,
     /// Its own options, which hold from its first delivery on.
@@ -57,7 +57,7 @@ pub(crate) struct NewGroup {
     filter: Option<String>,
 }
 
-/// What a group has read of a stream.
+/// The offset that a group commits.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Commit {
@@ -90,7 +90,7 @@ pub(crate) async fn list(Session(mut session): Session, Path(queue): Path<String
     Ok(Json(Groups { groups }))
 }
 
-/// Look at a group
+/// Get a group
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/groups/{group}", tag = "groups",
     params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
@@ -100,9 +100,9 @@ pub(crate) async fn info(Session(mut session): Session, Path((queue, group)): Pa
     group_of(&mut session, queue, &group).await
 }
 
-/// Make a group
+/// Create a group
 ///
-/// A group comes into being by its first consumer too; this makes it before, so that it misses nothing.
+/// The first consumer also creates its group. A group that is created earlier misses no message.
 #[utoipa::path(
     put, path = "/api/v1/queues/{queue}/groups/{group}", tag = "groups",
     params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
@@ -146,7 +146,7 @@ pub(crate) async fn update(
     Path((queue, group)): Path<(String, String)>,
     JsonBody(options): JsonBody<GroupOptions>,
 ) -> Result<Json<Group>, Problem> {
-    let Json(reply) = control(&mut session, (queue.clone(), one_group(group.clone())?, None), Change::Update(options.0)).await?;
+    let Json(reply) = control(&mut session, Target::group(queue.clone(), group.clone())?, Change::Update(options.0)).await?;
     group_of(&mut session, queue, &group).await.map(|Json(group)| Json(Group { notes: reply.notes, ..group }))
 }
 
@@ -154,7 +154,7 @@ pub(crate) async fn update(
 #[utoipa::path(
     delete, path = "/api/v1/queues/{queue}/groups/{group}", tag = "groups",
     params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
-    responses((status = 204, description = "It is gone", headers(
+    responses((status = 204, description = "It is deleted", headers(
         ("qwerq-dropped" = u64, description = "Messages that the group had not settled"),
         ("qwerq-removed" = u64, description = "Messages that have left the queue, because no group waits for them any more"),
     )))
@@ -222,9 +222,9 @@ pub(crate) async fn preview(
     Ok(Json(done.into()))
 }
 
-/// Move a group
+/// Seek: move a group to another position
 ///
-/// It goes on from there; its leases, attempts and ordering keys end.
+/// Its leases end, and its attempts and blocked ordering keys are reset.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/groups/{group}/seek", tag = "groups",
     params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),

@@ -16,7 +16,7 @@ use crate::extract::{JsonBody, Path, Query, Session, limit};
 use crate::problem::Problem;
 
 use super::own_options::LaneOptions;
-use super::pauses::{Controlled, control, one_group};
+use super::pauses::{Controlled, Target, control, one_group};
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(list, update)).routes(routes!(pause)).routes(routes!(resume))
@@ -41,7 +41,7 @@ pub(crate) struct Lanes {
 pub(crate) struct LaneQuery {
     /// Count for this group. Without it: for all groups.
     group: Option<String>,
-    /// How many of the largest lanes; 20 unless said otherwise, 1,000 at most.
+    /// How many of the largest lanes; 20 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
@@ -99,8 +99,8 @@ pub(crate) struct LaneResume {
     group: Option<String>,
 }
 
-fn target(queue: String, group: Option<String>, lane: String) -> Result<(String, String, Option<String>), Problem> {
-    Ok((queue, group.map(one_group).transpose()?.unwrap_or_default(), Some(lane)))
+fn target(queue: String, group: Option<String>, lane: String) -> Result<Target, Problem> {
+    Ok(Target { queue, group: group.map(one_group).transpose()?.unwrap_or_default(), lane: Some(lane) })
 }
 
 /// Give a lane other limits than all lanes have

@@ -22,7 +22,7 @@ use crate::HttpState;
 use crate::extract::{JsonBody, Path, Session};
 use crate::problem::Problem;
 
-use super::message::{self, Wanted, decode_all};
+use super::message::{self, ResponseFormat, decode_all};
 use super::start_at;
 
 /// Longest wait of a fetch.
@@ -43,13 +43,13 @@ pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
 pub(crate) struct FetchRequest {
     /// The consumer group; `default` on a queue. A new one is created, unless the queue's option `groups` is `declared`.
     group: String,
-    /// Messages at most; 1 unless said.
+    /// The most messages to return. Default: 1.
     #[schema(minimum = 1, maximum = 1000)]
     max: Option<u32>,
-    /// How long to wait for the first one; at once unless said, 60 s at most.
+    /// How long to wait for the first one: 0 by default, and at most 60 s.
     #[schema(maximum = 60000)]
     wait_ms: u64,
-    /// How long the leases last; the queue's unless said.
+    /// How long the leases last. Default: the queue's visibility timeout.
     visibility_timeout_ms: u64,
     /// Where a new group begins: `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`. Without effect on one that exists.
     #[schema(example = "beginning")]
@@ -59,7 +59,7 @@ pub(crate) struct FetchRequest {
 /// Deliveries.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FetchAnswer {
-    /// None when the wait passed without one.
+    /// Empty if none arrived within the wait.
     messages: Vec<Message>,
 }
 
@@ -69,12 +69,12 @@ pub(crate) struct FetchAnswer {
 /// application/octet-stream: one payload as it is, the rest in the header `qwerq-message`.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/fetch", tag = "messages",
-    params(("queue" = String, Path, description = "Its name; made if it is not there")), request_body = FetchRequest,
+    params(("queue" = String, Path, description = "Its name; created if it does not exist")), request_body = FetchRequest,
     responses(
         (status = 200, description = "Deliveries", content(
             (FetchAnswer = "application/json"), (Vec<u8> = "application/x-protobuf"), (Vec<u8> = "application/octet-stream"),
         ), headers(("qwerq-message" = String, description = "Of a raw payload: the rest of the message, in JSON"))),
-        (status = 204, description = "Raw, and there is none"),
+        (status = 204, description = "A raw payload was requested, and there is no message"),
     )
 )]
 pub(crate) async fn fetch(
@@ -86,12 +86,12 @@ pub(crate) async fn fetch(
     JsonBody(request): JsonBody<FetchRequest>,
 ) -> Result<Response, Problem> {
     const MAX: u32 = 1_000;
-    let wanted = Wanted::of(&headers);
+    let format = ResponseFormat::of(&headers);
     if request.wait_ms > WAIT_MS_MAX {
         return Err(Problem::new(ErrorCode::InvalidArgument, format!("wait_ms is {}, at most {WAIT_MS_MAX} is possible", request.wait_ms)));
     }
     let max = request.max.unwrap_or(1);
-    if max == 0 || max > MAX || (wanted == Wanted::Raw && max > 1) {
+    if max == 0 || max > MAX || (format == ResponseFormat::Raw && max > 1) {
         let text = format!("max is {max}; it is 1 to {MAX} for JSON, and 1 for a payload as it is");
         return Err(Problem::new(ErrorCode::InvalidArgument, text));
     }
@@ -107,11 +107,11 @@ pub(crate) async fn fetch(
         reads: None,
     };
     let fetched: wire::Fetched = Peer::while_there(peer.as_deref(), session.ask(op::Fetch, &fetch)).await??;
-    let messages = match wanted {
-        Wanted::Json => decode_all(&mut session, &state.contracts, &queue, &fetched.messages).await,
-        Wanted::Raw => Vec::new(),
+    let messages = match format {
+        ResponseFormat::Json => decode_all(&mut session, &state.contracts, &queue, &fetched.messages).await,
+        ResponseFormat::Raw => Vec::new(),
     };
-    message::answer(wanted, &queue, &fetched.messages, FetchAnswer { messages })
+    message::answer(format, &queue, &fetched.messages, FetchAnswer { messages })
 }
 
 /// A request body that settles leases.
@@ -120,11 +120,11 @@ pub(crate) trait Settlement {
     fn into_parts(self) -> (Vec<String>, wire::Settle);
 }
 
-/// Leases that are done.
+/// Leases to acknowledge or release.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AckRequest {
-    /// As `fetch` gave them.
+    /// The `lease_id` of each fetched message.
     lease_ids: Vec<String>,
 }
 
@@ -134,15 +134,15 @@ impl Settlement for AckRequest {
     }
 }
 
-/// Leases to put back.
+/// Leases whose messages have failed, and are to be retried.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NackRequest {
-    /// As `fetch` gave them.
+    /// The `lease_id` of each fetched message.
     lease_ids: Vec<String>,
     /// Deliver again after so long, instead of the queue's retry_backoff; 0 is at once.
     delay_ms: Option<u64>,
-    /// Why; the dead letter says so, if it becomes one.
+    /// The error. A dead letter keeps it.
     #[serde(default)]
     reason: String,
     /// Where the handler failed; the dead letter has the first 4 KiB in the header `qwerq-stack`.
@@ -160,13 +160,13 @@ impl Settlement for NackRequest {
     }
 }
 
-/// Leases whose messages failed for good.
+/// Leases whose messages are to be rejected.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RejectRequest {
-    /// As `fetch` gave them.
+    /// The `lease_id` of each fetched message.
     lease_ids: Vec<String>,
-    /// Why; the dead letter says so.
+    /// The error. The dead letter keeps it.
     #[serde(default)]
     reason: String,
     /// Where the handler failed; the dead letter has the first 4 KiB in the header `qwerq-stack`.
@@ -180,13 +180,13 @@ impl Settlement for RejectRequest {
     }
 }
 
-/// Leases to hold for longer.
+/// Leases to extend.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ExtendRequest {
-    /// As `fetch` gave them.
+    /// The `lease_id` of each fetched message.
     lease_ids: Vec<String>,
-    /// How long they last from now; as long as at first unless said.
+    /// How long they last from now. Default: their first duration.
     #[serde(default)]
     visibility_timeout_ms: u64,
 }
@@ -197,7 +197,7 @@ impl Settlement for ExtendRequest {
     }
 }
 
-/// What became of leases.
+/// The result of a settlement.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct SettleAnswer {
     settled: u32,
@@ -214,57 +214,57 @@ pub(crate) struct RefusedLease {
 
 /// Acknowledge messages
 ///
-/// They are done for the group, durably once this is answered. When all leases are refused, the answer is the first one's problem.
+/// The group has settled them durably when the response arrives. When all leases are refused, the answer is the first one's problem.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/ack", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = AckRequest,
-    responses((status = 200, description = "How many, and which not", body = SettleAnswer))
+    responses((status = 200, description = "How many were settled, and the refused leases", body = SettleAnswer))
 )]
 pub(crate) async fn ack(leases: Leases<AckRequest>) -> Result<Json<SettleAnswer>, Problem> {
     leases.settle(op::Ack).await
 }
 
-/// Put messages back
+/// Nack messages, so that they are retried
 ///
 /// They are delivered again after the queue's retry_backoff, and count an attempt unless `snooze` is set.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/nack", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = NackRequest,
-    responses((status = 200, description = "How many, and which not", body = SettleAnswer))
+    responses((status = 200, description = "How many were settled, and the refused leases", body = SettleAnswer))
 )]
 pub(crate) async fn nack(leases: Leases<NackRequest>) -> Result<Json<SettleAnswer>, Problem> {
     leases.settle(op::Nack).await
 }
 
-/// Give messages up
+/// Reject messages
 ///
 /// They go to failure handling at once: to the dead letters, where the queue keeps them.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/reject", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = RejectRequest,
-    responses((status = 200, description = "How many, and which not", body = SettleAnswer))
+    responses((status = 200, description = "How many were settled, and the refused leases", body = SettleAnswer))
 )]
 pub(crate) async fn reject(leases: Leases<RejectRequest>) -> Result<Json<SettleAnswer>, Problem> {
     leases.settle(op::Reject).await
 }
 
-/// Put messages back as if they had not been fetched
+/// Release messages, as if they had not been fetched
 ///
 /// They count no attempt.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/release", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = AckRequest,
-    responses((status = 200, description = "How many, and which not", body = SettleAnswer))
+    responses((status = 200, description = "How many were settled, and the refused leases", body = SettleAnswer))
 )]
 pub(crate) async fn release(leases: Leases<AckRequest>) -> Result<Json<SettleAnswer>, Problem> {
     leases.settle(op::Release).await
 }
 
-/// Hold messages for longer
+/// Extend leases
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/extend", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = ExtendRequest,
-    responses((status = 200, description = "How many, and which not", body = SettleAnswer))
+    responses((status = 200, description = "How many were settled, and the refused leases", body = SettleAnswer))
 )]
 pub(crate) async fn extend(leases: Leases<ExtendRequest>) -> Result<Json<SettleAnswer>, Problem> {
     leases.settle(op::ExtendVisibility).await

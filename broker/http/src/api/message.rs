@@ -39,26 +39,26 @@ pub(crate) async fn decode_all(
 
 /// The form of the response that a client asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum ResponseFormat {
     /// JSON.
     Json,
     /// The payload of one message, as it is.
     Raw,
 }
 
-impl Wanted {
+impl ResponseFormat {
     /// The first supported type in the Accept header. JSON if there is no such header, or if it accepts anything.
-    pub(crate) fn of(headers: &HeaderMap) -> Wanted {
+    pub(crate) fn of(headers: &HeaderMap) -> ResponseFormat {
         let named = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
         let essences = named.map(|range| range.split(';').next().unwrap_or_default().trim().to_ascii_lowercase());
         for essence in essences {
             match essence.as_str() {
-                "application/json" | "application/*" | "*/*" => return Wanted::Json,
-                "application/x-protobuf" | "application/protobuf" | "application/octet-stream" => return Wanted::Raw,
+                "application/json" | "application/*" | "*/*" => return ResponseFormat::Json,
+                "application/x-protobuf" | "application/protobuf" | "application/octet-stream" => return ResponseFormat::Raw,
                 _ => {}
             }
         }
-        Wanted::Json
+        ResponseFormat::Json
     }
 }
 
@@ -100,10 +100,15 @@ pub(crate) fn parse_id(text: &str) -> Result<Bytes, Problem> {
 }
 
 /// Answers with JSON, or with the payload of the first message if the client wants it raw.
-pub(crate) fn answer(wanted: Wanted, queue: &str, delivered: &[wire::Delivered], json: impl Serialize) -> Result<Response, Problem> {
-    match wanted {
-        Wanted::Json => Ok(axum::Json(json).into_response()),
-        Wanted::Raw => raw(queue, delivered),
+pub(crate) fn answer(
+    format: ResponseFormat,
+    queue: &str,
+    delivered: &[wire::Delivered],
+    json: impl Serialize,
+) -> Result<Response, Problem> {
+    match format {
+        ResponseFormat::Json => Ok(axum::Json(json).into_response()),
+        ResponseFormat::Raw => raw(queue, delivered),
     }
 }
 
@@ -119,16 +124,16 @@ mod tests {
 
     #[test]
     fn accept_chooses_between_json_and_bytes() {
-        for (accept, wanted) in [
-            ("*/*", Wanted::Json),
-            ("application/json", Wanted::Json),
-            ("application/x-protobuf", Wanted::Raw),
-            ("text/html, application/octet-stream;q=0.9, */*;q=0.1", Wanted::Raw),
-            ("text/html", Wanted::Json),
+        for (accept, format) in [
+            ("*/*", ResponseFormat::Json),
+            ("application/json", ResponseFormat::Json),
+            ("application/x-protobuf", ResponseFormat::Raw),
+            ("text/html, application/octet-stream;q=0.9, */*;q=0.1", ResponseFormat::Raw),
+            ("text/html", ResponseFormat::Json),
         ] {
             let headers = HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static(accept))]);
-            assert_eq!(Wanted::of(&headers), wanted, "{accept}");
+            assert_eq!(ResponseFormat::of(&headers), format, "{accept}");
         }
-        assert_eq!(Wanted::of(&HeaderMap::new()), Wanted::Json);
+        assert_eq!(ResponseFormat::of(&HeaderMap::new()), ResponseFormat::Json);
     }
 }

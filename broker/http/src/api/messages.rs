@@ -18,10 +18,10 @@ use crate::HttpState;
 use crate::extract::{BodyKind, OneOrMany, Path, Query, RawBody, Session, parse_element, parse_one_or_many};
 use crate::problem::{Problem, status_of};
 
-use super::message::{self, Wanted, decode_all};
+use super::message::{self, ResponseFormat, decode_all};
 use super::new_message::{Converted, NewMessage};
-use super::peek::{Found, PeekFilter, peek};
-use super::refusals::note;
+use super::peek::{PeekFilter, PeekResult, peek};
+use super::refusals::record_refusals;
 use super::searched;
 
 /// If more messages of an array cannot be read, the request is refused as a whole, because each problem takes much more room than its cause.
@@ -40,7 +40,7 @@ pub(crate) enum NewMessages {
     Many(Vec<NewMessage>),
 }
 
-/// What became of one message, or of each of many.
+/// The result for one message, or for an array.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(untagged)]
 #[expect(dead_code, reason = "its schema describes the answer, whose status depends on which it is")]
@@ -51,7 +51,7 @@ pub(crate) enum PublishAnswer {
     Many(PublishedMany),
 }
 
-/// What became of each of many messages.
+/// The results for an array of messages.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct PublishedMany {
     published: usize,
@@ -76,15 +76,15 @@ impl IntoResponse for PublishedMany {
     }
 }
 
-/// What became of one of many messages.
+/// The result for one message of an array.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(untagged)]
 pub(crate) enum PublishResult {
     /// It is stored.
     Published(Published),
-    /// It is not.
+    /// It was refused.
     Refused {
-        /// Why.
+        /// The cause.
         error: ProblemBody,
     },
 }
@@ -107,7 +107,7 @@ pub(crate) struct PublishQuery {
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/messages", tag = "messages",
     params(
-        ("queue" = String, Path, description = "Its name; made if it is not there"), PublishQuery,
+        ("queue" = String, Path, description = "Its name; created if it does not exist"), PublishQuery,
         ("qwerq-message" = Option<String>, Header, description = "Beside a raw payload: the rest of the message, in JSON"),
     ),
     request_body(content(
@@ -115,7 +115,7 @@ pub(crate) struct PublishQuery {
         (Vec<u8> = "application/x-protobuf"),
         (Vec<u8> = "application/octet-stream"),
     )),
-    responses((status = 200, description = "Stored, and of an array what became of each", body = PublishAnswer))
+    responses((status = 200, description = "It is stored; for an array, the result of each message", body = PublishAnswer))
 )]
 pub(crate) async fn publish(
     State(state): State<HttpState>,
@@ -125,8 +125,9 @@ pub(crate) async fn publish(
     headers: HeaderMap,
     body: Result<RawBody, Problem>,
 ) -> Result<Response, Problem> {
-    // What is refused here never reaches the broker, so it is noted here.
-    let refused = |session: &LocalSession, problem: &Problem, sent: &[u8]| note(session, Right::Publish, &queue, [(problem, sent)]);
+    // What is refused here never reaches the broker, so it is recorded here.
+    let refused =
+        |session: &LocalSession, problem: &Problem, sent: &[u8]| record_refusals(session, Right::Publish, &queue, [(problem, sent)]);
     let RawBody(body) = body.inspect_err(|problem| refused(&session, problem, &[]))?;
     session.demand(Opcode::Publish, Right::Publish, &queue)?;
     if BodyKind::of(&headers) == Some(BodyKind::Raw) {
@@ -159,7 +160,7 @@ pub(crate) async fn publish(
                 }
             }
             let wrong = items.iter().zip(&messages).filter_map(|(item, message)| Some((item.as_ref().err()?, message.get().as_bytes())));
-            note(&session, Right::Publish, &queue, wrong);
+            record_refusals(&session, Right::Publish, &queue, wrong);
             if unreadable > UNREADABLE_MAX {
                 let (at, first) = items.into_iter().enumerate().find_map(|(at, item)| Some((at, item.err()?))).expect("there are many");
                 let text = format!("more than {UNREADABLE_MAX} messages are wrong, so none was stored; the first one");
@@ -193,7 +194,7 @@ async fn send(
     if violations.is_empty() { session.ask(op::Publish, &publish).await } else { session.publish_existing(publish, violations).await }
 }
 
-/// Publishes the items that are `Some`, and collects the results of all items.
+/// Publishes the items that are `Ok`, and collects the results of all items.
 async fn publish_many(
     session: &mut LocalSession,
     mut publish: wire::Publish,
@@ -218,15 +219,16 @@ async fn publish_many(
         durability = durability_word(ack.durability());
         results = ack.results.into_iter();
     }
-    let unsaid = || ErrorCode::Internal.with("the broker said nothing of the message");
+    let no_result = || ErrorCode::Internal.with("the broker said nothing of the message");
     let mut all = PublishedMany { published: 0, refused: 0, results: Vec::with_capacity(refused_before.len()) };
     let mut first_refusal = None;
     for (at, before) in refused_before.into_iter().enumerate() {
         let outcome = match before {
             Some(problem) => Err(problem),
-            None => {
-                published(results.next().unwrap_or_else(|| wire::PublishResult { error: Some(unsaid()), ..Default::default() }), durability)
-            }
+            None => published(
+                results.next().unwrap_or_else(|| wire::PublishResult { error: Some(no_result()), ..Default::default() }),
+                durability,
+            ),
         };
         match outcome {
             Ok(published) => {
@@ -267,7 +269,7 @@ fn published(result: wire::PublishResult, durability: &'static str) -> Result<Pu
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct MessagePage {
     messages: Vec<Message>,
-    /// There may be more: ask again with `from_seq` set to this. A page of a search may be empty and still have a next.
+    /// There may be more: request the next page with `from_seq` set to this. A page of a search may be empty and still have a next.
     next: Option<u64>,
     /// Only with `where`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -275,21 +277,21 @@ pub(crate) struct MessagePage {
 }
 
 impl MessagePage {
-    pub(crate) async fn of(session: &mut LocalSession, state: &HttpState, queue: &str, found: &Found) -> MessagePage {
+    pub(crate) async fn of(session: &mut LocalSession, state: &HttpState, queue: &str, found: &PeekResult) -> MessagePage {
         let messages = decode_all(session, &state.contracts, queue, &found.messages).await;
         MessagePage { messages, next: found.next, searched: found.searched.clone() }
     }
 }
 
-/// Where to look.
+/// Which stored messages.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PeekQuery {
-    /// From this position on; from the oldest message unless said.
+    /// From this position on. Default: the oldest message.
     #[serde(default)]
     from_seq: u64,
-    /// At most so many; 20 unless said, 1,000 at most.
+    /// The size of the page: 20 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
     /// Only messages whose payload matches this CEL expression.
@@ -302,15 +304,15 @@ pub(crate) struct PeekQuery {
     ordering_key: Option<String>,
     /// Only messages with this header: `name`, or `name=value`.
     header: Option<String>,
-    /// Only messages published at or after then.
+    /// Only messages published at or after this time.
     #[param(format = DateTime)]
     since: Option<String>,
-    /// Only messages published before then.
+    /// Only messages published before this time.
     #[param(format = DateTime)]
     until: Option<String>,
 }
 
-/// Look at stored messages
+/// Peek at stored messages
 ///
 /// Nothing is leased. With Accept application/x-protobuf or application/octet-stream: the payload of the first one, as it is, the rest in
 /// the header `qwerq-message`.
@@ -321,7 +323,7 @@ pub(crate) struct PeekQuery {
         (status = 200, description = "Messages, oldest first", content(
             (MessagePage = "application/json"), (Vec<u8> = "application/x-protobuf"), (Vec<u8> = "application/octet-stream"),
         ), headers(("qwerq-message" = String, description = "Of a raw payload: the rest of the message, in JSON"))),
-        (status = 204, description = "Raw, and there is none"),
+        (status = 204, description = "A raw payload was requested, and there is no message"),
     )
 )]
 pub(crate) async fn look(
@@ -331,18 +333,19 @@ pub(crate) async fn look(
     Query(query): Query<PeekQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let wanted = Wanted::of(&headers);
+    let format = ResponseFormat::of(&headers);
     let filter = PeekFilter::new(query.id, query.ordering_key, query.header, query.since, query.until)?;
-    let limit = if wanted == Wanted::Raw { Some(1) } else { query.limit };
+    let limit = if format == ResponseFormat::Raw { Some(1) } else { query.limit };
     let from =
         wire::Peek { queue: queue.clone(), from_seq: query.from_seq, filter: searched::filter(query.filter)?, ..wire::Peek::default() };
     let mut found = peek(&mut session, from.clone(), limit, &filter).await?;
     // A raw response cannot say where a search goes on.
-    while let Some(from_seq) = found.next.filter(|_| wanted == Wanted::Raw && found.messages.is_empty() && found.searched.is_some()) {
+    while let Some(from_seq) = found.next.filter(|_| format == ResponseFormat::Raw && found.messages.is_empty() && found.searched.is_some())
+    {
         found = peek(&mut session, wire::Peek { from_seq, ..from.clone() }, limit, &filter).await?;
     }
-    match wanted {
-        Wanted::Raw => message::raw(&queue, &found.messages),
-        Wanted::Json => Ok(Json(MessagePage::of(&mut session, &state, &queue, &found).await).into_response()),
+    match format {
+        ResponseFormat::Raw => message::raw(&queue, &found.messages),
+        ResponseFormat::Json => Ok(Json(MessagePage::of(&mut session, &state, &queue, &found).await).into_response()),
     }
 }

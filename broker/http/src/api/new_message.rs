@@ -47,9 +47,9 @@ pub(crate) struct NewMessage {
     priority: Option<u32>,
     /// Names a delayed message, and replaces the one that has this name. At most 256 bytes.
     delay_key: Option<String>,
-    /// Not before so many milliseconds from now.
+    /// Deliver it after this number of milliseconds.
     delay_ms: Option<u64>,
-    /// Not before then.
+    /// Deliver it at this time.
     #[schema(format = DateTime)]
     deliver_at: Option<String>,
     /// It expires so many milliseconds after it is due.

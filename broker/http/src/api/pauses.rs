@@ -28,7 +28,7 @@ pub(crate) struct PauseFor {
     for_ms: Option<u64>,
 }
 
-/// What holds after a change of a queue, a group or a lane.
+/// The state after a change of a queue, a group or a lane.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Controlled {
     /// Its own pause; null: it has none.
@@ -37,10 +37,28 @@ pub(crate) struct Controlled {
     pub(super) notes: Vec<String>,
 }
 
-/// Sends a CONTROL. An empty `group` stands for all groups.
+/// What a CONTROL changes.
+pub(super) struct Target {
+    pub(super) queue: String,
+    /// Empty: all groups.
+    pub(super) group: String,
+    pub(super) lane: Option<String>,
+}
+
+impl Target {
+    fn queue(queue: String) -> Target {
+        Target { queue, group: String::new(), lane: None }
+    }
+
+    pub(super) fn group(queue: String, group: String) -> Result<Target, Problem> {
+        Ok(Target { queue, group: one_group(group)?, lane: None })
+    }
+}
+
+/// Sends a CONTROL.
 pub(super) async fn control(
     session: &mut LocalSession,
-    (queue, group, lane): (String, String, Option<String>),
+    Target { queue, group, lane }: Target,
     change: Change,
 ) -> Result<Json<Controlled>, Problem> {
     let request = wire::Control { queue, group, lane, change: Some(change), ..wire::Control::default() };
@@ -69,7 +87,7 @@ pub(crate) async fn pause_queue(
     Path(queue): Path<String>,
     JsonBody(PauseFor { for_ms }): JsonBody<PauseFor>,
 ) -> Result<Json<Controlled>, Problem> {
-    control(&mut session, (queue, String::new(), None), Change::Pause(wire::PauseFor { for_ms })).await
+    control(&mut session, Target::queue(queue), Change::Pause(wire::PauseFor { for_ms })).await
 }
 
 /// Resume a queue
@@ -85,7 +103,7 @@ pub(crate) async fn resume_queue(
     Path(queue): Path<String>,
     NoBody: NoBody,
 ) -> Result<Json<Controlled>, Problem> {
-    control(&mut session, (queue, String::new(), None), Change::Resume(true)).await
+    control(&mut session, Target::queue(queue), Change::Resume(true)).await
 }
 
 /// Pause a group
@@ -102,7 +120,7 @@ pub(crate) async fn pause_group(
     Path((queue, group)): Path<(String, String)>,
     JsonBody(PauseFor { for_ms }): JsonBody<PauseFor>,
 ) -> Result<Json<Controlled>, Problem> {
-    control(&mut session, (queue, one_group(group)?, None), Change::Pause(wire::PauseFor { for_ms })).await
+    control(&mut session, Target::group(queue, group)?, Change::Pause(wire::PauseFor { for_ms })).await
 }
 
 /// Resume a group
@@ -119,5 +137,5 @@ pub(crate) async fn resume_group(
     Path((queue, group)): Path<(String, String)>,
     NoBody: NoBody,
 ) -> Result<Json<Controlled>, Problem> {
-    control(&mut session, (queue, one_group(group)?, None), Change::Resume(true)).await
+    control(&mut session, Target::group(queue, group)?, Change::Resume(true)).await
 }

@@ -19,7 +19,7 @@ const PAGE: usize = 20;
 const PAGE_MAX: usize = 1_000;
 
 /// The most messages that one request scans. Then the response says where to continue.
-const LOOKED_AT_MAX: usize = 20_000;
+const SCANNED_MAX: usize = 20_000;
 
 /// The most steps of a search with `where` in one request. Each takes a few milliseconds of the shard.
 pub(super) const STEPS_MAX: usize = 100;
@@ -43,7 +43,7 @@ pub(crate) struct PeekFilter {
 
 /// Messages that were found.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub(crate) struct PeekResult {
     pub(crate) messages: Vec<wire::Delivered>,
     /// Where to go on, unless the end was reached.
     pub(crate) next: Option<u64>,
@@ -76,7 +76,7 @@ impl PeekFilter {
         id.is_none() && ordering_key.is_none() && header.is_none() && since_ms.is_none() && until_ms.is_none()
     }
 
-    fn takes(&self, message: &wire::Delivered) -> bool {
+    fn matches(&self, message: &wire::Delivered) -> bool {
         let has_header = |(name, value): &(String, Option<String>)| {
             message.headers.iter().any(|header| header.name == *name && value.as_ref().is_none_or(|value| header.value == *value))
         };
@@ -100,9 +100,9 @@ pub(crate) async fn peek(
     mut from: wire::Peek,
     limit: Option<usize>,
     filter: &PeekFilter,
-) -> Result<Found, Problem> {
+) -> Result<PeekResult, Problem> {
     let limit = extract::limit(limit, PAGE, PAGE_MAX)?;
-    let (mut messages, mut looked_at, mut bytes, mut steps, mut searched) = (Vec::new(), 0, 0, 0, None);
+    let (mut messages, mut scanned, mut bytes, mut steps, mut searched) = (Vec::new(), 0, 0, 0, None);
     loop {
         let missing = u32::try_from(limit - messages.len()).expect("1,000 at most");
         from.max = if filter.is_empty() { missing } else { SEARCH_PAGE };
@@ -111,19 +111,19 @@ pub(crate) async fn peek(
         steps += usize::from(page.searched.is_some());
         Searched::add(&mut searched, page.searched);
         for message in page.messages {
-            looked_at += 1;
+            scanned += 1;
             let seq = message.seq;
-            if filter.takes(&message) {
+            if filter.matches(&message) {
                 bytes += message.payload.len();
                 messages.push(message);
             }
             if messages.len() == limit || bytes >= PAGE_BYTES {
-                return Ok(Found { messages, next: Some(seq + 1), searched });
+                return Ok(PeekResult { messages, next: Some(seq + 1), searched });
             }
         }
         match next {
-            Some(next) if looked_at < LOOKED_AT_MAX && steps < STEPS_MAX => (from.from_seq, from.start_at) = (next, None),
-            next => return Ok(Found { messages, next, searched }),
+            Some(next) if scanned < SCANNED_MAX && steps < STEPS_MAX => (from.from_seq, from.start_at) = (next, None),
+            next => return Ok(PeekResult { messages, next, searched }),
         }
     }
 }

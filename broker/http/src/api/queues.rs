@@ -35,7 +35,7 @@ async fn with_controls(session: &mut LocalSession, queue: wire::QueueInfo) -> Re
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct QueuePage {
     queues: Vec<Queue>,
-    /// There are more: ask again with `after` set to this.
+    /// There are more: request the next page with `after` set to this.
     next: Option<String>,
 }
 
@@ -46,9 +46,9 @@ pub(crate) struct QueuePage {
 pub(crate) struct ListQuery {
     /// Only queues whose names contain this.
     search: Option<String>,
-    /// Only queues behind this name.
+    /// Only queues whose names sort after this one.
     after: Option<String>,
-    /// At most so many; 100 unless said otherwise, 1,000 at most.
+    /// The size of the page: 100 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
@@ -74,7 +74,7 @@ pub(crate) async fn list(Session(mut session): Session, Query(query): Query<List
     }))
 }
 
-/// Look at a queue
+/// Get a queue
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}", tag = "queues", params(("queue" = String, Path, description = "Its name")),
     responses((status = 200, description = "The queue", body = Queue))
@@ -84,7 +84,7 @@ pub(crate) async fn info(Session(mut session): Session, Path(name): Path<String>
     with_controls(&mut session, queue).await.map(Json)
 }
 
-/// Make a queue
+/// Create a queue
 ///
 /// One that exists with the same options is not an error. An empty object takes the broker's defaults.
 #[utoipa::path(
@@ -122,11 +122,11 @@ pub(crate) async fn update(
     Ok(Json(Queue { notes, ..with_controls(&mut session, queue).await? }))
 }
 
-/// What goes with a queue.
+/// Options of a deletion.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct DeleteQuery {
-    /// Its dead letters go too, the queue `QUEUE.dlq`.
+    /// Also delete its dead letter queue, `QUEUE.dlq`.
     #[serde(default)]
     with_dead_letters: bool,
 }
@@ -137,7 +137,7 @@ pub(crate) struct DeleteQuery {
 #[utoipa::path(
     delete, path = "/api/v1/queues/{queue}", tag = "queues",
     params(("queue" = String, Path, description = "Its name"), DeleteQuery),
-    responses((status = 204, description = "It is gone"))
+    responses((status = 204, description = "It is deleted"))
 )]
 pub(crate) async fn delete(
     Session(mut session): Session,

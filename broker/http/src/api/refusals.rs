@@ -37,8 +37,13 @@ pub(crate) async fn refusals(Session(mut session): Session, Path(name): Path<Str
     Ok(Json(Refusals { refusals: found.refusals.into_iter().map(Refusal::from).collect() }))
 }
 
-/// Notes messages that REST has refused by itself, each with the JSON that the client has sent for it.
-pub(super) fn note<'a>(session: &LocalSession, right: Right, queue: &str, refused: impl IntoIterator<Item = (&'a Problem, &'a [u8])>) {
+/// Records messages that REST has refused before they reached the broker, each with the JSON that the client has sent for it.
+pub(super) fn record_refusals<'a>(
+    session: &LocalSession,
+    right: Right,
+    queue: &str,
+    refused: impl IntoIterator<Item = (&'a Problem, &'a [u8])>,
+) {
     let refused: Vec<_> = refused.into_iter().map(|(problem, sent)| (problem.to_wire(), sent)).collect();
     session.note_refusals(right, queue, refused.iter().map(|(error, sent)| metrics::Refusal::of(Outcome::Refused, error, sent)));
 }

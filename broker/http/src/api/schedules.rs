@@ -31,7 +31,7 @@ type Names = Path<(String, String)>;
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Schedules {
     schedules: Vec<Schedule>,
-    /// There are more: ask again with this as `after`.
+    /// There are more: request the next page with this as `after`.
     next: Option<String>,
 }
 
@@ -74,7 +74,7 @@ pub(crate) async fn list(
     listed(&mut session, queue, query).await
 }
 
-/// Look at a schedule
+/// Get a schedule
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/schedules/{schedule}", tag = "schedules",
     params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
@@ -110,7 +110,7 @@ pub(crate) async fn create(
 
 /// Change a schedule
 ///
-/// It begins anew if its times change, or if the clock was set back.
+/// Its next time is computed again if its times change, or if the clock was set back.
 #[utoipa::path(
     patch, path = "/api/v1/queues/{queue}/schedules/{schedule}", tag = "schedules",
     params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
@@ -133,7 +133,7 @@ async fn set(
     (queue, name): (String, String),
     settings: ScheduleSettings,
 ) -> Result<Json<Schedule>, Problem> {
-    // Whoever lacks a right hears of that first, and not of a mistake in the body.
+    // A missing right is reported before a mistake in the body.
     session.demand(opcode, Right::Manage, &queue)?;
     session.demand(opcode, Right::Publish, &queue)?;
     let typed = state.contracts.active(session, opcode, &queue).await?;
@@ -152,7 +152,7 @@ async fn set(
 #[utoipa::path(
     delete, path = "/api/v1/queues/{queue}/schedules/{schedule}", tag = "schedules",
     params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
-    responses((status = 204, description = "It is gone"))
+    responses((status = 204, description = "It is deleted"))
 )]
 pub(crate) async fn delete(Session(mut session): Session, Path((queue, name)): Names) -> Result<StatusCode, Problem> {
     session.ask(op::ScheduleDelete, &wire::ScheduleName { queue, name }).await?;

@@ -20,7 +20,7 @@ use crate::problem::Problem;
 use qwerq_contracts::compatibility::{Version, compare, is_break};
 use qwerq_contracts::{bundled, proto_text};
 
-use super::candidate::{Candidate, CandidateQuery, Proposed, ServiceCandidate};
+use super::candidate::{Candidate, CandidateQuery, ProposedContract, ServiceCandidate};
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new()
@@ -72,7 +72,7 @@ pub(crate) struct Registered {
     version: SchemaVersion,
     /// The content was known, so this is no new version.
     existed: bool,
-    /// What it breaks or may surprise somebody with, and was registered all the same.
+    /// The breaks and warnings that the broker has found.
     verdict: Verdict,
 }
 
@@ -84,7 +84,7 @@ impl From<wire::SchemaResponse> for Registered {
 
 /// Register a contract
 ///
-/// Files of .proto text, or a descriptor set. The queue is made if it is not there.
+/// Files of .proto text, or a descriptor set. It creates the queue if that does not exist.
 #[utoipa::path(
     post, path = "/api/v1/schemas/{queue}", tag = "schemas",
     params(("queue" = String, Path, description = "The queue"), CandidateQuery),
@@ -95,7 +95,10 @@ impl From<wire::SchemaResponse> for Registered {
     )),
     responses((status = 200, description = "The version, which is active now", body = Registered))
 )]
-pub(crate) async fn register(Session(mut session): Session, Proposed(register): Proposed) -> Result<Json<Registered>, Problem> {
+pub(crate) async fn register(
+    Session(mut session): Session,
+    ProposedContract(register): ProposedContract,
+) -> Result<Json<Registered>, Problem> {
     let registered = session.ask(op::SchemaRegister, &register).await?;
     Ok(Json(registered.into()))
 }
@@ -111,8 +114,8 @@ pub(crate) struct ServiceRegistered {
 
 /// Register a service
 ///
-/// Each rpc that does not stream becomes the contract of a queue that can be called. It is registered as a whole or not at all: what one of the rules refuses
-/// is found before the first rpc is registered.
+/// Each rpc that does not stream becomes the contract of a queue that can be called. It is registered as a whole or not at all: the broker checks every rpc
+/// before it registers the first one.
 #[utoipa::path(
     post, path = "/api/v1/schemas", tag = "schemas", request_body = ServiceCandidate,
     responses((status = 200, description = "The versions, which are active now", body = ServiceRegistered))
@@ -157,7 +160,7 @@ fn refused(queue: &str, checked: &wire::SchemaResponse) -> Problem {
 
 /// Check a contract
 ///
-/// What registering it would do; nothing changes.
+/// A dry run of the registration.
 #[utoipa::path(
     post, path = "/api/v1/schemas/{queue}/check", tag = "schemas",
     params(("queue" = String, Path, description = "The queue"), CandidateQuery),
@@ -168,7 +171,7 @@ fn refused(queue: &str, checked: &wire::SchemaResponse) -> Problem {
     )),
     responses((status = 200, description = "The verdict", body = Verdict))
 )]
-pub(crate) async fn check(Session(mut session): Session, Proposed(register): Proposed) -> Result<Json<Verdict>, Problem> {
+pub(crate) async fn check(Session(mut session): Session, ProposedContract(register): ProposedContract) -> Result<Json<Verdict>, Problem> {
     let dry_run = wire::SchemaRegister { dry_run: true, force: false, ..register };
     let response = session.ask(op::SchemaRegister, &dry_run).await?;
     Ok(Json(response.into()))
@@ -177,19 +180,19 @@ pub(crate) async fn check(Session(mut session): Session, Proposed(register): Pro
 /// Delete a contract with all its versions
 #[utoipa::path(
     delete, path = "/api/v1/schemas/{queue}", tag = "schemas", params(("queue" = String, Path, description = "The queue")),
-    responses((status = 204, description = "It is gone"))
+    responses((status = 204, description = "It is deleted"))
 )]
 pub(crate) async fn delete(Session(mut session): Session, Path(queue): Path<String>) -> Result<StatusCode, Problem> {
     session.ask(op::SchemaDelete, &wire::QueueName { name: queue }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// In which form.
+/// The format of the response.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct FormatQuery {
-    /// `json`, which it is unless said, `proto` or `descriptor`.
+    /// `json` (the default), `proto` or `descriptor`.
     #[param(inline)]
     format: Format,
 }
@@ -207,7 +210,7 @@ pub(crate) enum Format {
     Descriptor,
 }
 
-/// Look at a version of a contract
+/// Get a version of a contract
 ///
 /// As JSON, as .proto text (several files with their names between them, as comments), or as the binary FileDescriptorSet.
 #[utoipa::path(
@@ -268,11 +271,11 @@ fn number(text: &str) -> Result<u32, Problem> {
     }
 }
 
-/// Whether a rule may stand in the way.
+/// Options of an activation.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Activation {
-    /// Although the compatibility rule says no.
+    /// Activate it although it breaks the compatibility rule.
     force: bool,
     /// `known-clients`: refuse only what breaks a client that the broker knows.
     compatibility_for: String,
@@ -280,7 +283,7 @@ pub(crate) struct Activation {
 
 /// Make a version the active one
 ///
-/// A rollback, mostly; the compatibility rule is asked as for a new version.
+/// This is usually a rollback. The broker checks the compatibility rule as for a new version.
 #[utoipa::path(
     post, path = "/api/v1/schemas/{queue}/versions/{version}/activate", tag = "schemas",
     params(("queue" = String, Path, description = "The queue"), ("version" = u32, Path, description = "A number")),
@@ -325,7 +328,7 @@ pub(crate) struct DiffQuery {
     /// The earlier version.
     #[param(minimum = 1)]
     from: u32,
-    /// The later version; the active one unless said.
+    /// The later version. Default: the active one.
     #[param(minimum = 1)]
     to: Option<u32>,
 }
@@ -367,13 +370,13 @@ fn linked(schema: &wire::SchemaResponse) -> Result<Version, Problem> {
         .map_err(|error| Problem::new(ErrorCode::Internal, format!("cannot read version {}: {error}", version.version)))
 }
 
-/// Who publishes to a queue and consumes from it.
+/// The publishers and consumers of a queue.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct SchemaClients {
     clients: Vec<SchemaClient>,
 }
 
-/// Who uses a contract
+/// List the clients of a contract
 #[utoipa::path(
     get, path = "/api/v1/schemas/{queue}/clients", tag = "schemas", params(("queue" = String, Path, description = "The queue")),
     responses((status = 200, description = "Clients, connected or gone for less than thirty days", body = SchemaClients))

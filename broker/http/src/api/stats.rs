@@ -70,7 +70,7 @@ pub(crate) struct Settings {
     schema_mode: &'static str,
     /// A first publish or consume makes its queue.
     auto_create: bool,
-    /// How long a commit waits for company.
+    /// How long a commit waits for more entries.
     batch_interval_ms: u64,
     /// Clients must present a token.
     token: bool,
@@ -82,7 +82,7 @@ pub(crate) struct Settings {
 /// The broker as a whole
 #[utoipa::path(
     get, path = "/api/v1/stats", tag = "operation",
-    responses((status = 200, description = "What it holds, what happened, and how it is set", body = Stats))
+    responses((status = 200, description = "Its sizes, counters and settings", body = Stats))
 )]
 pub(crate) async fn stats(State(state): State<HttpState>, Extension(caller): Extension<Arc<Caller>>) -> Json<Stats> {
     let queues = state.broker.stats(&caller, GroupsOf::None).await.queues;

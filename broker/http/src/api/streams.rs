@@ -25,9 +25,9 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ReadQuery {
-    /// `beginning`, which it is unless said, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`.
+    /// `beginning` (the default), `end`, `offset=N` or `time=2026-12-01T11:48:03Z`.
     from: Option<String>,
-    /// At most so many; 20 unless said, 1,000 at most.
+    /// The size of the page: 20 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
     /// Only messages whose payload matches this CEL expression.

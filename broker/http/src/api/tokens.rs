@@ -34,7 +34,7 @@ pub(crate) struct NewToken {
     #[schema(example = "billing")]
     name: String,
     rights: Vec<TokenRight>,
-    /// After which time it ends by itself, such as `90d`; never unless said.
+    /// The time until it expires, such as `90d`. Default: never.
     #[schema(example = "90d")]
     expires_in: Option<String>,
 }
@@ -43,7 +43,7 @@ pub(crate) struct NewToken {
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Rotation {
-    /// For how long the former secret is valid too, such as `1h`; not at all unless said.
+    /// For how long the former secret is valid too, such as `1h`. Default: it ends at once.
     #[schema(example = "1h")]
     keep_former: Option<String>,
 }
@@ -55,7 +55,7 @@ pub(crate) async fn list(Session(mut session): Session) -> Result<Json<Tokens>, 
     Ok(Json(Tokens { tokens: listed.tokens.into_iter().map(Token::from).collect(), open: listed.open }))
 }
 
-/// Make a token
+/// Create a token
 ///
 /// The first one of a broker without any must have the right `admin`; from then on a request without a token is refused.
 #[utoipa::path(
@@ -74,7 +74,7 @@ pub(crate) async fn create(Session(mut session): Session, JsonBody(new): JsonBod
     Ok(Json(Secret { name: new.name, secret: secret.expose().to_owned() }))
 }
 
-/// Look at a token
+/// Get a token
 #[utoipa::path(
     get, path = "/api/v1/tokens/{token}", tag = "access", params(("token" = String, Path, description = "Its name")),
     responses((status = 200, description = "The token", body = Token))
@@ -89,7 +89,7 @@ pub(crate) async fn info(Session(mut session): Session, Path(name): Path<String>
 /// Its connections end at once.
 #[utoipa::path(
     delete, path = "/api/v1/tokens/{token}", tag = "access", params(("token" = String, Path, description = "Its name")),
-    responses((status = 204, description = "It lets nobody in any more"))
+    responses((status = 204, description = "It is revoked"))
 )]
 pub(crate) async fn revoke(Session(mut session): Session, Path(name): Path<String>) -> Result<StatusCode, Problem> {
     session.ask(op::TokenRevoke, &wire::TokenRevoke { name }).await?;

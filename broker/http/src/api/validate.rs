@@ -21,7 +21,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(validate))
 }
 
-/// A payload that nobody publishes: one of `body`, `payload_text` and `payload_base64`.
+/// The payload to check: one of `body`, `payload_text` and `payload_base64`.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Payload {
@@ -34,7 +34,7 @@ pub(crate) struct Payload {
     payload_base64: Option<String>,
 }
 
-/// The contract takes it.
+/// The payload is valid.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Valid {
     /// The version that checked it, which is the active one.
@@ -53,7 +53,7 @@ pub(crate) struct Valid {
 #[utoipa::path(
     post, path = "/api/v1/schemas/{queue}/validate", tag = "schemas", params(("queue" = String, Path, description = "The queue")),
     request_body = Payload,
-    responses((status = 200, description = "The contract takes it", body = Valid))
+    responses((status = 200, description = "The payload is valid", body = Valid))
 )]
 pub(crate) async fn validate(
     State(state): State<HttpState>,

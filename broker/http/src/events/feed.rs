@@ -11,8 +11,8 @@ use qwerq_broker::troubles::Checked;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::Newest;
-use super::rates::{Rates, RatesOfQueue};
+use super::LatestSample;
+use super::rates::{QueueRates, Rates};
 
 /// The time between two samples.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ pub(super) struct Sample {
     pub(super) at_ms: u64,
     pub(super) stats: Stats,
     /// In the order of the queues of `stats`.
-    pub(super) rates: Vec<RatesOfQueue>,
+    pub(super) rates: Vec<QueueRates>,
     /// In the same order.
     pub(super) checked: Vec<Checked>,
     /// Contracts that have changed since the sample before.
@@ -61,11 +61,11 @@ pub(super) struct SchemaChange {
 
 /// The source of samples.
 #[derive(Default, Clone)]
-pub(crate) struct Feed(Arc<Mutex<Option<watch::Sender<Newest>>>>);
+pub(crate) struct Feed(Arc<Mutex<Option<watch::Sender<LatestSample>>>>);
 
 impl Feed {
     /// The newest sample from now on; there is none at first.
-    pub(super) fn subscribe(&self, broker: &Broker) -> watch::Receiver<Newest> {
+    pub(super) fn subscribe(&self, broker: &Broker) -> watch::Receiver<LatestSample> {
         let mut running = self.lock();
         if let Some(sender) = &*running {
             let mut receiver = sender.subscribe();
@@ -89,7 +89,7 @@ impl Feed {
         sent
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<watch::Sender<Newest>>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, Option<watch::Sender<LatestSample>>> {
         // A panic cannot leave the data inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -111,7 +111,7 @@ async fn run(feed: Feed, broker: Broker) {
     }
 }
 
-/// What is remembered from sample to sample.
+/// The state that rates and changes of contracts are computed against.
 #[derive(Default)]
 struct Sampler {
     rates: Rates,

@@ -37,7 +37,7 @@ pub(super) async fn events(
     State(state): State<HttpState>,
     Extension(caller): Extension<Arc<Caller>>,
     peer: Option<Extension<Peer>>,
-    login: Option<Extension<login::End>>,
+    login: Option<Extension<login::LoginEnd>>,
     upgrade: WebSocketUpgrade,
 ) -> Response {
     upgrade.max_message_size(REQUEST_BYTES_MAX).max_frame_size(REQUEST_BYTES_MAX).on_upgrade(|socket| async move {
@@ -49,7 +49,7 @@ pub(super) async fn events(
 }
 
 /// The connection has ended.
-struct Gone;
+struct Disconnected;
 
 /// One client.
 struct Watcher {
@@ -66,7 +66,7 @@ impl Watcher {
         Watcher { socket, state, caller, watch: Watch::default(), session: None }
     }
 
-    async fn run(mut self, login: Option<login::End>) -> Result<(), Gone> {
+    async fn run(mut self, login: Option<login::LoginEnd>) -> Result<(), Disconnected> {
         let mut logged_out = pin!(async {
             match login {
                 Some(end) => end.reached().await,
@@ -75,7 +75,7 @@ impl Watcher {
         });
         let mut drains = pin!(self.state.broker.drains());
         let mut samples = self.state.feed.subscribe(&self.state.broker);
-        let mut greeted = false;
+        let mut has_snapshot = false;
         loop {
             tokio::select! {
                 biased;
@@ -88,47 +88,47 @@ impl Watcher {
                     Some(Ok(Message::Text(text))) => {
                         self.request(text.as_str()).await?;
                         // The client sees the result of its request at once.
-                        if greeted {
+                        if has_snapshot {
                             let sample = samples.borrow().clone();
-                            self.tell(sample.as_ref(), true).await?;
+                            self.send_sample(sample.as_ref(), true).await?;
                         }
                     }
                     Some(Ok(Message::Ping(_) | Message::Pong(_))) => {}
-                    Some(Ok(Message::Binary(_))) => self.complain("events are asked for in text messages").await?,
-                    Some(Ok(Message::Close(_)) | Err(_)) | None => return Err(Gone),
+                    Some(Ok(Message::Binary(_))) => self.send_error("events are asked for in text messages").await?,
+                    Some(Ok(Message::Close(_)) | Err(_)) | None => return Err(Disconnected),
                 },
                 changed = samples.changed() => {
-                    changed.map_err(|_| Gone)?;
+                    changed.map_err(|_| Disconnected)?;
                     let sample = samples.borrow_and_update().clone();
-                    self.tell(sample.as_ref(), !greeted).await?;
-                    greeted |= sample.is_some();
+                    self.send_sample(sample.as_ref(), !has_snapshot).await?;
+                    has_snapshot |= sample.is_some();
                 }
             }
         }
     }
 
     /// Closes the connection of a client whose token or login has ended.
-    async fn refuse(&mut self) -> Result<(), Gone> {
+    async fn refuse(&mut self) -> Result<(), Disconnected> {
         let close = CloseFrame { code: close_code::POLICY, reason: ErrorCode::Unauthorized.name().into() };
-        self.send(Message::Close(Some(close))).await.and(Err(Gone))
+        self.send(Message::Close(Some(close))).await.and(Err(Disconnected))
     }
 
     /// Handles a request. An invalid one gets an error and changes nothing.
-    async fn request(&mut self, text: &str) -> Result<(), Gone> {
+    async fn request(&mut self, text: &str) -> Result<(), Disconnected> {
         match Watch::parse(text) {
             Ok(watch) => {
                 self.watch = watch;
                 Ok(())
             }
-            Err(error) => self.complain(&error).await,
+            Err(error) => self.send_error(&error).await,
         }
     }
 
-    async fn complain(&mut self, message: &str) -> Result<(), Gone> {
+    async fn send_error(&mut self, message: &str) -> Result<(), Disconnected> {
         self.event(&Event::Error { message }).await
     }
 
-    async fn tell(&mut self, sample: Option<&Arc<Sample>>, is_snapshot: bool) -> Result<(), Gone> {
+    async fn send_sample(&mut self, sample: Option<&Arc<Sample>>, is_snapshot: bool) -> Result<(), Disconnected> {
         let Some(sample) = sample.map(|sample| sample.seen_by(&self.caller.who)) else { return Ok(()) };
         for change in &sample.changes {
             if !is_snapshot {
@@ -157,7 +157,7 @@ impl Watcher {
         Some(info.groups.into_iter().map(GroupView::from).collect())
     }
 
-    async fn event(&mut self, event: &Event<'_>) -> Result<(), Gone> {
+    async fn event(&mut self, event: &Event<'_>) -> Result<(), Disconnected> {
         if self.caller.who.check().is_err() {
             return self.refuse().await;
         }
@@ -165,13 +165,13 @@ impl Watcher {
         self.send(Message::Text(text.into())).await
     }
 
-    async fn send(&mut self, message: Message) -> Result<(), Gone> {
+    async fn send(&mut self, message: Message) -> Result<(), Disconnected> {
         match timeout(SEND_TIMEOUT, self.socket.send(message)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(Gone),
+            Ok(Err(_)) | Err(_) => Err(Disconnected),
         }
     }
 }
 
-/// The newest sample, as it is passed around.
-type Newest = Option<Arc<Sample>>;
+/// The value of the watch channel. `None`: there is no sample yet.
+type LatestSample = Option<Arc<Sample>>;

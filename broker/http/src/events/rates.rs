@@ -1,4 +1,4 @@
-//! Rates over the last ten seconds, from counts that only rise. It knows neither the broker nor who watches.
+//! Rates over the last ten seconds, from monotonic counters. It knows neither the broker nor who watches.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ const SAMPLES: usize = 11;
 
 /// Messages a second.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
-pub(super) struct RatesOfQueue {
+pub(super) struct QueueRates {
     pub(super) published: f64,
     pub(super) delivered: f64,
     pub(super) acked: f64,
@@ -28,7 +28,7 @@ pub(super) struct Rates {
 
 impl Rates {
     /// Adds the counts of a moment that is later than all earlier ones. Returns the rates in the same order.
-    pub(super) fn advance<'a>(&mut self, now: Instant, counts: impl Iterator<Item = (&'a Arc<str>, Activity)>) -> Vec<RatesOfQueue> {
+    pub(super) fn advance<'a>(&mut self, now: Instant, counts: impl Iterator<Item = (&'a Arc<str>, Activity)>) -> Vec<QueueRates> {
         let mut before = std::mem::take(&mut self.queues);
         let known = self.times.len();
         self.times.push_back(now);
@@ -56,15 +56,15 @@ impl Rates {
         rates
     }
 
-    fn rates_of(&self, samples: &VecDeque<Activity>, now: Instant) -> RatesOfQueue {
-        let (Some(first), Some(last)) = (samples.front(), samples.back()) else { return RatesOfQueue::default() };
+    fn rates_of(&self, samples: &VecDeque<Activity>, now: Instant) -> QueueRates {
+        let (Some(first), Some(last)) = (samples.front(), samples.back()) else { return QueueRates::default() };
         let since = self.times[self.times.len() - samples.len()];
         let seconds = now.duration_since(since).as_secs_f64();
         let rate = |count: fn(&Activity) -> u64| match seconds > 0.0 {
             true => rounded(count(last).saturating_sub(count(first)), seconds),
             false => 0.0,
         };
-        RatesOfQueue {
+        QueueRates {
             published: rate(|activity| activity.published),
             delivered: rate(|activity| activity.delivered),
             acked: rate(|activity| activity.acked),

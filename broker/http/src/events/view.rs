@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::trouble::TroubleView;
 
 use super::feed::Sample;
-use super::rates::RatesOfQueue;
+use super::rates::QueueRates;
 
 /// Queues that a client sees unless it asks for more or fewer.
 const TOP_DEFAULT: usize = 50;
@@ -122,7 +122,7 @@ struct Totals {
     /// Queues that are in trouble.
     troubled: usize,
     storage_full: bool,
-    rates: RatesOfQueue,
+    rates: QueueRates,
 }
 
 #[derive(Serialize)]
@@ -139,7 +139,7 @@ struct QueueView<'a> {
     in_flight: u64,
     blocked_keys: u64,
     consumers: u64,
-    /// Who answers calls, where it can be called.
+    /// Its responders, if it can be called.
     #[serde(skip_serializing_if = "Option::is_none")]
     responders: Option<u64>,
     /// 0 empty, 1 full.
@@ -150,7 +150,7 @@ struct QueueView<'a> {
     troubles: Vec<TroubleView>,
     /// 0: no contract.
     schema_version: u32,
-    rates: RatesOfQueue,
+    rates: QueueRates,
     counts: Counts,
     #[serde(skip_serializing_if = "Option::is_none")]
     groups: Option<Vec<GroupView>>,
@@ -231,10 +231,10 @@ impl<'a> State<'a> {
     }
 }
 
-/// The busier one first, then the deeper one, then by name.
+/// The busier one first, then the one with more messages, then by name.
 fn by_activity(sample: &Sample, a: usize, b: usize) -> Ordering {
     let busy = |at: usize| {
-        let RatesOfQueue { published, delivered, acked, dead_lettered } = sample.rates[at];
+        let QueueRates { published, delivered, acked, dead_lettered } = sample.rates[at];
         published + delivered + acked + dead_lettered
     };
     let (left, right) = (&sample.stats.queues[a], &sample.stats.queues[b]);
@@ -280,7 +280,7 @@ mod tests {
 
     fn sample(queues: &[(&str, u64, f64)]) -> Sample {
         let queue = |(name, depth, _): &(&str, u64, f64)| QueueStats { name: (*name).into(), depth: *depth, ..QueueStats::default() };
-        let rates = |(_, _, published): &(&str, u64, f64)| RatesOfQueue { published: *published, ..RatesOfQueue::default() };
+        let rates = |(_, _, published): &(&str, u64, f64)| QueueRates { published: *published, ..QueueRates::default() };
         let stats = Stats { queues: queues.iter().map(queue).collect(), ..Stats::default() };
         Sample {
             at_ms: 0,

@@ -49,13 +49,13 @@ const FAMILIES: [(&str, &str, OfGroup, Sum); 6] = [
     ),
 ];
 
-pub(super) fn families(page: &mut Page, stats: &Stats, apart: bool) {
+pub(super) fn families(page: &mut Page, stats: &Stats, is_labelled: bool) {
     for (name, help, of_group, sum) in FAMILIES {
         page.family(name, if name.ends_with("_total") { "counter" } else { "gauge" }, help);
-        if let Some(sum) = sum.filter(|_| !apart) {
+        if let Some(sum) = sum.filter(|_| !is_labelled) {
             page.sample(name, &[("queue", ALL), ("group", ALL)], stats.queues.iter().map(sum).sum::<u64>());
         }
-        for queue in stats.queues.iter().filter(|_| apart) {
+        for queue in stats.queues.iter().filter(|_| is_labelled) {
             for (group, value) in queue.groups.iter().filter_map(|group| Some((group, of_group(group)?))) {
                 page.sample(name, &[("queue", &queue.name), ("group", &group.name)], value);
             }

@@ -13,28 +13,28 @@ use super::page::{Page, plain, seconds, seconds_of_ms};
 use super::process;
 
 /// By default at most this many queues are shown one by one. With more queues there are only sums.
-pub(crate) const QUEUES_ONE_BY_ONE: usize = 1_000;
+pub(crate) const LABELLED_QUEUES_MAX: usize = 1_000;
 
 /// The same limit for groups.
-const GROUPS_ONE_BY_ONE: u64 = 5_000;
+const LABELLED_GROUPS_MAX: u64 = 5_000;
 
 /// Stands for all queues, or groups, where they are not shown one by one. Nothing has this name: names begin with a letter or a digit.
 pub(super) const ALL: &str = "_all";
 
-/// The Prometheus text of the counters and of `stats`. `one_by_one`: whether queues and groups are told apart; `None`: while there
+/// The Prometheus text of the counters and of `stats`. `per_queue`: whether each queue and group has labels; `None`: while there
 /// are not too many.
-pub(crate) fn render(metrics: &Metrics, stats: &Stats, one_by_one: Option<bool>) -> String {
-    let queues_apart = one_by_one.unwrap_or(stats.queues.len() <= QUEUES_ONE_BY_ONE);
-    let groups_apart = queues_apart && one_by_one.unwrap_or(stats.groups <= GROUPS_ONE_BY_ONE);
+pub(crate) fn render(metrics: &Metrics, stats: &Stats, per_queue: Option<bool>) -> String {
+    let queues_labelled = per_queue.unwrap_or(stats.queues.len() <= LABELLED_QUEUES_MAX);
+    let groups_labelled = queues_labelled && per_queue.unwrap_or(stats.groups <= LABELLED_GROUPS_MAX);
     let mut page = Page::default();
     messages(&mut page, metrics, stats);
-    queues(&mut page, stats, queues_apart);
-    groups(&mut page, stats, groups_apart);
-    super::controls::families(&mut page, stats, groups_apart);
-    schedules(&mut page, stats, queues_apart);
-    unmatched(&mut page, stats, queues_apart);
-    refusals(&mut page, metrics, stats, queues_apart);
-    warnings(&mut page, metrics, stats, queues_apart);
+    queues(&mut page, stats, queues_labelled);
+    groups(&mut page, stats, groups_labelled);
+    super::controls::families(&mut page, stats, groups_labelled);
+    schedules(&mut page, stats, queues_labelled);
+    unmatched(&mut page, stats, queues_labelled);
+    refusals(&mut page, metrics, stats, queues_labelled);
+    warnings(&mut page, metrics, stats, queues_labelled);
     calls(&mut page, metrics);
     clients(&mut page, metrics, stats);
     tls(&mut page, metrics);
@@ -45,8 +45,8 @@ pub(crate) fn render(metrics: &Metrics, stats: &Stats, one_by_one: Option<bool>)
 }
 
 /// The same of a node of a cluster: its own families follow.
-pub(crate) fn render_node(metrics: &Metrics, stats: &Stats, one_by_one: Option<bool>, status: &ClusterStatus, leaders: &Leaders) -> String {
-    let mut page = Page { text: render(metrics, stats, one_by_one) };
+pub(crate) fn render_node(metrics: &Metrics, stats: &Stats, per_queue: Option<bool>, status: &ClusterStatus, leaders: &Leaders) -> String {
+    let mut page = Page { text: render(metrics, stats, per_queue) };
     cluster::families(&mut page, status, leaders);
     page.text
 }
@@ -75,14 +75,14 @@ fn messages(page: &mut Page, metrics: &Metrics, stats: &Stats) {
     page.gauge("qwerq_dead_letters", "Messages in dead letter queues.", dead_letters);
 }
 
-fn refusals(page: &mut Page, metrics: &Metrics, stats: &Stats, apart: bool) {
+fn refusals(page: &mut Page, metrics: &Metrics, stats: &Stats, is_labelled: bool) {
     page.family("qwerq_refusals_total", "counter", "Errors that clients were told, by code.");
     for (code, count) in metrics.refusals() {
         page.sample("qwerq_refusals_total", &[("code", code.name())], count);
     }
     const VIOLATIONS: &str = "qwerq_validation_failures_total";
     page.family(VIOLATIONS, "counter", "Payloads that a contract refused, by queue and code.");
-    if apart {
+    if is_labelled {
         let is_shown = |queue: &str| !stats.are_some_hidden || stats.queues.iter().any(|known| *known.name == *queue);
         metrics.violations(|queue, code, count| {
             if is_shown(queue) {
@@ -98,7 +98,7 @@ fn refusals(page: &mut Page, metrics: &Metrics, stats: &Stats, apart: bool) {
     }
 }
 
-fn warnings(page: &mut Page, metrics: &Metrics, stats: &Stats, apart: bool) {
+fn warnings(page: &mut Page, metrics: &Metrics, stats: &Stats, is_labelled: bool) {
     for (name, help, warnings) in [
         (
             "qwerq_messages_unknown_contract_total",
@@ -110,7 +110,7 @@ fn warnings(page: &mut Page, metrics: &Metrics, stats: &Stats, apart: bool) {
         page.family(name, "counter", help);
         let mut counts = warnings.counts();
         counts.retain(|(queue, _)| !stats.are_some_hidden || stats.queues.iter().any(|known| *known.name == **queue));
-        if !apart {
+        if !is_labelled {
             counts = vec![(ALL.to_owned(), counts.iter().map(|(_, count)| count).sum())];
         }
         for (queue, count) in counts {
@@ -120,13 +120,13 @@ fn warnings(page: &mut Page, metrics: &Metrics, stats: &Stats, apart: bool) {
 }
 
 /// Only queues that have filters, or have had unmatched messages, are shown.
-fn unmatched(page: &mut Page, stats: &Stats, apart: bool) {
+fn unmatched(page: &mut Page, stats: &Stats, is_labelled: bool) {
     const NAME: &str = "qwerq_messages_unmatched_total";
     page.family(NAME, "counter", "Messages that matched the filter of no group, by what became of them.");
     let counts = |queue: &QueueStats| [queue.activity.unmatched_dropped.count, queue.activity.unmatched_kept];
     for (at, outcome) in ["dropped", "dead-letter"].into_iter().enumerate() {
         let queues = stats.queues.iter().filter(|queue| queue.has_filters || counts(queue) != [0, 0]);
-        if apart {
+        if is_labelled {
             queues.for_each(|queue| page.sample(NAME, &[("queue", &queue.name), ("outcome", outcome)], counts(queue)[at]));
         } else {
             page.sample(NAME, &[("queue", ALL), ("outcome", outcome)], queues.map(|queue| counts(queue)[at]).sum::<u64>());
@@ -135,11 +135,11 @@ fn unmatched(page: &mut Page, stats: &Stats, apart: bool) {
 }
 
 /// Only queues that have schedules, or have had some, are shown.
-fn schedules(page: &mut Page, stats: &Stats, apart: bool) {
+fn schedules(page: &mut Page, stats: &Stats, is_labelled: bool) {
     let queues = || stats.queues.iter().filter(|queue| queue.schedules > 0 || queue.activity.schedule_runs > 0);
     let mut family = |name: &str, kind: &str, help: &str, value: fn(&QueueStats) -> u64| {
         page.family(name, kind, help);
-        if apart {
+        if is_labelled {
             queues().for_each(|queue| page.sample(name, &[("queue", &queue.name)], value(queue)));
         } else {
             page.sample(name, &[("queue", ALL)], queues().map(value).sum::<u64>());
@@ -216,11 +216,11 @@ fn process(page: &mut Page, metrics: &Metrics) {
     page.sample("qwerq_build_info", &[("version", env!("CARGO_PKG_VERSION"))], 1);
 }
 
-fn queues(page: &mut Page, stats: &Stats, apart: bool) {
+fn queues(page: &mut Page, stats: &Stats, is_labelled: bool) {
     page.gauge("qwerq_queues", "Queues and streams, dead letter queues included.", stats.queues.len());
     let mut family = |name: &str, help: &str, value: fn(&QueueStats) -> u64| {
         page.family(name, "gauge", help);
-        if apart {
+        if is_labelled {
             stats.queues.iter().for_each(|queue| page.sample(name, &[("queue", &queue.name)], value(queue)));
         } else {
             page.sample(name, &[("queue", ALL)], stats.queues.iter().map(value).sum::<u64>());
@@ -239,7 +239,7 @@ fn queues(page: &mut Page, stats: &Stats, apart: bool) {
 
     let mut ratio = |name: &str, help: &str, value: fn(&QueueStats) -> f64| {
         page.family(name, "gauge", help);
-        if apart {
+        if is_labelled {
             stats.queues.iter().for_each(|queue| page.sample(name, &[("queue", &queue.name)], rounded(value(queue))));
         } else {
             page.sample(name, &[("queue", ALL)], rounded(stats.queues.iter().map(value).fold(0.0, f64::max)));
@@ -255,28 +255,28 @@ fn rounded(ratio: f64) -> f64 {
     (ratio * 10_000.0).round() / 10_000.0
 }
 
-fn groups(page: &mut Page, stats: &Stats, apart: bool) {
+fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
     page.gauge("qwerq_groups", "Consumer groups.", stats.groups);
     const LAG: &str = "qwerq_group_lag";
     const CONSUMERS: &str = "qwerq_group_consumers";
     const BEHIND: &str = "qwerq_group_behind_seconds";
     page.family(LAG, "gauge", "Messages that a group has not settled.");
-    if !apart {
+    if !is_labelled {
         page.sample(LAG, &[("queue", ALL), ("group", ALL)], stats.lag);
     }
-    let each = || stats.queues.iter().filter(|_| apart).flat_map(|queue| queue.groups.iter().map(move |group| (&*queue.name, group)));
+    let each = || stats.queues.iter().filter(|_| is_labelled).flat_map(|queue| queue.groups.iter().map(move |group| (&*queue.name, group)));
     for (queue, group) in each() {
         page.sample(LAG, &[("queue", queue), ("group", &group.name)], group.lag);
     }
     page.family(CONSUMERS, "gauge", "Open subscriptions and waiting fetches of a group.");
-    if !apart {
+    if !is_labelled {
         page.sample(CONSUMERS, &[("queue", ALL), ("group", ALL)], stats.consumers);
     }
     for (queue, group) in each() {
         page.sample(CONSUMERS, &[("queue", queue), ("group", &group.name)], group.consumers);
     }
     page.family(BEHIND, "gauge", "How long the oldest message waits for a group that has consumers; of all groups, the longest.");
-    if !apart {
+    if !is_labelled {
         let longest = stats.queues.iter().map(|queue| queue.behind_ms).max().unwrap_or(0);
         page.sample(BEHIND, &[("queue", ALL), ("group", ALL)], longest / 1_000);
     }
@@ -289,7 +289,7 @@ fn groups(page: &mut Page, stats: &Stats, apart: bool) {
         page.sample(&format!("{SETTLEMENT}_sum"), labels, seconds_of_ms(sum_ms));
         page.sample(&format!("{SETTLEMENT}_count"), labels, count);
     };
-    if !apart {
+    if !is_labelled {
         let sum = |of: fn(&QueueStats) -> u64| stats.queues.iter().map(of).sum();
         summary(&[("queue", ALL), ("group", ALL)], sum(|queue| queue.settlement_ms), sum(|queue| queue.settlements));
     }
@@ -344,8 +344,8 @@ mod tests {
     fn every_sample_follows_its_family_and_families_are_unique() {
         let metrics = Metrics::new();
         metrics.checked("orders", &qwerq_proto::ErrorCode::SchemaViolation.with("bad"));
-        for one_by_one in [true, false] {
-            let text = render(&metrics, &stats(vec![queue("orders.created", 3)]), Some(one_by_one));
+        for per_queue in [true, false] {
+            let text = render(&metrics, &stats(vec![queue("orders.created", 3)]), Some(per_queue));
             let mut families: Vec<&str> = Vec::new();
             for line in text.lines() {
                 if let Some(rest) = line.strip_prefix("# TYPE ") {
@@ -380,8 +380,8 @@ mod tests {
     fn a_full_stream_does_not_hide_the_fullest_queue_that_refuses() {
         let filled = |name, fill, refuses| QueueStats { fill, refuses, ..queue(name, 1) };
         let stats = stats(vec![filled("events", 1.0, false), filled("orders", 0.95, true), filled("orders.dlq", 2.0, true)]);
-        let values = |apart| {
-            let lines = lines(&render(&Metrics::new(), &stats, Some(apart)), "qwerq_queue_refusing_fill_ratio");
+        let values = |is_labelled| {
+            let lines = lines(&render(&Metrics::new(), &stats, Some(is_labelled)), "qwerq_queue_refusing_fill_ratio");
             lines.iter().filter_map(|line| line.rsplit(' ').next()?.parse().ok()).collect::<Vec<f64>>()
         };
         assert_eq!((values(true), values(false)), (vec![0.0, 0.95, 0.0], vec![0.95]));

@@ -10,5 +10,5 @@ mod page;
 mod process;
 
 pub(super) use cluster::Leaders;
-pub(super) use families::{QUEUES_ONE_BY_ONE, render, render_node};
+pub(super) use families::{LABELLED_QUEUES_MAX, render, render_node};
 pub(super) use page::CONTENT_TYPE;

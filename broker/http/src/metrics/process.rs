@@ -1,4 +1,4 @@
-//! What the system says of this process.
+//! The memory use of this process.
 
 /// Memory of this process that is in RAM, in bytes; `None` where the system does not say.
 pub(super) fn resident_bytes() -> Option<u64> {

@@ -5,10 +5,10 @@
 use serde_json::{Map, Value, json};
 
 /// Applies all workarounds. The meaning of the document does not change.
-pub(crate) fn suit(document: &mut Value) {
+pub(crate) fn apply(document: &mut Value) {
     let Some(schemas) = document.pointer_mut("/components/schemas").and_then(Value::as_object_mut) else { return };
     schemas.values_mut().for_each(leave_out_defaults);
-    schemas.iter_mut().for_each(|(name, schema)| tell_from_property(name, schema));
+    schemas.iter_mut().for_each(|(name, schema)| add_class_title(name, schema));
     name_arrays(schemas);
 }
 
@@ -28,7 +28,7 @@ fn leave_out_defaults(schema: &mut Value) {
 }
 
 /// openapi-python-client gives a class and its property one variable when they have one name, such as `Groups.groups`. A title names the class.
-fn tell_from_property(name: &str, schema: &mut Value) {
+fn add_class_title(name: &str, schema: &mut Value) {
     let has_own_name = schema.get("properties").is_some_and(|properties| properties.get(name.to_lowercase()).is_some());
     if let Some(schema) = schema.as_object_mut().filter(|_| has_own_name) {
         schema.insert("title".to_owned(), format!("{name}Answer").into());

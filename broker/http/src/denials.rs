@@ -13,7 +13,7 @@ use qwerq_web::server::Peer;
 use super::HttpState;
 
 /// Middleware of all routes.
-pub(crate) async fn note(State(state): State<HttpState>, request: Request, next: Next) -> Response {
+pub(crate) async fn record(State(state): State<HttpState>, request: Request, next: Next) -> Response {
     let peer = request.extensions().get::<Peer>().map(|peer| peer.address.to_string());
     let response = next.run(request).await;
     // The login page stands in for the problem, and does not have its error.
