@@ -31,7 +31,7 @@ if [ -z "${QWERQ_BROKER:-}" ]; then
     QWERQ_BROKER=$(echo "$line" | sed 's/.*broker \([^,]*\),.*/\1/')
     export QWERQ_BROKER
 fi
-qwer-q schema register -q orders -p orders/proto/shop/v1/order.proto -I orders/proto -m shop.v1.Order
+qwer-q contract register -q orders -p orders/proto/shop/v1/order.proto -I orders/proto -m shop.v1.Order
 
 echo "== six orders of one to six pieces; a parcel holds four"
 # Four orders fit. The other two are rejected, become dead letters, and are split in two each: eight in the end.

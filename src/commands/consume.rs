@@ -67,7 +67,7 @@ pub(crate) struct ConsumeArgs {
     #[arg(long, value_name = start_at::FORMS, value_parser = start_at::parse)]
     from: Option<StartAt>,
     /// Print what is published from now on, without a group and without consuming it
-    #[arg(long, conflicts_with_all = ["group", "from", "fate"])]
+    #[arg(long, conflicts_with_all = ["group", "from", "settlement"])]
     tail: bool,
     /// With --tail: print only messages whose payload matches this CEL expression
     #[arg(long = "where", value_name = "EXPRESSION", value_parser = filter::parse)]

@@ -97,7 +97,7 @@ impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = status_of(&self.0);
         let retry_after_s = self.0.retry_after_ms.map(|ms| ms.div_ceil(1_000));
-        let refusal = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN).then(|| self.0.to_wire());
+        let refusal = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN).then(|| self.to_wire());
         let mut response = (status, Json(self.0)).into_response();
         if let Some(refusal) = refusal {
             // For `denials.rs`.

@@ -10,19 +10,19 @@ use qwerq_proto::duration;
 #[command(next_help_heading = "What to do with each message")]
 pub(crate) struct SettleArgs {
     /// Acknowledge it; this is the default
-    #[arg(long, group = "fate")]
+    #[arg(long, group = "settlement")]
     ack: bool,
-    /// Return it to the queue, which delivers it again after its retry_backoff
-    #[arg(long, group = "fate")]
+    /// Fail this attempt; the queue retries it after its retry_backoff
+    #[arg(long, group = "settlement")]
     nack: bool,
-    /// With --nack: deliver it again after this time; 0 is at once
+    /// With --nack: retry it after this time; 0 is at once
     #[arg(long, value_name = "DURATION", requires = "nack", value_parser = duration::parse)]
     delay: Option<Duration>,
     /// Reject it for this reason. It becomes a dead letter, unless the queue has another --on-failure
-    #[arg(long, value_name = "REASON", group = "fate")]
+    #[arg(long, value_name = "REASON", group = "settlement")]
     reject: Option<String>,
     /// Do not settle it. It is delivered again after its visibility timeout; its line has the lease_id
-    #[arg(long, group = "fate")]
+    #[arg(long, group = "settlement")]
     leave: bool,
 }
 
