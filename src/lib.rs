@@ -23,15 +23,18 @@ use commands::{Arguments, command_line};
 /// Does what the command line asks for; the code is that of the process.
 #[must_use]
 pub fn run() -> ExitCode {
-    let matches = match command_line().try_get_matches() {
-        Ok(matches) => matches,
+    let parsed = command_line().try_get_matches().and_then(|matches| {
+        let arguments = Arguments::from_arg_matches(&matches).map_err(|error| error.format(&mut command_line()))?;
+        Ok((arguments, matches))
+    });
+    let (arguments, matches) = match parsed {
+        Ok(parsed) => parsed,
         Err(error) => {
             let Some(text) = output::secrets::hidden_in_usage(&error) else { error.exit() };
             text.lines().for_each(output::note);
             return failure::Failure::usage(text).exit_code();
         }
     };
-    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command_line()).exit());
     let code = match arguments.command.run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {

@@ -60,7 +60,9 @@ async fn explain(args: ExplainArgs) -> Result<(), Failure> {
         if args.json {
             // The command was released with an empty `group`, where REST has null.
             let mut object = json::Explanation { group: Some(explanation.group.clone()), ..explanation.clone().into() };
-            object.next.iter_mut().for_each(|next| next.command = args.broker.for_same_broker(&next.command));
+            if let Some(next) = &mut object.next {
+                next.command = args.broker.for_same_broker(&next.command);
+            }
             output.json(&object)?;
         } else {
             if at > 0 {
