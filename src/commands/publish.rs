@@ -466,8 +466,10 @@ mod tests {
     #[test]
     fn without_a_contract_the_text_is_the_payload() {
         assert_eq!(Encoder(None).payload("{not json"), Ok(b"{not json".to_vec()));
-        let contract = crate::broker::contract::tests::contract("syntax = \"proto3\"; message A { bool b = 1; }", "A");
-        let encoder = Encoder(Some(contract));
+        let file = tempfile::Builder::new().suffix(".proto").tempfile().expect("a file");
+        std::fs::write(file.path(), "syntax = \"proto3\"; message A { bool b = 1; }").expect("written text");
+        let compiled = qwerq_codegen::compile::compile(file.path(), &[]).expect("good text");
+        let encoder = Encoder(Some(JsonContract::new(&compiled.descriptor_set, "A").expect("a message of that name")));
         assert_eq!(encoder.payload(r#"{"b": true}"#), Ok(vec![0x08, 0x01]));
         assert!(encoder.payload("{not json").is_err());
     }
