@@ -1,5 +1,5 @@
-//! How connections are accepted on every port. Clients take file descriptors up to a reserve, which the broker needs for its own files; who
-//! comes beyond that waits in the system's backlog. When the system refuses a connection all the same, accepting rests for a while.
+//! Accepts connections on every port. Clients may use all file descriptors but a reserve for the broker's own files. Further clients wait
+//! in the listen backlog. After a failed `accept` it backs off.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 /// File descriptors that are kept for the journal, the store, the log, connections to other nodes, and probes.
 const RESERVE: u64 = 64;
 
-/// How long accepting rests after the first failure, and at most; it doubles in between.
+/// The first and the longest backoff after a failure. It doubles each time.
 const REST: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
 
 /// How often the log says that connections wait.
@@ -50,15 +50,15 @@ impl Descriptors {
     }
 }
 
-/// A port on which connections come in.
+/// Accepts the connections of one port.
 #[derive(Debug)]
 pub struct Acceptor<'a> {
     listener: &'a TcpListener,
-    /// Who comes here, for the log.
+    /// The kind of peers, for the log.
     who: &'static str,
-    /// None: those who come here are few, and needed.
+    /// `None`: the connections are not limited.
     descriptors: Option<Descriptors>,
-    /// After a failure: how long accepting rests, and until when.
+    /// After a failure: the length and the end of the backoff.
     rest: Option<(Duration, Instant)>,
     said: Option<Instant>,
 }
@@ -80,7 +80,7 @@ impl Acceptor<'_> {
         Acceptor { listener, who, descriptors, rest: None, said: None }
     }
 
-    /// The next connection. Nothing is lost when this is dropped and called again.
+    /// The next connection. It is cancel safe.
     pub async fn next(&mut self) -> Accepted {
         loop {
             let descriptor = match self.descriptors.clone() {

@@ -1,4 +1,4 @@
-//! Which single flipped bit explains a wrong CRC-32C.
+//! Locates a single flipped bit from a wrong CRC-32C.
 //!
 //! The CRC is linear: a flipped bit changes it by a value that depends on the bit's distance from the end alone. Two bits of data as long as
 //! ours never change it alike, so one flipped bit can be put right. Worse damage looks like one flipped bit with a chance of one in 500

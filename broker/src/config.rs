@@ -52,15 +52,15 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// Whether queues without a mode of their own accept messages without a contract.
     pub schema_mode: SchemaMode,
-    /// How long a commit waits for company; zero: not at all.
+    /// How long a commit waits for more commands. Zero: not at all.
     pub batch_interval: Duration,
-    /// How long clients must have been noted before it is taken for granted that all of them are known.
+    /// How long the broker must have recorded clients before it assumes that it has seen all of them.
     pub clients_known_after: Duration,
-    /// Closes every port to whoever does not present it.
+    /// The admin's token. If it is set, every port requires a token.
     pub auth_token: Option<Secret>,
     /// Tokens with rights, besides those that are stored.
     pub tokens: Vec<Declared>,
-    /// How the ports for clients are protected; `None`: everybody on the way can read along.
+    /// TLS on the ports for clients. `None`: plain TCP.
     pub tls: Option<TlsConfig>,
     /// When an acknowledged message is on the disk.
     pub durability: Durability,
@@ -80,7 +80,7 @@ pub struct Config {
     pub http_connections: usize,
     /// Memory for requests and answers in progress, in bytes.
     pub memory_budget: u64,
-    /// Lines of the log that could not be written, as whoever writes them counts them.
+    /// The counter of log lines that could not be written.
     pub log_lines_dropped: Arc<AtomicU64>,
     /// Where spans of traces go; `None`: nothing is traced.
     pub otlp_endpoint: Option<Endpoint>,

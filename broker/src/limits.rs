@@ -204,7 +204,7 @@ pub(crate) const PREFETCH_BYTES_DEFAULT: u64 = 16 << 20;
 /// Bytes that may wait for a client that does not read. Beyond it the connection ends; what it had leased is delivered again.
 pub(crate) const OUTBOX_BYTES_MAX: usize = 64 << 20;
 
-/// How often either side shows a sign of life.
+/// The interval of heartbeats in both directions.
 pub const HEARTBEAT: Duration = Duration::from_secs(10);
 
 /// Silence that ends a connection.
@@ -275,19 +275,19 @@ pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 /// How long a node may take over a chunk of a snapshot: the one that sends it, and the one that takes it.
 pub(crate) const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often a leader shows that it lives. A request to another node may take as long.
+/// The interval of a leader's heartbeats, and the timeout of a request to another node.
 pub(crate) const LEADER_HEARTBEAT: Duration = Duration::from_millis(150);
 
 /// How long a follower waits to learn that it has all committed entries, before it sends a client to the leader instead.
 pub(crate) const CATCH_UP_TIMEOUT: Duration = LEADER_HEARTBEAT.saturating_mul(10);
 
-/// What a follower waits at least, after its leader's lease, before it asks for votes.
+/// The shortest election timeout, which begins when the leader's lease has ended.
 pub(crate) const ELECTION_MIN: Duration = Duration::from_millis(500);
 
-/// What it waits at most; also how long it keeps its vote for a leader that it has heard of.
+/// The longest election timeout. A follower also refuses its vote for so long after each request of its leader.
 pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(1_000);
 
-/// How long a leader serves without hearing of a quorum: less than followers keep their votes for it, by what two clocks may differ.
+/// The leader lease. It is shorter than [`ELECTION_MAX`] by a margin for clock drift.
 pub(crate) const LEADER_LEASE: Duration = Duration::from_millis(800);
 
 /// How long a leader waits for a quorum before it stops serving.
@@ -309,7 +309,7 @@ const _: () = assert!(ELECTION_MIN.as_millis() < LEADER_LEASE.as_millis() && LEA
 
 // A stop. Its steps follow one another, and each ends by itself when there is nothing to wait for.
 
-/// How long engines of containers wait before they kill.
+/// How long container engines wait between SIGTERM and SIGKILL.
 const ENGINES_WAIT: Duration = Duration::from_secs(10);
 
 /// How long a node that leads may take to hand over.
@@ -339,7 +339,7 @@ const STOP_MAX: Duration = longer(DRAIN, HAND_OVER.saturating_add(DRAIN_MIN))
 
 const _: () = assert!(STOP_MAX.as_millis() < ENGINES_WAIT.as_millis());
 const _: () = assert!(FRONT_END_DRAIN.as_millis() <= DRAIN.as_millis());
-// The promises that followers have made run out before another node can be elected.
+// The followers' part of the lease ends before another node can be elected.
 const _: () = assert!(2 * ELECTION_MAX.as_millis() + LEADER_HEARTBEAT.as_millis() < HAND_OVER.as_millis());
 
 const fn longer(a: Duration, b: Duration) -> Duration {

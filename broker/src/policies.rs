@@ -34,7 +34,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// What the queue says to unknown fields.
+    /// The queue's rule for unknown fields.
     #[must_use]
     pub fn unknown(&self) -> Unknown {
         match self.mode {
@@ -63,7 +63,7 @@ impl Policies {
         self.exceptions.load().get(queue).unwrap_or(&self.default).mode
     }
 
-    /// What a queue says to unknown fields.
+    /// A queue's rule for unknown fields.
     #[must_use]
     pub fn unknown(&self, queue: &str) -> Unknown {
         self.exceptions.load().get(queue).unwrap_or(&self.default).unknown()
@@ -96,7 +96,7 @@ impl Policies {
     }
 }
 
-/// What a strict queue says to a message while it has no contract.
+/// The error of a strict queue that has no contract.
 pub(crate) fn contract_required(queue: &str) -> wire::Error {
     let text = format!(
         "queue `{queue}` has no contract and the mode is strict; register one: qwer-q contract register -q {queue} -p FILE -m TYPE"

@@ -56,7 +56,7 @@ pub enum RestoreError {
 /// What a whole backup holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Contents {
-    /// What it says of itself.
+    /// Its metadata.
     pub manifest: Manifest,
     /// The length of the file.
     pub file_bytes: u64,

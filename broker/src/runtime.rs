@@ -1,5 +1,5 @@
-//! What shards and clusters take from the system: clocks, dice, waiting, and the runtime of the cluster's tasks, which is tokio. In unit tests
-//! `simulation/system.rs` stands in its place, so that a simulation decides all of it.
+//! Clocks, random numbers and waiting for the shard and the cluster. In unit tests `cluster/simulation/system.rs` replaces this module, so
+//! that a simulation controls all of them.
 
 use std::sync::mpsc::Receiver;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -9,25 +9,25 @@ use rustix::time::clock_gettime;
 
 use crate::system::{STEADY, past};
 
-/// What this node's clock shows.
+/// The monotonic clock.
 #[inline]
 pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// How long ago that was.
+/// The time that has elapsed since `then`.
 #[inline]
 pub(crate) fn since(then: Instant) -> Duration {
     then.elapsed()
 }
 
-/// A clock that also counts the time that the machine sleeps.
+/// A monotonic clock that includes suspend.
 #[inline]
 pub(crate) fn steady() -> Duration {
     Duration::try_from(clock_gettime(STEADY)).unwrap_or_default() + past::skipped()
 }
 
-/// What the wall clock shows, since 1970.
+/// The wall clock, since 1970.
 #[inline]
 pub(crate) fn wall() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(past::behind())
@@ -38,17 +38,17 @@ pub(crate) fn random() -> u64 {
     rand::random()
 }
 
-/// A part of `most`, at random.
+/// A random duration up to `most`.
 pub(crate) fn part_of(most: Duration) -> Duration {
     most.mul_f64(rand::random())
 }
 
-/// Has this thread sleep.
+/// Blocks this thread.
 pub(crate) fn sleep(duration: Duration) {
     std::thread::sleep(duration);
 }
 
-/// Waits for what comes in, for ever or so long. `None`: nothing did.
+/// Receives from a channel, with an optional timeout. `None`: it has timed out, or is closed.
 #[inline]
 pub(crate) fn receive<T>(inbox: &Receiver<T>, patience: Option<Duration>) -> Option<T> {
     match patience {
@@ -57,7 +57,7 @@ pub(crate) fn receive<T>(inbox: &Receiver<T>, patience: Option<Duration>) -> Opt
     }
 }
 
-/// Wakes a thread that waits for a change of what a lock protects.
+/// A condition variable.
 #[derive(Default)]
 pub(crate) struct Signal(Condvar);
 
@@ -66,7 +66,7 @@ impl Signal {
         self.0.notify_one();
     }
 
-    /// Waits, so long at most. The lock is free meanwhile.
+    /// Releases the lock, and waits for a signal or the timeout.
     pub(crate) fn wait<'a, T>(&self, _: &'a Mutex<T>, guard: MutexGuard<'a, T>, patience: Duration) -> MutexGuard<'a, T> {
         self.0.wait_timeout(guard, patience).unwrap_or_else(PoisonError::into_inner).0
     }

@@ -30,7 +30,7 @@ use qwerq_contracts::registry::Registry;
 /// Why the broker does not run, or stopped running.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// A port cannot be had.
+    /// A port cannot be bound.
     #[error("cannot listen on {address}; is another broker running? Choose another port with {flag}")]
     Listen {
         /// The address.
@@ -59,7 +59,7 @@ pub enum ServeError {
         /// Which file, and what to do.
         refused: NoAccess,
     },
-    /// The broker had to stop; nothing unacknowledged was acknowledged.
+    /// The broker had to stop. It has acknowledged nothing that is not durable.
     #[error("the broker had to stop")]
     Fault(#[source] Box<Fault>),
     /// The system refused a thread, or a task died.
@@ -201,7 +201,7 @@ pub async fn serve_after(
     let shard = started.map_err(|_| ServeError::Lost { what: "starting thread" })?.map_err(|error| not_started(&config, error))?;
     let (ended, shard_ended) = oneshot::channel();
     let run = move || {
-        // Nobody listens any more only when the process is ending anyway.
+        // The receiver is gone only when the process is ending.
         let _ = ended.send(run_shard(shard));
     };
     let thread = std::thread::Builder::new().name("shard".to_owned()).spawn(run);
@@ -314,7 +314,7 @@ async fn save(history: Option<Unsaved>) {
     }
 }
 
-/// Runs a shard, and those that follow it when its node has asked the others, or has got other files from them.
+/// Runs the shard, and restarts it after a bootstrap's probe or a received snapshot.
 fn run_shard(started: Started) -> Result<Option<Unsaved>, Fault> {
     let mut ended = started.run()?;
     loop {

@@ -1,6 +1,6 @@
-//! TLS on the broker's ports: which certificate is shown, when its files are read again, and how those who speak it are told from others.
+//! TLS on the broker's ports: loading and reloading certificates, and telling TLS from plain connections.
 //!
-//! What is in the files is the crate `qwerq-tls`'s business. What a plain connection is told is that of its port, which speaks its protocol.
+//! The crate `qwerq-tls` parses the files. Each port answers plain connections in its own protocol.
 
 mod pinned;
 
@@ -22,7 +22,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::metrics::Metrics;
 pub(crate) use pinned::{Fingerprint, connect_pinned};
 
-/// How often the files are looked at.
+/// How often the files are checked for changes.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// The first byte of a TLS connection. No frame that may come first has this opcode, and no HTTP request begins with it.
@@ -59,7 +59,7 @@ impl Peers {
     }
 }
 
-/// What ports show, and whom they trust.
+/// The certificate of a port, and its trust settings.
 #[derive(Debug)]
 pub struct Tls {
     config: TlsConfig,
@@ -117,7 +117,7 @@ impl Tls {
         pinned::fingerprint(self.shown.load().identity.chain().first().expect("a file without a certificate is refused"))
     }
 
-    /// Shakes hands, which must be done by then.
+    /// Runs the server's handshake, with a deadline.
     pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(&self, socket: S, until: Instant) -> io::Result<TlsStream<S>> {
         let acceptor = TlsAcceptor::from(Arc::clone(&self.shown.load().server));
         let shaken = match timeout_at(until, acceptor.accept(socket)).await {
@@ -127,7 +127,7 @@ impl Tls {
         shaken.inspect_err(|_| self.metrics.tls_handshakes_failed.add(1))
     }
 
-    /// Shakes hands with a node that this one has connected to at `address`.
+    /// Runs the client's handshake with the node at `address`.
     pub(crate) async fn connect(&self, address: &str, socket: TcpStream) -> io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
         let client = self.shown.load().nodes.as_ref().map(|nodes| Arc::clone(&nodes.client)).expect("nodes connect to each other");
         TlsConnector::from(client).connect(server_name(address)?, socket).await.map_err(explained)
@@ -212,7 +212,7 @@ impl Tls {
     }
 }
 
-/// Whether whoever has connected speaks TLS, as its first byte tells, which must come by then. It is left where it is.
+/// Whether the peer uses TLS. It peeks at the first byte, which must arrive before `until`.
 pub async fn is_spoken(socket: &TcpStream, until: Instant) -> io::Result<bool> {
     let mut first = [0];
     match timeout_at(until, socket.peek(&mut first)).await {

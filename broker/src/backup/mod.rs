@@ -28,7 +28,7 @@ const MANIFEST: u8 = b'M';
 const CHUNK: u8 = b'C';
 const END: u8 = b'E';
 
-/// What a backup says of itself. The names of the fields are stored, so they must not change.
+/// The metadata of a backup. The names of the fields are stored, so they must not change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     /// The format of the file.

@@ -56,7 +56,7 @@ pub enum ReadError {
 /// A backup whose manifest has been read.
 #[derive(Debug)]
 pub struct Backup<R> {
-    /// What it says of itself.
+    /// Its metadata.
     pub manifest: Manifest,
     records: Records<R>,
 }

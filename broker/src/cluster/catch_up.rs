@@ -22,7 +22,7 @@ impl Cluster {
     /// `not-leader`: the node is empty, hears no leader, or is too far behind.
     pub(crate) async fn catch_up(&self) -> Result<(), wire::Error> {
         let (mut status, until) = (self.status(), Instant::now() + CATCH_UP_TIMEOUT);
-        // The next request may have been on its way for long. The leader sends the one after it only when this node has answered.
+        // The next request may be old. The leader sends the one after it only when this node has answered, so that one is fresh.
         let fresh = status.announced.times + 2;
         let mut needed = None;
         while status.role != Role::Leader {

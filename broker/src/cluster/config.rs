@@ -1,4 +1,4 @@
-//! What makes a broker a node of a cluster, and where others reach it. The command line fills it in.
+//! The settings of a node of a cluster. The command line fills them in.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -6,22 +6,22 @@ use std::path::PathBuf;
 use super::raft::types::Address;
 use crate::tls::TlsConfig;
 
-/// What makes a broker a node of a cluster.
+/// The settings of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterConfig {
-    /// Its number, unlike all others'.
+    /// Its id, which is unique in the cluster.
     pub node_id: u64,
     /// Where it listens for other nodes; port 0: any free one.
     pub bind: SocketAddr,
     /// Where others reach it, `host` or `host:port`; the host is also what clients are told.
     pub advertise: Option<String>,
-    /// Other nodes: what their numbers are and where they are reached.
+    /// The ids and addresses of other nodes.
     pub peers: Vec<(u64, String)>,
-    /// Where its votes are kept.
+    /// The directory of its hard state.
     pub dir: PathBuf,
-    /// How what nodes say to one another is protected; `None`: everybody on the way can read along.
+    /// TLS between nodes. `None`: plain TCP.
     pub tls: Option<TlsConfig>,
-    /// Whether it begins the cluster, if it is in none.
+    /// Whether it bootstraps a cluster, if it is in none.
     pub bootstrap: bool,
 }
 

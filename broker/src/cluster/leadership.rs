@@ -1,4 +1,4 @@
-//! When a shard serves: the rules of a leadership, without the shard. `shard/replication/` lives by them.
+//! When a shard begins and stops to serve as the leader. `shard/replication/` applies these rules.
 
 use std::time::{Duration, Instant};
 

@@ -28,20 +28,20 @@ use crate::runtime::{now, sleep};
 use crate::session::Fence;
 use crate::store::{RowChange, Shortage, Write};
 
-/// What this node is, as its parts tell each other.
+/// The state of a node that its threads share.
 #[derive(Debug, Default)]
 pub(crate) struct Standing {
     /// The term that this node leads in, by Raft; 0: it does not.
     pub(crate) led: AtomicU64,
     /// The term in which its shard serves; 0: it does not.
     pub(crate) serving: AtomicU64,
-    /// The last entry that the shard has applied, as an index behind it.
+    /// The index after the last entry that the shard has applied.
     pub(crate) applied: AtomicU64,
     /// The format that the shard's state needs.
     pub(crate) format: AtomicU8,
-    /// It is about to hand over and must not serve.
+    /// It is transferring the leadership, and must not serve.
     pub(crate) yielding: AtomicBool,
-    /// It sends no heartbeats, so that another node may lead.
+    /// Its heartbeats are paused, so that another node can be elected.
     pub(crate) silent: AtomicBool,
     /// Its disk is low.
     pub(crate) low: AtomicBool,
@@ -51,7 +51,7 @@ pub(crate) struct Standing {
     pub(crate) missing_bytes: AtomicU64,
     /// Raft has stopped; the log says why.
     pub(crate) failed: AtomicBool,
-    /// Its files count no more: a snapshot is ready to take their place, or another cluster does.
+    /// Its files are obsolete: a snapshot is ready to replace them, or its cluster was superseded.
     pub(crate) replaced: AtomicBool,
     /// What leaders have said to be committed.
     announced: Mutex<Announced>,

@@ -1,5 +1,5 @@
-//! A node of a cluster: its identity, its directories, and the thread on which its Raft, its connections to other nodes and its housekeeping
-//! run. A node outlives its Raft: after a snapshot was received, the shard ends and starts anew, with another Raft on new files.
+//! A node of a cluster: its identity, its directories, and the thread that runs Raft and the connections to other nodes. After it has
+//! received a snapshot, the node restarts Raft and the shard on the new files.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -144,7 +144,7 @@ pub(crate) struct Node {
     listener: TcpListener,
     view: Arc<View>,
     changes: Arc<tokio::sync::Mutex<mpsc::UnboundedReceiver<ChangeRequest>>>,
-    /// What the others have said when this node was to begin a cluster.
+    /// The outcome of the bootstrap's probe of the peers.
     beginning: OnceLock<Beginning>,
 }
 
@@ -156,7 +156,7 @@ pub(crate) struct Opened {
     pub(crate) last: Option<(u64, u64)>,
 }
 
-/// What can be seen of a node from outside, whichever Raft it runs.
+/// The source of the node's status. It outlives a restart of Raft.
 #[derive(Default)]
 struct View {
     running: Mutex<Option<Running>>,
@@ -229,7 +229,7 @@ impl Node {
         ))
     }
 
-    /// The same node with votes that get room from `reserve` when the disk is full.
+    /// Lets the hard state take space from `reserve` when the disk is full.
     pub(crate) fn with_reserve(self, reserve: &Arc<Reserve>) -> Node {
         Node { files: self.files.with_reserve(Arc::clone(reserve)), reserve: Arc::clone(reserve), ..self }
     }
@@ -239,18 +239,18 @@ impl Node {
         self.config.peers.iter().filter(|(id, _)| *id != self.config.node_id).cloned().collect()
     }
 
-    /// Whether the directory holds a member's data, given that its votes are not there.
+    /// Whether the directory holds a member's data. Call it when the hard state is missing.
     fn has_lost_votes(&self) -> bool {
         let has_mark = || {
             let store = Store::open(&self.data_dir.join("store"), StoreOptions::default());
-            // One that has only begun to found a cluster has not voted yet.
+            // A node whose bootstrap was interrupted has not voted yet.
             let founds = |mark: &AppliedState| mark.is_first() && mark.membership.membership().voter_ids().eq([self.config.node_id]);
             store.and_then(|store| AppliedState::of(&store)).is_ok_and(|mark| mark.is_some_and(|mark| !founds(&mark)))
         };
         data_dir::holds_data(&self.data_dir) && (KnownMembers::of(&self.data_dir).is_some() || has_mark())
     }
 
-    /// Whether this node is to begin a cluster and has yet to ask the others whether there is one.
+    /// Whether this node must ask its peers before it may bootstrap a cluster.
     pub(crate) fn must_ask(&self) -> Result<bool, MemberError> {
         let is_member = match HardState::load(&self.files)? {
             Some(hard_state) => hard_state.cluster_id.is_some(),
@@ -266,17 +266,17 @@ impl Node {
         Asking::begin(Arc::clone(&self.identity), self.peers(), self.listener.try_clone()?, shows, wake)
     }
 
-    /// Takes note of the outcome.
+    /// Records the outcome.
     pub(crate) fn asked(&self, outcome: Beginning) {
         *self.view.waits.lock().unwrap_or_else(PoisonError::into_inner) = None;
         if let Beginning::Joins { node, cluster } = &outcome {
             tracing::info!(node, cluster, "there is a cluster already, so this node does not begin one");
         }
-        // The first one counts; nobody asks twice.
+        // The peers are asked only once.
         let _ = self.beginning.set(outcome);
     }
 
-    /// Makes the directories what the last run meant them to be, and says what the node has promised. `None`: it is to begin a cluster.
+    /// Finishes interrupted work in the directories, and returns the hard state. `None`: the node must bootstrap a cluster.
     pub(crate) fn prepare(&self) -> Result<Option<HardState>, MemberError> {
         data_dir::settle(&self.data_dir, &self.files)?;
         let found = HardState::load(&self.files)?;
@@ -311,7 +311,7 @@ impl Node {
         }
     }
 
-    /// The mark of a cluster that begins with this node alone, after the journal's record `applied`.
+    /// The applied state of a new cluster with only this node, after the journal's record `applied`.
     pub(crate) fn first_mark(&self, applied: Applied) -> AppliedState {
         let last = founding(applied);
         let members = BTreeMap::from([(self.config.node_id, self.identity.address.clone())]);
@@ -319,7 +319,7 @@ impl Node {
         AppliedState { last: Some(last), membership: StoredMembership::new(Some(last), membership) }
     }
 
-    /// Takes note that the cluster has begun: its first mark is in the store, and the journal begins after it.
+    /// Ends the bootstrap by saving the hard state. The store must have the first applied state already.
     pub(crate) fn begin(&self, applied: Applied) -> Result<HardState, MemberError> {
         let cluster_id = format!("{:032x}", rand::random::<u128>());
         let hard_state = HardState {
@@ -335,13 +335,13 @@ impl Node {
         Ok(hard_state)
     }
 
-    /// Sets damaged files aside: the node begins empty and gets everything from its peers. It keeps them if it has none.
+    /// Moves damaged files aside, so that the node copies everything from its peers. The only node of a cluster keeps its files.
     pub(crate) fn heal(&self, mut hard_state: HardState, damage: &dyn std::error::Error) -> Result<HardState, MemberError> {
         if KnownMembers::of(&self.data_dir).is_some_and(|known| known.belongs_to(&hard_state) && known.is_alone()) {
             return Err(MemberError::OnlyCopy(chain(damage)));
         }
         hard_state.lose_log();
-        // First: a node that is empty and does not know why would vote.
+        // The hard state comes first. Otherwise the node could vote with an empty log.
         hard_state.save(&self.files)?;
         let place = data_dir::set_aside(&self.data_dir)?;
         tracing::error!(
@@ -400,7 +400,7 @@ impl Node {
     }
 }
 
-/// The entry before a cluster's first: what was in the journal of the broker that ran alone.
+/// The log id before a cluster's first entry: the end of the standalone broker's journal.
 fn founding(applied: Applied) -> LogId {
     super::raft::record::log_id(0, applied.index)
 }
@@ -651,5 +651,5 @@ fn unknown(node_id: u64, waits: Option<&Waits>) -> ClusterStatus {
     }
 }
 
-/// How often the node that began the cluster looks for those that it is to take up.
+/// How often the leader tries to add the nodes that the bootstrap has named.
 pub(crate) const LOOK_FOR_INVITED: Duration = Duration::from_millis(500);

@@ -53,7 +53,7 @@ impl Cluster {
     /// Carries out a change that the caller has the right for; it may take as long as a node needs to copy everything.
     ///
     /// # Errors
-    /// What whoever asked is told.
+    /// The error for the client.
     pub(crate) async fn apply(&self, caller: &Caller, change: Change) -> Result<(), wire::Error> {
         tracing::info!(%caller, ?change, "a change of the cluster is asked for");
         let changed = match change {
@@ -79,7 +79,7 @@ pub(crate) fn change(change: wire::ClusterChange) -> Result<Change, wire::Error>
     }
 }
 
-/// Taking a node up, its number and address checked by their form.
+/// Checks the form of a new node's id and address.
 ///
 /// # Errors
 /// `invalid-argument`
@@ -100,7 +100,7 @@ fn add(id: u64, raft_address: String) -> Result<Change, wire::Error> {
     Ok(Change::Add { id, raft_address })
 }
 
-/// What a broker without a cluster answers to all of it.
+/// The answer of a standalone broker to each cluster request.
 pub fn runs_alone() -> wire::Error {
     ErrorCode::Unsupported.with("this broker runs alone; start it with --cluster-node-id, see docs/clustering.md")
 }

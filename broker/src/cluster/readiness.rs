@@ -1,4 +1,4 @@
-//! [`Currency`]: whether a follower has the data, which `/readyz` asks.
+//! [`Currency`]: whether a follower has caught up, for `/readyz`.
 //!
 //! Under load a follower always lacks the newest entries, and a count of entries says nothing about their size. So the measure is time:
 //! how long ago the leader announced the last position that this node has reached.

@@ -1,5 +1,5 @@
-//! What a member is, and what it may do then. This is the one table of it: votes, campaigns, answers to leaders, `/readyz` and
-//! `cluster status` follow it, and so does docs/clustering.md.
+//! The states of a node, and what it may do in each. Votes, campaigns, answers to leaders, `/readyz`, `cluster status` and
+//! docs/clustering.md follow this table.
 
 use std::sync::atomic::Ordering;
 
@@ -10,22 +10,22 @@ use super::raft::log::Log;
 use super::raft::moment::Moment;
 use crate::files::Files;
 
-/// What a member is.
+/// The state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
-    /// It was elected, and a majority has answered it of late.
+    /// It was elected, and holds the lease.
     Leading,
-    /// It started a moment ago, and hears no leader yet. It keeps the promise that it may have given one before: `lease.rs`.
+    /// It has just started, and has heard no leader yet. A leader's lease may still depend on it: `raft/lease.rs`.
     Starting,
     /// It hears a leader.
     Following,
-    /// It has lost its files, and copies what the others have: `healing.rs`.
+    /// It has lost its files, and is catching up: `membership/healing.rs`.
     Filling,
-    /// Its votes are gone too, and it does not know yet which leaders it may follow: `promises.rs`.
+    /// It has also lost its vote, and does not know the current term yet: `membership/rejoin.rs`.
     Empty,
     /// It hears no leader.
     CutOff,
-    /// It was elected, and no majority answers it any more.
+    /// It was elected, and its lease has expired.
     Deposed,
 }
 
@@ -33,9 +33,9 @@ pub enum State {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "it is a row of a table")]
 pub(crate) struct Rights {
-    /// Vote for another node, if that has no less than it.
+    /// Vote for a node whose log is at least as new as its own.
     pub(crate) votes: bool,
-    /// Ask for votes, if a majority would give them.
+    /// Start an election, after a successful pre-vote.
     pub(crate) stands: bool,
     /// Count for what is committed, and for the leader's lease.
     pub(crate) counts: bool,
@@ -44,7 +44,7 @@ pub(crate) struct Rights {
 }
 
 impl State {
-    /// What a member is at this moment.
+    /// The current state of a node.
     pub(crate) fn of<F: Files>(log: &Log<F>, standing: &Standing, lease: &Lease) -> State {
         let led = standing.led.load(Ordering::Acquire);
         if log.has_no_promises() {

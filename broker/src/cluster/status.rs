@@ -1,7 +1,6 @@
 //! What the rest of the broker sees of the cluster: its status as plain values, and [`Cluster`], the handle for asking and changing it.
 //!
-//! Nothing in here names Raft's types; the other side of the handle is `node.rs`. A test plays it with two closures' worth of code:
-//! [`Cluster::new`] takes where the status comes from and where changes go.
+//! It names no type of Raft. The other side of the handle is `node.rs`, or a test that calls [`Cluster::new`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,10 +13,10 @@ use super::network::Hops;
 use super::state::State;
 use crate::limits::NODE_ALIVE;
 
-/// The HELLO feature of those who want to speak to any node, about the cluster only.
+/// The HELLO feature of clients that only ask about the cluster, which any node may answer.
 pub(crate) const ANY_NODE: &str = "any-node";
 
-/// When a client that no leader can be named to should ask again.
+/// When a client should retry while no leader is known.
 const LEADER_UNKNOWN_RETRY_MS: u64 = 250;
 
 /// What a node does in its cluster.
@@ -48,7 +47,7 @@ impl Role {
 /// The cluster as one node sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterStatus {
-    /// Made at the cluster's bootstrap; empty on a node that nobody has taken up yet.
+    /// Made at the bootstrap. Empty on a node that has not been added yet.
     pub cluster_id: String,
     /// The node that answers.
     pub node_id: u64,
@@ -66,7 +65,7 @@ pub struct ClusterStatus {
     pub committed_index: u64,
     /// The last entry that it has applied.
     pub applied_index: u64,
-    /// What leaders have told it to be committed.
+    /// The commit index that leaders have announced.
     pub(crate) announced: Announced,
     /// It has applied all that was committed a moment ago.
     pub is_current: bool,
@@ -80,16 +79,16 @@ pub struct ClusterStatus {
     pub healing: bool,
     /// What it waits for before it begins a cluster, for users.
     pub waits: Option<String>,
-    /// What it is, which decides what it may do; `None`: it is in no cluster yet.
+    /// Its state. `None`: it is in no cluster yet.
     pub state: Option<State>,
     /// All nodes, by id.
     pub members: Vec<Member>,
 }
 
-/// What leaders have told a node to be committed since its start.
+/// The commit index that leaders have announced to a node since its start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Announced {
-    /// How often they have.
+    /// The number of announcements.
     pub(crate) times: u64,
     /// The last committed entry.
     pub(crate) committed_index: u64,
@@ -114,7 +113,7 @@ pub struct Member {
     pub matched_index: Option<u64>,
     /// Entries that it is behind the leader's log; only the leader knows.
     pub lag: Option<u64>,
-    /// How long ago it last answered the leader, or how long that leads, if it never did; only the leader knows.
+    /// The time since its last answer to the leader, or since the election if there was none. Only the leader knows.
     pub last_contact_ms: Option<u64>,
     /// The newest format of stored data that it reads, as far as the answering node has heard.
     pub format: Option<u8>,
@@ -123,7 +122,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Whether it has answered the leader, which asks, a short time ago.
+    /// Whether it has answered the leader recently.
     pub fn answers(&self) -> bool {
         self.last_contact_ms.is_some_and(|ago| Duration::from_millis(ago) <= NODE_ALIVE)
     }
@@ -143,8 +142,8 @@ impl ClusterStatus {
         self.members.iter().find(|member| member.id == leader)
     }
 
-    /// Refuses a change after which `voters` vote, when those of them that answer are no majority: then nobody could lead, nor take the change
-    /// back. Only the leader can tell.
+    /// Refuses a change to `voters` if no majority of them answers. No node could lead afterwards, or undo the change. Call it on the
+    /// leader.
     pub(crate) fn check_majority(&self, voters: &BTreeSet<u64>) -> Result<(), ClusterError> {
         let (answer, silent): (Vec<u64>, Vec<u64>) = voters
             .iter()
@@ -169,7 +168,7 @@ impl ClusterStatus {
         )))
     }
 
-    /// Refuses what not every node can read; `what` is it, for the user.
+    /// Refuses a feature whose format not every node reads. `what` names it for the user.
     pub(crate) fn check_format(&self, needed: u8, what: &str) -> Result<(), wire::Error> {
         let Some(older) = self.members.iter().find(|member| member.format.is_none_or(|format| format < needed)) else { return Ok(()) };
         let why = match older.format {
@@ -179,7 +178,7 @@ impl ClusterStatus {
         Err(ErrorCode::Unsupported.with(format!("{what} is new, and node {} {why}", older.id)).detail("node", older.id))
     }
 
-    /// Who is to lead when this node, which does, goes: the voters that answer, those that are the least behind first.
+    /// The candidates for a leadership transfer: the voters that answer, by rising lag.
     pub(crate) fn successors(&self) -> Vec<u64> {
         let others = self.members.iter().filter(|member| member.voter && member.id != self.node_id);
         let mut able: Vec<(u64, u64)> =
@@ -216,19 +215,19 @@ impl ClusterStatus {
 /// A change of the cluster that an operator asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// Takes up a node: it copies what there is, then it votes.
+    /// Adds a node as a learner, and promotes it when it has caught up.
     Add {
         /// The number that it was started with.
         id: u64,
         /// Where it listens for other nodes.
         raft_address: String,
     },
-    /// Lets a node go. It may be dead.
+    /// Removes a node, which may be dead.
     Remove {
         /// Its number.
         id: u64,
     },
-    /// Has another node lead.
+    /// Transfers the leadership.
     Transfer {
         /// Its number.
         id: u64,
@@ -241,7 +240,7 @@ pub(crate) enum ClusterError {
     /// Another node leads, or none.
     #[error("{}", .0.message)]
     NotLeader(Box<wire::Error>),
-    /// The change makes no sense as things are; the text says why and what to do.
+    /// The change is not possible now. The text says why, and what to do.
     #[error("{0}")]
     Refused(String),
     /// It was begun and not finished in time; the text says how far it came and what to do.
@@ -286,7 +285,7 @@ impl Cluster {
     /// Adds a node: as a learner first, which votes once it has caught up. Its addresses for clients are learnt from itself.
     ///
     /// # Errors
-    /// [`ClusterError`]; adding a node again that is half added goes on where that was left.
+    /// [`ClusterError`]. If a node was only half added, a second call continues.
     pub(crate) async fn add(&self, id: u64, raft_address: String) -> Result<(), ClusterError> {
         self.change(Change::Add { id, raft_address }).await
     }
@@ -307,7 +306,7 @@ impl Cluster {
         self.change(Change::Transfer { id }).await
     }
 
-    /// Has another node lead before this one stops, if this one leads and another can. Without it the others would notice only after a while.
+    /// Transfers the leadership before a stop, if possible. Otherwise the followers would wait for an election timeout.
     pub(crate) async fn hand_over(&self) {
         let status = self.status();
         if status.role != Role::Leader {

@@ -36,7 +36,7 @@ pub(super) struct Examination {
     pub(super) progress: Progress,
     /// Something is lost that may have been a token, or the end of one.
     pub(super) may_lack_tokens: bool,
-    /// Nobody can say which messages the store had.
+    /// It is unknown which messages the store had.
     pub(super) is_ruin: bool,
 }
 
@@ -63,7 +63,8 @@ impl Worth {
         self.losses == (0, 0)
     }
 
-    /// An old commit may have more messages, because it has those that were settled since. So that number counts only in a ruin.
+    /// An old commit may have more messages, because it has those that were settled since. So that number counts only if the inventory is
+    /// lost.
     fn beats(self, other: Worth) -> bool {
         self.is_whole()
             || if other.is_ruin { self.sound_messages > other.sound_messages } else { !self.is_ruin && self.losses < other.losses }
@@ -153,7 +154,7 @@ impl Examination {
         }
     }
 
-    /// Takes over what is wrong with the commit that LMDB would use. This one stands in for it, so none of that is lost.
+    /// Reports the findings of the commit that LMDB would use as harmless, because this commit replaces it.
     fn note_passed_over(&mut self, findings: Vec<Finding>, file: &Path) {
         let file = Some(file.display().to_string());
         let own: BTreeSet<_> = self.report.findings.iter().filter(|own| own.file == file).map(|own| own.offset).collect();

@@ -72,7 +72,7 @@ impl Examination {
         }
     }
 
-    /// Takes note of a message that becomes a dead letter.
+    /// Records a message that becomes a dead letter.
     fn lose(&mut self, (queue, space, number): (QueueId, Space, u64), finding: Finding, rest: Vec<u8>) {
         self.damages.insert((queue, space, number), Damage { what: finding.what.clone(), rest });
         self.find(Finding { queue: Some(self.name_of(queue)), message: Some(number), lost: Some(THE_MESSAGE.to_owned()), ..finding });
@@ -96,7 +96,7 @@ impl Examination {
         damaged.into_iter().for_each(|(place, finding, rest)| self.lose(place, finding, rest));
     }
 
-    /// Messages that the state knows of and nobody has.
+    /// Messages that the state lists, and that neither store nor journal has.
     fn find_missing(&mut self, stored: &Stored) {
         let mut missing = Vec::new();
         for queue in self.state.queues() {

@@ -42,7 +42,7 @@ pub enum DoctorError {
     /// The files of a cluster's only node cannot be replaced.
     #[error(transparent)]
     Node(Box<dyn std::error::Error + Send + Sync>),
-    /// The system refuses.
+    /// A file operation failed.
     #[error("{}: {source}", path.display())]
     Io {
         /// The file or directory.
@@ -65,7 +65,7 @@ fn on(path: &Path) -> impl FnOnce(io::Error) -> DoctorError + '_ {
 /// Reads everything in a data directory, and changes nothing.
 ///
 /// # Errors
-/// [`DoctorError`]; damage is none.
+/// [`DoctorError`]. Damage is a finding, and not an error.
 pub fn examine(data_dir: &Path) -> Result<Report, DoctorError> {
     let _lock = hold(data_dir)?;
     Ok(Examination::of(data_dir)?.report)
@@ -88,7 +88,7 @@ pub fn repair(data_dir: &Path) -> Result<Report, DoctorError> {
     rebuild::rebuild(data_dir, examination)
 }
 
-/// Keeps brokers away.
+/// Locks the data directory.
 fn hold(data_dir: &Path) -> Result<impl Sized, DoctorError> {
     let store = data_dir.join("store");
     if !store.exists() && !data_dir.join("journal").exists() {

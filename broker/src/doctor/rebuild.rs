@@ -18,7 +18,7 @@ use crate::journal::{Position, Salvage};
 use crate::shard::{DamageEntry, Lost, apply_entry, checkpoint_of, replacing_entries};
 use crate::store::{Applied, Builder, Location, Payloads, Piece, Purpose, Replacement, Store};
 
-/// The number of a segment that is none: where new dead letters are.
+/// The number of the virtual segment that holds the new dead letters.
 const DEAD_LETTERS: u32 = u32::MAX;
 
 pub(super) fn rebuild(data_dir: &Path, mut found: Examination) -> Result<Report, DoctorError> {
@@ -26,7 +26,7 @@ pub(super) fn rebuild(data_dir: &Path, mut found: Examination) -> Result<Report,
     Ok(Report { set_aside: Some(aside), ..found.report })
 }
 
-/// The only node of a cluster takes the new store as it takes one that a leader sends.
+/// The only node of a cluster installs the new store like a snapshot.
 fn rebuild_member(data_dir: &Path, found: &mut Examination) -> Result<PathBuf, DoctorError> {
     let place = cluster::begin_incoming(data_dir).map_err(on(data_dir))?;
     drop(build(&place, found)?);
@@ -94,7 +94,7 @@ fn dead_letter(found: &mut Examination) -> Vec<u8> {
 /// Payloads of the old journal. What cannot be read fails its checksum later, and counts as damaged.
 struct Records<'a> {
     journal: Option<&'a Salvage<DiskFiles>>,
-    /// What stands in for a segment of its own.
+    /// The content of the virtual segment.
     dead_letters: &'a [u8],
 }
 

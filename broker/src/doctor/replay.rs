@@ -1,7 +1,7 @@
 //! Applies what is left of the journal to the state of the store.
 //!
-//! Records name messages by their positions. After a missing record or a lost row these may be other messages. So from there on a record
-//! counts for what it adds, not for what it takes away: a message may come again, but none goes.
+//! Records name messages by their positions. After a missing record or a lost row these may be other messages. So from there on the replay
+//! applies additions and skips removals: a message may be delivered again, but none is lost.
 
 use std::path::Path;
 
@@ -36,7 +36,7 @@ pub(super) struct Progress {
     skipped: u64,
     /// Records that are too damaged.
     undecoded: u64,
-    /// Acknowledgements and the like that are not taken for granted.
+    /// Skipped acknowledgements and other removals.
     passed_over: u64,
     /// A newer version wrote a record.
     is_newer: bool,
@@ -93,7 +93,7 @@ impl Examination {
         match (refusal, journal.flaws()) {
             // The messages that stay in that segment are named one by one.
             (Some(refusal @ (JournalError::KeptGone { .. } | JournalError::Cut { .. })), []) => self.find(whole(refusal.defect(), None)),
-            // What can be read holds together, and a start has a reason to expect more or something else.
+            // The readable records are consistent, but a start expects more or different ones.
             (Some(refusal), []) => {
                 self.progress.begin_gap();
                 let lost = format!("everything that was written after record {}, if there was anything", journal.last().index);
@@ -119,7 +119,7 @@ impl Examination {
         })?)
     }
 
-    /// A record that the store certainly includes, for one that does not say: the last one before the time of its rows.
+    /// Estimates the last applied record of a store that has lost it: the last one before the time of its rows.
     fn guess_applied(&self, data_dir: &Path) -> Result<Applied, DoctorError> {
         let mut applied = Applied::default();
         self.skim(data_dir, &mut |at, entry| applied = if entry.now < self.state.clock() { at } else { applied })?;
@@ -238,7 +238,7 @@ impl Examination {
     }
 }
 
-/// The part of an entry that is right whatever came before it.
+/// The part of an entry that is safe to apply after a gap.
 fn what_it_adds(body: Body, state: &State) -> Option<Body> {
     match body {
         Body::Moved(Moved { origin, items }) => Some(match origin {

@@ -1,10 +1,10 @@
-//! What the doctor says: findings, each with its place.
+//! The doctor's report: the findings, each with its file and offset.
 
 use std::path::PathBuf;
 
 use serde::Serialize;
 
-/// Something in a data directory that is not as the broker wrote it.
+/// A damage in a data directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Finding {
     /// The file.

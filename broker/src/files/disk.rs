@@ -1,7 +1,7 @@
 //! [`Files`] over a real directory: `pread`, `pwrite`, `fdatasync`.
 //!
 //! The directory is locked for as long as a clone lives, so that two brokers never write one journal.
-//! The rules about what a failure means are the journal's, not this file's.
+//! The journal decides what a failure means.
 
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io;
@@ -47,7 +47,7 @@ impl DiskFiles {
         })
     }
 
-    /// Opens `path` without the lock, for whoever only reads and has kept others away by another one.
+    /// Opens `path` without the lock, for a reader that holds the store's lock.
     pub fn unlocked(path: &Path) -> io::Result<DiskFiles> {
         let handle = fs::File::open(path)?;
         Ok(DiskFiles {
@@ -57,7 +57,7 @@ impl DiskFiles {
         })
     }
 
-    /// The same with syncs that take so much longer, as those of a slower disk do.
+    /// Adds a delay to each sync, to simulate a slow disk.
     #[must_use]
     pub fn slowed(self, sync_delay: Duration) -> DiskFiles {
         DiskFiles { sync_delay, ..self }

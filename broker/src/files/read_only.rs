@@ -1,14 +1,14 @@
-//! [`Files`] that are only looked at: whatever would change one fails, and says that it would have.
+//! A read-only view of [`Files`]: each write fails with an error that [`is_change`] recognises.
 
 use std::io;
 
 use super::{File, Files};
 
-/// A directory that nobody changes through this.
+/// A read-only directory.
 #[derive(Clone, Debug)]
 pub struct ReadOnlyFiles<F>(pub F);
 
-/// Whether an operation failed only since it would have changed something.
+/// Whether an operation failed only because it would have written.
 #[must_use]
 pub fn is_change(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::ReadOnlyFilesystem

@@ -1,4 +1,4 @@
-//! [`Reserve`]: the file `reserve` in the data directory. It only takes room, and gives it up in small steps when the disk is full.
+//! [`Reserve`]: the ballast file `reserve` in the data directory. It shrinks in small steps when the disk is full.
 //!
 //! So a broker starts, acknowledges and purges with 0 bytes free, whoever has filled the disk. It does not know what is written.
 //! `store/capacity.rs` says which writes stop long before that.
@@ -72,7 +72,7 @@ impl Reserve {
         }
     }
 
-    /// Gives up `bytes`, but keeps so many quarters of the size. Says whether it has given up anything.
+    /// Frees `bytes`, but keeps `quarters_kept` quarters of the size. Returns whether it has freed anything.
     fn give_up(&self, bytes: u64, quarters_kept: u64) -> bool {
         let _alone = self.resizing.lock().unwrap_or_else(PoisonError::into_inner);
         let (Some(path), Some((_, size)), had) = (self.path(), self.disk(), self.bytes()) else { return false };

@@ -1,7 +1,7 @@
-//! [`Background`]: what is written to the journal's disk while nobody waits for it, and how fast.
+//! [`Background`]: throttles background writes to the journal's disk.
 //!
-//! A sync waits for everything that the disk was given before. Spare segments and checkpoints are therefore written in small synced pieces.
-//! Between them is a pause, for as long as the work is ahead of the journal: it must be done before the journal has grown by a certain size.
+//! A sync waits for all earlier writes to the disk. So spare segments and checkpoints are written in small synced pieces, with pauses while
+//! the work is ahead of schedule. It is due when the journal has grown by a given size.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,16 +11,16 @@ use std::time::{Duration, Instant};
 /// Bytes that a writer in the background syncs at once.
 const PIECE_BYTES: u32 = 256 << 10;
 
-/// The same when it is late: a sync of the journal waits longer then, but there are fewer of them to wait for.
+/// The same when it is behind schedule. A sync of the journal then waits longer, but less often.
 const LATE_PIECE_BYTES: u32 = 2 << 20;
 
 /// The longest pause after a piece.
 const PAUSE_MAX: Duration = Duration::from_millis(10);
 
-/// How often a pause looks at what the journal has grown by.
+/// How often a pause checks the journal's growth.
 const LOOK: Duration = Duration::from_millis(2);
 
-/// Who writes in the background.
+/// The kinds of background writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
     /// A segment that is written in advance.
@@ -29,12 +29,12 @@ pub enum Work {
     Checkpoint,
 }
 
-/// Shared by a journal and those who write beside it.
+/// Shared by a journal and its background writers.
 #[derive(Debug, Default)]
 pub struct Background {
     /// Bytes that the journal has taken.
     grown: AtomicU64,
-    /// The journal is closed, so that no sync of it can be held up.
+    /// The journal is closed, so no throttling is needed.
     is_over: AtomicBool,
     under_way: [AtomicBool; 2],
 }
@@ -61,7 +61,7 @@ impl Background {
     }
 }
 
-/// How fast a piece of work goes on. It ends with the value.
+/// The throttle of one background write. Dropping it ends the work.
 #[derive(Debug)]
 pub struct Pace {
     background: Arc<Background>,
@@ -81,7 +81,7 @@ impl Pace {
         if done < wanted { LATE_PIECE_BYTES } else { PIECE_BYTES }
     }
 
-    /// Takes note of bytes that were written. When they complete a piece, it pauses if there is time for that.
+    /// Counts written bytes. After each whole piece it pauses, if the work is ahead of schedule.
     pub fn wrote(&mut self, bytes: u64) {
         self.written += bytes;
         if self.written - self.paused_at < u64::from(PIECE_BYTES) {
@@ -94,7 +94,7 @@ impl Pace {
         }
     }
 
-    /// Whether more is done than must be, and somebody could be held up by the rest.
+    /// Whether the work is ahead of schedule, and the journal is still open.
     fn is_ahead(&self) -> bool {
         let (done, wanted) = self.progress();
         done > wanted && self.written < self.bytes && !self.background.is_over.load(Ordering::Relaxed)

@@ -1,7 +1,6 @@
 //! A batch: the records that one write call and one sync make durable together.
 //!
-//! Owns the buffer that the caller encodes into, and the header in front of it, with which a batch is recognised
-//! and checked on its own, wherever recovery comes upon it. Where it goes is decided by the journal.
+//! It owns the buffer that the caller encodes into, and the header with which recovery recognises and checks a batch at any offset.
 //!
 //! Header, 64 bytes, little-endian: `magic u32 | crc u32 | segment u32 | length u32 | number u64 | synced u64 |
 //! first index u64 | previous term u64 | records u32 | previous crc u32 | last crc u32 | 0 u32`. Its CRC also covers
@@ -63,7 +62,7 @@ impl Batch {
         self.records += 1;
     }
 
-    /// Takes back the record that [`Batch::begin_record`] started, with what was written to it.
+    /// Discards the record that [`Batch::begin_record`] started.
     pub fn abandon_record(&mut self) {
         if let Some(start) = self.open.take() {
             self.buffer.truncate(start);
@@ -117,7 +116,7 @@ impl Default for Batch {
     }
 }
 
-/// Where a batch goes, and what is known when it does.
+/// The position and the write numbers for a batch's header.
 pub(super) struct Place {
     pub(super) store_id: u128,
     pub(super) segment: u32,
@@ -128,7 +127,7 @@ pub(super) struct Place {
     pub(super) synced: u64,
 }
 
-/// What stands in front of a batch.
+/// The header of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BatchHeader {
     pub(super) segment: u32,

@@ -1,7 +1,6 @@
-//! Headers and records that are whole but for one flipped bit: what they were.
+//! Corrects a single flipped bit in a header or a record.
 //!
-//! The chain of checksums says what a record must be, so a mended one is as certain as one that was never damaged. Only what was written in
-//! full can be mended; a write that was cut off cannot.
+//! The checksum chain verifies the result, so a corrected record is as certain as an intact one. A torn write cannot be corrected.
 
 use super::batch::{ALIGN, BATCH_HEADER, BatchHeader, MAGIC, WholeBatch, header_crc};
 use super::layout::{put, u32_at};
@@ -40,8 +39,8 @@ pub(super) fn header(bytes: &[u8], store_id: u128, offset: u32) -> Option<(Batch
     BatchHeader::decode(&mended, store_id, offset).map(|header| (header, State::Mended))
 }
 
-/// Reads the record at `start`, which follows one with the checksum `previous`, and puts it right in `batch` if it can. `None`: nobody can say
-/// where it ends.
+/// Reads the record at `start`, which follows one with the checksum `previous`, and corrects it in `batch` if it can. `None`: its end is
+/// unknown.
 pub(super) fn record(batch: &mut [u8], start: usize, previous: u32, last_crc: u32) -> Option<(Raw, State)> {
     if let Some(raw) = record::parse(batch, start, previous) {
         return Some((raw, State::Whole));
@@ -62,7 +61,7 @@ pub(super) fn record(batch: &mut [u8], start: usize, previous: u32, last_crc: u3
             return Some((raw, State::Mended));
         }
     }
-    // The bit may be one of the length, and then it was no use to look at so many bytes.
+    // The flipped bit may be in the length field.
     let length = u32_at(batch, from);
     for bit in 0..u32::BITS {
         put(batch, from, &(length ^ 1 << bit).to_le_bytes());
@@ -71,7 +70,7 @@ pub(super) fn record(batch: &mut [u8], start: usize, previous: u32, last_crc: u3
         }
     }
     put(batch, from, &length.to_le_bytes());
-    // What comes behind it shows whether it ends where it says.
+    // The next record confirms the length.
     let ends = raw.end <= batch.len() && (raw.crc == last_crc || record::parse(batch, raw.end, raw.crc).is_some());
     ends.then_some((raw, State::Damaged))
 }
@@ -111,7 +110,7 @@ pub(super) fn rest(batch: &[u8], from: usize, last_crc: u32) -> Option<Rest> {
     None
 }
 
-/// Puts one wrong bit of a batch right, whose header is known; whether it is whole then.
+/// Corrects one bit of a batch whose header is known. Returns whether the batch is intact then.
 pub(super) fn batch(bytes: &mut [u8], header: &BatchHeader, store_id: u128, offset: u32) -> bool {
     let (mut at, mut last) = (BATCH_HEADER, header.previous.crc);
     for _ in 0..header.records {

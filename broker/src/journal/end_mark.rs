@@ -1,8 +1,8 @@
-//! The end mark: how far the journal certainly reached, and whether it was closed in order. It stands in a file of its own beside the segments.
+//! The end mark: a file beside the segments that records how far the journal was synced, and whether it was closed cleanly.
 //!
-//! A segment that is gone, or whose last batch cannot be read, leaves a chain that looks whole and ends too early. The mark knows better. It
-//! names only what was synced, so an end that a power loss has torn is never taken for damage. Brokers that know no mark leave the file alone;
-//! what they write has higher numbers, and the mark then says less than it could.
+//! A missing segment or an unreadable last batch leaves a valid chain that ends too early. The mark detects that. It names only synced
+//! writes, so a torn tail is never taken for damage. Older brokers ignore the file. Their writes have higher numbers, so the mark stays a
+//! valid lower bound.
 //!
 //! The file has two places of 512 bytes that are written in turn: `magic [8] | crc u32 | closed u32 | store id u128 | turn u64 | number u64 |
 //! index u64`, little-endian.
@@ -17,14 +17,14 @@ const MAGIC: &[u8; 8] = b"QWERQEND";
 const PLACE: usize = 512;
 const USED: usize = 56;
 
-/// What the mark says.
+/// The content of the mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct End {
     /// Number of a write that was synced.
     pub(super) number: u64,
     /// Index of the last record at that write.
     pub(super) index: u64,
-    /// Nothing was to be written after it.
+    /// The journal was closed cleanly.
     pub(super) closed: bool,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct EndMark<H> {
 }
 
 impl<H: File> EndMark<H> {
-    /// Opens the file and reads the newest mark of this store; what cannot be read is none.
+    /// Opens the file, and reads the newest valid mark of this store.
     pub(super) fn open<F: Files<File = H>>(files: &F, store_id: u128) -> std::io::Result<(EndMark<H>, Option<End>)> {
         let file = match files.open(NAME) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {

@@ -14,7 +14,7 @@ const NEXT: &str = "Nothing was changed. `qwer-q doctor --data-dir DIR` says wha
 /// A journal that cannot go on, or that refuses to start.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
-    /// The system refused a file operation. After a write or sync nothing of that batch may be acknowledged.
+    /// A file operation failed. After a write or sync nothing of that batch may be acknowledged.
     #[error("{operation} {file}: {source}")]
     Io {
         /// Path of the file or directory.
@@ -73,7 +73,7 @@ pub enum JournalError {
         /// Index that was on the disk.
         reached: u64,
     },
-    /// There is no segment, and there were some.
+    /// All segments are missing.
     #[error("{directory} holds no segment that can be read, but the journal had reached record {reached}. {NEXT}")]
     Gone {
         /// Path of the journal.
@@ -81,7 +81,7 @@ pub enum JournalError {
         /// Index that was on the disk.
         reached: u64,
     },
-    /// There is nothing of a journal that there was.
+    /// The directory is empty, although the store has had a journal.
     #[error(
         "{directory} is empty, and this store has had a journal there: what was written since the last checkpoint is missing. \
          {NEXT}"
@@ -90,7 +90,7 @@ pub enum JournalError {
         /// Path of the journal.
         directory: String,
     },
-    /// A segment is gone that the store has messages in.
+    /// A pinned segment is missing.
     #[error("{directory} has no segment {segment}, and stored messages are in it. {NEXT}")]
     KeptGone {
         /// Path of the journal.
@@ -181,7 +181,7 @@ impl JournalError {
         text.strip_suffix(NEXT).map_or(text.as_str(), |defect| defect.trim_end_matches([' ', '.'])).to_owned()
     }
 
-    /// Whether what was written is damaged or lost, and not just out of reach.
+    /// Whether data is damaged or lost, and not just inaccessible.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         match self {

@@ -79,7 +79,7 @@ pub struct Journal<F: Files> {
     synced: u64,
     /// Number of the last write whose sync was deferred in the mode `fsync`.
     deferred: u64,
-    /// Numbers of the batches that were written ahead and have not arrived, in order.
+    /// Numbers of the pipelined batches whose sync is pending, in order.
     ahead: VecDeque<u64>,
     /// Former segments with writes above `synced`, each with the number of its last one.
     unsynced: Vec<(u64, Arc<Segment<F::File>>)>,
@@ -100,14 +100,14 @@ pub struct Journal<F: Files> {
     slow: SlowCommits,
 }
 
-/// How the journal ended when it was opened.
+/// How the journal's last use has ended, as recovery found it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LastShutdown {
-    /// Whether it was closed; `None`: nothing was kept about that.
+    /// Whether it was closed cleanly. `None`: there is no end mark.
     pub in_order: Option<bool>,
-    /// One bit of the last write was wrong, and was put right.
+    /// Recovery has corrected one bit of the last write.
     pub mended: bool,
-    /// What is behind its end and cannot be read. It was never acknowledged, unless the disk has damaged it.
+    /// The unreadable bytes after its end. They were never acknowledged, unless the disk has damaged them.
     pub unread: Option<TornTail>,
 }
 
@@ -132,7 +132,7 @@ pub struct Appended {
     pub base: u32,
     /// What was written, for the caller to keep as a cache.
     pub buffer: Bytes,
-    /// Whether it is on the disk, and not just with the system.
+    /// Whether it is synced, and not only in the page cache.
     pub synced: bool,
 }
 
@@ -161,7 +161,7 @@ impl<F: Files> Journal<F> {
         assert!(segment::is_valid_size(options.segment_bytes), "segments of {} bytes are not possible", options.segment_bytes);
         let recovered = recovery::recover(&files, &options, after)?;
         let newest = recovered.live.back().expect("recovery leaves a segment");
-        // A mark that cannot be written protects nothing; the journal does without.
+        // The journal works without an end mark.
         let mark = EndMark::open(&files, options.store_id).ok().map(|(mark, _)| mark);
         let spares_max = options.spares_max;
         let opener = files.clone();
@@ -239,8 +239,8 @@ impl<F: Files> Journal<F> {
         Ok(())
     }
 
-    /// Writes a batch without waiting for the disk. Its sync is handed out and may run on any thread, beside those of other batches. The
-    /// batch is durable once [`Journal::arrived`] has heard of it and of all those before it.
+    /// Writes a batch, and returns its sync for any thread to run. Several such syncs may overlap. The batch is durable once
+    /// [`Journal::arrived`] was called for it and for all earlier ones.
     ///
     /// # Panics
     /// When the batch is empty or its last record was not ended.
@@ -249,7 +249,7 @@ impl<F: Files> Journal<F> {
         let bytes = batch.len();
         let (appended, file) = self.poisoning(|journal| {
             let slot = &journal.current.slot;
-            // Before the write, so that the handle hears of it if that fails.
+            // Opened before the write, because only such a handle reports that the write failed.
             let file = journal.files.open(&slot.name).map_err(|error| io_error(&slot.path, "open", error))?;
             Ok((journal.write(batch, false, &mut took)?, file))
         })?;
@@ -258,10 +258,10 @@ impl<F: Files> Journal<F> {
         Ok((appended, PipelinedSync { shared: Arc::clone(&self.shared), segment: Arc::clone(&self.current), file, synced, took, bytes }))
     }
 
-    /// Takes note that a batch which was written ahead is on the disk.
+    /// Records that a pipelined batch is synced.
     ///
     /// # Panics
-    /// When one that was written before it has not arrived: a start would find neither.
+    /// When an earlier batch is still pending: recovery would find neither.
     pub fn arrived(&mut self, arrived: PipelinedSyncDone) {
         let PipelinedSyncDone { synced, took, bytes } = arrived;
         assert_eq!(self.ahead.pop_front(), Some(synced.number), "batches arrive in the order in which they were written");
@@ -269,7 +269,7 @@ impl<F: Files> Journal<F> {
         self.note_synced(synced);
     }
 
-    /// Sees to it that the current segment takes the batch.
+    /// Begins a new segment if the batch does not fit into the current one.
     fn make_room(&mut self, batch: &Batch) -> Result<Took, JournalError> {
         self.shared.healthy()?;
         assert!(!batch.is_empty(), "an empty batch is not appended");
@@ -317,7 +317,7 @@ impl<F: Files> Journal<F> {
         Ok(Appended { first_index, last_index: last.index, segment: self.current.number, base, buffer: Bytes::from(buffer), synced: sync })
     }
 
-    /// Syncs everything and says so for the next start: if less is there then, something was lost.
+    /// Syncs everything, and writes the end mark of a clean close.
     pub fn close(&mut self) -> Result<(), JournalError> {
         self.background.end();
         self.shared.healthy()?;
@@ -329,7 +329,7 @@ impl<F: Files> Journal<F> {
         Ok(())
     }
 
-    /// How the journal ended before it was opened.
+    /// How the journal's last use has ended.
     pub fn found(&self) -> &LastShutdown {
         &self.found
     }
@@ -368,7 +368,7 @@ impl<F: Files> Journal<F> {
         Reader::new(Arc::clone(&self.shared))
     }
 
-    /// For those who write to the same disk while nobody waits for it.
+    /// The throttle for background writes to the same disk.
     pub fn background(&self) -> Arc<Background> {
         Arc::clone(&self.background)
     }
@@ -388,7 +388,7 @@ impl<F: Files> Journal<F> {
         })
     }
 
-    /// Takes note that a [`SyncJob`] has run.
+    /// Records that a [`SyncJob`] has run.
     pub fn note_synced(&mut self, synced: Synced) {
         self.synced = self.synced.max(synced.number);
         self.unsynced.retain(|(number, _)| *number > self.synced);
@@ -419,7 +419,7 @@ impl<F: Files> Journal<F> {
                 let Some(Live { segment, .. }) = live.pop_front() else { break };
                 covered += 1;
                 match kept.contains(&segment.number) {
-                    // Whoever looks for it finds it in one of the two.
+                    // A reader always finds the segment in one of the two lists.
                     true => self.shared.kept.keep(segment.number, &segment.slot),
                     false => self.retired.push(segment),
                 }
@@ -442,7 +442,7 @@ impl<F: Files> Journal<F> {
         }
         self.spare = SpareWish::Asked;
         let segment_bytes = self.options.segment_bytes;
-        // It is there long before the segment is full, so that a burst does not overtake it.
+        // The spare is due long before the segment is full, so that it is ready for a burst.
         let due_after = (segment_bytes - self.end) / 2;
         let pace = self.background.begin(Work::Spare, segment_bytes.into(), due_after.into());
         let (batches, bytes) = self.batches;
@@ -506,7 +506,7 @@ impl<F: Files> Journal<F> {
         self.reclaim();
         let slot = match self.spares.pop() {
             Some(slot) => slot,
-            // Nothing written in advance: its blocks are found as it is filled, with slower syncs.
+            // Without a spare, blocks are allocated as the segment fills, which makes syncs slower.
             None => {
                 let id = self.take_slot_id();
                 Slot::create(&self.files, id, 0, None)?

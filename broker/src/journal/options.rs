@@ -1,4 +1,4 @@
-//! How a journal is set up: the choices of whoever opens it. What they cost is in docs/operating.md.
+//! The settings of a journal. docs/operating.md says what they cost.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,14 +8,14 @@ use crate::metrics::Counter;
 
 use super::record::Applied;
 
-/// When what was appended reaches the disk. In every mode it reaches the system before `append` returns.
+/// When appends are synced. In every mode they reach the page cache before `append` returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Durability {
     /// Before `append` returns.
     Fsync,
     /// When the caller runs a [`SyncJob`](super::SyncJob), at intervals.
     Interval,
-    /// When the system pleases, and before a checkpoint.
+    /// When the kernel writes them back, and before a checkpoint.
     None,
 }
 

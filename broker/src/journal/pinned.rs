@@ -1,6 +1,6 @@
-//! Segments that are not reused although a checkpoint covers them: stored messages are in them, and the store has only their places.
+//! Pinned segments: a checkpoint covers them, but the store refers to messages in them. So they are not reused.
 //!
-//! There may be thousands, so a file is open only while it is read. Which segments these are is the store's to say.
+//! There may be thousands, so a file is open only while it is read. The store decides which segments are pinned, and calls them `kept`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -72,7 +72,7 @@ impl<H: File> KeptSegments<H> {
         Some(file.open(&self.open).and_then(|slot| slot.read_into(offset, buffer)))
     }
 
-    /// Lets go of the segments that are not in `wanted`, unless they are being read.
+    /// Unpins the segments that are not in `wanted`, unless they are being read.
     pub(super) fn release(&self, wanted: &BTreeSet<u32>) -> Vec<Slot<H>> {
         let mut files = self.files_mut();
         let unread = |(number, file): (&u32, &Arc<KeptFile>)| (!wanted.contains(number) && Arc::strong_count(file) == 1).then_some(*number);

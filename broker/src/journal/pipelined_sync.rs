@@ -1,7 +1,7 @@
-//! [`PipelinedSync`]: the sync of a batch that was written while those before it were still on their way to the disk.
+//! [`PipelinedSync`]: the sync of a batch that was written while earlier batches were still being synced.
 //!
-//! Several run at once, each over a handle of its own. A system tells of a write that failed once for each handle: of two syncs that share
-//! one, only the first to ask would hear of it, and the other would take lost bytes for durable.
+//! Several run at once, each with its own file handle. The kernel reports a failed write once for each handle. Of two syncs that shared
+//! one, only the first would fail, and the other would take lost bytes for durable.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -25,7 +25,7 @@ pub struct PipelinedSync<H> {
     pub(super) bytes: usize,
 }
 
-/// Proof that an [`PipelinedSync`] has run.
+/// Proof that a [`PipelinedSync`] has run.
 #[derive(Debug)]
 pub struct PipelinedSyncDone {
     pub(super) synced: Synced,

@@ -120,12 +120,12 @@ impl<H: File> Reader<H> {
     pub fn bounds(&self) -> (u64, u64) {
         let live = self.shared.live();
         let first = live.front().map_or(0, |front| front.previous.index) + 1;
-        // Segments that were cut empty have no say: what follows them starts lower.
+        // A truncation may have emptied earlier segments, so only the last one counts.
         let last = live.back().map_or(0, |back| back.last_index);
         (first.min(last + 1), last)
     }
 
-    /// The last index that is not in the last `segments` segments: a log that may only grow so long may forget it, and what is before.
+    /// The last index before the last `segments` segments. A log that keeps that many may be purged up to it.
     pub fn last_before(&self, segments: usize) -> u64 {
         let live = self.shared.live();
         let first_kept = live.len().saturating_sub(segments);

@@ -160,7 +160,7 @@ fn twins(file: &str, twin: &str, segment: u32) -> JournalError {
     JournalError::Misplaced { file: file.to_owned(), defect: format!("{twin} claims segment {segment} as well") }
 }
 
-/// Refuses the start when stored messages are in a segment that is not there.
+/// Refuses the start when a pinned segment is missing.
 fn refuse_gone<F: Files>(files: &F, options: &Options, found: &Found<F::File>) -> Result<(), JournalError> {
     let is_there = |number: &u32| found.kept.contains_key(number) || found.headed.iter().any(|(header, _)| header.segment == *number);
     match options.kept.iter().find(|number| !is_there(number)) {
@@ -247,7 +247,7 @@ struct Walk<H> {
     defect: Defect,
 }
 
-/// Follows the chain through `segments`, whose first is taken to be right about what came before it.
+/// Follows the checksum chain through `segments`. It trusts the first one's header.
 fn walk<F: Files>(
     files: &F,
     options: &Options,
@@ -312,7 +312,7 @@ impl<H> Walk<H> {
     }
 }
 
-/// Refuses the start when a file that is needed is shorter than it was.
+/// Refuses the start when a needed file was truncated.
 fn refuse_cut<H: File>(header: &SegmentHeader, slot: &Slot<H>) -> Result<(), JournalError> {
     let length = slot.file.len().map_err(|error| slot.read_failed(error))?;
     if length < u64::from(header.file_bytes) {
@@ -333,7 +333,7 @@ fn refuse_early_end<H>(walk: &Walk<H>, mark: &End) -> Result<(), JournalError> {
     })
 }
 
-/// Puts the write behind the end right when one bit of it is wrong and nothing else: it was written in full, and may have been acknowledged.
+/// Corrects the write after the end, if exactly one bit of it is wrong. It was written in full, and may have been acknowledged.
 fn mend_last_write<H: File>(options: &Options, walk: &Walk<H>) -> Result<bool, JournalError> {
     let Some(tail) = walk.live.back() else { return Ok(false) };
     let slot = &tail.segment.slot;
@@ -351,15 +351,14 @@ fn mend_last_write<H: File>(options: &Options, walk: &Walk<H>) -> Result<bool, J
     Ok(true)
 }
 
-/// What is left of the write that was to come next.
+/// Reads the torn tail, if there is one.
 fn behind_the_end<H: File>(options: &Options, walk: &Walk<H>) -> Result<Option<TornTail>, JournalError> {
     let Some(tail) = walk.live.back() else { return Ok(None) };
     let expected = Expected { segment: tail.segment.number, number: walk.number + 1, previous: walk.last };
     torn_tail::at_end(&tail.segment.slot, options.store_id, walk.end, &expected)
 }
 
-/// Refuses the start when something was written in the knowledge that the place where the walk ended had been
-/// synced with more in it.
+/// Refuses the start when a later write proves that the journal was synced beyond the end of the walk.
 fn refuse_corruption<H: File>(options: &Options, found: &Found<H>, start: usize, walk: &Walk<H>) -> Result<(), JournalError> {
     let corrupt = |slot: &Slot<H>, offset, defect, proof: &Slot<H>, proof_offset| {
         Err(JournalError::Corrupt {
@@ -434,7 +433,7 @@ fn wipe_batches<H: File>(slot: &Slot<H>, options: &Options, offset: u32, number:
     }
 }
 
-/// Sorts the files: what the walk saw is the journal, some have messages of the store, all else is spare.
+/// Sorts the files into live segments, pinned segments and spares.
 fn keep<H>(options: &Options, found: Found<H>, walk: Walk<H>, ending: LastShutdown) -> Recovered<H> {
     let Found { headed, mut kept, damaged: mut spares, next_slot } = found;
     for (_, segment) in headed {

@@ -1,8 +1,6 @@
-//! Reads a journal that does not hold together, as far as it can be read, and changes nothing. It is for `qwer-q doctor`; a start refuses such a
-//! journal (`recovery.rs`).
+//! Reads as much as possible of a corrupt journal for `qwer-q doctor`, and changes nothing. A start refuses such a journal (`recovery.rs`).
 //!
-//! It goes on behind a hole where the next whole header stands, and says how many records are missing. What a missing record means for those
-//! behind it is the caller's to say.
+//! After a gap it continues at the next valid header, and reports how many records are missing. The caller decides what that means.
 
 use std::io;
 
@@ -19,7 +17,7 @@ use super::scan::Scan;
 use super::segment::{HEADER_END, Headed, SEGMENT_HEADER, SegmentHeader, Slot, header_crc, io_error};
 use super::torn_tail::{self, Expected};
 
-/// Something that is not as it was written.
+/// A damage in the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flaw {
     /// Path of the file.
@@ -28,9 +26,9 @@ pub struct Flaw {
     pub offset: u64,
     /// What is wrong.
     pub what: String,
-    /// Records that are gone by it.
+    /// The number of lost records.
     pub lost: u64,
-    /// Nobody can say how many more.
+    /// An unknown number of further records may be lost.
     pub may_be_more: bool,
 }
 
@@ -52,7 +50,7 @@ pub struct Salvage<F: Files> {
     files: F,
     store_id: u128,
     segments: Vec<(SegmentHeader, Slot<F::File>)>,
-    /// Records that are not what the files show.
+    /// Records in which a bit was corrected.
     mended: Vec<(Position, Vec<u8>)>,
     flaws: Vec<Flaw>,
     last: Applied,
@@ -118,7 +116,7 @@ impl<F: Files> Salvage<F> {
         Ok(Some(SegmentHeader { segment: first.segment, cut: false, number, synced: 0, previous, file_bytes: 0 }))
     }
 
-    /// Gives `each` the records above `after` in order, as far as they can be read. Somebody has seen record `known` in the journal.
+    /// Passes the readable records above `after` to `each`, in order. Record `known` is known to have existed.
     ///
     /// # Errors
     /// When the system refuses to read them.
@@ -166,7 +164,7 @@ impl<F: Files> Salvage<F> {
                 None => (self.files.display(""), 0),
             };
             let lost = reached.saturating_sub(last.index);
-            // What was written after the last mark is nowhere.
+            // Records after the last end mark leave no trace.
             self.flaws.push(Flaw { file, offset, what, lost, may_be_more: lost == 0 });
         }
         self.last = last;
@@ -297,7 +295,7 @@ impl<F: Files> Salvage<F> {
         self.flaws.push(Flaw { file: slot.path.clone(), offset, what, lost, may_be_more: false });
     }
 
-    /// Says so of the last flaw.
+    /// Notes that the last flaw may have lost further records.
     fn may_be_more(&mut self) {
         if let Some(flaw) = self.flaws.last_mut() {
             flaw.may_be_more = true;

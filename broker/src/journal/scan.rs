@@ -1,6 +1,6 @@
 //! Reads batches out of a segment's file through a window, one after the other or wherever they are.
 //!
-//! It says what is there and what is wrong with it; what that means for the journal is recovery's to say.
+//! It reports what it finds. Recovery decides what that means for the journal.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -10,7 +10,7 @@ use crate::files::File;
 use super::batch::{ALIGN, BATCH_HEADER, BatchHeader, MAGIC, WholeBatch};
 use super::layout::u32_at;
 
-/// Bytes read ahead at first, and at most: who reads on gets more.
+/// The first and the largest size of the read-ahead, which grows with sequential reads.
 const WINDOW_BYTES: RangeInclusive<usize> = 8 * 1024..=256 * 1024;
 
 /// Why there is no batch at an offset.

@@ -31,7 +31,7 @@ const VERSION: u32 = 1;
 /// Bytes of the header that carry meaning.
 const USED: usize = 80;
 
-/// What stands in front of a segment.
+/// The header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SegmentHeader {
     pub(super) segment: u32,
@@ -190,7 +190,7 @@ impl<H: File> Slot<H> {
 }
 
 impl<H: File> Slot<H> {
-    /// Makes the file at least so long, durably: then one that is shorter was cut. The bytes in between take no space until they are written.
+    /// Extends the file durably, and sparsely, to at least this length. So recovery can detect a truncated file.
     pub(super) fn lengthen(&self, bytes: u32) -> Result<(), JournalError> {
         let length = self.file.len().map_err(|error| self.read_failed(error))?;
         if length >= u64::from(bytes) {
@@ -243,7 +243,7 @@ pub(super) struct Segment<H> {
     pub(super) slot: Slot<H>,
 }
 
-/// How far apart the remembered offsets of a segment are, in bytes.
+/// Bytes between two entries of a segment's sparse index.
 const POINT_BYTES: u32 = 64 * 1024;
 
 /// A segment with what it holds.
@@ -253,7 +253,7 @@ pub(super) struct Live<H> {
     pub(super) previous: Applied,
     /// Last record of this segment that was not cut off; at most `previous.index` when there is none.
     pub(super) last_index: u64,
-    /// Some of the batches, in order: index of the first record, offset of the batch.
+    /// The index of the first record and the offset of some batches, in order.
     points: Vec<(u64, u32)>,
 }
 
@@ -262,7 +262,7 @@ impl<H> Live<H> {
         Live { segment, previous, last_index: previous.index, points: Vec::new() }
     }
 
-    /// Takes note of a batch at `offset`.
+    /// Records a batch at `offset`.
     pub(super) fn grew(&mut self, first_index: u64, last_index: u64, offset: u32) {
         let far = |(_, last): &(u64, u32)| offset - last >= POINT_BYTES;
         if self.points.last().is_none_or(far) {

@@ -10,10 +10,10 @@ use super::background::{Background, Work};
 /// A commit that takes so long is slow.
 const SLOW: Duration = Duration::from_millis(10);
 
-/// There is one line in that time at most.
+/// The shortest time between two log lines.
 const BETWEEN_LINES: Duration = Duration::from_secs(60);
 
-/// What the parts of a commit took.
+/// The durations of the parts of a commit.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Took {
     /// To begin a segment, if the batch was the first of one.
@@ -37,7 +37,7 @@ impl SlowCommits {
         SlowCommits { counter, logged: None, unlogged: 0 }
     }
 
-    /// Takes note of a commit of so many bytes.
+    /// Records a commit of this size.
     pub(super) fn note(&mut self, took: Took, bytes: usize, background: &Background) {
         if took.segment + took.write + took.sync < SLOW {
             return;

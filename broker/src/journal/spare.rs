@@ -1,7 +1,6 @@
 //! Spares: files for the next segments. Most are written in full, so that the syncs of small batches are cheap.
 //!
-//! Writing one takes a while, so the journal hands the work out as a job for another thread. A spare holds nothing
-//! anyone relies on; whether one is wanted is the journal's to say.
+//! Writing one takes a while, so the journal returns the work as a job for another thread. A spare holds no data.
 
 use crate::files::Files;
 

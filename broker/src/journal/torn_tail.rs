@@ -1,5 +1,5 @@
-//! What stands behind the end of a journal that did not end in order, and cannot be read: a write that a power loss has torn, or a damaged one.
-//! The two cannot be told apart, so whoever opens the journal says what it may have been.
+//! The unreadable bytes after the end of a journal that was not closed cleanly. A torn write and a damaged one look alike, so the caller
+//! logs what they may have been.
 
 use crate::files::File;
 
@@ -12,7 +12,7 @@ use super::segment::Slot;
 /// Bytes of records that are handed out at most; what is beyond is counted.
 const BYTES_MAX: usize = 32 << 20;
 
-/// Fields that the header of the next batch must have, and how many of them make it one that was damaged.
+/// Fields of a header that must have the expected value for it to count as a damaged header.
 const FIELDS_ALIKE: usize = 4;
 
 /// A stretch of the journal that cannot be read.
@@ -26,7 +26,7 @@ pub struct TornTail {
     pub records: Vec<(u8, Vec<u8>)>,
 }
 
-/// What was to come next.
+/// The expected fields of the next batch's header.
 pub(super) struct Expected {
     pub(super) segment: u32,
     pub(super) number: u64,
@@ -51,7 +51,7 @@ pub(super) fn at_end<H: File>(slot: &Slot<H>, store_id: u128, offset: u32, expec
     Ok(Some(TornTail { file: slot.path.clone(), offset, records: records(&bytes) }))
 }
 
-/// How much of a header with a wrong checksum is what the next one would have said.
+/// How many fields of a header with a wrong checksum have the expected value.
 fn fields_alike(head: &[u8], expected: &Expected) -> usize {
     let fields = [
         u32_at(head, 0) == MAGIC,

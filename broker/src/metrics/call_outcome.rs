@@ -19,7 +19,7 @@ pub enum CallOutcome {
     ResponderLost,
     /// Nobody served the queue.
     NoResponders,
-    /// The line was full.
+    /// Too many calls were waiting.
     Overloaded,
     /// The request broke the contract, a limit or a rule.
     Refused,

@@ -1,7 +1,7 @@
 //! What was refused, summed up by minute, caller, action and reason, until the shard writes the sums into the audit trail. A node that does
 //! not lead passes its sums to the leader (`cluster/network/refusals.rs`).
 //!
-//! Whoever asks for what is refused may do so as fast as the network allows: the memory for sums is bounded, and so is what is written.
+//! A client can cause refusals as fast as the network allows. So the memory for the sums is bounded, and so is what is written.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ pub struct Denied {
     pub who: Excerpt,
     /// Address of the other side, without its port.
     pub from: Excerpt,
-    /// The way in.
+    /// The protocol that it used.
     pub by: Excerpt,
     /// What was asked for, such as `queue.delete`.
     pub action: Excerpt,
@@ -46,7 +46,7 @@ type Kind = (Denied, Excerpt);
 pub struct Denials {
     sums: Mutex<BTreeMap<Kind, Sum>>,
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
-    /// The admin's token, which has no form that gives it away.
+    /// The admin's token, which no pattern recognises as a secret.
     auth_token: OnceLock<Secret>,
 }
 
@@ -133,7 +133,7 @@ impl Denials {
     #[must_use]
     pub fn until_due(&self, now: u64) -> Option<u64> {
         let first = self.lock().values().map(|sum| sum.first).min()?;
-        // Whoever notes one may read the clock a little later than whoever asks. One that was set back is no reason to wait.
+        // The clock of a refusal may be slightly ahead of `now`. A clock that was set back is no reason to wait.
         let is_set_back = first > now + SUMMED_MS;
         Some(if is_set_back { 0 } else { (first + SUMMED_MS).saturating_sub(now) })
     }

@@ -1,5 +1,5 @@
-//! A data directory that whoever runs the broker may not use: why not, and what changes that. The error that it is made of names one file; the
-//! cause is most often the owner of all of them, as after a change of a container's user.
+//! Explains a permission error in the data directory. The error names one file, but the usual cause is the owner of all of them, for
+//! example after a change of a container's user.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -9,7 +9,7 @@ use crate::journal::JournalError;
 use crate::shard::StartError;
 use crate::store::StoreError;
 
-/// What the system refuses.
+/// A permission error, and its remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("uid {uid} cannot use {path} ({why}); {remedy}, or choose another --data-dir", path = path.display())]
 pub struct NoAccess {

@@ -6,7 +6,7 @@
 //! little-endian; `end` counts from the start of the payloads, and a number without a message is
 //! a gap of no bytes. Each checksum covers the key too, so that a misplaced value is caught.
 //!
-//! Large messages may stay in the journal (`kept.rs`). A block of such ones has their places in it instead, and says so in `count`.
+//! Large messages may stay in the journal (`pinned.rs`). A block of these has their locations instead, and a flag in `count`.
 
 use std::borrow::Cow;
 
@@ -30,7 +30,7 @@ pub(super) const fn is_wasteful(value_bytes: usize) -> bool {
 /// Numbers without a message that a block spans before a new one is cheaper.
 pub(super) const GAP_MAX: u64 = 64;
 
-/// Set in `count`: the block has places in the journal, and not messages.
+/// Set in `count`: the block has locations in the journal, and not payloads.
 const PLACES: u32 = 1 << 31;
 
 pub(super) const HEAD: usize = 8;
@@ -42,7 +42,7 @@ pub(super) struct BlockBuilder {
     first: MessageKey,
     /// Numbers covered so far, the trailing gap not included.
     count: u32,
-    /// Of messages in the journal.
+    /// Its entries are locations in the journal.
     has_places: bool,
     table: Vec<u8>,
     payloads: Vec<u8>,
@@ -70,7 +70,7 @@ impl BlockBuilder {
         self.fits_as(true, key, Location::BYTES)
     }
 
-    /// The same for an entry of a block with places, or of one with messages.
+    /// The same for either kind of block.
     pub(super) fn fits_as(&self, places: bool, key: MessageKey, payload_bytes: usize) -> bool {
         let Some(gap) = self.gap_before(key) else {
             return self.count == 0;
@@ -96,7 +96,7 @@ impl BlockBuilder {
         self.push(key, entry);
     }
 
-    /// Adds what is left of a message that was damaged before it came here. It never gets a checksum that matches.
+    /// Adds the bytes of a message that is already damaged. Its checksum never matches.
     pub(super) fn push_damaged(&mut self, key: MessageKey, payload: &[u8]) {
         self.push_with(key, payload, !checksum(key, payload));
     }
@@ -207,13 +207,12 @@ impl<'a> Block<'a> {
         self.first
     }
 
-    /// Whether its entries are places in the journal.
+    /// Whether its entries are locations in the journal.
     pub(super) fn has_places(&self) -> bool {
         self.has_places
     }
 
-    /// Where its messages are in the journal, one for each number that it covers. A gap is also what cannot be read. Nothing: they are in the
-    /// block.
+    /// The location of each number that it covers. An unreadable entry counts as a gap. Empty if the block has the payloads itself.
     pub(super) fn places(&self) -> Vec<Location> {
         self.places_from(self.first.number).collect()
     }
@@ -293,7 +292,7 @@ impl<'a> Block<'a> {
         HEAD + self.table.len() + self.payloads.len().min(self.entry(index).0 as usize)
     }
 
-    /// What lies where the message should be, its checksum not looked at.
+    /// The raw bytes of a message, without a check of its checksum.
     pub(super) fn remains(&self, number: u64) -> Option<&'a [u8]> {
         let (start, end, _) = self.entry(self.index(number)?);
         let range = usize::try_from(start).ok().zip(usize::try_from(end).ok());

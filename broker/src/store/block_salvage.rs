@@ -1,4 +1,4 @@
-//! Reads a block whose checksums do not all match: each message by itself, with one flipped bit put right.
+//! Reads a damaged block message by message, and corrects single flipped bits.
 
 use std::borrow::Cow;
 
@@ -8,7 +8,7 @@ use super::block::Block;
 /// What is wrong with a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Damaged {
-    /// One bit was; what is given is right.
+    /// One bit was flipped, and is corrected.
     OneBit,
     /// More than that.
     More,
@@ -19,14 +19,14 @@ pub(super) enum Damaged {
 pub(super) struct BlockEntry<'a> {
     pub(super) key: MessageKey,
     pub(super) payload: &'a [u8],
-    /// `payload` is its place in the journal.
+    /// `payload` is its location in the journal.
     pub(super) is_place: bool,
     /// Where it is in the block, in bytes.
     pub(super) at: usize,
     pub(super) damaged: Option<Damaged>,
 }
 
-/// Gives `each` the messages of a block; `false`: nobody can say where they are.
+/// Passes the messages of a block to `each`. `false`: the block's head is unreadable.
 pub(super) fn read_block(first: MessageKey, value: &[u8], each: &mut dyn FnMut(BlockEntry<'_>)) -> bool {
     let Some(block) = parse(first, value) else { return false };
     for index in 0..block.count() {

@@ -11,10 +11,10 @@ use crate::limits::GENERATION_BYTES;
 use super::StoreError;
 use super::environment::{Environment, Table};
 
-/// What may be on its way when publishes are first refused.
+/// Bytes that may still be in the journal when publishes are first refused.
 const TWO_GENERATIONS: u64 = 2 * GENERATION_BYTES as u64;
 
-/// More than acks, dead letters and deletes need on any disk: on a large one 5% would keep publishes from room that they can have.
+/// Enough for acks, dead letters and deletes on any disk. On a large disk 5% would waste space.
 const LARGEST_RESERVE: u64 = 1024 * 1024 * 1024;
 
 /// A kind of write that has payloads. When room gets short, they stop in this order.
@@ -33,7 +33,7 @@ pub enum Write {
 pub struct Shortage(pub u8);
 
 impl Shortage {
-    /// The least one that stops this kind.
+    /// The smallest shortage that stops this kind.
     #[must_use]
     pub fn of(write: Write) -> Shortage {
         Shortage(write as u8)

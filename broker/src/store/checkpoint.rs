@@ -283,7 +283,7 @@ fn delete_prefix(table: Table, txn: &mut RwTxn<'_>, prefix: &[u8]) -> heed::Resu
         return table.clear(txn);
     }
     let mut end = prefix.to_vec();
-    // The first key behind the prefix: drop what cannot be raised, raise the byte before it.
+    // The first key after the prefix: drop trailing 0xff bytes, and increment the last byte.
     while end.pop_if(|byte| *byte == u8::MAX).is_some() {}
     let end = match end.last_mut() {
         Some(byte) => {

@@ -1,6 +1,6 @@
 //! [`Checkpointer`]: the thread that writes checkpoints, so that the shard never waits for LMDB. Between them it gives free pages back.
 //!
-//! It decides nothing: when to checkpoint, and what a failure means, is the shard's.
+//! The shard decides when to checkpoint, and what a failure means.
 
 use std::cell::RefCell;
 use std::io;
@@ -51,7 +51,7 @@ pub struct Checkpointer {
     at_once: AtOnce,
 }
 
-/// What writes checkpoints in a simulation, which has no threads that run by themselves.
+/// Writes checkpoints synchronously in a simulation.
 #[cfg(test)]
 #[derive(Default)]
 struct AtOnce(Option<Box<Write>>);
@@ -66,8 +66,7 @@ impl std::fmt::Debug for AtOnce {
     }
 }
 
-/// Payloads for as long as somebody wants the checkpoint, and no faster than the disk has to take them. A large checkpoint reads
-/// again and again.
+/// A reader of payloads that throttles a checkpoint, and fails once the checkpoint is abandoned.
 struct Paced<'a, P> {
     payloads: &'a P,
     abandoned: &'a AtomicBool,
@@ -93,7 +92,7 @@ impl Checkpointer {
     /// Starts the thread. `background` is of the journal that shares the disk.
     ///
     /// # Errors
-    /// When the system has no thread to give.
+    /// When the thread cannot be started.
     pub fn start(store: Arc<Store>, payloads: impl Payloads + Send + 'static, background: Arc<Background>) -> Result<Self, StoreError> {
         let path = store.dir().to_owned();
         let (jobs, inbox) = mpsc::sync_channel::<Job>(1);
@@ -125,7 +124,7 @@ impl Checkpointer {
         })
     }
 
-    /// One that writes a checkpoint while it is handed over.
+    /// A checkpointer that writes synchronously in `submit`.
     #[cfg(test)]
     pub(crate) fn at_once(write: impl Fn(Checkpoint) -> Result<Checkpointed, StoreError> + Send + Sync + 'static) -> Self {
         let at_once = AtOnce(Some(Box::new(write)));
@@ -143,7 +142,7 @@ impl Checkpointer {
         self.waits_for_room.load(Ordering::Relaxed)
     }
 
-    /// Ends what runs and what waits with an error, as soon as it reads the next payloads.
+    /// Cancels the running and the waiting checkpoint. They fail at their next read of payloads.
     pub fn abandon(&self) {
         self.abandoned.store(true, Ordering::Relaxed);
         if let Some(thread) = &self.thread {
@@ -195,7 +194,7 @@ fn next_job(inbox: &Receiver<Job>, store: &Store, free_pages: &mut FreePages) ->
 /// A checkpoint has to be done before the next generation is full, since publishes wait then.
 fn begin(background: &Arc<Background>, checkpoint: &Checkpoint) -> Pace {
     let locations = checkpoint.messages.iter().flat_map(|run| &run.locations);
-    // What is large may stay where it is.
+    // Large messages may stay in the journal.
     let copied = locations.filter(|location| location.len < LARGE_BYTES || checkpoint.open_segment.is_none());
     let bytes = copied.map(|location| u64::from(location.len)).sum();
     background.begin(Work::Checkpoint, bytes, GENERATION_BYTES as u64 / 2)
@@ -237,7 +236,7 @@ impl Drop for Checkpointer {
     fn drop(&mut self) {
         self.abandon();
         drop(self.jobs.take());
-        // A thread that panicked has said so; there is nobody to pass the panic on to.
+        // A panic of the thread has been logged.
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }

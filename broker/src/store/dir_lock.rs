@@ -1,7 +1,6 @@
 //! [`DirLock`]: one process per data directory.
 //!
-//! The lock is the kernel's (`flock`), so it ends with its process however that dies. The
-//! file's text only serves to name the holder to whoever is refused.
+//! The lock is an `flock`, so it ends with its process. The file's text only names the holder in the error of a second process.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
@@ -39,7 +38,7 @@ impl DirLock {
     }
 }
 
-/// Says who may not write where, when that is what went wrong.
+/// Turns a permission error into one that names the user and the directory.
 pub(super) fn denied(path: &Path, action: &'static str, source: io::Error) -> StoreError {
     let path = path.to_owned();
     match source.kind() {

@@ -197,8 +197,8 @@ impl Environment {
         Ok(!self.kept.is_empty(txn).map_err(fail)? && self.rows.get(txn, NODE_ROW).map_err(fail)?.is_some())
     }
 
-    /// Writes down the oldest format that holds what there is, so that older programs read the store while they can. From format 4 on the
-    /// number stays, because it also speaks for the journal.
+    /// Stores the oldest format that holds the data, so that older versions can read it. From format 4 on the number never falls, because
+    /// it also covers the journal.
     pub(super) fn put_oldest_format(&self, txn: &mut RwTxn<'_>) -> Result<(), StoreError> {
         let fail = |error| self.fail(error);
         let of_tables = if self.kept.is_empty(txn).map_err(fail)? { Format::FIRST } else { Format::KEPT_MESSAGES };
@@ -213,7 +213,7 @@ impl Environment {
         Ok(())
     }
 
-    /// Writes down a format. While a node leaves messages in the journal, older programs find [`Format::KEPT_BY_NODE`] instead.
+    /// Stores a format. While a node leaves messages in the journal, older programs find [`Format::KEPT_BY_NODE`] instead.
     pub(super) fn put_format(&self, txn: &mut RwTxn<'_>, mut format: u32) -> Result<(), StoreError> {
         let fail = |error| self.fail(error);
         if self.is_kept_by_node(txn)? {
@@ -279,7 +279,7 @@ fn sync_dirs(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Refuses a file that LMDB would stumble over.
+/// Refuses a file that could crash LMDB.
 fn refuse_damaged(dir: &Path) -> Result<(), StoreError> {
     let path = dir.join(FILE);
     match pages::check(&path) {

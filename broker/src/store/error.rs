@@ -40,7 +40,7 @@ pub enum StoreError {
         /// The newest format that this program reads.
         supported: u32,
     },
-    /// The pages of LMDB's file do not hold together.
+    /// The page structure of LMDB's file is corrupt.
     #[error("{path} is damaged at byte {offset}: {what}. Nothing was changed. {next}", path = path.display(), offset = defect.offset, what = defect.what, next = next_step(path))]
     Damaged {
         /// LMDB's file.
@@ -69,7 +69,7 @@ pub enum StoreError {
     /// A stored message fails its checksum.
     #[error("{0} is corrupt in the store; `qwer-q doctor --data-dir DIR` says what else is")]
     CorruptMessage(MessageKey),
-    /// The head of a block of messages fails its checksum: nobody can say where they are in it.
+    /// The head of a block fails its checksum, so the offsets of its messages are unknown.
     #[error("{0} is corrupt in the store, with the messages around it; `qwer-q doctor --data-dir DIR` says what else is")]
     CorruptBlock(MessageKey),
     /// A stored row fails its checksum.
@@ -128,7 +128,7 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Whether what is stored is damaged, and not just out of reach.
+    /// Whether data is damaged, and not just inaccessible.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         match self {
@@ -138,7 +138,7 @@ impl StoreError {
             | StoreError::CorruptBlock(_)
             | StoreError::CorruptRow { .. }
             | StoreError::UnreadableRow { .. } => true,
-            // LMDB's own words for a file that does not hold together.
+            // LMDB's error messages for a corrupt file.
             StoreError::Lmdb { message, .. } => {
                 ["MDB_CORRUPTED", "MDB_INVALID", "MDB_PAGE_NOTFOUND", "MDB_VERSION_MISMATCH"].iter().any(|word| message.contains(word))
             }

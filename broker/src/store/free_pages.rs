@@ -60,14 +60,14 @@ pub(super) fn allocated(environment: &Environment) -> u64 {
     fs::metadata(environment.dir().join(FILE)).map_or(0, |file| file.blocks() * 512)
 }
 
-/// `false`: a reader or a checkpoint came between, and it is to be tried again.
+/// Punches the holes. `false`: a reader or a checkpoint has interrupted it, and it must be tried again.
 fn punch(environment: &Environment, is_idle_for: &mut dyn FnMut(Duration) -> bool) -> Result<bool, StoreError> {
     let mut has_no_readers =
         || (0..LOOKS.0).take_while(|_| is_idle_for(LOOKS.1)).any(|_| environment.view.close(|| environment.readers.are_none()));
     if !has_no_readers() {
         return Ok(false);
     }
-    // The older head still uses what the last checkpoint has freed. Another commit replaces that head.
+    // The older meta page still uses what the last checkpoint has freed. Another commit replaces that page.
     let mut txn = environment.write()?;
     let applied = environment.applied(&txn)?;
     environment.put_applied(&mut txn, applied)?;

@@ -1,7 +1,7 @@
 //! [`MessageKey`]: the name of one stored message, and its order on disk.
 //!
 //! Keys sort by queue, then space, then number, so that a queue's messages lie together and in
-//! order. What a number means is the core's affair.
+//! order. The core decides what a number means.
 
 use std::fmt;
 

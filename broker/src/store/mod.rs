@@ -93,7 +93,7 @@ impl Default for StoreOptions {
     }
 }
 
-/// Keeps other processes away from a store without opening it, until it is dropped.
+/// Locks a store without opening it, until the result is dropped.
 ///
 /// # Errors
 /// When another process has the directory, or it cannot be written.
@@ -186,7 +186,7 @@ impl Store {
         self.environment.has_journal(&txn)
     }
 
-    /// Takes down that there is a journal now.
+    /// Records that the store has a journal now.
     ///
     /// # Errors
     /// When LMDB fails.
@@ -310,7 +310,7 @@ impl Store {
         checkpoint::write_unfinished(&self.environment, &checkpoint.messages, payloads)
     }
 
-    /// Has the disk have this room, whatever it has.
+    /// Overrides the measured capacity.
     #[cfg(test)]
     pub(crate) fn simulate_room(&self, room: Capacity) {
         *self.simulated_room.lock().unwrap() = Some(room);

@@ -54,7 +54,7 @@ impl Location {
         Self { segment: start.segment, offset: start.offset + part.start, len: part.end - part.start, crc: crc32c::crc32c(bytes) }
     }
 
-    /// Whether these bytes, read from here, are what was written.
+    /// Whether these bytes match the checksum.
     #[must_use]
     pub fn is_of(self, payload: &[u8]) -> bool {
         crc32c::crc32c(payload) == self.crc
@@ -99,7 +99,7 @@ pub trait Payloads {
 /// Bytes read at once.
 const SPAN_BYTES: u64 = 256 * 1024;
 
-/// Foreign bytes between two payloads that are cheaper to read than a second call.
+/// The largest gap between two payloads that is cheaper to read than a second call.
 const HOLE_BYTES: u64 = 4096;
 
 /// Reads the payloads of a run of locations with few calls.
@@ -161,7 +161,7 @@ impl<'a> SpanReader<'a> {
         if wanted.is_of(self.read(upcoming)?) {
             return self.read(upcoming).map(Cow::Borrowed);
         }
-        // What is read wrong once may only have been damaged on its way here.
+        // The error may be transient, so it reads once more.
         self.span.location = Location::GAP;
         wanted.sound(self.read(upcoming)?).ok_or(StoreError::CorruptMessage(key))
     }

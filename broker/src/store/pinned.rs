@@ -1,8 +1,8 @@
-//! Large messages that stay in the journal: the store has where they are, and the journal keeps their segments.
+//! Large messages that stay in the journal: the store has their locations, and the journal pins their segments.
 //!
-//! They stay when most of a segment is such messages, so each of them is written once. When little of a segment is left, that is copied into the
-//! store after all, and the journal may reuse it. The table `kept` says what was left in which segment. It tells when to look; what is there is
-//! read from the blocks.
+//! They stay when they fill most of a segment, so each is written only once. When a segment becomes sparse, its remaining messages are
+//! copied into the store, and the journal may reuse it. The table `kept` counts the live bytes of each segment. The blocks have the
+//! locations.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,13 +17,13 @@ use super::payloads::SpanReader;
 use super::removal::is_removed;
 use super::{Checkpoint, Location, MessageKey, Payloads, StoreError};
 
-/// Bytes of a message from which on it may stay. The place of one takes 24.
+/// The smallest message that may stay, in bytes. A location takes 24.
 pub(super) const LARGE_BYTES: u32 = 1 << 10;
 
 /// A segment is given back when fewer than one in this many of its bytes are left.
 const SPARSE: u64 = 4;
 
-/// A numbering of a queue in a segment.
+/// The key of the table `kept`: a segment, a queue and its numbering.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Part {
     pub(super) segment: u32,
@@ -31,7 +31,7 @@ pub(super) struct Part {
     space: u8,
 }
 
-/// What stays of it.
+/// The messages that stay under such a key.
 #[derive(Debug, Clone, Copy)]
 struct Share {
     /// Number of the first message, and of the last one.
@@ -83,7 +83,7 @@ impl Share {
     }
 }
 
-/// Which messages of a checkpoint stay, and what that comes to.
+/// Which messages of a checkpoint stay in the journal, and their sums.
 #[derive(Default)]
 pub(super) struct Staying {
     segments: BTreeSet<u32>,
@@ -178,7 +178,7 @@ impl Environment {
         self.kept.delete(txn, &part.to_bytes()).map(drop).map_err(|error| self.fail(error))
     }
 
-    /// Writes down what a checkpoint has left in the journal.
+    /// Records what a checkpoint has left in the journal.
     pub(super) fn keep(&self, txn: &mut RwTxn<'_>, staying: Staying) -> Result<(), StoreError> {
         for (part, added) in staying.shares {
             let share = match self.share(txn, part)? {
@@ -192,7 +192,7 @@ impl Environment {
         Ok(())
     }
 
-    /// Takes off what was removed.
+    /// Subtracts the bytes of removed messages.
     pub(super) fn take_off(&self, txn: &mut RwTxn<'_>, removed: BTreeMap<Part, u64>) -> Result<(), StoreError> {
         for (part, bytes) in removed {
             if let Some(share) = self.share(txn, part)? {
@@ -246,7 +246,7 @@ impl Environment {
         let mut key = part.key(share.first);
         while key.number <= share.last {
             let block = match self.block_from(txn, key) {
-                // Nobody can say what it has.
+                // The block's head is unreadable.
                 Err(StoreError::CorruptBlock(_)) => match self.block_behind(txn, key)? {
                     Some(next) if next.is_beside(key) => {
                         key = next;
@@ -275,7 +275,7 @@ impl Environment {
     }
 }
 
-/// The messages of a block, with those themselves that it has in this segment.
+/// Rewrites a block, with payloads in place of its locations in this segment.
 fn copied_blocks(
     block: &Block<'_>,
     removed: Option<&[u8]>,

@@ -22,7 +22,7 @@ pub struct StoreReader {
     pub(super) journal: Arc<dyn Payloads + Send + Sync>,
 }
 
-/// What stands in for a journal where everything is in the store.
+/// The journal of a store that has all payloads itself.
 pub(crate) struct NoJournal;
 
 impl Payloads for NoJournal {
@@ -65,7 +65,7 @@ impl StoreReader {
             Ok(Some(block)) if block.has_places() => {
                 let location = block.get(key.number).ok().flatten().and_then(|place| Location::from_bytes(&place));
                 let mut bytes = Vec::new();
-                // What cannot be read leaves no rest.
+                // An unreadable message has no bytes.
                 let is_read = location.is_some_and(|location| self.journal.read(location, &mut bytes).is_ok());
                 Ok(if is_read { bytes } else { Vec::new() })
             }

@@ -58,7 +58,7 @@ impl<'a, 'txn> Removal<'a, 'txn> {
             let mut key = MessageKey { queue: run.queue, space: run.space, number: run.numbers.start };
             while key.number < run.numbers.end {
                 let block = match self.block_at(key) {
-                    // It goes with its queue: nobody can say which messages it has.
+                    // Its messages are unknown, so the block stays until its queue is dropped.
                     Err(StoreError::CorruptBlock(_)) => match self.environment.block_behind(self.txn, key)? {
                         Some(next) if next.is_beside(key) => {
                             key = next;
@@ -234,7 +234,8 @@ impl Environment {
         Ok(behind.and_then(|(first, _)| MessageKey::from_bytes(first)))
     }
 
-    /// The bitmap of a block's removed messages; `None` when none has been removed, or nobody can say which. Nobody asks for one that was.
+    /// The bitmap of a block's removed messages. `None`: there is none, or it is damaged. That is harmless: no removed message is asked
+    /// for.
     pub(super) fn removed_of<'txn>(&self, txn: &'txn heed::RoTxn<'_>, block: &Block<'_>) -> Result<Option<&'txn [u8]>, StoreError> {
         let key = block.first().to_bytes();
         let sealed = self.removed.get(txn, &key).map_err(|error| self.fail(error))?;

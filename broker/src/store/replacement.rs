@@ -15,7 +15,7 @@ use super::{FILE, Store, StoreError, has_nothing};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal};
 
-/// Says that the new files are whole. Its text names the folder that gets the old ones; without a text they are deleted.
+/// Marker file: the new files are complete. Its text names the folder for the old ones. Without a text they are deleted.
 const COMPLETE: &str = "complete";
 const INCOMPLETE: &str = "complete.new";
 
@@ -128,7 +128,7 @@ impl Replacement {
         switched.map_err(|source| denied(&self.folder, "move the new files out of", source))
     }
 
-    /// What root builds must be usable for the user that the broker runs as.
+    /// Gives the new files to the owner of the data, in case root has built them.
     fn give_to_owner(&self) -> io::Result<()> {
         if rustix::process::geteuid().is_root() {
             let old = fs::metadata(self.data_dir.join("store").join(FILE));
@@ -231,7 +231,7 @@ fn sync(path: &Path) -> io::Result<()> {
     fs::File::open(path)?.sync_all()
 }
 
-/// Passes over an error of this kind.
+/// Ignores an error of this kind.
 fn unless(kind: io::ErrorKind, outcome: io::Result<()>) -> io::Result<()> {
     outcome.or_else(|error| if error.kind() == kind { Ok(()) } else { Err(error) })
 }

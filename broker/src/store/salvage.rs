@@ -1,4 +1,4 @@
-//! Reads a store without LMDB, as far as it can be read, for `qwer-q doctor`. One flipped bit is put right wherever a checksum tells which it was.
+//! Reads as much as possible of a store without LMDB, for `qwer-q doctor`. It corrects a flipped bit wherever a checksum locates it.
 //!
 //! `pages/` finds the entries, and this module knows what their values are. It does not know what a row means.
 
@@ -22,7 +22,7 @@ use crate::journal::{self, Position};
 /// Commits that a search gives at most.
 const FOUND_MAX: usize = 3;
 
-/// Something that is not as it was written.
+/// A damage in the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreFlaw {
     /// LMDB's file, or the file of the journal in which a message stays.
@@ -33,7 +33,7 @@ pub struct StoreFlaw {
     pub what: String,
     /// What it is about.
     pub about: About,
-    /// Nothing is lost by it.
+    /// It was corrected without loss.
     pub mended: bool,
 }
 
@@ -48,11 +48,11 @@ pub enum About {
     Messages,
     /// Rows whose keys are not known.
     Rows,
-    /// What the store says of itself, and the order of its file.
+    /// The store's metadata, or the structure of its file.
     Store,
 }
 
-/// What the store says of itself.
+/// The store's metadata.
 #[derive(Debug, Clone, Default)]
 pub struct StoreHead {
     /// The id that the journal has, too.
@@ -95,7 +95,7 @@ pub struct StoreSalvage {
 }
 
 impl StoreSalvage {
-    /// The commits that the heads of the file name, the one that LMDB would use first.
+    /// The commits that the meta pages name, the one that LMDB would use first.
     ///
     /// # Errors
     /// When the system refuses to read the file.
@@ -103,8 +103,8 @@ impl StoreSalvage {
         PageFile::open(&dir.join(FILE))?.map_or(Ok(Vec::new()), |file| file.commits())
     }
 
-    /// Reads all of a damaged file for commits that no head names, and gives those that include most of the journal. A file whose pages
-    /// hold together is not searched.
+    /// Scans a damaged file for commits that no meta page names. Returns those that include most of the journal. An intact file is not
+    /// scanned.
     ///
     /// # Errors
     /// When the system refuses to read the file.
@@ -124,7 +124,7 @@ impl StoreSalvage {
         Ok(found.into_iter().take(FOUND_MAX).map(|(_, commit)| commit).collect())
     }
 
-    /// Finds the entries of a commit, and reads what the store says of itself.
+    /// Finds the entries of a commit, and reads the store's metadata.
     ///
     /// # Errors
     /// When the system refuses to read the file.
@@ -168,7 +168,7 @@ impl StoreSalvage {
         Ok(salvage)
     }
 
-    /// Takes note of an entry that is neither a row nor a block.
+    /// Records an entry that is neither a row nor a block.
     fn note(&mut self, table: &str, entry: &Entry) -> io::Result<()> {
         let value = self.value(entry)?;
         if table == UNFINISHED {
@@ -205,7 +205,7 @@ impl StoreSalvage {
         self.journal.as_ref().zip(self.head.applied).is_some_and(|(journal, applied)| journal.has_segments_after(applied))
     }
 
-    /// What the store says of itself.
+    /// The store's metadata.
     #[must_use]
     pub fn head(&self) -> &StoreHead {
         &self.head
@@ -334,7 +334,7 @@ struct Unsealed {
     mended: bool,
 }
 
-/// Takes the checksum off, and puts one wrong bit right; `None` when more is wrong.
+/// Checks and removes the checksum, and corrects one flipped bit. `None`: more is wrong.
 fn unsealed(key: &[u8], sealed: &[u8]) -> Option<Unsealed> {
     let (value, stored) = sealed.split_last_chunk::<4>()?;
     let (mut key, mut value) = (key.to_vec(), value.to_vec());

@@ -86,7 +86,7 @@ impl Open {
         let Some(block) = environment.block_from(&self.txn, key)?.filter(|block| block.covers(key)) else { return Ok(None) };
         #[expect(unsafe_code, reason = "the bytes are in LMDB's map and stay while `txn` is open; the block is dropped before it")]
         let block = unsafe { std::mem::transmute::<Block<'_>, Block<'static>>(block) };
-        // Whoever reads in order does not come back.
+        // A sequential reader does not need a block again.
         if self.last.is_none_or(|last| last.first().at(last.end()) != key) {
             if self.blocks.len() >= REMEMBERED_MAX {
                 self.blocks.clear();

@@ -1,9 +1,9 @@
-//! The system's cached copy of a file.
+//! The page cache.
 
 use std::fs::File;
 use std::io;
 
-/// Asks the system to forget what it has cached of a file.
+/// Evicts a file from the page cache.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(crate) fn forget_cache(file: &File) -> io::Result<()> {
     rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;

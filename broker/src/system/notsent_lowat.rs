@@ -1,11 +1,10 @@
-//! What a client does not read waits in the outbox, where it is counted, and not in the system's memory. What does wait there is
-//! still in transit.
+//! Limits and measures a socket's send queue. So the bytes that a client does not read wait in the outbox, where they are counted.
 
 use std::os::fd::RawFd;
 
 use tokio::net::TcpStream;
 
-/// Has the system keep little that was not sent yet.
+/// Sets `TCP_NOTSENT_LOWAT` to 256 KiB.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub fn set_notsent_lowat(socket: &TcpStream) {
     const UNSENT_BYTES: u32 = 256 << 10;

@@ -1,8 +1,8 @@
-//! The clock that nobody sets.
+//! The monotonic clock.
 
 use rustix::time::ClockId;
 
-/// It goes on while the machine sleeps.
+/// It includes the time in which the machine is suspended.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(crate) const STEADY: ClockId = ClockId::Boottime;
 

@@ -1,6 +1,6 @@
 //! Whether a file that was opened with `O_DSYNC` is on the disk after each write.
 
-/// Linux has the drive write its cache too.
+/// Linux also flushes the drive's cache.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(crate) const WRITES_THROUGH: bool = true;
 

@@ -20,7 +20,7 @@ pub(super) fn fingerprint(certificate: &CertificateDer<'_>) -> Fingerprint {
     Sha256::digest(certificate).into()
 }
 
-/// Shakes hands with a server that must show this certificate, and prove that it has the key.
+/// Runs the client's handshake with a server that must present this certificate.
 pub(crate) async fn connect_pinned(address: &str, socket: TcpStream, certificate: Fingerprint) -> io::Result<TlsStream<TcpStream>> {
     let provider = provider();
     let pinned = Arc::new(Pinned { certificate, algorithms: provider.signature_verification_algorithms });

@@ -76,7 +76,7 @@ pub(super) struct NotTaken {
     pub(super) why: String,
     /// Whether OTLP lets the request be sent again.
     pub(super) may_retry: bool,
-    /// How long the collector wants to be left alone.
+    /// The collector's `Retry-After`.
     pub(super) retry_after: Option<Duration>,
 }
 

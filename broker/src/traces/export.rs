@@ -49,7 +49,7 @@ impl Exporter {
                 Err(refusal) if refusal.may_retry && began.elapsed() < RETRY_FOR => {
                     self.complain("the collector does not accept spans; the broker tries again", &refusal.why);
                     let pause = refusal.retry_after.unwrap_or(backoff).clamp(PAUSE_MIN, PAUSE_MAX);
-                    // Brokers that lost the collector together do not come back together.
+                    // Jitter keeps brokers from retrying at the same moment.
                     sleep(pause.mul_f64(1.0 + rand::random::<f64>() / 5.0)).await;
                     backoff *= 2;
                 }

@@ -32,12 +32,12 @@ const WAITING_MAX: usize = 16_384;
 /// Spans of one request.
 const BATCH_MAX: usize = 1_024;
 
-/// How long a span waits for company.
+/// How long a span waits for its batch to fill.
 const COMPANY: Duration = Duration::from_millis(500);
 
 enum Sent {
     Span(Box<Span>),
-    /// Whoever waits for all before it to be sent.
+    /// Answered when all earlier spans are sent.
     Flush(oneshot::Sender<()>),
 }
 
@@ -91,7 +91,7 @@ async fn export(mut received: mpsc::Receiver<Sent>, endpoint: Endpoint, metrics:
             exporter.export(body.into(), spans.len() as u64).await;
         }
         for reply in waiting.drain(..) {
-            // Whoever flushed may not wait any more.
+            // The caller may have stopped waiting.
             let _ = reply.send(());
         }
     }

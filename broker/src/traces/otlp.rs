@@ -122,7 +122,7 @@ const KIND_INTERNAL: i32 = 1;
 const KIND_SERVER: i32 = 2;
 const STATUS_ERROR: i32 = 2;
 
-/// Where the process's clock and the world's agree.
+/// One reading of the monotonic clock and of the wall clock, to convert between them.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Epoch {
     instant: Instant,

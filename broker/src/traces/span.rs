@@ -14,9 +14,9 @@ pub(crate) enum Work {
     Validate,
     /// The message becomes durable.
     Commit,
-    /// From a message's being picked to its being on its way.
+    /// From choosing a message to sending it.
     Deliver,
-    /// From an ack's arrival to its being durable.
+    /// From the arrival of an ack to its commit.
     Ack,
 }
 

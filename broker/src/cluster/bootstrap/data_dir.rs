@@ -1,4 +1,4 @@
-//! A member's directories: what a start may find in them, and what it makes of that before anything is opened.
+//! Prepares a node's data directory before anything in it is opened.
 //!
 //! A snapshot that was received is put together in `incoming/` and takes the place of `store/` and `journal/` once `incoming/complete` is
 //! there: a crash leaves the old files or the new ones. Damaged files are moved to `damaged-<seconds since 1970>/`.
@@ -17,13 +17,13 @@ use crate::store::{Store, StoreError, StoreOptions, begin_journal};
 const INCOMING: &str = "incoming";
 const COMPLETE: &str = "complete";
 
-/// Says that store and journal are to be deleted, because a snapshot has no room beside them.
+/// Marker file: delete store and journal, because a snapshot does not fit beside them.
 const DISCARD: &str = "discard";
 
-/// Why a snapshot does not take the place of the files.
+/// Why the files of a node cannot be replaced.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DataDirError {
-    /// The system refuses.
+    /// A file operation failed.
     #[error("{}: {action} failed", path.display())]
     Io { path: PathBuf, action: &'static str, source: io::Error },
     #[error(transparent)]
@@ -36,7 +36,7 @@ fn on<'a>(path: &'a Path, action: &'static str) -> impl FnOnce(io::Error) -> Dat
     move |source| DataDirError::Io { path: path.to_owned(), action, source }
 }
 
-/// Makes room for a snapshot; returns where its store goes.
+/// Creates an empty `incoming/`, and returns the directory for the snapshot's store.
 pub(crate) fn begin_incoming(data_dir: &Path) -> io::Result<PathBuf> {
     let incoming = data_dir.join(INCOMING);
     if incoming.exists() {
@@ -47,20 +47,20 @@ pub(crate) fn begin_incoming(data_dir: &Path) -> io::Result<PathBuf> {
     Ok(store)
 }
 
-/// Deletes what has arrived of a snapshot, unless it counts as whole.
+/// Deletes an incomplete snapshot.
 pub(crate) fn forget_incoming(data_dir: &Path) -> io::Result<()> {
     let incoming = data_dir.join(INCOMING);
     if incoming.exists() && !incoming.join(COMPLETE).exists() { fs::remove_dir_all(incoming) } else { Ok(()) }
 }
 
-/// Has the next start delete store and journal.
+/// Tells the next start to delete store and journal.
 pub(crate) fn discard_data(data_dir: &Path) -> io::Result<()> {
     let incoming = data_dir.join(INCOMING);
     fs::create_dir_all(&incoming)?;
     fs::File::create(incoming.join(DISCARD)).map(drop)
 }
 
-/// Says that the snapshot is whole and on the disk.
+/// Syncs the snapshot, and marks it as complete.
 pub(crate) fn complete_incoming(data_dir: &Path) -> io::Result<()> {
     let incoming = data_dir.join(INCOMING);
     sync(&incoming.join("store"))?;
@@ -68,8 +68,8 @@ pub(crate) fn complete_incoming(data_dir: &Path) -> io::Result<()> {
     let complete = incoming.join(COMPLETE);
     let marked = fs::File::create(&complete).and_then(|file| file.sync_all()).and_then(|()| sync(&incoming));
     if marked.is_err() && fs::remove_file(&complete).is_err() && complete.exists() {
-        // The mark is there, on the disk or not, and cannot be taken back. A start that finds it takes the snapshot, and whatever the node
-        // had written to its old files meanwhile would be gone; so the snapshot counts as whole, and the node starts anew now.
+        // The marker exists and cannot be removed. The next start would install the snapshot, and lose all later writes to the old files.
+        // So the snapshot counts as complete, and the node restarts now.
         return Ok(());
     }
     marked
@@ -86,17 +86,17 @@ fn remove(path: &Path) -> Result<(), DataDirError> {
     }
 }
 
-/// Has a complete snapshot take the place of store and journal; forgets an incomplete one. Every step may be repeated after a crash.
-/// `files` is where the hard state is.
+/// Installs a complete snapshot in place of store and journal, or deletes an incomplete one. Every step may be repeated after a crash.
+/// `files` has the hard state.
 pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), DataDirError> {
     let incoming = data_dir.join(INCOMING);
     if !incoming.exists() {
         return Ok(());
     }
     if incoming.join(DISCARD).exists() {
-        // The mark must outlast a crash between the next steps.
+        // The marker must survive a crash between the next steps.
         sync(&incoming).and_then(|()| sync(data_dir)).map_err(on(&incoming, "syncing it"))?;
-        // First: a node that is empty and does not know why would vote.
+        // The hard state comes first. Otherwise the node could vote with an empty log.
         if let Some(mut hard_state) = HardState::load(files)? {
             hard_state.lose_log();
             hard_state.save(files)?;
@@ -117,18 +117,18 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), DataDirEr
         let store = Store::open(&store, StoreOptions::default())?;
         let applied = store.applied()?;
         begin_journal(&journal, &store)?;
-        // The log begins behind the snapshot.
+        // The log begins after the snapshot.
         match HardState::load(files) {
             Ok(Some(mut hard_state)) => {
                 hard_state.purged = AppliedState::of(&store)?.and_then(|mark| mark.last).or(hard_state.purged);
                 hard_state.save(files)?;
             }
-            // Whoever needs them finds out.
+            // The caller reports a missing or damaged hard state.
             Ok(None) | Err(HardStateError::Damaged { .. }) => {}
             Err(error) => return Err(error.into()),
         }
         sync(data_dir).map_err(on(data_dir, "syncing it"))?;
-        // First and for good: if it came back after a power loss, it would take the place of what is written from now on.
+        // The marker goes first, and durably. If a power loss brought it back, the next start would delete later writes.
         let complete = incoming.join(COMPLETE);
         fs::remove_file(&complete).map_err(on(&complete, "removing it"))?;
         sync(&incoming).map_err(on(&incoming, "syncing it"))?;
@@ -158,11 +158,11 @@ pub(crate) fn set_aside(data_dir: &Path) -> Result<PathBuf, DataDirError> {
     Ok(place)
 }
 
-/// Has a store that was built where [`begin_incoming`] said take the place of damaged files; returns where these are.
+/// Installs the store in the directory of [`begin_incoming`] in place of damaged files. Returns where these were moved.
 pub(crate) fn replace_damaged(data_dir: &Path) -> Result<PathBuf, DataDirError> {
     complete_incoming(data_dir).map_err(on(data_dir, "keeping the new store"))?;
     let place = set_aside(data_dir)?;
-    // Where the votes are elsewhere, the node's next start does it.
+    // If the hard state is in another directory, the node's next start installs the store.
     if data_dir.join(hard_state::NAME).exists() {
         let files = DiskFiles::open(data_dir).map_err(on(data_dir, "opening it"))?;
         settle(data_dir, &files)?;

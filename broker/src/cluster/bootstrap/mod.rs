@@ -1,8 +1,7 @@
-//! How a cluster begins: a node that is to begin one asks the nodes that it is to take up first.
+//! Bootstrap: a node with `--cluster-bootstrap` first asks its peers whether a cluster exists.
 //!
-//! It may be one that has lost its disk, and another cluster of theirs would take its clients. So it begins one only when all of them say that
-//! they are in none. A majority is not enough: the silent node may have the only data. Of several nodes that are to begin one, the
-//! lowest number does.
+//! The node may have lost its disk, and must not create a second cluster. So it bootstraps only if all peers answer that they are in none.
+//! A majority is not enough: the silent node may have the only data. If several nodes have the flag, the lowest id bootstraps.
 
 pub(super) mod data_dir;
 pub(super) mod recovery;
@@ -24,15 +23,15 @@ use crate::accept::Acceptor;
 /// How often the others are asked.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
-/// How long they may be silent before the log says what to do about it.
+/// How long peers may be silent before the log gives advice.
 const SOON: Duration = Duration::from_secs(5);
 
 /// What the node is to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Beginning {
-    /// It begins the cluster.
+    /// It bootstraps the cluster.
     Begins,
-    /// There is one; this node answers for it.
+    /// A cluster exists, and the node waits to be added.
     Joins {
         /// A member.
         node: u64,
@@ -41,12 +40,12 @@ pub(crate) enum Beginning {
     },
 }
 
-/// What it waits for meanwhile.
+/// What the bootstrap waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Waits {
     /// These nodes have not answered.
     For(Vec<(u64, String)>),
-    /// This node begins the cluster.
+    /// This other node bootstraps the cluster.
     ForTheFirst(u64),
 }
 
@@ -63,7 +62,7 @@ impl Waits {
     }
 }
 
-/// What follows from the answers of all nodes that were asked; `None`: it does not answer.
+/// Decides from the answers so far, or says what to wait for.
 fn check(own: u64, peers: &[(u64, String)], answers: &BTreeMap<u64, Welcome>) -> Result<Beginning, Waits> {
     if let Some((node, cluster)) = answers.iter().find_map(|(id, answer)| Some((*id, answer.cluster.clone()?))) {
         return Ok(Beginning::Joins { node, cluster });
@@ -78,7 +77,7 @@ fn check(own: u64, peers: &[(u64, String)], answers: &BTreeMap<u64, Welcome>) ->
     }
 }
 
-/// A node that asks; dropping it ends that.
+/// The thread that asks the peers. Dropping it stops the thread.
 pub(crate) struct Asking {
     shared: Arc<Shared>,
     stop: Option<oneshot::Sender<()>>,
@@ -91,8 +90,8 @@ struct Shared {
 }
 
 impl Asking {
-    /// Begins to ask `peers`, and answers whoever asks this node at `listener`. `shows` is told what it waits for, `wake` when there is an
-    /// outcome.
+    /// Starts to ask `peers`, and answers other nodes on `listener`. It calls `shows` with what it waits for, and `wake` when it has
+    /// decided.
     pub(crate) fn begin(
         identity: Arc<Identity>,
         peers: Vec<(u64, String)>,
@@ -124,7 +123,7 @@ impl Asking {
         Ok(Asking { shared, stop: Some(stop), thread: Some(thread) })
     }
 
-    /// What came of it, once.
+    /// Takes the decision, if there is one.
     pub(crate) fn outcome(&self) -> Option<io::Result<Beginning>> {
         self.shared.outcome.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -166,7 +165,7 @@ async fn ask(identity: &Arc<Identity>, peers: &[(u64, String)], shows: impl Fn(W
             match asked {
                 Ok((id, Ok(welcome))) => drop(answers.insert(id, welcome)),
                 Ok((id, Err(error))) => drop(reasons.insert(id, error.to_string())),
-                // It says so itself.
+                // The panic has been logged.
                 Err(_) => {}
             }
         }
@@ -196,7 +195,7 @@ async fn ask(identity: &Arc<Identity>, peers: &[(u64, String)], shows: impl Fn(W
     }
 }
 
-/// Answers other nodes that this one is in no cluster. One that wants to send it its log has found a member.
+/// Answers other nodes that this one is in no cluster. If one wants to replicate to it, a cluster exists.
 async fn answer(identity: &Arc<Identity>, listener: &tokio::net::TcpListener, found: &mpsc::UnboundedSender<Beginning>) {
     let mut entrance = Acceptor::new(listener, "other nodes", None);
     let mut connections = JoinSet::new();
@@ -221,7 +220,7 @@ async fn greet(identity: &Identity, stream: TcpStream, peer: SocketAddr, found: 
         return identity.refuse(&hello, peer, &refused, &mut wire).await;
     }
     if let Some(cluster) = hello.cluster.clone().filter(|_| !hello.probe) {
-        // Nobody listens any more only when that is known already. The other node tries again, and finds this one ready.
+        // The receiver is gone only after a decision. The other node connects again when this one is ready.
         let _ = found.send(Beginning::Joins { node: hello.from, cluster });
         return Ok(());
     }

@@ -1,7 +1,7 @@
-//! A cluster whose majority is lost for good: the data directory of a node that is left becomes that of the first node of a new cluster.
+//! `qwer-q cluster recover`: after the loss of a majority, makes a surviving node the only member of a new cluster.
 //!
-//! The node gets a log whose last entry says that it is the only member. So it elects itself when it starts, and all that its log has is
-//! committed. The new cluster has another name, so that no node of the old one speaks to it.
+//! It appends a membership entry with only this node. So the node elects itself at its start, and commits its whole log. The new cluster
+//! has another id, so the old nodes cannot talk to it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,31 +18,31 @@ use crate::files::DiskFiles;
 use crate::journal::{self, Applied, Batch, Journal, JournalError};
 use crate::store::{Replacement, Store, StoreError, StoreOptions};
 
-/// Why a directory does not become that of a first node.
+/// Why a recovery fails.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
     /// There is no node's data.
     #[error("no node of a cluster has kept its data in {}", .0.display())]
     NoMember(PathBuf),
-    /// The votes are gone, and with them the node's number.
+    /// The hard state is lost, and with it the node's id.
     #[error(
         "{} is missing or damaged, so it is not known which node this was. If the node has a --cluster-data-dir, add that flag. If the \
          file is lost, add --cluster-node-id with the number of the node, and --cluster with the name of the cluster, which is in the log \
          of every node", .0.display()
     )]
     Nameless(PathBuf),
-    /// The number is not one of this cluster's.
+    /// The given id is not a member's.
     #[error("node {node} is not a member of that cluster; its members are {members}")]
     OtherNumber {
-        /// What was said.
+        /// The given id.
         node: u64,
-        /// Who they are.
+        /// The ids of the members.
         members: String,
     },
     /// It has an empty disk.
     #[error("node {0} has copied nothing from the others yet, so there is nothing to recover; use another remaining node")]
     Empty(u64),
-    /// It needs no others.
+    /// The node is already the only member.
     #[error("node {node} is the only member of cluster {cluster}, so there is nothing to recover: start it, and it leads")]
     Alone {
         /// The node's number.
@@ -50,7 +50,7 @@ pub enum RecoveryError {
         /// Its cluster.
         cluster: String,
     },
-    /// The system refuses.
+    /// A file operation failed.
     #[error("{}: {source}", path.display())]
     Io {
         /// The file or directory.
@@ -84,7 +84,7 @@ pub struct Survivor {
     pub cluster_id: String,
     /// The other members that it knows: their numbers, and where they were reached.
     pub others: Vec<(u64, String)>,
-    /// It was being filled by the others, and had not got everything.
+    /// The node was healing, and had not caught up.
     pub lacks_more: bool,
     /// The term of the last entry of its log.
     pub last_log_term: u64,
@@ -105,8 +105,8 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// Opens a node's data directory; `cluster_dir` is where its votes are. `named` is the node's number and its cluster, as far as the user knows
-    /// them: they count when the directory does not say.
+    /// Opens a node's data directory. `cluster_dir` has its hard state. `node_id` and `cluster_id` come from the user, and are used only if
+    /// the directory has lost them.
     ///
     /// # Errors
     /// [`RecoveryError`]; nothing was changed.
@@ -118,14 +118,14 @@ impl Recovery {
         }
         let place = data_dir.join("store");
         let files = DiskFiles::open(cluster_dir).map_err(|source| RecoveryError::Io { path: cluster_dir.to_owned(), source })?;
-        // A broker that runs keeps its files. What else may be wrong with the store shows below.
+        // Nothing may change while a broker runs. Other errors of the store are reported below.
         if place.exists()
             && let Err(error @ StoreError::InUse { .. }) = Store::open(&place, StoreOptions::default())
         {
             return Err(error.into());
         }
         data_dir::settle(data_dir, &files)?;
-        // To open one that is gone would make an empty one.
+        // Opening a missing store would create an empty one.
         if !place.exists() {
             return Err(nobody());
         }
@@ -163,7 +163,7 @@ impl Recovery {
                 let members = membership.nodes().map(|(id, _)| id.to_string()).collect::<Vec<_>>().join(", ");
                 return Err(RecoveryError::OtherNumber { node: own, members });
             }
-            // The next election is in a later term than all that it has.
+            // The next election must be in a later term than the last entry.
             hard_state.vote = Some(Vote { leader_id: LeaderId { term: last.leader_id.term, voted_for: None }, committed: false });
         } else if !hard_state.is_recovering && hard_state.gives_way_to.is_none() && membership.voter_ids().eq([hard_state.node_id]) {
             return Err(RecoveryError::Alone { node: hard_state.node_id, cluster: hard_state.cluster_id.unwrap_or_default() });
@@ -175,7 +175,7 @@ impl Recovery {
     #[must_use]
     pub fn survivor(&self) -> Survivor {
         let others = self.membership.nodes().filter(|(id, _)| **id != self.hard_state.node_id);
-        // Nobody has heard yet of the name that a command has given which was cut short.
+        // No other node knows the id that an interrupted recovery has chosen.
         let lost = if self.hard_state.is_recovering { self.hard_state.recovered_from.last() } else { self.hard_state.cluster_id.as_ref() };
         Survivor {
             node_id: self.hard_state.node_id,
@@ -187,8 +187,8 @@ impl Recovery {
         }
     }
 
-    /// Makes the node the first one of a new cluster, whose name it returns. The node does not start when this is cut short, and the next
-    /// [`Recovery`] goes on.
+    /// Makes the node the only member of a new cluster, and returns the cluster's id. If this is interrupted, the node refuses to start
+    /// until the next [`Recovery`] has finished it.
     ///
     /// # Errors
     /// [`RecoveryError`]
@@ -203,7 +203,7 @@ impl Recovery {
         Ok(self.hard_state.cluster_id.unwrap_or_default())
     }
 
-    /// Gives the node's cluster another name: from here on no node of the old one speaks to this one.
+    /// Gives the cluster a new id, so that the old nodes cannot talk to this one.
     pub(crate) fn leave(&mut self) -> Result<(), RecoveryError> {
         if self.hard_state.is_recovering {
             return Ok(());
@@ -216,7 +216,7 @@ impl Recovery {
         Ok(())
     }
 
-    /// Writes that it is the only member.
+    /// Appends the membership entry.
     fn stand_alone(&mut self) -> Result<(), RecoveryError> {
         let own = self.hard_state.node_id;
         let address = self.membership.get_node(&own).cloned().unwrap_or_else(Address::default);

@@ -1,4 +1,4 @@
-//! Changes of the cluster: taking nodes up, letting them go, handing over. One at a time, by the leader.
+//! Membership changes and leadership transfer. The leader runs one at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -24,7 +24,7 @@ use crate::cluster::status::{Change, ClusterError, ClusterStatus};
 use crate::files::DiskFiles;
 use crate::limits::{ELECTION_MAX, LEADER_HEARTBEAT};
 
-/// How long a node may take to copy what there is.
+/// How long a new node may take to catch up.
 const CATCH_UP: Duration = Duration::from_secs(30 * 60);
 
 /// How many entries a node may be behind and still count as caught up.
@@ -33,19 +33,17 @@ const CLOSE: u64 = 64;
 /// How long the other steps may take.
 const STEP: Duration = Duration::from_secs(10);
 
-/// How long the leader's disk may be low before another node is to lead.
+/// How long the leader's disk may be low before it transfers the leadership.
 const LOW_DISK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long after a try in vain that is tried again.
+/// The pause after a transfer that failed.
 const LOW_REST: Duration = Duration::from_secs(30);
 
-/// How often a step is looked at.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// What changes take.
 pub(crate) struct Changer {
     pub(crate) data_dir: PathBuf,
-    /// What is written down there.
+    /// The content of `members.json`.
     pub(crate) known: tokio::sync::Mutex<Option<KnownMembers>>,
     pub(crate) identity: Arc<Identity>,
     pub(crate) raft: openraft::Raft<Raft>,
@@ -58,7 +56,7 @@ pub(crate) struct Changer {
 
 type Requests = mpsc::UnboundedReceiver<(Change, oneshot::Sender<Result<(), ClusterError>>)>;
 
-/// Answers operators, and takes up those that the bootstrap has named.
+/// Runs the changes that operators request, and adds the nodes that the bootstrap has named.
 pub(crate) async fn change_members(changer: &Changer, requests: &mut Requests) {
     let mut said = BTreeSet::new();
     let mut low_since = None;
@@ -67,7 +65,7 @@ pub(crate) async fn change_members(changer: &Changer, requests: &mut Requests) {
             request = requests.recv() => {
                 let Some((change, answer)) = request else { return std::future::pending().await };
                 let outcome = changer.change(change).await;
-                // Whoever asked may have gone; it is done all the same.
+                // The caller may have stopped waiting.
                 let _ = answer.send(outcome);
             }
             () = tokio::time::sleep(LOOK_FOR_INVITED) => {
@@ -142,7 +140,7 @@ impl Changer {
         Ok(())
     }
 
-    /// Waits until a node has what there is. One that got a snapshot starts anew from it, so it must have answered after that, too.
+    /// Waits until a node has caught up. A node restarts from a snapshot, so it must also answer once more afterwards.
     async fn catch_up(&self, id: u64) -> Result<(), ClusterError> {
         let close = |status: &ClusterStatus| {
             let member = status.members.iter().find(|member| member.id == id);
@@ -172,7 +170,7 @@ impl Changer {
         Ok(())
     }
 
-    /// The status without the nodes of `ids` that have died since they answered last.
+    /// Probes the nodes `ids`, and returns the status in which the dead ones have no last contact.
     async fn ask_again(&self, status: &ClusterStatus, ids: &BTreeSet<u64>) -> ClusterStatus {
         let mut status = status.clone();
         let (own, cluster) = (status.node_id, Some(status.cluster_id.clone()));
@@ -184,7 +182,7 @@ impl Changer {
         status
     }
 
-    /// Stops serving, lets the promises that followers have made run out, and has the other node ask for votes.
+    /// Stops serving, lets the lease expire, and tells the other node to start an election.
     async fn transfer(&self, status: &ClusterStatus, id: u64) -> Result<(), ClusterError> {
         if id == status.node_id {
             return Ok(());
@@ -206,7 +204,7 @@ impl Changer {
                 "the disk of node {id} is almost full, so the cluster would refuse publishes if it led; free some space there first"
             )));
         }
-        // It may have died a moment ago. Nobody is to wait for a node that cannot take over.
+        // It may have died a moment ago. Clients must not wait for a node that cannot take over.
         let cluster = Some(status.cluster_id.clone());
         probe(&self.identity, cluster, id, &member.raft_address)
             .await
@@ -221,7 +219,7 @@ impl Changer {
         outcome
     }
 
-    /// Hands over when the disk of this node is low, so that it refuses what is published, and another one has room. `since` is when that began.
+    /// Transfers the leadership if this node's disk has been low since `since`, and another node has space.
     async fn make_way(&self, since: &mut Option<Instant>) {
         let Some(status) = self.leading().ok().filter(|_| self.standing.low.load(Ordering::Acquire)) else {
             *since = None;
@@ -241,7 +239,7 @@ impl Changer {
     async fn hand_over(&self, id: u64, address: &str) -> Result<(), ClusterError> {
         let still = || "the leader did not hand over, and still leads; try again".to_owned();
         self.until(STEP, still(), |_| self.standing.serving.load(Ordering::Acquire) == 0).await?;
-        // Everything that was proposed must be there.
+        // The new leader must have the whole log.
         self.until(STEP, still(), |_| {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow();
@@ -258,7 +256,7 @@ impl Changer {
         self.until(STEP, format!("node {id} was not elected; see `qwer-q cluster status`"), |status| status.leader == Some(id)).await
     }
 
-    /// Waits until `reached` says so.
+    /// Polls the status until `reached` is true.
     async fn until(&self, patience: Duration, otherwise: String, reached: impl Fn(&ClusterStatus) -> bool) -> Result<(), ClusterError> {
         let until = Instant::now() + patience;
         loop {
@@ -280,7 +278,7 @@ impl Changer {
         }
     }
 
-    /// Writes down who votes, once that is on the disk.
+    /// Saves the voters to `members.json`, once their entry is synced.
     async fn note_members(&self) {
         let membership = Arc::clone(&self.raft.metrics().borrow().membership_config);
         if self.log.at_most_synced(*membership.log_id()) != *membership.log_id() {
@@ -323,7 +321,7 @@ impl Changer {
         }
     }
 
-    /// The status of the leader, once it has settled a change that an earlier leader left halfway. Before that, it is unclear who votes.
+    /// Finishes a joint configuration that an earlier leader has left, and returns the leader's status.
     async fn settled(&self) -> Result<ClusterStatus, ClusterError> {
         self.leading()?;
         let state = "an earlier change of members is not finished yet; try again";
@@ -331,7 +329,7 @@ impl Changer {
         self.leading()
     }
 
-    /// Leaves it to the leader to take up those that the bootstrap has named, and to find members that have moved and do not reach it.
+    /// Passes to the leader the nodes that the bootstrap has named, and the new addresses of members that do not reach it.
     async fn leave_to_leader(&self) {
         let status = (self.status)();
         let Some(leader) = status.leading_member().filter(|leader| leader.id != status.node_id) else { return };
@@ -361,7 +359,7 @@ impl Changer {
         }
     }
 
-    /// Tells the others where this node is reached, when that has changed.
+    /// Updates this node's addresses in the membership, if they have changed.
     async fn correct_own_address(&self, status: &ClusterStatus) {
         let own = &self.identity.address;
         let Some(member) = status.members.iter().find(|member| member.id == status.node_id) else { return };
@@ -372,7 +370,7 @@ impl Changer {
         self.set_address(status.node_id, Address { raft: raft.clone(), ..own.clone() }).await;
     }
 
-    /// Whether other nodes reach this one where it says, and not at `added`, which they were told when it was added.
+    /// Whether this node is reachable at its advertised address, and no longer at `added`.
     async fn has_moved(&self, status: &ClusterStatus, added: &str) -> bool {
         let own = self.identity.address.raft.as_str();
         if added == own || self.identity.whereabouts.is_settled(added) {
@@ -386,7 +384,7 @@ impl Changer {
         has_moved
     }
 
-    /// Finds nodes that do not answer where they were, and have said since that they are reached elsewhere.
+    /// Updates the address of each node that does not answer, and has advertised another address at which it does.
     async fn look_for_moved(&self, status: &ClusterStatus) {
         for member in status.members.iter().filter(|member| member.id != status.node_id && !member.answers()) {
             let whereabouts = &self.identity.whereabouts;

@@ -1,18 +1,17 @@
-//! A node whose store or journal is damaged but whose votes are whole: it sets the files aside, begins empty, and gets everything from its
-//! peers again. It had acknowledged entries that it has lost now, so until it has caught up it must not help to elect a leader that lacks
-//! them: it refuses its vote and does not ask for others'.
+//! Healing: a node with a damaged store or journal moves the files aside, and copies everything from the leader. It has lost entries that
+//! it had acknowledged, so it must not help to elect a leader that lacks them. Until it has caught up, it neither votes nor campaigns.
 //!
-//! A node with an empty directory is held to the same: it may be one that had a disk before. It has lost its votes as well, see `promises.rs`.
+//! The same holds for a node with an empty directory, which may have lost its disk. It has lost its vote too; see `rejoin.rs`.
 //!
-//! It has caught up once it holds what was committed when a leader had committed an entry of its own term: such a leader has everything
-//! that was ever acknowledged.
+//! The node has caught up when it has reached the commit index of a leader that has committed an entry of its own term. Such a leader has
+//! everything that was ever acknowledged.
 
 use crate::cluster::raft::hard_state::Healing;
 use crate::cluster::raft::log::{Log, LogError};
 use crate::cluster::raft::types::{LogId, Vote};
 use crate::files::Files;
 
-/// A leader has been heard, and what it has sent is on the disk.
+/// Call it after a leader's entries are synced. The first suitable commit index becomes the target.
 pub(crate) async fn heard<F: Files>(log: &Log<F>, leader: Vote, commit: Option<LogId>) -> Result<(), LogError> {
     if !log.is_healing() {
         return Ok(());
@@ -31,7 +30,7 @@ pub(crate) async fn heard<F: Files>(log: &Log<F>, leader: Vote, commit: Option<L
     look(log).await
 }
 
-/// Looks whether the node has caught up; also without a leader, since it may have been the last thing that it got.
+/// Ends the healing if the node has reached its target. It needs no leader for that.
 pub(crate) async fn look<F: Files>(log: &Log<F>) -> Result<(), LogError> {
     if !log.is_healing() {
         return Ok(());

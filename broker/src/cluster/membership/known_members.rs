@@ -1,7 +1,7 @@
-//! Who votes in a node's cluster, in a file of its own beside the node's data. When the votes are gone, which may be on another disk, it says
-//! which node this was. When the journal or the store is damaged, it says whether other nodes have a copy.
+//! `members.json`: a copy of the voters in the data directory. If the hard state is lost, which may be on another disk, it identifies the
+//! node. If the journal or the store is damaged, it says whether other nodes have a copy.
 //!
-//! It never says that a node is alone which is not: it is written before another node gets a vote.
+//! It is written before another node gets a vote, so it never wrongly says that this node is the only one.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -23,7 +23,7 @@ pub(crate) struct KnownMembers {
 }
 
 impl KnownMembers {
-    /// Of a node that nobody else votes with.
+    /// This node as the only voter.
     pub(crate) fn alone(hard_state: &HardState) -> KnownMembers {
         KnownMembers {
             node_id: hard_state.node_id,
@@ -32,7 +32,7 @@ impl KnownMembers {
         }
     }
 
-    /// What a directory says. `None`: nothing, or nothing that can be read; nobody depends on it.
+    /// Reads the file. `None`: it is missing or damaged.
     pub(crate) fn of(data_dir: &Path) -> Option<KnownMembers> {
         serde_json::from_slice(&fs::read(data_dir.join(NAME)).ok()?).ok()
     }
@@ -47,12 +47,12 @@ impl KnownMembers {
         fs::File::open(data_dir)?.sync_all()
     }
 
-    /// Whether nobody else has what this node has.
+    /// Whether this node is the only voter.
     pub(crate) fn is_alone(&self) -> bool {
         self.voters.iter().eq([&self.node_id])
     }
 
-    /// Whether it is of the node and the cluster that these votes are of.
+    /// Whether the hard state has the same node and cluster.
     pub(crate) fn belongs_to(&self, hard_state: &HardState) -> bool {
         self.node_id == hard_state.node_id && Some(&self.cluster_id) == hard_state.cluster_id.as_ref()
     }

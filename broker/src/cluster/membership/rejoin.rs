@@ -1,11 +1,11 @@
-//! What a node with an empty disk must learn before it takes anything from a leader.
+//! How a node with an empty disk learns the current term, before it accepts entries from a leader.
 //!
-//! It may have been a member before, and may have followed a later leader than the one that speaks to it now: one that was cut off does not
-//! know that it was deposed. With the empty node it would have a majority again, and both would go on without what the later leader has
-//! acknowledged. So the node first asks the other voters for their term, and follows no leader of an earlier one. It needs a majority of
-//! them: every leader that it may have followed was elected by a majority, and at least one of those nodes is among them.
+//! The node may have followed a later leader before it lost its disk. A partitioned leader does not know that it was deposed. With the
+//! empty node it would have a majority again, and acknowledged entries of the later leader would be lost. So the node first asks the other
+//! voters for their term, and follows no leader of an earlier one. It needs answers from a majority of them, which overlaps with the
+//! majority that has elected any such leader.
 //!
-//! The question is a request for a vote in term 0, which nobody grants; versions that do not know it answer the same.
+//! The query is a RequestVote for term 0. No node grants it, and older versions answer it in the same way.
 
 use std::collections::BTreeSet;
 
@@ -20,18 +20,18 @@ use crate::cluster::raft::types::{LogId, Raft, Vote};
 use crate::files::Files;
 use crate::limits::ELECTION_MAX;
 
-/// What a node asks that does not know what it has promised.
+/// The query for a voter's term.
 pub(crate) fn question() -> VoteRequest<<Raft as RaftTypeConfig>::NodeId> {
     VoteRequest::new(Vote::default(), None)
 }
 
-/// Whether a request is that question.
+/// Whether a request is that query.
 pub(crate) fn is_question(request: &VoteRequest<u64>) -> bool {
     request.vote.leader_id.term == 0
 }
 
-/// Makes sure that this node knows from which term on it may follow a leader; `led` is the cluster of the one that speaks to it, which
-/// leaders of older versions do not tell. `asked` puts the question to a node; `None`: it does not answer.
+/// Learns the lowest term in which this node may follow a leader. `led` comes from the leader's handshake; older versions do not send it.
+/// `asked` sends the query to a node. `None`: no answer.
 ///
 /// # Errors
 /// [`RpcError::Unknowing`] while too few of the others answer.
@@ -50,7 +50,7 @@ where
     let asked = others.iter().filter_map(|id| Some((*id, asked(*id, led.members.get(id)?.clone()))));
     let (mut answered, mut term, mut last) = (BTreeSet::new(), 0, None::<LogId>);
     let knows = until_enough(asked, ELECTION_MAX, |id, response: VoteResponse<u64>| {
-        // A member has voted; one that has not is as empty as this one.
+        // A node that has never voted is empty too, and its answer does not count.
         if response.vote.leader_id.term > 0 {
             answered.insert(id);
             term = term.max(response.vote.leader_id.term);

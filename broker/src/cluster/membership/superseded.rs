@@ -1,5 +1,4 @@
-//! When the cluster that a directory belongs to does not count any more, because another one does: the node stops, and says so at every start,
-//! so that clients do not find two clusters.
+//! Stops a node whose cluster was superseded by another one. It then refuses every start, so that clients never find two clusters.
 
 use std::sync::atomic::Ordering;
 
@@ -10,17 +9,17 @@ use crate::cluster::raft::apply_queue::Queue;
 use crate::cluster::raft::log::{Log, LogError};
 use crate::files::Files;
 
-/// The cluster that counts, by its name, and why.
+/// The id of the cluster that has superseded this one, and the cause.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Successor {
-    /// This node has begun its own alone, while the other nodes of this one had a leader.
+    /// This node has bootstrapped a cluster alone, while its former cluster still had a leader.
     Elected(String),
-    /// The majority was lost, and `qwer-q cluster recover` has made this one of a node that was left.
+    /// The majority was lost, and `qwer-q cluster recover` has made the new cluster from a surviving node.
     Recovered(String),
 }
 
-/// Stops the node for good: its shard ends, and what follows refuses to start (`Node::prepare`).
+/// Stops the node for good: its shard ends, and `Node::prepare` refuses each later start.
 pub(crate) async fn give_way<F: Files>(log: &Log<F>, standing: &Standing, queue: &Queue, to: Successor) -> Result<(), LogError> {
     log.change_hard_state(move |hard_state| hard_state.gives_way_to = Some(to)).await?;
     standing.replaced.store(true, Ordering::Release);

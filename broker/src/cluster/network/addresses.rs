@@ -1,4 +1,4 @@
-//! Where the other nodes are reached: where the members were added, unless `--cluster-peers` says otherwise or a node has moved since.
+//! The addresses of the other nodes: those in the membership, unless `--cluster-peers` overrides them or a node has moved.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,11 +16,11 @@ pub(crate) struct Whereabouts {
 
 #[derive(Debug, Default)]
 struct Found {
-    /// What nodes have said of themselves when they connected last, and when that was.
+    /// The address that each node advertised in its last handshake, and the time of it.
     claimed: BTreeMap<u64, (Address, Instant)>,
-    /// Nodes that answered there, and not where they were before.
+    /// Nodes that have answered at a new address.
     moved: BTreeMap<u64, String>,
-    /// Where this node was added, once it is clear that this stays.
+    /// This node's address in the membership, once it is checked.
     settled: Option<String>,
 }
 
@@ -34,41 +34,41 @@ impl Whereabouts {
         self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Where a node is reached that was added at `added`.
+    /// The address to dial for a node whose address in the membership is `added`.
     pub(crate) fn of(&self, node: u64, added: &str) -> String {
         let moved = self.found().moved.get(&node).cloned();
         moved.or_else(|| self.given.get(&node).cloned()).unwrap_or_else(|| added.to_owned())
     }
 
-    /// Whether this node has looked already, and goes on being reached where it was added.
+    /// Whether this node has already checked that it is reachable at `added`.
     pub(crate) fn is_settled(&self, added: &str) -> bool {
         self.found().settled.as_deref() == Some(added)
     }
 
-    /// It goes on being reached there.
+    /// Records that check.
     pub(crate) fn settles(&self, added: &str) {
         self.found().settled = Some(added.to_owned());
     }
 
-    /// A node says where it is reached.
+    /// Records the address that a node advertises.
     pub(crate) fn claims(&self, node: u64, address: Address) {
         self.found().claimed.insert(node, (address, Instant::now()));
     }
 
-    /// What nodes say now. One that follows a leader seldom connects to others, so these look for one.
+    /// The recently advertised addresses. A follower seldom connects to others, so these nodes are looking for a leader.
     pub(crate) fn claimed_of_late(&self) -> BTreeMap<u64, Address> {
         let found = self.found();
         let of_late = found.claimed.iter().filter(|(_, (_, at))| at.elapsed() < NODE_ALIVE);
         of_late.map(|(node, (address, _))| (*node, address.clone())).collect()
     }
 
-    /// Where a silent node may have moved to, by what it has said of itself; `added` is where it was added.
+    /// The address that a node has advertised, if it differs from the one in use.
     pub(crate) fn may_be_at(&self, node: u64, added: &str) -> Option<Address> {
         let known = self.of(node, added);
         self.found().claimed.get(&node).map(|(address, _)| address).filter(|address| address.raft != known).cloned()
     }
 
-    /// Where a node is from now on; `None`: where it was at first. Returns what counted before.
+    /// Overrides a node's address, or with `None` removes the override. Returns the previous one.
     pub(crate) fn moves(&self, node: u64, to: Option<String>) -> Option<String> {
         let mut found = self.found();
         match to {

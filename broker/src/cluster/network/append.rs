@@ -1,4 +1,4 @@
-//! APPEND: the entries that a leader sends, as they are stored. Everything else is small; this is the data.
+//! APPEND: the binary encoding of AppendEntries. Entries are sent as they are stored.
 
 use std::io;
 

@@ -37,11 +37,11 @@ pub(crate) struct FrontEnds {
     ports: BTreeMap<String, u16>,
     /// The certificate for clients.
     tls: Option<Arc<Tls>>,
-    /// Only nodes learn it. A front end believes what a request says about its first sender only if the request has it.
+    /// A secret that only nodes learn. A front end trusts the client address in a forwarded request only with it.
     pass: Secret,
 }
 
-/// What a node tells of its front ends.
+/// What a node advertises about its front ends.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Offer {
     ports: BTreeMap<String, u16>,
@@ -49,7 +49,7 @@ pub(crate) struct Offer {
     pass: String,
 }
 
-/// It has a secret.
+/// Leaves out the secret.
 impl std::fmt::Debug for Offer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Offer").field("ports", &self.ports).finish_non_exhaustive()

@@ -1,4 +1,4 @@
-//! The first frames of a connection between nodes: who is there, which cluster each side belongs to, and whether they may speak.
+//! The handshake between nodes: it exchanges node ids and cluster ids, and checks the token.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,7 +12,7 @@ use crate::cluster::membership::formats::Formats;
 use crate::cluster::raft::types::Address;
 use crate::limits::HELLO_TIMEOUT;
 
-/// The first frame of whoever dials. It has the token, and therefore no `Debug`.
+/// The first frame of the node that dials. It has the token, and therefore no `Debug`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Hello {
     pub(super) version: u16,
@@ -20,34 +20,34 @@ pub(crate) struct Hello {
     pub(super) to: u64,
     pub(crate) cluster: Option<String>,
     pub(super) token: String,
-    /// It only wants to know who answers.
+    /// The connection is only a probe.
     pub(crate) probe: bool,
     /// The newest format of stored data that it reads.
     #[serde(default = "Formats::of_silent")]
     pub(super) format: u8,
-    /// Of a leader that sends its log: its cluster. `None` also of a leader that runs a version which does not say.
+    /// Set by a leader that replicates its log. Older versions do not send it.
     #[serde(default)]
     pub(crate) leads: Option<Led>,
-    /// Where it is reached; `None`: it runs a version that does not say.
+    /// Its advertised addresses. Older versions do not send them.
     #[serde(default)]
     pub(crate) address: Option<Address>,
 }
 
-/// The cluster that a node leads, or believes to lead.
+/// A leader's view of its cluster. It is part of the handshake, so the names of the fields must not change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Led {
     /// The voters, of both configurations while they change.
     pub(crate) voters: Vec<BTreeSet<u64>>,
     /// All members, and where other nodes reach them.
     pub(crate) members: BTreeMap<u64, String>,
-    /// Other nodes have elected it, and a majority has answered it of late.
+    /// It has other voters, and holds the lease.
     pub(crate) has_majority: bool,
     /// How long ago it was elected, in milliseconds.
     #[serde(default)]
     pub(crate) for_ms: u64,
 }
 
-/// The answer to it.
+/// The answer that accepts a HELLO.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Welcome {
     pub(crate) node_id: u64,
@@ -56,7 +56,7 @@ pub(crate) struct Welcome {
     /// The newest format of stored data that it reads.
     #[serde(default = "Formats::of_silent")]
     pub(crate) format: u8,
-    /// It is in no cluster and is to begin one.
+    /// It is in no cluster, and has `--cluster-bootstrap`.
     #[serde(default)]
     pub(crate) begins: bool,
     /// Its front ends. An older version tells none.
@@ -64,12 +64,12 @@ pub(crate) struct Welcome {
     pub(crate) front_ends: Offer,
 }
 
-/// The other answer to it; also to a request that makes no sense.
+/// The answer that refuses a HELLO or a request.
 #[derive(Debug, Clone, Serialize, Deserialize, thiserror::Error)]
 #[error("{reason}")]
 pub(crate) struct Refused {
     pub(super) reason: String,
-    /// The cluster that counts now, if that of whoever asked was lost and recovered from the node that answers.
+    /// The id of the cluster that `qwer-q cluster recover` has made from the caller's cluster.
     #[serde(default)]
     pub(crate) recovered_as: Option<String>,
 }
@@ -79,7 +79,7 @@ impl Refused {
         Refused { reason: reason.into(), recovered_as: None }
     }
 
-    /// What another node has refused, if that is why something failed.
+    /// The refusal inside an error, if there is one.
     pub(crate) fn of(error: &io::Error) -> Option<&Refused> {
         error.get_ref()?.downcast_ref()
     }
@@ -97,7 +97,7 @@ impl Hello {
 }
 
 impl Identity {
-    /// Why whoever says this is not spoken to; `own` is this node's cluster.
+    /// Checks a HELLO. `own` is this node's cluster.
     pub(crate) fn check(&self, hello: &Hello, own: Option<&str>) -> Result<(), Refused> {
         self.check_node(hello).map_err(Refused::because)?;
         match (own, hello.cluster.as_deref()) {
@@ -109,7 +109,7 @@ impl Identity {
         }
     }
 
-    /// The same, whichever cluster it belongs to.
+    /// Checks token, version and node ids.
     pub(crate) fn check_node(&self, hello: &Hello) -> Result<(), String> {
         let node_id = self.node_id;
         if !self.admits(&hello.token) {
@@ -132,7 +132,7 @@ impl Identity {
         Ok(())
     }
 
-    /// Lets whoever has said HELLO speak.
+    /// Sends WELCOME.
     pub(crate) async fn welcome(&self, hello: &Hello, own: Option<String>, begins: bool, wire: &mut Wire) -> io::Result<()> {
         self.formats.note(hello.from, hello.format);
         let (address, front_ends) = (self.address.clone(), self.front_ends.offer());
@@ -140,7 +140,7 @@ impl Identity {
         wire.send_json(kind::WELCOME, &welcome).await
     }
 
-    /// Tells whoever has said HELLO why it may not speak; the log says so too, but not each time.
+    /// Sends REFUSED, and logs the reason now and then.
     pub(crate) async fn refuse(&self, hello: &Hello, peer: SocketAddr, refused: &Refused, wire: &mut Wire) -> io::Result<()> {
         let reason = &refused.reason;
         if self.log_throttle.allows(&format!("refused {} {} {reason}", peer.ip(), hello.from)) {

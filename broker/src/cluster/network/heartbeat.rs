@@ -1,7 +1,7 @@
-//! The leader's heartbeats, on connections of their own: neither they nor their answers wait behind the bytes of entries.
+//! The leader's heartbeats. They have their own connections, so that large entries cannot delay them.
 //!
-//! A heartbeat is a request without entries that says nothing of the log, so nodes of every version answer it. It keeps the leader's lease and
-//! the followers' votes; what is committed travels with the entries.
+//! A heartbeat is an AppendEntries without entries, `prev_log_id` and commit index, so nodes of every version answer it. It extends the
+//! leader's lease, and resets the followers' election timers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -27,7 +27,6 @@ use crate::limits::LEADER_HEARTBEAT;
 /// How long a node may leave heartbeats unanswered before the connection counts as lost.
 const HEARTBEAT_ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// What heartbeats take.
 pub(crate) struct Heart<F: Files> {
     pub(crate) identity: Arc<Identity>,
     pub(crate) log: Log<F>,
@@ -65,7 +64,7 @@ impl<F: Files> Heart<F> {
         }
     }
 
-    /// What this node has been elected with, unless others are to lead.
+    /// This node's committed vote as a leader. `None`: it does not lead, or has paused its heartbeats.
     fn vote(&self) -> Option<Vote> {
         let own = Some(self.identity.node_id);
         let vote = self.log.hard_state().vote.filter(|vote| vote.committed && vote.leader_id.voted_for == own);
@@ -81,7 +80,7 @@ impl<F: Files> Heart<F> {
         }
     }
 
-    /// Sends heartbeats on a connection until it breaks or this node is not to lead any more. None waits for the answer to the one before.
+    /// Sends pipelined heartbeats on one connection, until that breaks or this node stops leading.
     async fn converse(&self, node: u64, address: &str) -> io::Result<()> {
         let mut wire = log_wire(&self.identity, &self.log, &self.lease, node, address).await?;
         let mut unanswered: VecDeque<(Vote, Moment)> = VecDeque::new();

@@ -1,4 +1,4 @@
-//! Clients that connect to the port between nodes by mistake: they hear in their own protocol where they belong.
+//! Tells a client that connects to the port for nodes, in its own protocol, which port it needs.
 
 use std::io;
 
@@ -7,14 +7,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{Wire, broken, kind};
 
-/// What they hear.
 const ELSEWHERE: &str = "this port is for the nodes of a cluster; clients connect to that of --port, HTTP to that of --metrics-port";
 
-/// So many bytes tell who somebody is.
+/// Bytes that tell a node from a client.
 const FIRST: usize = 6;
 
 impl Wire {
-    /// Answers whoever has connected if it is a client; then that is the error. What it has said stays to be read.
+    /// Answers and fails if the peer is a client. It leaves the received bytes in the buffer.
     pub(super) async fn turn_clients_away(&mut self) -> io::Result<()> {
         while self.received.len() < FIRST {
             if self.stream.read_buf(&mut self.received).await? == 0 {
@@ -28,7 +27,7 @@ impl Wire {
     }
 }
 
-/// What a client hears that begins so; `None`: it may be a node.
+/// The answer to a client whose first bytes are these. `None`: it may be a node.
 fn answer(first: &[u8; FIRST]) -> Option<Vec<u8>> {
     match first {
         [.., kind::HELLO, b'{'] => None,

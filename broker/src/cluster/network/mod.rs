@@ -1,8 +1,7 @@
-//! The port between nodes: who may speak on it, and what is said.
+//! The protocol between nodes.
 //!
-//! A connection begins with HELLO, in which each side says who it is and which cluster it belongs to; then the dialling side asks and the
-//! other answers, one request at a time. Frames are `length u32 | kind u8 | body`, little-endian. Everything but APPEND, REFUSALS and the chunks of
-//! a snapshot is JSON. Read on in `greeting.rs` (HELLO), `peer.rs` (asking) and `server.rs` (answering).
+//! A connection begins with a handshake. Then the node that has dialled sends requests, one at a time. Read on in `frames.rs`,
+//! `handshake.rs`, `peer.rs` (the client side) and `server.rs`.
 
 mod addresses;
 pub(crate) mod append;
@@ -49,13 +48,13 @@ pub(crate) use refusals::pass_on_refusals;
 pub(crate) use server::{Answering, serve};
 use transport::Stream;
 
-/// The version of what is spoken here.
+/// The version of the protocol between nodes.
 const VERSION: u16 = 1;
 
-/// The largest frame before HELLO is through.
+/// The largest frame before the handshake has ended.
 const HELLO_BYTES_MAX: u32 = 16 << 10;
 
-/// What a frame is.
+/// The kinds of frames.
 mod kind {
     pub(crate) const HELLO: u8 = 1;
     pub(crate) const WELCOME: u8 = 2;
@@ -86,15 +85,14 @@ pub(crate) struct Identity {
     pub(crate) address: Address,
     pub(crate) front_ends: FrontEnds,
     pub(crate) token: Option<Secret>,
-    /// How connections are protected; `None`: everybody on the way can read along.
+    /// `None`: plain TCP.
     pub(crate) tls: Option<Arc<Tls>>,
-    /// Where the others are reached.
     pub(crate) whereabouts: Whereabouts,
-    /// What the others read.
+    /// The data format that each other node reads.
     pub(crate) formats: Formats,
     /// Keeps repeated warnings about other nodes out of the log.
     pub(crate) log_throttle: LogThrottle,
-    /// The cluster that counts instead of this node's, whose majority was lost, once another node has said so.
+    /// The id of the cluster that was recovered from this one, once another node has reported it.
     pub(crate) recovered_as: watch::Sender<Option<String>>,
     /// It has the refusals that are not in the audit trail yet.
     pub(crate) metrics: Arc<Metrics>,
@@ -106,16 +104,16 @@ impl Identity {
     }
 }
 
-/// What a follower leaves to the leader, which alone can do it.
+/// Work that a follower passes to the leader.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Left {
-    /// Nodes that are to be taken up.
+    /// Nodes that the bootstrap still has to add.
     pub(crate) invited: Vec<(u64, String)>,
-    /// Members that look for a leader, and where they say that they are reached.
+    /// Members that look for a leader, with their advertised addresses.
     pub(crate) claimed: BTreeMap<u64, Address>,
 }
 
-/// The answer to entries. Leaders that do not say what they lead run an older version, and get the response alone; nodes of that version give it.
+/// The answer to APPEND. Older nodes send and expect only `response`.
 #[derive(Debug, Serialize, Deserialize)]
 struct Appended {
     response: AppendEntriesResponse<u64>,
@@ -124,7 +122,7 @@ struct Appended {
     /// What it has no room for.
     #[serde(default)]
     shortage: Shortage,
-    /// The bytes that it lacks for the leader's entries or snapshot.
+    /// The bytes that it needs for the leader's entries or snapshot.
     #[serde(default)]
     missing_bytes: u64,
 }
@@ -145,7 +143,7 @@ struct SnapshotHead {
     bytes: u64,
 }
 
-/// Whether it is wanted.
+/// The answer to [`SnapshotHead`].
 #[derive(Debug, Serialize, Deserialize)]
 struct SnapshotWanted {
     wanted: bool,
@@ -193,7 +191,7 @@ impl Wire {
         self.stream.flush().await
     }
 
-    /// Sends a frame whose body is in parts, without copying them. The link may be slow, but must take some bytes within `patience`.
+    /// Sends a frame whose body is in parts, without copying them. Each write must make progress within `time_limit`.
     async fn send_parts(&mut self, kind: u8, body: &[Bytes], patience: Duration) -> io::Result<()> {
         let length = length(body.iter().map(Bytes::len).sum())?;
         let head = [&length[..], std::slice::from_ref(&kind)];
@@ -208,7 +206,7 @@ impl Wire {
         timeout(patience, self.stream.flush()).await?
     }
 
-    /// The next frame; `None`: the other side has closed. Whoever stops waiting loses nothing.
+    /// The next frame. `None`: the peer has closed. It is cancel safe.
     async fn receive(&mut self) -> io::Result<Option<(u8, Bytes)>> {
         /// Small frames share a buffer of this size. A larger one gets its own, and at most so much of it is copied there.
         const READ_BYTES: usize = 16 << 10;
@@ -260,7 +258,7 @@ fn end(mut frame: Vec<u8>) -> io::Result<Bytes> {
     Ok(Bytes::from(frame))
 }
 
-/// What a frame with a body of so many bytes begins with.
+/// The length field for a body of this size.
 fn length(body_bytes: usize) -> io::Result<[u8; 4]> {
     let length = u32::try_from(body_bytes).ok().filter(|length| *length <= NODE_FRAME_BYTES_MAX);
     length.map(u32::to_le_bytes).ok_or_else(|| broken(format!("a frame of {body_bytes} bytes is too large")))

@@ -1,4 +1,4 @@
-//! Asking other nodes: openraft's network, and the few things that a node asks besides.
+//! The client side of the protocol between nodes: openraft's RPCs, probes, pre-votes and leadership transfer.
 
 use std::future::Future;
 use std::io;
@@ -36,10 +36,10 @@ const CONNECT: Duration = Duration::from_secs(1);
 /// How long a part of a request with entries may take to be sent, and then the answer, before the connection counts as lost.
 const APPEND: Duration = Duration::from_secs(4);
 
-/// What may be on its way on the connection that the log is sent on. More would fill the buffers of a slow link, and heartbeats wait there.
+/// The send buffer of a replication connection. More would fill the buffers of a slow link, and delay heartbeats.
 const LOG_BUFFER_BYTES: u32 = 512 << 10;
 
-/// The first and the longest pause before a node that is not there is asked again.
+/// The first and the longest backoff for an unreachable node.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 /// The pause before a node that has no room for a snapshot is asked again.
@@ -77,21 +77,21 @@ pub(crate) struct Peer<F: Files> {
     lease: Arc<Lease>,
     target: u64,
     address: String,
-    /// Gone while a request is under way: whoever gives up on an answer gives up the connection.
+    /// Taken out during a request, so that a cancelled request closes the connection.
     wire: Option<Wire>,
     /// Entries that are being sent.
     under_way: Option<UnderWay>,
 }
 
-/// Entries on their way. Openraft gives up on an answer after a heartbeat and sends the same again; large ones, and those that meet a slow
-/// disk, take longer than that. So they are sent on, and the answer counts for the next attempt.
+/// An APPEND in flight. openraft times out after one heartbeat interval and repeats the request, but large entries and slow disks take
+/// longer. So a task finishes the request, and the next attempt takes its answer.
 struct UnderWay {
     request: Range,
     sent: Moment,
     task: JoinHandle<(Option<Wire>, io::Result<Bytes>)>,
 }
 
-/// What tells requests apart: the vote, the entry before the first, the last one.
+/// Identifies a request: the vote, `prev_log_id`, and the id of the last entry.
 type Range = (Vote, Option<LogId>, Option<LogId>);
 
 impl Drop for UnderWay {
@@ -102,15 +102,15 @@ impl Drop for UnderWay {
 
 /// What a connection is for.
 pub(super) enum Purpose {
-    /// To know who answers.
+    /// Only the handshake.
     Probe,
-    /// To ask.
+    /// Single requests.
     Request,
-    /// To send the log, as the leader of this cluster.
+    /// Replication by the leader of this cluster.
     Log(Led),
 }
 
-/// Connects to a node and says who is there.
+/// Connects to a node, and runs the handshake.
 pub(super) async fn dial(
     identity: &Identity,
     cluster: Option<String>,
@@ -130,7 +130,7 @@ pub(super) async fn dial(
         let own_address = Some(identity.address.clone());
         let hello = Hello {
             version: VERSION,
-            // A node that looks whether it reaches itself is no second one of that number.
+            // A node that probes its own address must not look like a duplicate id.
             from: if to == identity.node_id { 0 } else { identity.node_id },
             to,
             cluster,
@@ -171,7 +171,7 @@ async fn connect_for_log(address: &str) -> io::Result<TcpStream> {
     Err(failed)
 }
 
-/// A connection by which the leader speaks to a node as such.
+/// Opens a replication connection.
 pub(super) async fn log_wire<F: Files>(identity: &Identity, log: &Log<F>, lease: &Lease, to: u64, address: &str) -> io::Result<Wire> {
     let mut led = lease.led(Moment::now());
     for (id, address) in &mut led.members {
@@ -185,7 +185,7 @@ pub(crate) async fn probe(identity: &Identity, cluster: Option<String>, to: u64,
     dial(identity, cluster, to, address, Purpose::Probe).await.map(|(_, welcome)| welcome)
 }
 
-/// Has a node ask for votes at once.
+/// Tells a node to start an election now.
 pub(crate) async fn tell_to_elect(identity: &Identity, cluster: Option<String>, to: u64, address: &str) -> io::Result<()> {
     let (mut wire, _) = dial(identity, cluster, to, address, Purpose::Request).await?;
     wire.send(kind::ELECT, &[]).await?;
@@ -193,7 +193,7 @@ pub(crate) async fn tell_to_elect(identity: &Identity, cluster: Option<String>, 
     answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map(drop)
 }
 
-/// Leaves something to the leader.
+/// Passes work to the leader.
 pub(crate) async fn leave_to(identity: &Identity, cluster: Option<String>, to: u64, address: &str, left: &Left) -> io::Result<()> {
     let (mut wire, _) = dial(identity, cluster, to, address, Purpose::Request).await?;
     wire.send_json(kind::LEAVE, left).await?;
@@ -213,7 +213,7 @@ pub(crate) async fn pre_vote(
     json(&wire.expect(kind::PRE_VOTED).await?)
 }
 
-/// Asks a node what it has promised, see `promises.rs`.
+/// Asks a node for its term and last log id; see `membership/rejoin.rs`.
 pub(crate) async fn ask_vote(identity: &Identity, cluster: Option<String>, to: u64, address: &str) -> io::Result<VoteResponse<u64>> {
     let (mut wire, _) = dial(identity, cluster, to, address, Purpose::Request).await?;
     wire.send_json(kind::VOTE, &rejoin::question()).await?;
@@ -221,7 +221,7 @@ pub(crate) async fn ask_vote(identity: &Identity, cluster: Option<String>, to: u
 }
 
 impl<F: Files> Peer<F> {
-    /// The connection on which this node sends its log; the caller gives it back after a whole answer.
+    /// Takes the replication connection. The caller puts it back after a complete answer.
     async fn log_wire(&mut self) -> io::Result<Wire> {
         match self.wire.take() {
             Some(wire) => Ok(wire),
@@ -229,7 +229,7 @@ impl<F: Files> Peer<F> {
         }
     }
 
-    /// The same for one on which it asks.
+    /// Takes the connection for single requests.
     async fn wire(&mut self) -> io::Result<Wire> {
         if let Some(wire) = self.wire.take() {
             return Ok(wire);
@@ -260,7 +260,7 @@ impl<F: Files> Peer<F> {
         Ok(body)
     }
 
-    /// Sends entries, or waits for the answer to the same ones that were sent before; also returns when that was.
+    /// Sends entries, or waits for the same request in flight. Returns when it was sent, and the answer.
     async fn append(&mut self, request: Range, parts: Vec<Bytes>) -> io::Result<(Moment, Bytes)> {
         let mut again = self.wire.is_some() || self.under_way.is_some();
         loop {
@@ -393,7 +393,7 @@ impl<F: Files> Peer<F> {
         let mut chunks = snapshot::read(*snapshot.snapshot);
         while let Some(chunk) = chunks.recv().await {
             if chunk.is_err() {
-                // Raft tries again at once, and damage in the store stays.
+                // Raft would retry at once, and the damage would still be there.
                 sleep(PAUSE.1).await;
             }
             let chunk = chunk.map_err(io::Error::other)?;

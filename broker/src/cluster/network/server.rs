@@ -1,4 +1,4 @@
-//! Answering other nodes. Who is refused hears why, and so does this node's log.
+//! The server side of the protocol between nodes.
 
 use std::io;
 use std::net::SocketAddr;
@@ -35,7 +35,6 @@ use crate::limits::{NODE_FRAME_BYTES_MAX, SEGMENT_BYTES, SNAPSHOT_CHUNK_TIMEOUT}
 use crate::quantity;
 use crate::store::{Applied, Shortage, StoreError, Write};
 
-/// What answering takes.
 pub(crate) struct Answering<F: Files> {
     pub(crate) identity: Arc<Identity>,
     pub(crate) raft: openraft::Raft<Raft>,
@@ -45,21 +44,21 @@ pub(crate) struct Answering<F: Files> {
     pub(crate) queue: Arc<Queue>,
     /// Where a snapshot is put together.
     pub(crate) data_dir: PathBuf,
-    /// Told when one is complete: then this node starts anew, from it.
+    /// Signals that a snapshot is complete, and that the node must restart from it.
     pub(crate) replaced: mpsc::UnboundedSender<()>,
-    /// When it began to answer.
+    /// When the server started.
     pub(crate) since: Instant,
     /// One snapshot is taken at a time.
     pub(crate) receiving: tokio::sync::Mutex<SnapshotRoom>,
     pub(crate) reserve: Arc<Reserve>,
-    /// One is complete: what this node still is says nothing any more. Whoever answers holds it until the answer is durable.
+    /// Set when a snapshot has replaced this node's state. A handler holds the read lock until its answer is durable.
     pub(crate) ended: tokio::sync::RwLock<bool>,
 }
 
-/// Answers for as long as it is polled.
+/// Accepts connections for as long as it is polled.
 pub(crate) async fn serve<F: Files>(listener: &TcpListener, answering: Arc<Answering<F>>) {
     let mut connections = JoinSet::new();
-    // There are few of them, and the cluster needs them.
+    // Nodes are not limited by the descriptors for clients.
     let mut entrance = Acceptor::new(listener, "other nodes", None);
     loop {
         tokio::select! {
@@ -87,7 +86,7 @@ async fn converse<F: Files>(stream: TcpStream, peer: SocketAddr, answering: Arc<
 }
 
 impl<F: Files> Answering<F> {
-    /// Answers HELLO, and gives it back; `None`: it is refused.
+    /// Answers HELLO, and returns it. `None`: it is refused.
     async fn greet(&self, hello: Hello, wire: &mut Wire, peer: SocketAddr) -> io::Result<Option<Hello>> {
         let own = self.log.hard_state().cluster_id;
         if let Err(mut refused) = self.identity.check(&hello, own.as_deref()) {
@@ -111,14 +110,14 @@ impl<F: Files> Answering<F> {
         Ok(Some(hello))
     }
 
-    /// Whether whoever says HELLO was a leader before this node started.
+    /// Whether the sender was elected before this node started.
     fn is_older(&self, hello: &Hello) -> bool {
         hello.leads.as_ref().is_some_and(|led| Duration::from_millis(led.for_ms) > self.since.elapsed())
     }
 
-    /// Stops serving if this node has begun a cluster alone, and whoever says HELLO leads another one that lists it as a member: then this
-    /// one came back with an empty disk and `--cluster-bootstrap`, and clients must not find two clusters. Or `qwer-q cluster recover` has made
-    /// it the first node of a new one; that counts, unless the majority was not lost and had a leader all the time.
+    /// Stops this node if it is the only voter of its cluster, and the sender leads another cluster that lists it as a member. Then it came
+    /// back with an empty disk and `--cluster-bootstrap`, and clients must not find two clusters. A cluster from `qwer-q cluster recover`
+    /// stays, unless the old one had a leader all the time.
     async fn give_way(&self, hello: &Hello, own: Option<String>) -> io::Result<()> {
         let node_id = self.identity.node_id;
         let (Some(_), Some(theirs), Some(led)) = (own, &hello.cluster, &hello.leads) else { return Ok(()) };
@@ -222,7 +221,7 @@ impl<F: Files> Answering<F> {
         }
     }
 
-    /// Notes that the disk lacks so many bytes to follow the leader, and says so.
+    /// Records and logs that the disk needs more space to catch up. Returns the message.
     fn lacks(&self, bytes: u64) -> String {
         self.standing.missing_bytes.store(bytes, Ordering::Release);
         let text = format!("node {} cannot catch up: its disk needs {} more room", self.identity.node_id, quantity::bytes(bytes));
@@ -266,7 +265,7 @@ impl<F: Files> Answering<F> {
         built
     }
 
-    /// Has the node start again without its data. The connection ends, and the leader sends the snapshot again.
+    /// Restarts the node without its data. The connection ends, and the leader sends the snapshot again.
     async fn discard_data(&self, vote: Vote, last: LogId) -> io::Result<()> {
         let mut ended = self.ended.write().await;
         if self.wants(vote, last).await? {
@@ -275,13 +274,13 @@ impl<F: Files> Answering<F> {
             tracing::warn!(
                 "the leader's snapshot has no room beside this node's old data, so the node deletes that. It votes again when it has caught up"
             );
-            // Nobody listens any more only when the node is stopping; the next start finds the mark.
+            // The receiver is gone only during a stop. The next start finds the marker.
             let _ = self.replaced.send(());
         }
         Err(io::Error::other("this node makes room for the snapshot"))
     }
 
-    /// Puts a snapshot together beside the data, and has the node start from it.
+    /// Builds a snapshot beside the old data, and restarts the node from it.
     async fn build_snapshot(&self, wire: &mut Wire, head: &SnapshotHead, last: LogId) -> io::Result<()> {
         let directory = data_dir::begin_incoming(&self.data_dir)?;
         let mut incoming = blocking(move || Incoming::begin(&directory).map_err(io::Error::other)).await?;
@@ -316,7 +315,7 @@ impl<F: Files> Answering<F> {
         }
         let applied = Applied { term: last.leader_id.term, index: record::journal_index(last.index), crc: 0 };
         blocking(move || incoming.finish(applied).map_err(io::Error::other)).await?;
-        // From here on nothing is promised that the snapshot does not have; and what was promised meanwhile to a later leader counts for more.
+        // The lock stops all acknowledgements from here on. The node may have followed a later leader meanwhile, so it checks again.
         let mut ended = self.ended.write().await;
         if !self.wants(head.vote, last).await? {
             return Err(io::Error::other("the log has gone on without the snapshot"));
@@ -324,13 +323,13 @@ impl<F: Files> Answering<F> {
         let data_dir = self.data_dir.clone();
         blocking(move || data_dir::complete_incoming(&data_dir)).await?;
         *ended = true;
-        // Nobody listens any more only when the node is stopping; the next start finds the snapshot.
+        // The receiver is gone only during a stop. The next start finds the snapshot.
         let _ = self.replaced.send(());
         tracing::info!(chunks = received.chunks, "the snapshot is complete");
         wire.send(kind::SNAPSHOT_TAKEN, &[]).await
     }
 
-    /// Whether a snapshot of a leader with that vote is more than what this node has.
+    /// Whether the leader's vote is current, and this node's log lacks the snapshot's last entry.
     async fn wants(&self, vote: Vote, last: LogId) -> io::Result<bool> {
         let own = self.raft.metrics().borrow().vote;
         let promised = self.log.hard_state().vote.is_none_or(|promised| vote >= promised);

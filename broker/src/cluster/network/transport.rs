@@ -1,5 +1,4 @@
-//! How a connection between two nodes is protected: by TLS, or by nothing while a cluster changes to it. Whoever connects otherwise hears why
-//! it is refused.
+//! TLS between nodes, or plain TCP while a cluster migrates to TLS. A node that connects in the wrong way gets the reason.
 
 use std::future::Future;
 use std::io;
@@ -17,12 +16,12 @@ use crate::tls::is_spoken_by_node;
 /// What frames travel on.
 pub(super) type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
-/// What a node hears that does not speak TLS where it must.
+/// The refusal for a node that does not use TLS where it must.
 const WITHOUT_TLS: &str = "this node accepts only TLS; start the other one with --tls-cert, or all nodes with --tls optional until each \
                            has a certificate";
 
 impl Wire {
-    /// A connection to node `to`, opened by `connect`. While TLS is optional a node that does not speak it yet is spoken to without.
+    /// Connects to node `to` by `connect`. While TLS is optional, it falls back to plain TCP.
     pub(super) async fn to<C>(identity: &Identity, to: u64, address: &str, connect: impl Fn() -> C) -> io::Result<Wire>
     where
         C: Future<Output = io::Result<TcpStream>>,
@@ -76,7 +75,7 @@ impl Wire {
     }
 }
 
-/// Latency matters more than segments; each side writes whole frames anyway.
+/// Sets `TCP_NODELAY`. Each side writes whole frames anyway.
 fn prompt(stream: TcpStream) -> TcpStream {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "TCP_NODELAY is not available");

@@ -1,5 +1,4 @@
-//! The cluster's own row in the store: which entry of the log the store includes, and who the members are as of it. Written with every
-//! checkpoint, in its transaction.
+//! The cluster's row in the store: the last applied log id, and the membership at that entry. Each checkpoint writes it in its transaction.
 
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -22,12 +21,12 @@ pub(crate) struct AppliedState {
 }
 
 impl AppliedState {
-    /// Whether it is that of a cluster that has just begun.
+    /// Whether the cluster has just been bootstrapped.
     pub(crate) fn is_first(&self) -> bool {
         self.last.is_none_or(|last| last.leader_id.term == 0)
     }
 
-    /// Takes note of the record of the journal that follows; returns the turn in it, if there is one.
+    /// Advances over the next record of the journal. Returns its turn, if it has one.
     pub(crate) fn follow(&mut self, record: &Record<'_>) -> Result<Option<Bytes>, NoEntry> {
         let log_id = record::log_id_of(record)?;
         let payload = record::decode(log_id, record.kind, Bytes::copy_from_slice(record.payload))?.payload;
@@ -42,12 +41,12 @@ impl AppliedState {
         })
     }
 
-    /// The mark of a store that holds everything up to `applied`.
+    /// The state of a store that includes everything up to `applied`.
     pub(crate) fn through(&self, applied: Applied) -> AppliedState {
         AppliedState { last: (applied.index > 0).then(|| record::log_id(applied.term, applied.index)), membership: self.membership.clone() }
     }
 
-    /// The mark in a row; `None`: it is damaged.
+    /// Decodes the row. `None`: it is damaged.
     pub(crate) fn read(row: &[u8]) -> Option<AppliedState> {
         serde_json::from_slice(row).ok()
     }
@@ -61,7 +60,7 @@ impl AppliedState {
         RowChange::Put { key: NODE_ROW.to_vec(), value: serde_json::to_vec(self).expect("numbers and text") }
     }
 
-    /// The mark of a store; `None`: it is no member's.
+    /// Reads the row of a store. `None`: the store does not belong to a node of a cluster.
     pub(crate) fn of(store: &Store) -> Result<Option<AppliedState>, StoreError> {
         AppliedState::of_snapshot(&store.snapshot()?)
     }

@@ -1,4 +1,4 @@
-//! What is committed, on its way from Raft to the shard. Bounded: Raft waits while the shard is far behind.
+//! The bounded queue of committed entries from Raft to the shard. Raft waits while the shard is far behind.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,7 +12,7 @@ use crate::journal::Position;
 use crate::limits::COMMITTED_BYTES_MAX;
 use crate::runtime::{Signal, now};
 
-/// An entry that is committed and, here, on the disk.
+/// An entry that is committed, and synced on this node.
 #[derive(Debug)]
 pub(crate) struct Committed {
     pub(crate) log_id: LogId,
@@ -25,7 +25,7 @@ pub(crate) enum Content {
     Turn(Bytes, Position),
     /// The cluster's members.
     Membership(StoredMembership),
-    /// A leader has begun its term.
+    /// The no-op entry with which a leader begins its term.
     Blank,
 }
 
@@ -39,14 +39,13 @@ impl Committed {
     }
 }
 
-/// The queue.
 pub(crate) struct Queue {
     inner: Mutex<Inner>,
-    /// For the shard, when it waits in here.
+    /// Wakes the shard in [`Queue::wait`].
     filled: Signal,
-    /// For Raft.
+    /// Wakes Raft when there is space again.
     taken: Notify,
-    /// Tells a shard that does not wait in here that there is something.
+    /// Wakes a shard that waits for commands instead.
     wake: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -54,9 +53,9 @@ pub(crate) struct Queue {
 struct Inner {
     items: VecDeque<Committed>,
     bytes: usize,
-    /// The shard waits for what comes, or will look before it waits for anything else.
+    /// The shard waits in this queue, or will poll it before it waits elsewhere. So it needs no `wake`.
     attentive: bool,
-    /// Something besides items wants its attention.
+    /// The node's state has changed, and the shard has not seen that yet.
     nudged: bool,
 }
 
@@ -85,7 +84,7 @@ impl Queue {
         self.tell(inner);
     }
 
-    /// Has the shard look up: who leads may have changed.
+    /// Wakes the shard, because the leader may have changed.
     pub(crate) fn nudge(&self) {
         let mut inner = self.lock();
         inner.nudged = true;
@@ -97,18 +96,18 @@ impl Queue {
             self.filled.tell();
             return;
         }
-        // It will look, once is enough.
+        // One wake-up is enough.
         inner.attentive = true;
         drop(inner);
         (self.wake)();
     }
 
-    /// The shard will look without being woken.
+    /// Notes that the shard will poll the queue without a wake-up.
     pub(crate) fn attend(&self) {
         self.lock().attentive = true;
     }
 
-    /// Whether the shard may wait elsewhere: then it is woken by whatever comes. Otherwise there is something that it has not seen.
+    /// Whether the shard may wait elsewhere. If so, the next item wakes it. If not, it has an item or a nudge to handle first.
     pub(crate) fn may_leave(&self) -> bool {
         let mut inner = self.lock();
         inner.attentive = !inner.items.is_empty() || inner.nudged;

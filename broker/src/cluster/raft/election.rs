@@ -1,15 +1,14 @@
-//! When a node may ask for votes: only while a majority of the voters say that they would vote for it (Raft's pre-vote), which they do when
-//! they hear no leader and have no more than it.
+//! Pre-vote and election backoff. A node campaigns only if a majority of the voters would vote for it. A voter says so if it has no recent
+//! leader, and its log is not ahead of the candidate's.
 //!
-//! Without the first, a node that was cut off would raise its term again and again, and depose a leader that everybody else follows once it is
-//! back. Without the second, a node that cannot win would raise its term again and again, and vote for itself each time, just before the one
-//! that can asks it: openraft refuses a candidate with less without taking over its term, so the two would go on like that in step. It takes
-//! nothing from safety, which is Raft's, and no time from an election: followers wait longer than this takes.
+//! Without the first condition, a partitioned node would keep raising its term, and depose a healthy leader when it returns. Without the
+//! second, a node with a stale log would keep voting for itself just before the better candidate asks it. openraft rejects a stale
+//! candidate without adopting its term, so the two could repeat this for ever. Pre-vote does not affect safety, and does not delay an
+//! election.
 //!
-//! A candidate that has not won rests for a time of its own, another one each time, and longer each time: openraft 0.9 draws a node's
-//! election timeout once for all; two nodes that drew the same would ask for each other's vote in every term at the same moment, and split
-//! it for ever. It also waits for two seconds more when a node that it cannot win over has more (a leader that nobody hears), so that the
-//! rest must become longer than that.
+//! A candidate that loses backs off for a random time that grows. openraft 0.9 draws a node's election timeout only once, so two nodes with
+//! the same timeout would split every vote. It also waits two more seconds after it has seen a longer log, so the backoff must grow beyond
+//! that.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,11 +32,10 @@ use crate::runtime::{now, part_of};
 /// How long others may take to say whether they would vote for this node.
 const PRE_VOTE_TIMEOUT: Duration = ELECTION_MAX;
 
-/// How long a candidate that has not won rests at most, times the campaigns that it has lost so far: longer than an election timeout, or the
-/// rest would part nobody.
+/// The longest backoff for each lost campaign. It must exceed an election timeout to separate two candidates.
 const REST_MAX: Duration = ELECTION_MAX.saturating_mul(2);
 
-/// So many lost campaigns count: enough for a rest that is longer than openraft's longest wait, which is three times [`ELECTION_MAX`].
+/// Lost campaigns that lengthen the backoff. Then it can exceed openraft's longest wait, which is three times [`ELECTION_MAX`].
 const LOST_MAX: u32 = 3;
 
 /// How long a node whose disk is low lets others ask for votes before it does.
@@ -46,13 +44,12 @@ const LOW_WAITS: Duration = ELECTION_MAX.saturating_mul(2);
 /// How long a leader's disk may hang before it lets others lead.
 const DISK_HANG_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Whether this node has heard a leader of late.
+/// Whether a leader has contacted this node within an election timeout.
 pub(crate) fn hears(standing: &Standing) -> bool {
     standing.heard().is_some_and(|heard| now().saturating_duration_since(heard) < ELECTION_MAX)
 }
 
-/// Allows and forbids campaigns for as long as it is polled. `asked` asks another node whether it would vote for this one, whose log
-/// ends so; `None`: it does not answer.
+/// Enables and disables elections for as long as it is polled. `asked` sends a pre-vote with this node's last log id. `None`: no answer.
 pub(crate) async fn watch<F: Files, A>(
     raft: &openraft::Raft<Raft>,
     log: &Log<F>,
@@ -70,7 +67,7 @@ pub(crate) async fn watch<F: Files, A>(
         if let Err(error) = healing::look(log).await {
             tracing::warn!(error = %chain(&error), "the node cannot save that it has caught up");
         }
-        // A leader that writes nothing any more keeps the others from electing one that does, so it falls silent.
+        // A leader whose disk hangs stops its heartbeats, so that the others elect a new one.
         let hangs = disk.hangs(log);
         if hangs != hung {
             if hangs {
@@ -80,7 +77,7 @@ pub(crate) async fn watch<F: Files, A>(
             } else {
                 tracing::info!("this node's disk works again");
             }
-            // Only then: whoever hands over falls silent, too.
+            // Only on a change, because a leadership transfer uses the same switch.
             standing.be_silent(raft, hangs);
             hung = hangs;
         }
@@ -104,11 +101,11 @@ pub(crate) async fn watch<F: Files, A>(
     }
 }
 
-/// Whether what is written gets to the disk.
+/// Detects a disk that hangs.
 #[derive(Default)]
 struct Disk {
     synced: Option<LogId>,
-    /// Since when there has been more than that, and none of it was synced.
+    /// Since when entries have waited for a sync without progress.
     waits_since: Option<Instant>,
 }
 
@@ -166,7 +163,7 @@ where
     if is_quorum(&willing) {
         return true;
     }
-    // Nobody waits for those that a majority does without.
+    // It does not wait for the remaining voters once it has a majority.
     until_enough(others.map(|(id, address)| (*id, asked(*id, address.clone(), last))), PRE_VOTE_TIMEOUT, |id, would_vote| {
         if would_vote {
             willing.insert(id);

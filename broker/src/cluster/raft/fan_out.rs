@@ -1,4 +1,4 @@
-//! Asking several nodes at once, and going on as soon as enough have answered.
+//! Sends a request to several nodes at once, and returns as soon as enough have answered.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use openraft::AsyncRuntime;
 
 use super::types::Runtime;
 
-/// Waits for the answers of nodes, each for `patience` at most, until `is_enough` says so of one; says whether it did. A node that does not
-/// answer gives `None`.
+/// Passes each answer to `is_enough` until that returns true, and returns whether it did. Each request has `time_limit`, and gives `None`
+/// if it fails.
 pub(crate) async fn until_enough<T, A>(
     asked: impl IntoIterator<Item = (u64, A)>,
     patience: Duration,
@@ -22,7 +22,7 @@ where
     let (says, mut answers) = mpsc::unbounded_channel();
     for (id, answer) in asked {
         let says = says.clone();
-        // All at once; each ends by itself.
+        // The tasks are detached, and end at their timeout.
         Runtime::spawn(async move {
             if let Ok(Some(answer)) = Runtime::timeout(patience, answer).await {
                 // Enough others may have answered already.

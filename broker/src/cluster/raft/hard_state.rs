@@ -49,7 +49,7 @@ pub(crate) struct HardState {
 pub(crate) struct Healing {
     /// The leader's last index when this node first heard from it. `None`: it has not heard from a leader yet.
     pub(crate) until: Option<u64>,
-    /// The node has also lost its vote, and does not know yet which leaders it may follow. See `promises.rs`.
+    /// The node has also lost its vote, and does not know yet which leaders it may follow. See `membership/rejoin.rs`.
     #[serde(default)]
     pub(crate) has_no_promises: bool,
     /// The last entry that the other nodes had when this node learnt which leaders it may follow.

@@ -1,13 +1,13 @@
-//! Nodes that were so far behind that they got a snapshot: until they have caught up, the leader keeps the log from that snapshot on.
+//! Keeps the log for followers that got a snapshot, from that snapshot on, until they have caught up.
 //!
-//! Otherwise a long transfer would end in front of a log that begins later, and the next snapshot would have to follow, for ever while the
-//! cluster is busy. A node that stands still is not waited for, or a dead one would fill the leader's disk.
+//! Otherwise the log could be purged during a long transfer, and a busy cluster would send one snapshot after another. A follower that
+//! makes no progress is dropped from the list, so that a dead one cannot fill the leader's disk.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long a node that has its snapshot may stand still.
+/// How long a follower may make no progress after its snapshot.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ pub(crate) struct Trailing {
 struct Behind {
     /// The index of the last entry that it has, or will have.
     through: u64,
-    /// Since when that is so; `None`: its snapshot is under way, which has a timeout of its own.
+    /// The time of its last progress. `None`: its snapshot is in flight, which has a timeout of its own.
     since: Option<Instant>,
 }
 
@@ -34,7 +34,7 @@ impl Trailing {
         self.nodes().insert(node, Behind { through, since: None });
     }
 
-    /// It has come, or it has not and another one will follow.
+    /// The transfer has ended. If it failed, another one will follow.
     pub(crate) fn has_sent(&self, node: u64, arrived: bool, now: Instant) {
         let mut nodes = self.nodes();
         match nodes.get_mut(&node) {
@@ -43,8 +43,8 @@ impl Trailing {
         }
     }
 
-    /// The last entry that the log may lose, given the last one that it may lose for anybody else's sake, and what each node is known to
-    /// have by now; `None`: this node does not lead, and keeps nothing for others.
+    /// The last entry that may be purged, which is `until` at most. `matched` gives each follower's match index. `None`: this node does not
+    /// lead, and keeps nothing for others.
     pub(crate) fn spares(&self, until: u64, matched: Option<&dyn Fn(u64) -> Option<u64>>, now: Instant) -> u64 {
         let mut nodes = self.nodes();
         let Some(matched) = matched else {

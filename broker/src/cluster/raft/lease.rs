@@ -1,10 +1,10 @@
-//! The leader's lease: until when no other node can have been elected, because a quorum of them has promised so.
+//! The leader lease: the time in which no other node can have been elected.
 //!
 //! A follower refuses its vote for [`ELECTION_MAX`](crate::limits::ELECTION_MAX) after each request of its leader, and after a start. So
-//! what counts is when a request was sent that a quorum has answered; the leader itself is part of it at any time. The time that the leader's
-//! machine sleeps counts too (`moment.rs`).
+//! the lease runs from the moment at which the leader sent a request that a quorum has answered. The leader always counts toward that
+//! quorum. Its clock includes the time in which its machine was suspended (`moment.rs`).
 //!
-//! With their answers members also say whether their disks are low, since a quorum must have room for what is published.
+//! The answers also carry the state of each disk, because a quorum must have space for a publish.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,10 +16,10 @@ use crate::cluster::network::Led;
 use crate::limits::{LEADER_LEASE, NODE_ALIVE};
 use crate::store::{Shortage, Write};
 
-/// So long after it was low a disk counts as ample.
+/// How long a disk must not have been low before its node may take over from a leader with a low disk.
 const AMPLE: Duration = Duration::from_secs(30);
 
-/// What is known of the members' promises.
+/// The last answers of the members, from which the lease follows.
 #[derive(Debug)]
 pub(crate) struct Lease {
     node_id: u64,
@@ -28,7 +28,7 @@ pub(crate) struct Lease {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// The term that the promises are for.
+    /// The term of the answers.
     term: u64,
     /// When the first request of the term was sent that was answered.
     since: Option<Moment>,
@@ -38,7 +38,7 @@ struct Inner {
     voters: Vec<BTreeSet<u64>>,
     /// Where the members are reached.
     members: BTreeMap<u64, String>,
-    /// What members have said last of their disks.
+    /// The last reported state of each member's disk.
     disks: BTreeMap<u64, Disk>,
 }
 
@@ -46,11 +46,11 @@ struct Inner {
 #[derive(Debug, Default)]
 struct Disk {
     is_low: bool,
-    /// What else has no room there. Older nodes do not say that.
+    /// The kinds of writes that have no space. Older nodes do not report it.
     shortage: Shortage,
-    /// The bytes that it lacks to follow.
+    /// The bytes that it needs to catch up.
     missing_bytes: u64,
-    /// When it was so last.
+    /// When it was last low.
     was_low: Option<Moment>,
 }
 
@@ -81,7 +81,7 @@ impl Lease {
         self.lock().members.clone()
     }
 
-    /// What this node says of its cluster as a leader.
+    /// What this node reports about its cluster as a leader.
     pub(crate) fn led(&self, now: Moment) -> Led {
         let inner = self.lock();
         let needs_others = inner.voters.iter().any(|voters| voters.iter().any(|id| *id != self.node_id));
@@ -91,7 +91,7 @@ impl Lease {
         Led { voters: inner.voters.clone(), members: inner.members.clone(), has_majority, for_ms }
     }
 
-    /// Takes note of an answer to a request of this term that was sent at `sent`.
+    /// Records the answer to a request of this term that was sent at `sent`.
     pub(crate) fn answered(&self, term: u64, node: u64, sent: Moment) {
         let mut inner = self.lock();
         if term < inner.term {
@@ -106,7 +106,7 @@ impl Lease {
         *last = sent.max(*last);
     }
 
-    /// Takes note of what a member says of its disk in an answer to a request that was sent at `sent`; says whether that has changed.
+    /// Records whether a member's disk is low, from its answer to a request sent at `sent`. Returns whether that has changed.
     pub(crate) fn notes_disk(&self, node: u64, is_low: bool, sent: Moment) -> bool {
         let mut inner = self.lock();
         let disk = inner.disks.entry(node).or_default();
@@ -116,14 +116,14 @@ impl Lease {
         std::mem::replace(&mut disk.is_low, is_low) != is_low
     }
 
-    /// Takes note of what else a member says of its disk.
+    /// Records what a member's disk has no space for.
     pub(crate) fn note_shortage(&self, node: u64, shortage: Shortage, missing_bytes: u64) {
         let mut inner = self.lock();
         let disk = inner.disks.entry(node).or_default();
         (disk.shortage, disk.missing_bytes) = (shortage, missing_bytes);
     }
 
-    /// The bytes that a member's disk lacks to follow; 0: it follows.
+    /// The bytes that a member's disk needs to catch up, or 0.
     pub(crate) fn missing_bytes(&self, node: u64) -> u64 {
         self.lock().disks.get(&node).map_or(0, |disk| disk.missing_bytes)
     }
@@ -133,14 +133,13 @@ impl Lease {
         self.lock().is_low(node)
     }
 
-    /// Whether a member has had room for so long that it will not be low again at once.
+    /// Whether a member's disk has not been low recently.
     pub(crate) fn has_ample_room(&self, node: u64, now: Moment) -> bool {
         let was_low = self.lock().disks.get(&node).and_then(|disk| disk.was_low);
         was_low.is_none_or(|at| now.since(at) >= AMPLE)
     }
 
-    /// Whether disks that a quorum needs have no room for a write, given whether this node's has none: the write could end them, and with them the
-    /// cluster.
+    /// Whether full disks leave no quorum for this write. `own_is_low` is the state of this node's disk.
     pub(crate) fn lacks_room(&self, write: Write, own_is_low: bool, now: Moment) -> bool {
         let inner = self.lock();
         let lacks = |disk: &Disk| disk.shortage.stops(write) || disk.is_low && write == Write::Publish;
@@ -152,7 +151,7 @@ impl Lease {
         })
     }
 
-    /// When a member was last known to follow; if it never was, when others began to.
+    /// When a member last answered. If it never did: when the first member answered in this term.
     pub(crate) fn last_contact(&self, node: u64) -> Option<Moment> {
         let inner = self.lock();
         inner.answered.get(&node).copied().or(inner.since)

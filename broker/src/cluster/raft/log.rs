@@ -1,6 +1,6 @@
 //! The journal as Raft's log.
 //!
-//! One thread owns the journal: it writes and syncs what has arrived at once, so that entries that come while it syncs share the next sync.
+//! One thread owns the journal and does group commit: entries that arrive during a sync share the next one.
 //! What is not yet applied stays in memory, from where it is replicated and applied. A leader keeps some more for its followers. Older
 //! entries are read back from the files.
 //!
@@ -155,7 +155,7 @@ impl Cache {
         }
     }
 
-    /// Lets go of what is applied and on the disk. A leader does so only once it is much.
+    /// Evicts entries that are applied and synced. A leader keeps up to [`LOG_CACHE_BYTES_MAX`] of them for its followers.
     fn trim(&mut self, synced: u64) {
         let below = self.applied.min(synced);
         let leads = self.hard_state.vote.is_some_and(|vote| vote.leader_id.voted_for == Some(self.hard_state.node_id));
@@ -209,7 +209,7 @@ impl<F: Files> Log<F> {
         (Log { shared, jobs, reader }, writer, inbox)
     }
 
-    /// Writes what is there and lets the files go. Raft must have stopped.
+    /// Flushes the log and closes its files. Raft must have stopped.
     pub(crate) fn stop(&self) {
         let thread = self.shared.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         // A thread that is gone has said so.
@@ -217,7 +217,7 @@ impl<F: Files> Log<F> {
         let _ = thread.map(JoinHandle::join);
     }
 
-    /// For whose sake the log keeps what it could lose.
+    /// The followers for which purging is held back.
     pub(crate) fn trailing(&self) -> &Trailing {
         &self.shared.trailing
     }
@@ -227,13 +227,13 @@ impl<F: Files> Log<F> {
         self.shared.synced.subscribe()
     }
 
-    /// What a checkpoint would keep of a record of the journal.
+    /// The term, index and checksum of a record, as a checkpoint stores them.
     #[cfg(test)]
     pub(crate) fn journal_applied(&self, index: u64) -> Option<Applied> {
         self.reader.applied(index).ok()
     }
 
-    /// Says that the disk is further than it is.
+    /// Reports an entry as synced although it is not.
     #[cfg(test)]
     pub(crate) fn pretend_synced(&self, log_id: LogId) {
         self.shared.synced.send_replace(Synced::Through(Some(log_id)));
@@ -259,14 +259,14 @@ impl<F: Files> Log<F> {
         let _ = self.jobs.send(Job::Reuse);
     }
 
-    /// Says whether the disk is low.
+    /// Sets whether the disk is low.
     pub(crate) fn set_low(&self, is_low: bool) {
         self.shared.is_low.store(is_low, Ordering::Relaxed);
         // A thread that is gone has said so.
         let _ = self.jobs.send(Job::Reuse);
     }
 
-    /// The journal for a snapshot that is taken after this call.
+    /// Pins the journal for a snapshot that is taken after this call.
     pub(crate) fn hold(&self) -> HeldJournal<F::File> {
         self.shared.reuse.hold(self.reader.clone())
     }
@@ -276,7 +276,7 @@ impl<F: Files> Log<F> {
         self.shared.cache().applied = index;
     }
 
-    /// Who this node is and what it has promised.
+    /// This node's identity and vote.
     pub(crate) fn hard_state(&self) -> HardState {
         self.shared.cache().hard_state.clone()
     }
@@ -286,7 +286,7 @@ impl<F: Files> Log<F> {
         self.shared.cache().hard_state.healing.is_some()
     }
 
-    /// Whether the node has lost its votes and may follow nobody yet.
+    /// Whether the node has lost its vote, and may not follow any leader yet.
     pub(crate) fn has_no_promises(&self) -> bool {
         self.shared.cache().hard_state.healing.is_some_and(|healing| healing.has_no_promises)
     }
@@ -307,7 +307,7 @@ impl<F: Files> Log<F> {
         outcome.await.map_err(|_| LogError::Stopped)?
     }
 
-    /// Whether these are entries that this node proposes as the leader that it is.
+    /// Whether this node has proposed these entries as the current leader.
     fn are_own(&self, cache: &Cache, entries: &[Entry]) -> bool {
         let Some(vote) = cache.hard_state.vote.filter(|vote| vote.committed && vote.leader_id.voted_for == Some(self.shared.node_id))
         else {
@@ -316,7 +316,7 @@ impl<F: Files> Log<F> {
         entries.iter().all(|entry| entry.log_id.leader_id.term == vote.leader_id.term)
     }
 
-    /// Whether the log has this entry, or had it and let it go since it was applied.
+    /// Whether the log has this entry, or has applied or purged it.
     pub(crate) async fn holds(&self, log_id: LogId) -> Result<bool, StorageError> {
         let (applied, purged) = {
             let cache = self.shared.cache();
@@ -358,7 +358,7 @@ impl<F: Files> Log<F> {
         let read = blocking(move || read_journal(&reader, start, until, bytes_max)).await;
         let mut entries = read.ok_or_else(|| on_read(&LogError::Stopped))?.map_err(|error| on_read(&error))?;
         let so_far: usize = entries.iter().map(bytes_of).sum();
-        // What was in memory then may be in the files only now.
+        // The cache may have evicted entries during the read.
         if so_far < bytes_max && cached_from < end {
             entries.extend(Box::pin(self.read(cached_from, end, bytes_max - so_far)).await?);
         }
@@ -504,7 +504,7 @@ impl<F: Files> Writer<F> {
                 {
                     tracing::error!(error = %chain(&error), "the log cannot be closed");
                 }
-                // It holds the directory, too. One that panicked has said so.
+                // The thread holds the directory's lock, too. A panic in it has been logged.
                 let _ = self.spare.map(JoinHandle::join);
                 return;
             }
@@ -513,7 +513,7 @@ impl<F: Files> Writer<F> {
         }
     }
 
-    /// Does a job, and with an append those that have arrived since; returns a job that came behind them.
+    /// Runs a job. An append takes the queued appends along. Returns the next job, if it has already been received.
     fn work(&mut self, job: Job<F>, inbox: &Receiver<Job<F>>) -> Option<Job<F>> {
         let mut behind = None;
         match job {
@@ -546,7 +546,7 @@ impl<F: Files> Writer<F> {
         if outcome.is_err() {
             self.fail();
         }
-        // Whoever asked may have given up; it is done all the same.
+        // The caller may have stopped waiting.
         let _ = done.send(outcome);
     }
 
@@ -555,7 +555,7 @@ impl<F: Files> Writer<F> {
         self.shared.synced.send_replace(Synced::Failed);
     }
 
-    /// Writes these entries and those that have arrived since; returns a job that came behind them.
+    /// Writes these entries and the queued appends as one batch. Returns the next job, if it has already been received.
     fn append(&mut self, entries: Vec<Entry>, done: Option<LogFlushed<Raft>>, inbox: &Receiver<Job<F>>) -> Option<Job<F>> {
         let mut batch = Batch::with_buffer(std::mem::take(&mut self.buffer));
         let mut places = Vec::new();
@@ -732,7 +732,7 @@ impl<F: Files> ManualWriter<F> {
         self.next.is_some()
     }
 
-    /// Does what lies there: one job, or appends as far as they share a batch.
+    /// Runs the next job, or as many appends as share a batch.
     pub(crate) fn work(&mut self) {
         if self.has_work()
             && let Some(job) = self.next.take()

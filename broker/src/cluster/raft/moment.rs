@@ -1,5 +1,4 @@
-//! A point in time on the clock that counts sleep. `Instant` stands still while the machine sleeps, so a lease that is measured with it
-//! would outlast its promises.
+//! A point in time on a clock that includes suspend. `Instant` stops while the machine is suspended, so it would make a lease too long.
 //!
 //! It does not know which clock that is: `runtime.rs` reads it. Read on in `lease.rs`.
 

@@ -6,7 +6,7 @@
 //! | 65 | membership | JSON |
 //! | 66 | a turn of the leader's shard | the turn, see `turn.rs` |
 //!
-//! The term is the record's own. Kinds below 64 are entries of a broker that ran alone; none is left behind a bootstrap.
+//! The term is the record's own. Kinds below 64 are entries of a standalone broker, and none remains after a bootstrap.
 
 use bytes::Bytes;
 use openraft::{CommittedLeaderId, EntryPayload};
@@ -31,7 +31,7 @@ pub(crate) fn journal_index(raft: u64) -> u64 {
     raft + 1
 }
 
-/// The id of an entry by its place in the journal.
+/// The log id of the entry at an index of the journal.
 pub(crate) fn log_id(term: u64, journal_index: u64) -> LogId {
     // A term has one leader at most, and Raft's ids do not name it.
     LogId::new(CommittedLeaderId::new(term, 0), journal_index - 1)

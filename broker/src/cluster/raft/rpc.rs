@@ -1,5 +1,5 @@
-//! What a node adds to Raft's requests on either side, whatever they travel on: what is committed only where it is synced, the lease, and
-//! no votes of a node that has lost its log.
+//! What a node adds to Raft's RPCs on any transport: a commit index that is limited to what is synced, the leader lease, and the rule that
+//! a node which has lost its log does not vote.
 
 use openraft::AsyncRuntime;
 use openraft::error::{Fatal, RaftError};
@@ -32,31 +32,31 @@ pub(crate) enum RpcError {
     Gap,
     #[error("this node hears a leader or has just started, so it does not ask for votes")]
     Following,
-    /// Its disk is empty, and too few others say which leaders it may follow.
+    /// The node is empty, and too few voters have told it their term.
     #[error("this node has an empty disk, and follows no leader before a majority of the others has answered; these do not: {silent:?}")]
     Unknowing { silent: Vec<u64> },
 }
 
-/// What a leader may tell others to be committed: what it has not synced is not, whatever Raft thinks. See `log.rs`.
+/// The commit index that a leader may announce: at most what it has synced itself. See `log.rs`.
 pub(crate) fn committed<F: Files>(log: &Log<F>, commit: Option<LogId>) -> Option<LogId> {
     log.at_most_synced(commit)
 }
 
-/// Whether a request's entries follow the one before them without a gap. Raft promises it; but a leader that could not read its log has been
-/// seen to send others, and whoever took them would lose what it had (openraft issue 1795).
+/// Whether a request's entries follow `prev_log_id` without a gap. A leader that cannot read its log may send a gap, and a follower that
+/// accepted it would lose entries (openraft issue 1795).
 pub(crate) fn is_whole(request: &AppendEntriesRequest<Raft>) -> bool {
     let indexes = next(request.prev_log_id)..;
     request.entries.iter().zip(indexes).all(|(entry, index)| entry.log_id.index == index)
 }
 
-/// A follower has answered a request that was sent at `sent` in `term`.
+/// Extends the lease by a follower's answer to a request that was sent at `sent` in `term`.
 pub(crate) fn appended(lease: &Lease, term: u64, follower: u64, sent: Moment, response: &AppendEntriesResponse<u64>) {
     if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
         lease.answered(term, follower, sent);
     }
 }
 
-/// A leader's request is here.
+/// Handles AppendEntries.
 pub(crate) async fn append<F: Files>(
     raft: &openraft::Raft<Raft>,
     log: &Log<F>,
@@ -72,12 +72,12 @@ pub(crate) async fn append<F: Files>(
         standing.hear();
         if let Some(commit) = commit {
             standing.announce(commit.index + 1);
-            // A new leader knows all that is committed only when an entry of its own term is.
+            // A new leader knows the whole commit index only after it has committed an entry of its own term.
             if commit.leader_id.term == vote.leader_id.term {
                 standing.currency.hear(commit.index + 1, standing.applied.load(std::sync::atomic::Ordering::Acquire));
             }
         }
-        // Not of one that was deposed: what it knows to be committed is not all that is.
+        // A deposed leader does not get here: its commit index may be too low.
         healing::heard(log, vote, commit).await?;
     }
     Ok(response)
@@ -88,7 +88,7 @@ pub(crate) fn pre_vote<F: Files>(log: &Log<F>, standing: &Standing, lease: &Leas
     State::of(log, standing, lease).rights().votes && last >= log.last()
 }
 
-/// A candidate's request is here.
+/// Handles RequestVote.
 pub(crate) async fn vote<F: Files>(
     raft: &openraft::Raft<Raft>,
     log: &Log<F>,
@@ -97,21 +97,21 @@ pub(crate) async fn vote<F: Files>(
     request: VoteRequest<u64>,
 ) -> Result<VoteResponse<u64>, RpcError> {
     if rejoin::is_question(&request) {
-        // One that heals does not know all that it should.
+        // A node that is catching up may have forgotten a later term.
         let silent = Vec::new();
         return if log.is_healing() { Err(RpcError::Unknowing { silent }) } else { Ok(not_granted(raft, log)) };
     }
-    // Raft itself would have a leader vote for somebody else from a second after its election on, since it counts from there.
+    // openraft counts a leader's lease from its election, and would let it vote for another node a second later.
     if !State::of(log, standing, lease).rights().votes {
         return Ok(not_granted(raft, log));
     }
     Ok(raft.vote(request).await?)
 }
 
-/// A leader that hands over tells this node to ask for votes. The request may be late, and a leader may serve again. A candidate votes for
-/// itself, so this node keeps its promise to that leader as it does against any other candidate.
+/// Starts an election for a leadership transfer (TimeoutNow). The request may arrive late, when the leader serves again. A candidate votes
+/// for itself, so the node first waits for that leader's lease to end.
 pub(crate) async fn elect(raft: &openraft::Raft<Raft>, standing: &Standing) -> Result<(), RpcError> {
-    // The last request of the leader that hands over may have been late, too.
+    // The leader's last heartbeat may have arrived late, too.
     let until = now() + ELECTION_MIN;
     while election::hears(standing) || standing.is_starting() {
         if now() >= until {

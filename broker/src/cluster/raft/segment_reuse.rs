@@ -1,7 +1,7 @@
 //! Which segments of its journal a node may reuse: those that Raft has purged and a checkpoint covers, unless large messages stay in them.
 //!
-//! A snapshot reads such messages while later checkpoints let go of them. So it holds the checkpoint that was the last one when it began,
-//! and the log goes by the oldest one that is held. `log.rs` reuses the segments, and `store/pinned.rs` decides which messages stay.
+//! A snapshot may read such messages after a later checkpoint has removed them. So it pins the checkpoint that was the last one when it
+//! began, and the oldest pinned checkpoint decides. `log.rs` reuses the segments, and `store/pinned.rs` decides which messages stay.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,7 +16,7 @@ use crate::store::{Location, Payloads};
 pub(crate) struct Covered {
     /// The store includes the records up to this index. 0: there has been no checkpoint since the start, and nothing is known.
     pub(crate) index: u64,
-    /// Of the segments with these records it needs no others.
+    /// The only segments up to that index that the store still needs.
     pub(crate) kept: BTreeSet<u32>,
 }
 
@@ -37,7 +37,7 @@ impl Reuse {
         self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A checkpoint is durable.
+    /// Records a durable checkpoint.
     pub(crate) fn note(&self, covered: Covered) {
         let mut checkpoints = self.checkpoints();
         checkpoints.retain(|covered| Arc::strong_count(covered) > 1);
@@ -51,7 +51,7 @@ impl Reuse {
         Arc::clone(held.or(checkpoints.last()).expect("there is always one"))
     }
 
-    /// The journal for a snapshot that is taken after this call.
+    /// Pins the journal for a snapshot that is taken after this call.
     pub(crate) fn hold<H>(&self, reader: Reader<H>) -> HeldJournal<H> {
         HeldJournal { reader, _checkpoint: Arc::clone(self.checkpoints().last().expect("there is always one")) }
     }

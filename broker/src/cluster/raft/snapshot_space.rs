@@ -1,6 +1,6 @@
-//! Whether a node's disk takes a snapshot: beside its old data, only in place of that, or not at all.
+//! Whether a snapshot fits on a node's disk: beside its old data, only in place of it, or not at all.
 //!
-//! The old data is not needed: a majority has committed the end of the snapshot without this node. `home.rs` deletes it.
+//! The old data is not needed: a majority has committed the end of the snapshot without this node. `bootstrap/data_dir.rs` deletes it.
 
 use std::fs;
 use std::io;
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::limits::SEGMENT_BYTES;
 
-/// How long a snapshot that did not fit counts as larger than the room that it had.
+/// How long the size of a snapshot that did not fit is remembered.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
 /// Where a snapshot has room.
@@ -22,12 +22,12 @@ pub(crate) enum Fit {
     Lacks(u64),
 }
 
-/// What a node has learnt from snapshots that did not fit. Older leaders do not say how large theirs are.
+/// A lower bound from snapshots that did not fit. Older leaders do not announce the size of a snapshot.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotRoom {
     /// The bytes that were free when the last one began.
     free: u64,
-    /// When one has filled the disk, and the bytes that it had.
+    /// When a snapshot last filled the disk, and how many bytes were free before it.
     overflowed: Option<(Instant, u64)>,
 }
 

@@ -109,19 +109,19 @@ impl<F: Files> RaftStateMachine<Raft> for Machine<F> {
     }
 }
 
-/// Openraft is never handed a snapshot.
+/// The node installs snapshots itself, and never passes one to openraft.
 #[derive(Debug, thiserror::Error)]
 #[error("snapshots are taken in by `network/` and the start that follows")]
 struct Elsewhere;
 
-/// Says what the last checkpoint holds.
+/// Presents the last checkpoint as a snapshot.
 pub(crate) struct Builder {
     store: Arc<Store>,
 }
 
 impl RaftSnapshotBuilder<Raft> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
-        // Raft takes only the head of this one.
+        // Raft uses only the metadata of this snapshot.
         snapshot(&self.store, NoJournal).map_err(|error| on_read(&error))
     }
 }

@@ -1,4 +1,4 @@
-//! What openraft is told about this program: its types, and the timeouts that failover is made of.
+//! The types and settings for openraft.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -50,14 +50,14 @@ pub(crate) fn config(cluster: &str) -> Config {
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: u64::MAX,
-        // `campaign.rs` says when.
+        // `election.rs` enables elections after a pre-vote.
         enable_elect: false,
         ..Config::default()
     };
     config.validate().expect("the constants above fit together")
 }
 
-/// Where a node is reached. It says so itself; see `network/`.
+/// The addresses of a node. It advertises them itself; see `network/`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Address {
     /// By other nodes.

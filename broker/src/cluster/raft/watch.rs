@@ -1,4 +1,4 @@
-//! Follows what Raft says of itself, and tells the node's other parts: who leads, who votes, what may be purged.
+//! Watches Raft's metrics. It passes changes of leader and membership on to the node, and triggers the purge of the log.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +13,6 @@ use crate::cluster::link::Standing;
 use crate::files::Files;
 use crate::runtime::now as clock;
 
-/// What it takes.
 pub(crate) struct Watch<F: Files> {
     pub(crate) log: Log<F>,
     pub(crate) lease: Arc<Lease>,
@@ -24,7 +23,7 @@ pub(crate) struct Watch<F: Files> {
 }
 
 impl<F: Files> Watch<F> {
-    /// Follows what Raft says of itself.
+    /// Runs until Raft stops.
     pub(crate) async fn follow(&self, raft: &openraft::Raft<Raft>) {
         let mut metrics = raft.metrics();
         let mut leader = None;
@@ -49,7 +48,7 @@ impl<F: Files> Watch<F> {
                         None => tracing::info!(term = now.current_term, "no node leads"),
                     }
                 }
-                // The last entry that a checkpoint covers and nobody needs from the log.
+                // The last entry that a new checkpoint covers.
                 let covered = (now.snapshot > snapshot).then_some(now.snapshot).flatten();
                 // On a low disk a purge of messages must give their room back.
                 let segments = if self.standing.low.load(Ordering::Acquire) { self.segments_kept.min(1) } else { self.segments_kept };

@@ -12,7 +12,7 @@ use super::page::{HEAD, IS_OVERFLOW, KINDS};
 /// LMDB takes the size of the system's pages, but 32 KiB at most.
 const PAGE_BYTES: [u32; 4] = [32 << 10, 16 << 10, 8 << 10, 4 << 10];
 
-/// Pages that are asked for their size.
+/// Pages that are sampled to find the page size.
 const WITNESSES: u64 = 16;
 
 /// An open file that is not empty.
@@ -40,7 +40,7 @@ impl PageFile {
         Ok((file.bytes > 0).then_some(file))
     }
 
-    /// How much speaks for a size of pages. Each head says it, and other pages begin with their number. Any of them may be damaged.
+    /// The evidence for a page size. Each meta page states it, and other pages begin with their number. Any of them may be damaged.
     fn votes_for(&self, size: u32) -> io::Result<u64> {
         let mut votes = 0;
         for number in 0..WITNESSES {
@@ -63,7 +63,7 @@ impl PageFile {
         page.saturating_mul(self.page_bytes as u64)
     }
 
-    /// Pages that a value of its own takes.
+    /// The number of overflow pages for a value of this size.
     pub(super) fn pages_of(&self, bytes: usize) -> u64 {
         ((HEAD - 1 + bytes) / self.page_bytes + 1) as u64
     }

@@ -1,6 +1,6 @@
-//! The two heads of LMDB's file: where its trees begin as of the last two commits. Commit N writes head N % 2.
+//! The two meta pages of LMDB's file, which have the roots of the last two commits. Commit N writes page N % 2.
 //!
-//! A head has no checksum. So a damaged one is still read, and whoever follows it finds out what it is worth.
+//! A meta page has no checksum. So a damaged one is read too, and the walk of its trees shows whether it is usable.
 
 use std::io;
 
@@ -9,13 +9,13 @@ use super::file::PageFile;
 use super::layout::{u16_at, u32_at, u64_at};
 use super::page::HEAD;
 
-/// Pages 0 and 1 are heads.
+/// Pages 0 and 1 are meta pages.
 pub(super) const METAS: u64 = 2;
-/// Where an empty tree begins.
+/// The root of an empty tree.
 pub(super) const NOWHERE: u64 = u64::MAX;
 /// Bytes of the description of a tree.
 pub(super) const TREE_BYTES: usize = 48;
-/// Where a head has the size of a page. The description of the tree of free pages begins with it.
+/// The offset of the page size in a meta page. The description of the tree of free pages begins with it.
 pub(super) const PAGE_BYTES_AT: usize = HEAD + 24;
 
 const IS_META: u16 = 0x08;
@@ -65,7 +65,7 @@ impl Tree {
     }
 }
 
-/// The commits that the heads name, the later one first, and what is wrong with the heads.
+/// The commits that the meta pages name, the later one first, and the defects of these pages.
 pub(super) fn heads(file: &PageFile) -> io::Result<(Vec<Commit>, Vec<Defect>)> {
     let (mut commits, mut defects) = (Vec::new(), Vec::new());
     let defect = |head, what: &str| Defect { offset: file.offset(head), what: what.to_owned(), table: None };

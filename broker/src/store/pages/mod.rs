@@ -1,4 +1,4 @@
-//! LMDB's file as plain bytes: whether its pages hold together, which of them are free, and what can still be read of them.
+//! LMDB's file as plain bytes: whether its pages are consistent, which of them are free, and what can be salvaged.
 //!
 //! LMDB trusts its file. A page number that a flipped bit has changed, or a page behind the end of a file that was cut short, ends the
 //! process. So `survey.rs` looks at every page that the trees use before LMDB maps the file. `remains.rs` finds the entries of a damaged
@@ -21,7 +21,7 @@ pub(super) use remains::{Entry, Judge, Remains};
 
 use survey::Survey;
 
-/// Something that is not as LMDB wrote it.
+/// An inconsistency in LMDB's file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Defect {
     /// Where in the file, in bytes.
@@ -32,7 +32,7 @@ pub struct Defect {
     pub(super) table: Option<&'static str>,
 }
 
-/// Looks whether the pages of an LMDB file hold together; gives the first defect. A file that is not there, or is empty, has none.
+/// Checks the pages of an LMDB file, and returns the first defect. A missing or empty file has none.
 pub(super) fn check(path: &Path) -> io::Result<Option<Defect>> {
     let Some(file) = PageFile::open(path)? else { return Ok(None) };
     Ok(Survey::of_whole(&file)?.err())

@@ -1,7 +1,7 @@
-//! One page of a tree: its nodes, whether they hold together, and which single bit explains why they do not.
+//! Parses and checks one page of a B-tree, and corrects a single flipped bit in its structure.
 //!
-//! LMDB packs the nodes of a page without gaps and in any order, and lists their places in the order of their keys. So a flipped bit in a
-//! place, a length or a flag shows, and only one bit puts it right.
+//! LMDB packs the nodes of a page without gaps and in any order, and lists their offsets in key order. So a flipped bit in an offset, a
+//! length or a flag is detectable, and only one correction fits.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ pub(super) const IS_OVERFLOW: u16 = 0x04;
 /// The flags that say what a page is.
 pub(super) const KINDS: u16 = 0x2f;
 
-/// The value is on pages of its own.
+/// The value is on overflow pages.
 pub(super) const IS_BIG: u16 = 0x01;
 /// The value is a tree.
 pub(super) const IS_TREE: u16 = 0x02;
@@ -79,8 +79,8 @@ impl Page {
         }
     }
 
-    /// What is left of a page that does not hold together: the whole page if one bit was wrong, or else the nodes that can be read.
-    /// Keys are not put right here, because the checksum of a value covers its key.
+    /// Salvages a corrupt page: all of it if one bit was wrong, or else the readable nodes. Keys are corrected later, by the checksum of
+    /// their value.
     pub(super) fn salvage(mut bytes: Vec<u8>, number: u64) -> Option<Page> {
         if let Ok((is_branch, nodes)) = look(&bytes, number) {
             return Some(Page { bytes, is_branch, nodes });

@@ -1,7 +1,7 @@
 //! [`Remains`]: the entries of a commit, as far as a damaged file still has them.
 //!
-//! A lost page does not take the pages below it along. They are neither in a tree nor free, so they can be found, and their entries show
-//! which table they belong to. A [`Judge`] knows that; this module does not.
+//! The children of a lost page are neither in a tree nor free, so they can be found. A [`Judge`] tells from their entries which table they
+//! belong to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,7 +14,7 @@ use super::page::{HEAD, IS_BIG, IS_TREE, Node, Page};
 use super::survey::{FREE, LIST, Survey};
 use crate::store::environment::{MESSAGES, META, TABLES};
 
-/// Tells entries by their keys and checksums.
+/// Assigns entries to tables by their keys and checksums.
 #[derive(Clone, Copy)]
 pub(in crate::store) struct Judge {
     /// The table of a key and its value. A value on pages of its own is not given.
@@ -65,12 +65,12 @@ impl PageFile {
         self.read(entry.offset, entry.bytes.min(BYTES_MAX))
     }
 
-    /// The commits that the heads name, the one that LMDB would use first.
+    /// The commits that the meta pages name, the one that LMDB would use first.
     pub(in crate::store) fn commits(&self) -> io::Result<Vec<Commit>> {
         Ok(meta::heads(self)?.0)
     }
 
-    /// Reads the whole file for commits that no head names. Gives each with the entries on the root page of its table `meta`.
+    /// Scans the file for commits that no meta page names. Gives each with the entries on the root page of its table `meta`.
     pub(in crate::store) fn search(&self, each: &mut dyn FnMut(Commit, Vec<Entry>) -> io::Result<()>) -> io::Result<()> {
         let named = self.commits()?;
         for main in (METAS..self.pages()).filter(|main| named.iter().all(|commit| commit.main != *main)) {

@@ -1,7 +1,6 @@
-//! [`Survey`]: one look at all pages that belong to a commit. Values on pages of their own are not read.
+//! [`Survey`]: a walk over all pages of a commit. It does not read overflow pages.
 //!
-//! A start only asks whether there is a defect. With a [`Judge`] the survey also collects the entries, and takes what is left of a damaged
-//! page.
+//! A start only asks whether there is a defect. With a [`Judge`] the survey also collects the entries, and salvages damaged pages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -35,7 +34,7 @@ pub(super) struct Survey<'a> {
     judge: Option<Judge>,
     /// A bit for each page of the file that a tree uses or that is free.
     used: Vec<u64>,
-    /// The tree of each page that has nodes. Only with a judge.
+    /// The tree of each page that has nodes. Only with a [`Judge`].
     owners: BTreeMap<u64, &'static str>,
     /// Pages that a tree names, and that cannot be read.
     pub(super) unreadable: BTreeSet<u64>,
@@ -44,7 +43,7 @@ pub(super) struct Survey<'a> {
     pub(super) reusable: Vec<Range<u64>>,
     /// The tables, as their list describes them.
     pub(super) tables: BTreeMap<&'static str, Tree>,
-    /// The entries of each table. Only with a judge.
+    /// The entries of each table. Only with a [`Judge`].
     pub(super) entries: BTreeMap<&'static str, Vec<Entry>>,
     /// Tables with a page that counts as free, and may be an old one.
     pub(super) doubtful: BTreeSet<&'static str>,
