@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep_until};
 const RESERVE: u64 = 64;
 
 /// The first and the longest backoff after a failure. It doubles each time.
-const REST: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
+const BACKOFF: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
 
 /// How often the log says that connections wait.
-const SAY_AGAIN: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// File descriptors for clients' connections, on all ports together.
 #[derive(Debug, Clone)]
@@ -59,7 +59,7 @@ pub struct Acceptor<'a> {
     /// `None`: the connections are not limited.
     descriptors: Option<Descriptors>,
     /// After a failure: the length and the end of the backoff.
-    rest: Option<(Duration, Instant)>,
+    backoff: Option<(Duration, Instant)>,
     said: Option<Instant>,
 }
 
@@ -77,7 +77,7 @@ pub struct Accepted {
 impl Acceptor<'_> {
     /// Accepts from `listener`. `who` names its clients in the log. Without `descriptors` the connections are not limited.
     pub fn new<'a>(listener: &'a TcpListener, who: &'static str, descriptors: Option<Descriptors>) -> Acceptor<'a> {
-        Acceptor { listener, who, descriptors, rest: None, said: None }
+        Acceptor { listener, who, descriptors, backoff: None, said: None }
     }
 
     /// The next connection. It is cancel safe.
@@ -93,18 +93,18 @@ impl Acceptor<'_> {
                     }
                 },
             };
-            if let Some((_, until)) = self.rest {
+            if let Some((_, until)) = self.backoff {
                 sleep_until(until).await;
             }
             match self.listener.accept().await {
                 Ok((socket, address)) => {
-                    self.rest = None;
+                    self.backoff = None;
                     return Accepted { socket, address, descriptor };
                 }
                 Err(error) => {
                     // Out of file descriptors or memory, mostly; a connection that ends makes room.
-                    let rest = self.rest.map_or(REST[0], |(last, _)| (last * 2).min(REST[1]));
-                    self.rest = Some((rest, Instant::now() + rest));
+                    let backoff = self.backoff.map_or(BACKOFF[0], |(last, _)| (last * 2).min(BACKOFF[1]));
+                    self.backoff = Some((backoff, Instant::now() + backoff));
                     self.say(&error.to_string());
                 }
             }
@@ -112,7 +112,7 @@ impl Acceptor<'_> {
     }
 
     fn say(&mut self, why: &str) {
-        if self.said.is_none_or(|at| at.elapsed() >= SAY_AGAIN) {
+        if self.said.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
             self.said = Some(Instant::now());
             tracing::warn!(why, "{} cannot connect for now", self.who);
         }

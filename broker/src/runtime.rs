@@ -50,9 +50,9 @@ pub(crate) fn sleep(duration: Duration) {
 
 /// Receives from a channel, with an optional timeout. `None`: it has timed out, or is closed.
 #[inline]
-pub(crate) fn receive<T>(inbox: &Receiver<T>, patience: Option<Duration>) -> Option<T> {
-    match patience {
-        Some(patience) => inbox.recv_timeout(patience).ok(),
+pub(crate) fn receive<T>(inbox: &Receiver<T>, time_limit: Option<Duration>) -> Option<T> {
+    match time_limit {
+        Some(time_limit) => inbox.recv_timeout(time_limit).ok(),
         None => inbox.recv().ok(),
     }
 }
@@ -67,8 +67,8 @@ impl Signal {
     }
 
     /// Releases the lock, and waits for a signal or the timeout.
-    pub(crate) fn wait<'a, T>(&self, _: &'a Mutex<T>, guard: MutexGuard<'a, T>, patience: Duration) -> MutexGuard<'a, T> {
-        self.0.wait_timeout(guard, patience).unwrap_or_else(PoisonError::into_inner).0
+    pub(crate) fn wait<'a, T>(&self, _: &'a Mutex<T>, guard: MutexGuard<'a, T>, time_limit: Duration) -> MutexGuard<'a, T> {
+        self.0.wait_timeout(guard, time_limit).unwrap_or_else(PoisonError::into_inner).0
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::calls::Calls;
-use crate::cluster::{Cluster, ClusterConfig, FrontEnds, Node};
+use crate::cluster::{Cluster, ClusterConfig, Endpoints, FrontEnds, Node};
 use crate::config::Config;
 use crate::files::Reserve;
 use crate::front_end::{Broker, FrontEnd, HTTP, PROTOCOL_PORT, Task, Threads};
@@ -341,8 +341,8 @@ fn become_node(
     let listener = listener.into_std().map_err(|_| lost())?;
     let address = cluster.address(port, ports.broker.port(), http.port());
     tracing::info!(node = cluster.node_id, raft = address.raft, client = address.client, http = address.http, "a node of a cluster");
-    let reached = (address, front_ends);
-    let node = Node::new(cluster.clone(), &config.data_dir, config.auth_token.clone(), tls, listener, reached, Arc::clone(metrics));
+    let endpoints = Endpoints { listener, address, front_ends };
+    let node = Node::new(cluster.clone(), &config.data_dir, config.auth_token.clone(), tls, endpoints, Arc::clone(metrics));
     node.map_err(|source| ServeError::Start {
         directory: cluster.dir.clone(),
         source: Box::new(Fault::Io { action: "opening the cluster's directory".to_owned(), source }.into()),

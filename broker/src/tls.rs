@@ -23,7 +23,7 @@ use crate::metrics::Metrics;
 pub(crate) use pinned::{Fingerprint, connect_pinned};
 
 /// How often the files are checked for changes.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The first byte of a TLS connection. No frame that may come first has this opcode, and no HTTP request begins with it.
 const HANDSHAKE: u8 = 0x16;
@@ -150,7 +150,7 @@ impl Tls {
         let mut waiting = None;
         loop {
             let asked = tokio::select! {
-                () = sleep(LOOK_AGAIN) => false,
+                () = sleep(RELOAD_INTERVAL) => false,
                 Some(()) = async { hangup.as_mut()?.recv().await } => true,
             };
             let now = self.contents().await;

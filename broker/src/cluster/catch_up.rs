@@ -13,7 +13,7 @@ use super::status::{Cluster, Role};
 use crate::limits::{CATCH_UP_TIMEOUT, LEADER_HEARTBEAT};
 
 /// How often a node that waits looks at its status.
-const LOOK_AGAIN: Duration = LEADER_HEARTBEAT.checked_div(5).expect("5 is not 0");
+const POLL_INTERVAL: Duration = LEADER_HEARTBEAT.checked_div(5).expect("5 is not 0");
 
 impl Cluster {
     /// Waits until this node has taken every entry that was committed before the call. A leader has them already.
@@ -32,7 +32,7 @@ impl Cluster {
             if status.state != Some(State::Following) || Instant::now() >= until {
                 return Err(status.not_leader());
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
             status = self.status();
         }
         Ok(())

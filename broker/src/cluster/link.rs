@@ -13,14 +13,13 @@ use qwerq_core::Format;
 use tokio::sync::oneshot;
 
 use super::raft::applied_state::AppliedState;
-use super::raft::apply_queue::{Committed, Content, Queue};
+use super::raft::apply_queue::{ApplyQueue, Committed, Content};
 use super::raft::hard_state::HardState;
 use super::raft::lease::Lease;
 use super::raft::log::Log;
 use super::raft::moment::Moment;
 use super::raft::record;
 use super::raft::types::{Raft, Turn};
-use super::status::Announced;
 use crate::files::{DiskFiles, Files};
 use crate::journal::Position;
 use crate::limits::{ELECTION_MAX, QUORUM_TIMEOUT};
@@ -30,7 +29,7 @@ use crate::store::{RowChange, Shortage, Write};
 
 /// The state of a node that its threads share.
 #[derive(Debug, Default)]
-pub(crate) struct Standing {
+pub(crate) struct NodeFlags {
     /// The term that this node leads in, by Raft; 0: it does not.
     pub(crate) led: AtomicU64,
     /// The term in which its shard serves; 0: it does not.
@@ -56,18 +55,27 @@ pub(crate) struct Standing {
     /// What leaders have said to be committed.
     announced: Mutex<Announced>,
     /// Whether it keeps up with that.
-    pub(crate) currency: super::readiness::Currency,
+    pub(crate) readiness: super::readiness::Readiness,
     /// When a leader was last heard.
     heard: Mutex<Option<Instant>>,
     /// When the node started, if it may have followed a leader until then.
     restarted: Option<Instant>,
 }
 
-impl Standing {
+/// The commit index that leaders have announced to a node since its start.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Announced {
+    /// The number of announcements.
+    pub(crate) times: u64,
+    /// The last committed entry.
+    pub(crate) committed_index: u64,
+}
+
+impl NodeFlags {
     /// Of a node that starts now.
-    pub(crate) fn new(hard_state: &HardState) -> Standing {
+    pub(crate) fn new(hard_state: &HardState) -> NodeFlags {
         let has_followed = hard_state.vote.is_some_and(|vote| vote.leader_id.voted_for != Some(hard_state.node_id));
-        Standing { restarted: has_followed.then(now), ..Standing::default() }
+        NodeFlags { restarted: has_followed.then(now), ..NodeFlags::default() }
     }
 
     /// Whether a leader's lease may still rest on an answer that this node gave before it started.
@@ -82,7 +90,7 @@ impl Standing {
     }
 
     /// Has this node send no heartbeats, by Raft or beside it, or go on.
-    pub(crate) fn be_silent(&self, raft: &openraft::Raft<Raft>, silent: bool) {
+    pub(crate) fn pause_heartbeats(&self, raft: &openraft::Raft<Raft>, silent: bool) {
         raft.runtime_config().heartbeat(!silent);
         self.silent.store(silent, Ordering::Release);
     }
@@ -114,12 +122,12 @@ impl Standing {
 pub(crate) struct TermFence {
     term: u64,
     lease: Arc<Lease>,
-    standing: Arc<Standing>,
+    flags: Arc<NodeFlags>,
 }
 
 impl Fence for TermFence {
     fn is_open(&self) -> bool {
-        self.standing.led.load(Ordering::Acquire) == self.term && self.lease.holds(self.term, Moment::now())
+        self.flags.led.load(Ordering::Acquire) == self.term && self.lease.holds(self.term, Moment::now())
     }
 }
 
@@ -139,11 +147,11 @@ pub(crate) struct CommittedEntry {
 pub(crate) struct Link<F: Files = DiskFiles> {
     pub(crate) raft: openraft::Raft<Raft>,
     pub(crate) log: Log<F>,
-    pub(crate) queue: Arc<Queue>,
+    pub(crate) queue: Arc<ApplyQueue>,
     pub(crate) lease: Arc<Lease>,
-    pub(crate) standing: Arc<Standing>,
+    pub(crate) flags: Arc<NodeFlags>,
     /// What the shard has applied.
-    pub(crate) mark: AppliedState,
+    pub(crate) applied_state: AppliedState,
     /// The journal's segment with the last turn of it; 0: there was none since the start.
     pub(crate) segment: u32,
     /// Answers of Raft to proposals; nobody needs them, but Raft complains when nobody listens.
@@ -164,12 +172,12 @@ pub(crate) enum Interruption {
 impl<F: Files> Link<F> {
     /// The term that this node leads in, by Raft.
     pub(crate) fn leads(&self) -> Option<u64> {
-        self.standing.leads()
+        self.flags.leads()
     }
 
     /// The same, although it is about to hand over.
     pub(crate) fn raft_term(&self) -> Option<u64> {
-        Some(self.standing.led.load(Ordering::Acquire)).filter(|term| *term > 0)
+        Some(self.flags.led.load(Ordering::Acquire)).filter(|term| *term > 0)
     }
 
     /// Whether other nodes have what this one has.
@@ -184,26 +192,26 @@ impl<F: Files> Link<F> {
 
     /// The fence of a connection that is served in `term`.
     pub(crate) fn fence(&self, term: u64) -> TermFence {
-        TermFence { term, lease: Arc::clone(&self.lease), standing: Arc::clone(&self.standing) }
+        TermFence { term, lease: Arc::clone(&self.lease), flags: Arc::clone(&self.flags) }
     }
 
     /// Waits until the leader of `term` may serve, unless it does not lead any more or that takes too long.
     pub(crate) fn await_lease(&self, term: u64) -> bool {
-        const LOOK_AGAIN: Duration = Duration::from_millis(5);
+        const POLL_INTERVAL: Duration = Duration::from_millis(5);
         let until = now() + QUORUM_TIMEOUT;
         while !self.may_serve(term) {
             if self.leads() != Some(term) || now() >= until {
                 return false;
             }
-            sleep(LOOK_AGAIN);
+            sleep(POLL_INTERVAL);
         }
         true
     }
 
     pub(crate) fn interruption(&self) -> Option<Interruption> {
-        if self.standing.failed.load(Ordering::Acquire) {
+        if self.flags.failed.load(Ordering::Acquire) {
             Some(Interruption::Failed)
-        } else if self.standing.replaced.load(Ordering::Acquire) {
+        } else if self.flags.replaced.load(Ordering::Acquire) {
             Some(Interruption::Replaced)
         } else {
             None
@@ -213,8 +221,8 @@ impl<F: Files> Link<F> {
     /// What may not be written, given what this node's disk has no room for, which the others hear from now on.
     pub(crate) fn shortage(&self, own: Shortage) -> Shortage {
         let is_low = own.stops(Write::Publish);
-        self.standing.shortage.store(own.0, Ordering::Release);
-        if self.standing.low.swap(is_low, Ordering::AcqRel) != is_low {
+        self.flags.shortage.store(own.0, Ordering::Release);
+        if self.flags.low.swap(is_low, Ordering::AcqRel) != is_low {
             self.log.set_low(is_low);
         }
         Shortage::find(|write| own.stops(write) || self.lease.lacks_room(write, false, Moment::now()))
@@ -222,12 +230,12 @@ impl<F: Files> Link<F> {
 
     /// Says whether the shard serves.
     pub(crate) fn set_serving(&self, term: Option<u64>) {
-        self.standing.serving.store(term.unwrap_or(0), Ordering::Release);
+        self.flags.serving.store(term.unwrap_or(0), Ordering::Release);
     }
 
     /// Says which format a node must read to be added.
     pub(crate) fn set_format(&self, format: Format) {
-        self.standing.format.store(format.0, Ordering::Release);
+        self.flags.format.store(format.0, Ordering::Release);
     }
 
     /// Proposes a turn. Whether it is committed shows when it comes back.
@@ -246,7 +254,7 @@ impl<F: Files> Link<F> {
         self.queue.take().map(|committed| self.applicable(committed))
     }
 
-    /// Whether the shard may wait for something else, see [`Queue::may_leave`].
+    /// Whether the shard may wait for something else, see [`ApplyQueue::may_leave`].
     pub(crate) fn may_leave(&self) -> bool {
         self.queue.may_leave()
     }
@@ -258,25 +266,25 @@ impl<F: Files> Link<F> {
 
     fn applicable(&mut self, committed: Committed) -> CommittedEntry {
         let Committed { log_id, content } = committed;
-        self.mark.last = Some(log_id);
+        self.applied_state.last = Some(log_id);
         let turn = match content {
             Content::Turn(bytes, position) => {
                 self.segment = position.segment;
                 Some((bytes, position))
             }
             Content::Membership(membership) => {
-                self.mark.membership = membership;
+                self.applied_state.membership = membership;
                 None
             }
             Content::Blank => None,
         };
-        self.standing.applied.store(log_id.index + 1, Ordering::Release);
+        self.flags.applied.store(log_id.index + 1, Ordering::Release);
         CommittedEntry { index: record::journal_index(log_id.index), term: log_id.leader_id.term, turn }
     }
 
     /// The journal's index of the last entry that was taken.
     pub(crate) fn applied(&self) -> u64 {
-        self.mark.last.map_or(0, |last| record::journal_index(last.index))
+        self.applied_state.last.map_or(0, |last| record::journal_index(last.index))
     }
 
     /// The segment of the journal before which no further entries will be taken.
@@ -286,7 +294,7 @@ impl<F: Files> Link<F> {
 
     /// The row that a checkpoint of what was taken so far must write.
     pub(crate) fn row(&self) -> RowChange {
-        self.mark.row()
+        self.applied_state.row()
     }
 
     /// What the journal takes on the disk.

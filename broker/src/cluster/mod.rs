@@ -30,7 +30,7 @@ pub(crate) use link::{CommittedEntry, Interruption, Link};
 pub(crate) use membership::known_members::KnownMembers;
 pub use network::FrontEndStream;
 pub(crate) use network::FrontEnds;
-pub(crate) use node::{MemberError, Node, Opened};
+pub(crate) use node::{Endpoints, MemberError, Node, Opened};
 pub(crate) use protocol::change;
 pub use protocol::runs_alone;
 pub(crate) use raft::applied_state::{AppliedState, is_cluster_row};

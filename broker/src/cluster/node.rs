@@ -14,27 +14,26 @@ use qwerq_proto::secret::Secret;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::bootstrap::data_dir::{self, DataDirError};
-use super::bootstrap::{Asking, Beginning, Waits};
+use super::bootstrap::{BootstrapDecision, BootstrapProbe, BootstrapWait};
 use super::config::ClusterConfig;
-use super::link::{Link, Standing};
-use super::membership::change::{Changer, change_members};
+use super::link::{Announced, Link, NodeFlags};
+use super::membership::change::{MembershipManager, change_members};
 use super::membership::formats::Formats;
 use super::membership::known_members::KnownMembers;
-use super::membership::superseded::{self, Successor};
+use super::membership::superseded;
 use super::network::log_throttle::LogThrottle;
-use super::network::{Answering, Dialler, FrontEnds, Heart, Hops, Identity, Whereabouts, pass_on_refusals, pre_vote, serve};
+use super::network::{Dialler, FrontEnds, Heartbeats, Hops, Identity, NodeAddresses, Server, pass_on_refusals, pre_vote, serve};
 use super::raft::applied_state::AppliedState;
-use super::raft::apply_queue::Queue;
+use super::raft::apply_queue::ApplyQueue;
 use super::raft::election;
-use super::raft::hard_state::{HardState, HardStateError};
+use super::raft::hard_state::{HardState, HardStateError, Successor};
 use super::raft::lease::Lease;
 use super::raft::log::{Log, Synced, chain, next};
 use super::raft::moment::Moment;
-use super::raft::state_machine::Machine;
+use super::raft::state_machine::StateMachine;
 use super::raft::types::{Address, LogId, Membership, Metrics, Raft, StoredMembership, config};
 use super::raft::watch::Watch;
 use super::state::State;
-use super::status::Announced;
 use super::status::{Change, Cluster, ClusterError, ClusterStatus, Member, Role};
 use crate::files::{DiskFiles, Reserve};
 use crate::journal::{Applied, Journal};
@@ -145,7 +144,15 @@ pub(crate) struct Node {
     view: Arc<View>,
     changes: Arc<tokio::sync::Mutex<mpsc::UnboundedReceiver<ChangeRequest>>>,
     /// The outcome of the bootstrap's probe of the peers.
-    beginning: OnceLock<Beginning>,
+    beginning: OnceLock<BootstrapDecision>,
+}
+
+/// Where a node is reached.
+pub(crate) struct Endpoints {
+    /// The port for other nodes.
+    pub(crate) listener: TcpListener,
+    pub(crate) address: Address,
+    pub(crate) front_ends: FrontEnds,
 }
 
 /// What a shard has opened.
@@ -161,7 +168,7 @@ pub(crate) struct Opened {
 struct View {
     running: Mutex<Option<Running>>,
     /// What the node waits for before it begins a cluster.
-    waits: Mutex<Option<Waits>>,
+    waits: Mutex<Option<BootstrapWait>>,
 }
 
 #[derive(Clone)]
@@ -169,7 +176,7 @@ struct Running {
     metrics: watch::Receiver<Metrics>,
     log: Log<DiskFiles>,
     lease: Arc<Lease>,
-    standing: Arc<Standing>,
+    flags: Arc<NodeFlags>,
 }
 
 impl View {
@@ -188,19 +195,19 @@ impl Node {
         data_dir: &Path,
         token: Option<Secret>,
         tls: Option<Arc<Tls>>,
-        listener: TcpListener,
-        (address, front_ends): (Address, FrontEnds),
+        endpoints: Endpoints,
         metrics: Arc<crate::metrics::Metrics>,
     ) -> std::io::Result<(Node, Cluster)> {
+        let Endpoints { listener, address, front_ends } = endpoints;
         let files = DiskFiles::open(&config.dir)?;
-        let whereabouts = Whereabouts::new(config.peers.iter().cloned().collect());
+        let addresses = NodeAddresses::new(config.peers.iter().cloned().collect());
         let identity = Arc::new(Identity {
             node_id: config.node_id,
             address,
             front_ends,
             token,
             tls,
-            whereabouts,
+            addresses,
             formats: Formats::default(),
             log_throttle: LogThrottle::default(),
             recovered_as: watch::Sender::default(),
@@ -244,8 +251,12 @@ impl Node {
         let has_mark = || {
             let store = Store::open(&self.data_dir.join("store"), StoreOptions::default());
             // A node whose bootstrap was interrupted has not voted yet.
-            let founds = |mark: &AppliedState| mark.is_first() && mark.membership.membership().voter_ids().eq([self.config.node_id]);
-            store.and_then(|store| AppliedState::of(&store)).is_ok_and(|mark| mark.is_some_and(|mark| !founds(&mark)))
+            let founds = |applied_state: &AppliedState| {
+                applied_state.is_first() && applied_state.membership.membership().voter_ids().eq([self.config.node_id])
+            };
+            store
+                .and_then(|store| AppliedState::of(&store))
+                .is_ok_and(|applied_state| applied_state.is_some_and(|applied_state| !founds(&applied_state)))
         };
         data_dir::holds_data(&self.data_dir) && (KnownMembers::of(&self.data_dir).is_some() || has_mark())
     }
@@ -260,16 +271,16 @@ impl Node {
     }
 
     /// Begins to ask them. `wake` is called when there is an outcome.
-    pub(crate) fn ask(&self, wake: impl Fn() + Send + 'static) -> std::io::Result<Asking> {
+    pub(crate) fn ask(&self, wake: impl Fn() + Send + 'static) -> std::io::Result<BootstrapProbe> {
         let view = Arc::clone(&self.view);
         let shows = move |waits| *view.waits.lock().unwrap_or_else(PoisonError::into_inner) = Some(waits);
-        Asking::begin(Arc::clone(&self.identity), self.peers(), self.listener.try_clone()?, shows, wake)
+        BootstrapProbe::begin(Arc::clone(&self.identity), self.peers(), self.listener.try_clone()?, shows, wake)
     }
 
     /// Records the outcome.
-    pub(crate) fn asked(&self, outcome: Beginning) {
+    pub(crate) fn asked(&self, outcome: BootstrapDecision) {
         *self.view.waits.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        if let Beginning::Joins { node, cluster } = &outcome {
+        if let BootstrapDecision::Joins { node, cluster } = &outcome {
             tracing::info!(node, cluster, "there is a cluster already, so this node does not begin one");
         }
         // The peers are asked only once.
@@ -294,14 +305,14 @@ impl Node {
                 return Err(MemberError::Recovering);
             }
         }
-        let begins = self.config.bootstrap && !matches!(self.beginning.get(), Some(Beginning::Joins { .. }));
+        let begins = self.config.bootstrap && !matches!(self.beginning.get(), Some(BootstrapDecision::Joins { .. }));
         match found {
             Some(hard_state) if hard_state.cluster_id.is_some() || !begins => Ok(Some(hard_state)),
             None if self.has_lost_votes() => Err(MemberError::NoVotes),
             _ if begins => Ok(None),
             _ if data_dir::holds_data(&self.data_dir) => match self.beginning.get().cloned() {
-                Some(Beginning::Joins { node, cluster }) => Err(MemberError::TwoClusters { node, cluster }),
-                Some(Beginning::Begins) | None => Err(MemberError::Alone),
+                Some(BootstrapDecision::Joins { node, cluster }) => Err(MemberError::TwoClusters { node, cluster }),
+                Some(BootstrapDecision::Begins) | None => Err(MemberError::Alone),
             },
             _ => {
                 let hard_state = HardState::new(self.config.node_id);
@@ -361,22 +372,22 @@ impl Node {
         wake: impl Fn() + Send + Sync + 'static,
     ) -> Result<Link, MemberError> {
         let Opened { store, journal, last } = opened;
-        let mark = AppliedState::of(&store).map_err(|error| MemberError::HardState(Box::new(error)))?.unwrap_or_default();
-        let last = last.map_or(mark.last.max(hard_state.purged), |(term, index)| Some(super::raft::record::log_id(term, index)));
+        let applied_state = AppliedState::of(&store).map_err(|error| MemberError::HardState(Box::new(error)))?.unwrap_or_default();
+        let last = last.map_or(applied_state.last.max(hard_state.purged), |(term, index)| Some(super::raft::record::log_id(term, index)));
         if hard_state.cluster_id.is_none() {
             tracing::info!(
                 "this node waits until it is added to a cluster: `qwer-q cluster add {}=HOST:PORT` at the leader",
                 hard_state.node_id
             );
         }
-        let applied = next(mark.last);
+        let applied = next(applied_state.last);
         let name = hard_state.cluster_id.clone().unwrap_or_default();
         let io = |error: std::io::Error| MemberError::HardState(Box::new(error));
         let log = Log::start(journal, self.files.clone(), hard_state, last, applied).map_err(io)?;
-        let standing = Arc::new(Standing::new(&log.hard_state()));
-        standing.applied.store(applied, Ordering::Release);
+        let flags = Arc::new(NodeFlags::new(&log.hard_state()));
+        flags.applied.store(applied, Ordering::Release);
         let lease = Arc::new(Lease::new(self.config.node_id));
-        let queue = Queue::new(wake);
+        let queue = ApplyQueue::new(wake);
         let task = Task {
             name,
             reserve: Arc::clone(&self.reserve),
@@ -384,19 +395,19 @@ impl Node {
             identity: Arc::clone(&self.identity),
             log: log.clone(),
             lease: Arc::clone(&lease),
-            standing: Arc::clone(&standing),
+            flags: Arc::clone(&flags),
             queue: Arc::clone(&queue),
             changes: Arc::clone(&self.changes),
             view: Arc::clone(&self.view),
         };
         let listener = self.listener.try_clone().map_err(io)?;
-        let machine = Machine::new(log.clone(), Arc::clone(&queue), store);
+        let machine = StateMachine::new(log.clone(), Arc::clone(&queue), store);
         let (stop, stopped) = oneshot::channel();
         let (started, raft) = std::sync::mpsc::channel();
         let run = move || task.run(listener, machine, &started, stopped);
         let thread = std::thread::Builder::new().name("raft".to_owned()).spawn(run).map_err(io)?;
         let raft = raft.recv().map_err(|_| MemberError::Raft("its thread has ended".to_owned()))?.map_err(MemberError::Raft)?;
-        Ok(Link { raft, log, queue, lease, standing, mark, segment: 0, answers: Vec::new(), stop: Some(stop), thread: Some(thread) })
+        Ok(Link { raft, log, queue, lease, flags, applied_state, segment: 0, answers: Vec::new(), stop: Some(stop), thread: Some(thread) })
     }
 }
 
@@ -413,8 +424,8 @@ struct Task {
     identity: Arc<Identity>,
     log: Log<DiskFiles>,
     lease: Arc<Lease>,
-    standing: Arc<Standing>,
-    queue: Arc<Queue>,
+    flags: Arc<NodeFlags>,
+    queue: Arc<ApplyQueue>,
     changes: Arc<tokio::sync::Mutex<mpsc::UnboundedReceiver<ChangeRequest>>>,
     view: Arc<View>,
 }
@@ -423,7 +434,7 @@ impl Task {
     fn run(
         self,
         listener: TcpListener,
-        machine: Machine<DiskFiles>,
+        machine: StateMachine<DiskFiles>,
         started: &std::sync::mpsc::Sender<Result<openraft::Raft<Raft>, String>>,
         stopped: oneshot::Receiver<()>,
     ) {
@@ -440,15 +451,11 @@ impl Task {
                 Ok(raft) => raft,
                 Err(error) => return drop(started.send(Err(chain(&error)))),
             };
-            let running = Running {
-                metrics: raft.metrics(),
-                log: self.log.clone(),
-                lease: Arc::clone(&self.lease),
-                standing: Arc::clone(&self.standing),
-            };
+            let running =
+                Running { metrics: raft.metrics(), log: self.log.clone(), lease: Arc::clone(&self.lease), flags: Arc::clone(&self.flags) };
             *self.view.lock() = Some(running);
             let _ = started.send(Ok(raft.clone()));
-            self.keep_house(listener, &raft, stopped).await;
+            self.run_background_tasks(listener, &raft, stopped).await;
             if let Err(error) = raft.shutdown().await {
                 tracing::warn!(%error, "Raft did not stop in order");
             }
@@ -456,23 +463,23 @@ impl Task {
     }
 
     /// Everything but Raft itself, until the node stops.
-    async fn keep_house(&self, listener: TcpListener, raft: &openraft::Raft<Raft>, stopped: oneshot::Receiver<()>) {
+    async fn run_background_tasks(&self, listener: TcpListener, raft: &openraft::Raft<Raft>, stopped: oneshot::Receiver<()>) {
         let listener = listener.set_nonblocking(true).and_then(|()| tokio::net::TcpListener::from_std(listener));
         let listener = match listener {
             Ok(listener) => listener,
             Err(error) => {
                 tracing::error!(%error, "the node cannot listen for others");
-                self.standing.failed.store(true, Ordering::Release);
+                self.flags.failed.store(true, Ordering::Release);
                 return self.queue.nudge();
             }
         };
         let (replaced, mut was_replaced) = mpsc::unbounded_channel();
-        let answering = Arc::new(Answering {
+        let server = Arc::new(Server {
             identity: Arc::clone(&self.identity),
             raft: raft.clone(),
             log: self.log.clone(),
             lease: Arc::clone(&self.lease),
-            standing: Arc::clone(&self.standing),
+            flags: Arc::clone(&self.flags),
             queue: Arc::clone(&self.queue),
             data_dir: self.data_dir.clone(),
             replaced,
@@ -481,14 +488,14 @@ impl Task {
             reserve: Arc::clone(&self.reserve),
             ended: tokio::sync::RwLock::new(false),
         });
-        let changer = Changer {
+        let manager = MembershipManager {
             data_dir: self.data_dir.clone(),
             known: tokio::sync::Mutex::new(KnownMembers::of(&self.data_dir)),
             identity: Arc::clone(&self.identity),
             raft: raft.clone(),
             log: self.log.clone(),
             lease: Arc::clone(&self.lease),
-            standing: Arc::clone(&self.standing),
+            flags: Arc::clone(&self.flags),
             queue: Arc::clone(&self.queue),
             status: {
                 let (view, identity) = (Arc::clone(&self.view), Arc::clone(&self.identity));
@@ -498,22 +505,22 @@ impl Task {
         let watch = Watch {
             log: self.log.clone(),
             lease: Arc::clone(&self.lease),
-            standing: Arc::clone(&self.standing),
+            flags: Arc::clone(&self.flags),
             queue: Arc::clone(&self.queue),
             segments_kept: SEGMENTS_KEPT,
         };
-        let heart = Arc::new(Heart {
+        let heartbeats = Arc::new(Heartbeats {
             identity: Arc::clone(&self.identity),
             log: self.log.clone(),
             lease: Arc::clone(&self.lease),
-            standing: Arc::clone(&self.standing),
+            flags: Arc::clone(&self.flags),
         });
         let everything = async {
             tokio::join!(
-                serve(&listener, answering),
-                heart.beat(),
+                serve(&listener, server),
+                heartbeats.beat(),
                 watch.follow(raft),
-                election::watch(raft, &self.log, &self.standing, &self.lease, |id, address, last| {
+                election::watch(raft, &self.log, &self.flags, &self.lease, |id, address, last| {
                     let (identity, cluster) = (Arc::clone(&self.identity), self.log.hard_state().cluster_id);
                     async move { pre_vote(&identity, cluster, id, &address.raft, last).await.ok() }
                 }),
@@ -522,23 +529,23 @@ impl Task {
                     let cluster = recovered_as.wait_for(Option::is_some).await.ok().and_then(|cluster| cluster.clone());
                     if let Some(cluster) = cluster {
                         // A log that has failed ends the node as well.
-                        let _ = superseded::give_way(&self.log, &self.standing, &self.queue, Successor::Recovered(cluster)).await;
+                        let _ = superseded::supersede(&self.log, &self.flags, &self.queue, Successor::Recovered(cluster)).await;
                     }
                 },
                 async {
                     let mut changes = self.changes.lock().await;
-                    change_members(&changer, &mut changes).await;
+                    change_members(&manager, &mut changes).await;
                 },
                 async {
                     let mut synced = self.log.synced();
                     if synced.wait_for(|synced| *synced == Synced::Failed).await.is_ok() {
-                        self.standing.failed.store(true, Ordering::Release);
+                        self.flags.failed.store(true, Ordering::Release);
                         self.queue.nudge();
                     }
                 },
                 async {
                     if was_replaced.recv().await.is_some() {
-                        self.standing.replaced.store(true, Ordering::Release);
+                        self.flags.replaced.store(true, Ordering::Release);
                         self.queue.nudge();
                     }
                 }
@@ -556,14 +563,14 @@ impl View {
         let node_id = identity.node_id;
         let running = self.lock().clone();
         let waits = self.waits.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let Some(Running { metrics, log, lease, standing }) = running else { return unknown(node_id, waits.as_ref()) };
+        let Some(Running { metrics, log, lease, flags }) = running else { return unknown(node_id, waits.as_ref()) };
         let metrics = metrics.borrow().clone();
         let hard_state = log.hard_state();
         let now = Moment::now();
-        let state = State::of(&log, &standing, &lease);
-        let serves = state.rights().serves && standing.serving.load(Ordering::Acquire) != 0;
+        let state = State::of(&log, &flags, &lease);
+        let serves = state.rights().serves && flags.serving.load(Ordering::Acquire) != 0;
         // One that is not heard any more is not named: clients would wait for it.
-        let leader = metrics.current_leader.filter(|leader| if *leader == node_id { serves } else { election::hears(&standing) });
+        let leader = metrics.current_leader.filter(|leader| if *leader == node_id { serves } else { election::has_recent_leader(&flags) });
         let last_log_index = metrics.last_log_index.map_or(0, |index| index + 1);
         let membership = metrics.membership_config.membership();
         let voters = super::membership::voters::shown(membership);
@@ -600,11 +607,11 @@ impl View {
                 matched_index,
                 lag: matched_index.map(|matched| last_log_index.saturating_sub(matched)),
                 last_contact_ms: contact.map(|contact| u64::try_from(contact.as_millis()).unwrap_or(u64::MAX)),
-                missing_bytes: if *id == node_id { standing.missing_bytes.load(Ordering::Acquire) } else { lease.missing_bytes(*id) },
+                missing_bytes: if *id == node_id { flags.missing_bytes.load(Ordering::Acquire) } else { lease.missing_bytes(*id) },
                 format: if *id == node_id { Some(Format::NEWEST.0) } else { identity.formats.of(*id) },
             }
         };
-        let applied_index = standing.applied.load(Ordering::Acquire);
+        let applied_index = flags.applied.load(Ordering::Acquire);
         ClusterStatus {
             cluster_id: hard_state.cluster_id.unwrap_or_default(),
             node_id,
@@ -615,9 +622,9 @@ impl View {
             last_log_term: log.last().map_or(0, |last| last.leader_id.term),
             committed_index: applied_index.max(metrics.last_applied.map_or(0, |last| last.index + 1)),
             applied_index,
-            announced: standing.announced(),
-            is_current: serves || standing.currency.is_current(),
-            data_format: Format(standing.format.load(Ordering::Acquire)).max(Format::FIRST),
+            announced: flags.announced(),
+            is_current: serves || flags.readiness.is_current(),
+            data_format: Format(flags.format.load(Ordering::Acquire)).max(Format::FIRST),
             snapshot_index: metrics.snapshot.map_or(0, |last| last.index + 1),
             purged_index: metrics.purged.map_or(0, |last| last.index + 1),
             healing: hard_state.healing.is_some(),
@@ -628,7 +635,7 @@ impl View {
     }
 }
 
-fn unknown(node_id: u64, waits: Option<&Waits>) -> ClusterStatus {
+fn unknown(node_id: u64, waits: Option<&BootstrapWait>) -> ClusterStatus {
     ClusterStatus {
         cluster_id: String::new(),
         node_id,
@@ -645,11 +652,11 @@ fn unknown(node_id: u64, waits: Option<&Waits>) -> ClusterStatus {
         snapshot_index: 0,
         purged_index: 0,
         healing: false,
-        waits: waits.map(Waits::text),
+        waits: waits.map(BootstrapWait::text),
         state: None,
         members: Vec::new(),
     }
 }
 
 /// How often the leader tries to add the nodes that the bootstrap has named.
-pub(crate) const LOOK_FOR_INVITED: Duration = Duration::from_millis(500);
+pub(crate) const INVITED_POLL_INTERVAL: Duration = Duration::from_millis(500);

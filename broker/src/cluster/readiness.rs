@@ -1,4 +1,4 @@
-//! [`Currency`]: whether a follower has caught up, for `/readyz`.
+//! [`Readiness`]: whether a follower has caught up, for `/readyz`.
 //!
 //! Under load a follower always lacks the newest entries, and a count of entries says nothing about their size. So the measure is time:
 //! how long ago the leader announced the last position that this node has reached.
@@ -13,27 +13,27 @@ const BEHIND_MAX: Duration = Duration::from_secs(2);
 
 /// How far a follower is behind its leader.
 #[derive(Debug, Default)]
-pub(crate) struct Currency(Mutex<Marks>);
+pub(crate) struct Readiness(Mutex<Progress>);
 
 #[derive(Debug, Default)]
-struct Marks {
+struct Progress {
     /// An announced index that the node has not applied yet, and when it was announced.
     goal: Option<(u64, Instant)>,
     /// The node has applied all that was committed at this time.
     reached: Option<Instant>,
 }
 
-impl Currency {
+impl Readiness {
     /// A leader says that the entries below `committed` are committed. This node has applied those below `applied`.
     pub(crate) fn hear(&self, committed: u64, applied: u64) {
-        let mut marks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, at)) = marks.goal.take_if(|(goal, _)| *goal <= applied) {
-            marks.reached = Some(at);
+        let mut progress = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, at)) = progress.goal.take_if(|(goal, _)| *goal <= applied) {
+            progress.reached = Some(at);
         }
         if committed <= applied {
-            *marks = Marks { goal: None, reached: Some(now()) };
-        } else if marks.goal.is_none() {
-            marks.goal = Some((committed, now()));
+            *progress = Progress { goal: None, reached: Some(now()) };
+        } else if progress.goal.is_none() {
+            progress.goal = Some((committed, now()));
         }
     }
 
@@ -50,11 +50,11 @@ mod tests {
 
     #[test]
     fn a_follower_is_current_when_it_has_reached_what_was_announced_although_more_has_come() {
-        let currency = Currency::default();
-        assert!(!currency.is_current());
+        let readiness = Readiness::default();
+        assert!(!readiness.is_current());
         for (committed, applied, is_current) in [(30, 2, false), (35, 29, false), (40, 30, true)] {
-            currency.hear(committed, applied);
-            assert_eq!(currency.is_current(), is_current, "{applied} of {committed}");
+            readiness.hear(committed, applied);
+            assert_eq!(readiness.is_current(), is_current, "{applied} of {committed}");
         }
     }
 }

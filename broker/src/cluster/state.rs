@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::link::Standing;
+use super::link::NodeFlags;
 use super::raft::election;
 use super::raft::lease::Lease;
 use super::raft::log::Log;
@@ -36,7 +36,7 @@ pub(crate) struct Rights {
     /// Vote for a node whose log is at least as new as its own.
     pub(crate) votes: bool,
     /// Start an election, after a successful pre-vote.
-    pub(crate) stands: bool,
+    pub(crate) campaigns: bool,
     /// Count for what is committed, and for the leader's lease.
     pub(crate) counts: bool,
     /// Answer clients: reads, deliveries, everything.
@@ -45,17 +45,17 @@ pub(crate) struct Rights {
 
 impl State {
     /// The current state of a node.
-    pub(crate) fn of<F: Files>(log: &Log<F>, standing: &Standing, lease: &Lease) -> State {
-        let led = standing.led.load(Ordering::Acquire);
+    pub(crate) fn of<F: Files>(log: &Log<F>, flags: &NodeFlags, lease: &Lease) -> State {
+        let led = flags.led.load(Ordering::Acquire);
         if log.has_no_promises() {
             State::Empty
         } else if log.is_healing() {
             State::Filling
         } else if led > 0 {
             if lease.holds(led, Moment::now()) { State::Leading } else { State::Deposed }
-        } else if election::hears(standing) {
+        } else if election::has_recent_leader(flags) {
             State::Following
-        } else if standing.is_starting() {
+        } else if flags.is_starting() {
             State::Starting
         } else {
             State::CutOff
@@ -64,7 +64,7 @@ impl State {
 
     /// What it may do then.
     pub(crate) const fn rights(self) -> Rights {
-        let (votes, stands, counts, serves) = match self {
+        let (votes, campaigns, counts, serves) = match self {
             State::Leading => (false, false, true, true),
             State::Following => (false, false, true, false),
             State::Filling => (false, false, true, false),
@@ -73,7 +73,7 @@ impl State {
             State::Deposed => (true, false, true, false),
             State::Starting => (false, false, true, false),
         };
-        Rights { votes, stands, counts, serves }
+        Rights { votes, campaigns, counts, serves }
     }
 
     /// As users read it.

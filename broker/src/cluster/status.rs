@@ -9,6 +9,7 @@ use std::time::Duration;
 use qwerq_proto::{ErrorCode, wire};
 use tokio::sync::{mpsc, oneshot};
 
+use super::link::Announced;
 use super::network::Hops;
 use super::state::State;
 use crate::limits::NODE_ALIVE;
@@ -83,15 +84,6 @@ pub struct ClusterStatus {
     pub state: Option<State>,
     /// All nodes, by id.
     pub members: Vec<Member>,
-}
-
-/// The commit index that leaders have announced to a node since its start.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Announced {
-    /// The number of announcements.
-    pub(crate) times: u64,
-    /// The last committed entry.
-    pub(crate) committed_index: u64,
 }
 
 /// A node of the cluster.

@@ -32,12 +32,12 @@ pub(super) struct Examination {
     /// Messages that are lost.
     pub(super) damages: BTreeMap<(QueueId, Space, u64), Damage>,
     /// What a node of a cluster has in its store besides; `None`: the broker ran alone.
-    pub(super) mark: Option<AppliedState>,
+    pub(super) applied_state: Option<AppliedState>,
     pub(super) progress: Progress,
     /// Something is lost that may have been a token, or the end of one.
     pub(super) may_lack_tokens: bool,
     /// It is unknown which messages the store had.
-    pub(super) is_ruin: bool,
+    pub(super) is_inventory_lost: bool,
 }
 
 /// What the commit that LMDB would use knows of the journal.
@@ -51,23 +51,27 @@ pub(super) struct Known {
 
 /// How good a commit is.
 #[derive(Clone, Copy)]
-struct Worth {
-    is_ruin: bool,
+struct Score {
+    is_inventory_lost: bool,
     /// Records of the journal that are missing, and then findings that lose something. Fewer are better.
     losses: (u64, usize),
     sound_messages: u64,
 }
 
-impl Worth {
+impl Score {
     fn is_whole(self) -> bool {
         self.losses == (0, 0)
     }
 
     /// An old commit may have more messages, because it has those that were settled since. So that number counts only if the inventory is
     /// lost.
-    fn beats(self, other: Worth) -> bool {
+    fn beats(self, other: Score) -> bool {
         self.is_whole()
-            || if other.is_ruin { self.sound_messages > other.sound_messages } else { !self.is_ruin && self.losses < other.losses }
+            || if other.is_inventory_lost {
+                self.sound_messages > other.sound_messages
+            } else {
+                !self.is_inventory_lost && self.losses < other.losses
+            }
     }
 }
 
@@ -90,7 +94,7 @@ impl Examination {
             let store = open(commit)?;
             // An older commit from which the journal does not go on loses more, unless next to nothing is left.
             let is_older = store.head().applied.is_some_and(|applied| applied.index < known.reached);
-            if is_older && !store.is_continued() && !best.is_ruin {
+            if is_older && !store.is_continued() && !best.is_inventory_lost {
                 continue;
             }
             let other = Examination::at(data_dir, commit, store, known)?;
@@ -122,10 +126,10 @@ impl Examination {
             locations: Locations::default(),
             journal: None,
             damages: BTreeMap::new(),
-            mark: None,
+            applied_state: None,
             progress: Progress::default(),
             may_lack_tokens: false,
-            is_ruin: false,
+            is_inventory_lost: false,
         };
         let stored = examination.read_store(data_dir)?;
         examination.read_journal(data_dir, known)?;
@@ -136,15 +140,19 @@ impl Examination {
         Ok(examination)
     }
 
-    fn worth(&self) -> Worth {
+    fn worth(&self) -> Score {
         let losses = self.report.findings.iter().filter(|finding| finding.lost.is_some()).count();
-        Worth { is_ruin: self.is_ruin, losses: (self.progress.lost_records, losses), sound_messages: self.report.messages }
+        Score {
+            is_inventory_lost: self.is_inventory_lost,
+            losses: (self.progress.lost_records, losses),
+            sound_messages: self.report.messages,
+        }
     }
 
     /// The journal stands in for the whole store.
     fn note_missing_store(&mut self, file: &Path) {
-        let is_whole = self.progress.is_from_birth;
-        self.is_ruin |= !is_whole;
+        let is_whole = self.progress.starts_at_first_record;
+        self.is_inventory_lost |= !is_whole;
         self.may_lack_tokens |= !is_whole;
         if self.store.is_gone() || !is_whole {
             let what = if self.store.is_gone() { "the store is missing" } else { "nothing of the store can be read" };

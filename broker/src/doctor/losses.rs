@@ -29,7 +29,7 @@ impl Examination {
         self.check_tokens(data_dir, stored)?;
         self.report.queues = self.state.queue_count();
         let known: u64 = self.state.queues().map(|queue| queue.messages().count() + queue.delayed().count()).sum();
-        self.is_ruin |= stored.lost().any(|about| *about == About::Messages) && 2 * self.damages.len() as u64 > known;
+        self.is_inventory_lost |= stored.lost().any(|about| *about == About::Messages) && 2 * self.damages.len() as u64 > known;
         self.report.messages = known.saturating_sub(self.damages.len() as u64);
         Ok(())
     }
@@ -54,7 +54,7 @@ impl Examination {
                     finding.queue = queue;
                     lost
                 }
-                About::Messages if self.is_ruin => {
+                About::Messages if self.is_inventory_lost => {
                     // No row says which ones they were.
                     finding = finding.published(0, self.progress.first_time);
                     "stored messages; it is not known which".to_owned()

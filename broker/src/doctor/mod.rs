@@ -81,8 +81,9 @@ pub fn repair(data_dir: &Path) -> Result<Report, DoctorError> {
     if examination.report.findings.is_empty() {
         return Ok(examination.report);
     }
-    let has_others = |mark: &AppliedState| mark.voter_count() > 1 || KnownMembers::of(data_dir).is_some_and(|known| !known.is_alone());
-    if examination.mark.as_ref().is_some_and(has_others) {
+    let has_others =
+        |applied_state: &AppliedState| applied_state.voter_count() > 1 || KnownMembers::of(data_dir).is_some_and(|known| !known.is_alone());
+    if examination.applied_state.as_ref().is_some_and(has_others) {
         return Err(DoctorError::Member(data_dir.to_owned()));
     }
     rebuild::rebuild(data_dir, examination)

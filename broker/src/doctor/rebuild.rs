@@ -22,7 +22,7 @@ use crate::store::{Applied, Builder, Location, Payloads, Piece, Purpose, Replace
 const DEAD_LETTERS: u32 = u32::MAX;
 
 pub(super) fn rebuild(data_dir: &Path, mut found: Examination) -> Result<Report, DoctorError> {
-    let aside = if found.mark.is_some() { rebuild_member(data_dir, &mut found)? } else { rebuild_alone(data_dir, &mut found)? };
+    let aside = if found.applied_state.is_some() { rebuild_member(data_dir, &mut found)? } else { rebuild_alone(data_dir, &mut found)? };
     Ok(Report { set_aside: Some(aside), ..found.report })
 }
 
@@ -61,7 +61,7 @@ fn build(place: &Path, found: &mut Examination) -> Result<Store, DoctorError> {
     added?;
     let store = builder.finish(Applied::default())?;
     let mut checkpoint = checkpoint_of(&mut found.state, &mut found.locations, found.applied);
-    checkpoint.rows.extend(found.mark.as_ref().map(|mark| mark.through(found.applied).row()));
+    checkpoint.rows.extend(found.applied_state.as_ref().map(|applied_state| applied_state.through(found.applied).row()));
     store.checkpoint(checkpoint, &Records { journal: found.journal.as_ref(), dead_letters: &dead_letters })?;
     Ok(store)
 }

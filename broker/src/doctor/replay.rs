@@ -26,7 +26,7 @@ pub(super) struct Progress {
     /// Records that are gone.
     pub(super) lost_records: u64,
     /// The journal has the first record that the broker ever wrote.
-    pub(super) is_from_birth: bool,
+    pub(super) starts_at_first_record: bool,
     /// The wall-clock time of the first sound entry, and of the last one.
     pub(super) first_time: Option<Millis>,
     last_time: Millis,
@@ -84,7 +84,7 @@ impl Examination {
         // The lock of the store keeps brokers away from the journal, too.
         let files = DiskFiles::unlocked(&directory).map_err(on(&directory))?;
         let options = Options { has_begun: known.has_journal, kept: self.store.head().kept.clone(), ..Options::new(id) };
-        let refusal = if self.mark.is_none() && !self.store.is_gone() { refusal(&files, &options, self.applied) } else { None };
+        let refusal = if self.applied_state.is_none() && !self.store.is_gone() { refusal(&files, &options, self.applied) } else { None };
         let mut journal = Salvage::open(files, id)?;
         journal.walk(self.applied, known.reached, &mut |salvaged| self.replay(&salvaged))?;
         if self.progress.is_newer || matches!(refusal, Some(JournalError::Version { .. })) {
@@ -165,13 +165,13 @@ impl Examination {
             self.progress.begin_gap();
         }
         let record = salvaged.record;
-        let Some(mark) = &mut self.mark else {
+        let Some(applied_state) = &mut self.applied_state else {
             self.replay_entry(record.kind, record.payload, record.position, salvaged.is_sound);
-            self.progress.is_from_birth |= record.index == 1 && self.state.epoch() == 1;
+            self.progress.starts_at_first_record |= record.index == 1 && self.state.epoch() == 1;
             return;
         };
         // A damaged record must not change the members.
-        let turn = match if salvaged.is_sound { mark.follow(&record) } else { mark.clone().follow(&record) } {
+        let turn = match if salvaged.is_sound { applied_state.follow(&record) } else { applied_state.clone().follow(&record) } {
             Ok(None) if salvaged.is_sound => return,
             Ok(Some(bytes)) => Turn::read(&bytes),
             Ok(None) | Err(_) => None,
@@ -208,7 +208,7 @@ impl Examination {
             self.progress.reach(self.wall(now));
         }
         if let Body::Epoch { epoch } = &mut body
-            && self.mark.is_some()
+            && self.applied_state.is_some()
         {
             // Whoever proposed it may not have known the last one.
             *epoch = self.state.epoch() + 1;

@@ -82,7 +82,9 @@ impl Examination {
     pub(super) fn read_store(&mut self, data_dir: &Path) -> Result<Stored, DoctorError> {
         let (mut stored, store_dir) = (Stored::default(), data_dir.join("store"));
         let flaws = self.store.read(&mut |piece| match piece {
-            Piece::Row(key, value) if cluster::is_cluster_row(key) => self.mark = Some(AppliedState::read(value).unwrap_or_default()),
+            Piece::Row(key, value) if cluster::is_cluster_row(key) => {
+                self.applied_state = Some(AppliedState::read(value).unwrap_or_default())
+            }
             Piece::Row(key, value) => drop(self.rows.insert(key.to_vec(), value.to_vec())),
             Piece::Message(key, _) => stored.add(key),
             Piece::Damaged(key, rest) => {
@@ -91,8 +93,8 @@ impl Examination {
             }
         });
         stored.flaws = flaws.map_err(on(&store_dir))?;
-        if self.mark.is_none() && KnownMembers::of(data_dir).is_some() {
-            self.mark = Some(AppliedState::default());
+        if self.applied_state.is_none() && KnownMembers::of(data_dir).is_some() {
+            self.applied_state = Some(AppliedState::default());
         }
         let lacks_rows =
             stored.lost().any(|about| matches!(about, About::Rows) || matches!(about, About::Row(key) if gives_positions(key)));
@@ -103,7 +105,7 @@ impl Examination {
         }
         let has_adopted = self.adopt(&stored, lacks_rows).map_err(on(&store_dir))?;
         self.progress.only_adds = lacks_rows || has_adopted;
-        self.is_ruin = lacks_rows && stored.lost().any(|about| *about == About::Messages);
+        self.is_inventory_lost = lacks_rows && stored.lost().any(|about| *about == About::Messages);
         if lacks_rows && self.state.epoch() == 0 {
             // Higher than any that was counted: leases of former epochs must stay stale.
             self.decide(Body::Epoch { epoch: now() });

@@ -22,7 +22,7 @@ const LOOK: Duration = Duration::from_millis(2);
 
 /// The kinds of background writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Work {
+pub enum BackgroundWork {
     /// A segment that is written in advance.
     Spare,
     /// Messages on their way to the store.
@@ -41,14 +41,14 @@ pub struct Background {
 
 impl Background {
     /// Begins work of so many bytes, which is to be done when the journal has grown by `due_after` bytes.
-    pub fn begin(self: &Arc<Background>, work: Work, bytes: u64, due_after: u64) -> Pace {
+    pub fn begin(self: &Arc<Background>, work: BackgroundWork, bytes: u64, due_after: u64) -> Pace {
         self.under_way[work as usize].store(true, Ordering::Relaxed);
         let began_at = self.grown.load(Ordering::Relaxed);
         Pace { background: Arc::clone(self), work, bytes, due_after, began_at, written: 0, paused_at: 0 }
     }
 
     /// Whether such work is under way.
-    pub(super) fn has(&self, work: Work) -> bool {
+    pub(super) fn has(&self, work: BackgroundWork) -> bool {
         self.under_way[work as usize].load(Ordering::Relaxed)
     }
 
@@ -65,7 +65,7 @@ impl Background {
 #[derive(Debug)]
 pub struct Pace {
     background: Arc<Background>,
-    work: Work,
+    work: BackgroundWork,
     bytes: u64,
     due_after: u64,
     began_at: u64,
@@ -121,8 +121,8 @@ mod tests {
     fn work_pauses_while_it_is_ahead_of_the_journal() {
         let background = Arc::new(Background::default());
         background.grew(77);
-        let mut pace = background.begin(Work::Spare, 1_000, 100);
-        assert!(background.has(Work::Spare) && !background.has(Work::Checkpoint));
+        let mut pace = background.begin(BackgroundWork::Spare, 1_000, 100);
+        assert!(background.has(BackgroundWork::Spare) && !background.has(BackgroundWork::Checkpoint));
         for (written, grown, is_ahead) in [(100, 0, true), (0, 9, true), (0, 1, false), (400, 0, true), (0, 90, false), (500, 0, false)] {
             pace.written += written;
             background.grew(grown);
@@ -132,12 +132,12 @@ mod tests {
         background.grew(1);
         assert_eq!(pace.piece_bytes(), LATE_PIECE_BYTES);
         drop(pace);
-        assert!(!background.has(Work::Spare));
+        assert!(!background.has(BackgroundWork::Spare));
     }
 
     #[test]
     fn pauses_follow_bytes_and_not_writes() {
-        let mut pace = Arc::new(Background::default()).begin(Work::Checkpoint, 1 << 30, 1 << 30);
+        let mut pace = Arc::new(Background::default()).begin(BackgroundWork::Checkpoint, 1 << 30, 1 << 30);
         (0..PIECE_BYTES / 128 - 1).for_each(|_| pace.wrote(128));
         assert_eq!(pace.paused_at, 0);
         pace.wrote(128);
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn nothing_pauses_for_a_journal_that_is_closed() {
         let background = Arc::new(Background::default());
-        let mut pace = background.begin(Work::Checkpoint, 10, 10);
+        let mut pace = background.begin(BackgroundWork::Checkpoint, 10, 10);
         pace.written = 1;
         assert!(pace.is_ahead());
         background.end();

@@ -85,7 +85,7 @@ impl Batch {
     }
 
     /// Fills in the header and the chain; returns the bytes to write and what the last record is.
-    pub(super) fn seal(mut self, place: Place, previous: Applied) -> (Vec<u8>, Applied) {
+    pub(super) fn seal(mut self, place: BatchPlacement, previous: Applied) -> (Vec<u8>, Applied) {
         assert!(self.open.is_none(), "the last record was not ended");
         let mut last = previous;
         let mut at = BATCH_HEADER;
@@ -117,7 +117,7 @@ impl Default for Batch {
 }
 
 /// The position and the write numbers for a batch's header.
-pub(super) struct Place {
+pub(super) struct BatchPlacement {
     pub(super) store_id: u128,
     pub(super) segment: u32,
     pub(super) offset: u32,

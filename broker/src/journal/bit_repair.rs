@@ -77,7 +77,7 @@ pub(super) fn record(batch: &mut [u8], start: usize, previous: u32, last_crc: u3
 
 /// The sound records at the end of a damaged batch.
 #[derive(Clone, Copy)]
-pub(super) struct Rest {
+pub(super) struct IntactTail {
     /// Where the first one begins.
     pub(super) start: usize,
     /// The checksum of the record before it.
@@ -87,7 +87,7 @@ pub(super) struct Rest {
 
 /// Looks behind `from` for records that lead to the end of the batch. Each is checked with the checksum of the record before it, so the
 /// first header that is found proves the records behind it, but not its own.
-pub(super) fn rest(batch: &[u8], from: usize, last_crc: u32) -> Option<Rest> {
+pub(super) fn rest(batch: &[u8], from: usize, last_crc: u32) -> Option<IntactTail> {
     // Payloads may look like headers. They must not make the search take long.
     let mut bytes_left = 16 * batch.len();
     for at in from + 1..batch.len().saturating_sub(RECORD_HEADER) {
@@ -104,7 +104,7 @@ pub(super) fn rest(batch: &[u8], from: usize, last_crc: u32) -> Option<Rest> {
             (start, previous, records) = (next.end, next.crc, records + 1);
         }
         if records > 0 && previous == last_crc {
-            return Some(Rest { start: first.end, previous: first.crc, records });
+            return Some(IntactTail { start: first.end, previous: first.crc, records });
         }
     }
     None

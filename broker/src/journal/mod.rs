@@ -39,7 +39,7 @@ use bytes::Bytes;
 
 use crate::files::Files;
 
-pub use background::{Background, Pace, Work};
+pub use background::{Background, BackgroundWork, Pace};
 pub use batch::Batch;
 pub use error::{JournalError, ReplayError};
 pub use options::{Durability, Options};
@@ -52,13 +52,13 @@ pub use spare::{Spare, SpareJob};
 pub use sync::{SyncJob, Synced, Syncer};
 pub use torn_tail::TornTail;
 
-use batch::Place;
+use batch::BatchPlacement;
 use end_mark::{End, EndMark};
-use pinned::KeptSegments;
+use pinned::PinnedSegments;
 use reader::Shared;
-use segment::{HEADER_END, Live, Segment, SegmentHeader, Slot, io_error};
+use segment::{HEADER_END, LiveSegment, Segment, SegmentHeader, Slot, io_error};
 pub(crate) use segment::{has_segments, is_its_file};
-use slow::{SlowCommits, Took};
+use slow::{CommitTimes, SlowCommits};
 use sync::{Handles, Unsynced};
 
 /// Where batches are larger on average, the next segment is not written in advance: it would cost more than it saves their syncs.
@@ -87,7 +87,7 @@ pub struct Journal<F: Files> {
     /// Recycled segments that somebody may still read.
     retired: Vec<Arc<Segment<F::File>>>,
     spares: Vec<Slot<F::File>>,
-    spare: SpareWish,
+    spare: SpareRequest,
     /// Batches that were written to the current segment, and their bytes.
     batches: (u64, u64),
     /// How many spares are kept.
@@ -113,7 +113,7 @@ pub struct LastShutdown {
 
 /// Whether a spare was asked for since the current segment began.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum SpareWish {
+enum SpareRequest {
     NotYet,
     Asked,
     Answered,
@@ -165,7 +165,7 @@ impl<F: Files> Journal<F> {
         let mark = EndMark::open(&files, options.store_id).ok().map(|(mark, _)| mark);
         let spares_max = options.spares_max;
         let opener = files.clone();
-        let kept = KeptSegments::new(recovered.kept, move |name| opener.open(name));
+        let kept = PinnedSegments::new(recovered.kept, move |name| opener.open(name));
         let mut journal = Journal {
             current: Arc::clone(&newest.segment),
             shared: Arc::new(Shared::new(options.store_id, recovered.live, kept)),
@@ -184,7 +184,7 @@ impl<F: Files> Journal<F> {
             retired: Vec::new(),
             spares: recovered.spares,
             spares_max,
-            spare: SpareWish::NotYet,
+            spare: SpareRequest::NotYet,
             batches: (0, 0),
             next_slot: recovered.next_slot,
             mark,
@@ -270,7 +270,7 @@ impl<F: Files> Journal<F> {
     }
 
     /// Begins a new segment if the batch does not fit into the current one.
-    fn make_room(&mut self, batch: &Batch) -> Result<Took, JournalError> {
+    fn make_room(&mut self, batch: &Batch) -> Result<CommitTimes, JournalError> {
         self.shared.healthy()?;
         assert!(!batch.is_empty(), "an empty batch is not appended");
         let bytes = batch.len();
@@ -278,7 +278,7 @@ impl<F: Files> Journal<F> {
             return Err(JournalError::TooLarge { bytes, capacity: self.batch_bytes_max() });
         }
         self.background.grew(bytes);
-        let mut took = Took::default();
+        let mut took = CommitTimes::default();
         if self.end as usize + bytes > self.options.segment_bytes as usize {
             let (began, end) = (Instant::now(), self.last);
             // The sync of a batch that is written ahead covers only its own segment.
@@ -289,9 +289,9 @@ impl<F: Files> Journal<F> {
         Ok(took)
     }
 
-    fn write(&mut self, batch: Batch, sync: bool, took: &mut Took) -> Result<Appended, JournalError> {
+    fn write(&mut self, batch: Batch, sync: bool, took: &mut CommitTimes) -> Result<Appended, JournalError> {
         let base = self.end;
-        let place = Place {
+        let place = BatchPlacement {
             store_id: self.options.store_id,
             segment: self.current.number,
             offset: base,
@@ -416,7 +416,7 @@ impl<F: Files> Journal<F> {
         {
             let mut live = self.shared.live_mut();
             while live.len() > 1 && live.front().is_some_and(|live| live.last_index <= index) {
-                let Some(Live { segment, .. }) = live.pop_front() else { break };
+                let Some(LiveSegment { segment, .. }) = live.pop_front() else { break };
                 covered += 1;
                 match kept.contains(&segment.number) {
                     // A reader always finds the segment in one of the two lists.
@@ -433,18 +433,18 @@ impl<F: Files> Journal<F> {
     /// The next segment to be written in advance, once the current one is half full and no spare is there.
     pub fn wants_spare(&mut self) -> Option<SpareJob<F>> {
         let is_early = self.end < self.options.segment_bytes / 2;
-        if is_early || self.spare != SpareWish::NotYet {
+        if is_early || self.spare != SpareRequest::NotYet {
             return None;
         }
         self.reclaim();
         if !self.spares.is_empty() {
             return None;
         }
-        self.spare = SpareWish::Asked;
+        self.spare = SpareRequest::Asked;
         let segment_bytes = self.options.segment_bytes;
         // The spare is due long before the segment is full, so that it is ready for a burst.
         let due_after = (segment_bytes - self.end) / 2;
-        let pace = self.background.begin(Work::Spare, segment_bytes.into(), due_after.into());
+        let pace = self.background.begin(BackgroundWork::Spare, segment_bytes.into(), due_after.into());
         let (batches, bytes) = self.batches;
         let is_written = bytes <= batches * LARGE_BATCH_BYTES;
         Some(SpareJob { files: self.files.clone(), slot: self.take_slot_id(), segment_bytes, is_written, pace })
@@ -453,7 +453,7 @@ impl<F: Files> Journal<F> {
     /// Takes what a [`SpareJob`] made. Its failure is handed back for the caller to log: the journal goes on and
     /// asks again in the next segment.
     pub fn add_spare(&mut self, outcome: Result<Spare<F::File>, JournalError>) -> Result<(), JournalError> {
-        self.spare = SpareWish::Answered;
+        self.spare = SpareRequest::Answered;
         self.spares.push(outcome?.slot);
         Ok(())
     }
@@ -535,11 +535,11 @@ impl<F: Files> Journal<F> {
         self.end = HEADER_END;
         self.batches = (0, 0);
         self.spare = match self.spare {
-            SpareWish::Asked => SpareWish::Asked,
-            SpareWish::NotYet | SpareWish::Answered => SpareWish::NotYet,
+            SpareRequest::Asked => SpareRequest::Asked,
+            SpareRequest::NotYet | SpareRequest::Answered => SpareRequest::NotYet,
         };
         self.current = Arc::new(Segment { number: header.segment, slot });
-        let live = Live::new(Arc::clone(&self.current), previous);
+        let live = LiveSegment::new(Arc::clone(&self.current), previous);
         self.shared.live_mut().push_back(live);
         self.mark(false);
         self.open_handles()

@@ -12,7 +12,7 @@ use super::JournalError;
 use super::segment::{Slot, io_error};
 
 /// The file of a segment, while it is not open.
-pub(super) struct KeptFile {
+pub(super) struct PinnedFile {
     id: u32,
     name: String,
     path: String,
@@ -21,14 +21,14 @@ pub(super) struct KeptFile {
 type Open<H> = Box<dyn Fn(&str) -> io::Result<H> + Send + Sync>;
 
 /// The kept segments of a journal, by number.
-pub(super) struct KeptSegments<H> {
+pub(super) struct PinnedSegments<H> {
     open: Open<H>,
-    files: RwLock<BTreeMap<u32, Arc<KeptFile>>>,
+    files: RwLock<BTreeMap<u32, Arc<PinnedFile>>>,
 }
 
-impl KeptFile {
-    pub(super) fn of<H>(slot: &Slot<H>) -> KeptFile {
-        KeptFile { id: slot.id, name: slot.name.clone(), path: slot.path.clone() }
+impl PinnedFile {
+    pub(super) fn of<H>(slot: &Slot<H>) -> PinnedFile {
+        PinnedFile { id: slot.id, name: slot.name.clone(), path: slot.path.clone() }
     }
 
     pub(super) fn path(&self) -> &str {
@@ -41,18 +41,18 @@ impl KeptFile {
     }
 }
 
-impl<H: File> KeptSegments<H> {
-    pub(super) fn new(files: BTreeMap<u32, KeptFile>, open: impl Fn(&str) -> io::Result<H> + Send + Sync + 'static) -> KeptSegments<H> {
+impl<H: File> PinnedSegments<H> {
+    pub(super) fn new(files: BTreeMap<u32, PinnedFile>, open: impl Fn(&str) -> io::Result<H> + Send + Sync + 'static) -> PinnedSegments<H> {
         let files = files.into_iter().map(|(number, file)| (number, Arc::new(file))).collect();
-        KeptSegments { open: Box::new(open), files: RwLock::new(files) }
+        PinnedSegments { open: Box::new(open), files: RwLock::new(files) }
     }
 
     // Nothing that holds the lock can leave the map half changed.
-    fn files(&self) -> RwLockReadGuard<'_, BTreeMap<u32, Arc<KeptFile>>> {
+    fn files(&self) -> RwLockReadGuard<'_, BTreeMap<u32, Arc<PinnedFile>>> {
         self.files.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn files_mut(&self) -> RwLockWriteGuard<'_, BTreeMap<u32, Arc<KeptFile>>> {
+    fn files_mut(&self) -> RwLockWriteGuard<'_, BTreeMap<u32, Arc<PinnedFile>>> {
         self.files.write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -62,7 +62,7 @@ impl<H: File> KeptSegments<H> {
 
     /// Keeps a segment that leaves the journal.
     pub(super) fn keep(&self, number: u32, slot: &Slot<H>) {
-        self.files_mut().insert(number, Arc::new(KeptFile::of(slot)));
+        self.files_mut().insert(number, Arc::new(PinnedFile::of(slot)));
     }
 
     /// Fills `buffer` with the bytes at `offset` of a segment. `None`: it is not kept.
@@ -75,7 +75,8 @@ impl<H: File> KeptSegments<H> {
     /// Unpins the segments that are not in `wanted`, unless they are being read.
     pub(super) fn release(&self, wanted: &BTreeSet<u32>) -> Vec<Slot<H>> {
         let mut files = self.files_mut();
-        let unread = |(number, file): (&u32, &Arc<KeptFile>)| (!wanted.contains(number) && Arc::strong_count(file) == 1).then_some(*number);
+        let unread =
+            |(number, file): (&u32, &Arc<PinnedFile>)| (!wanted.contains(number) && Arc::strong_count(file) == 1).then_some(*number);
         let free: Vec<u32> = files.iter().filter_map(unread).collect();
         // A file that cannot be opened is found, and offered again, at the next start.
         free.into_iter().filter_map(|number| files.remove(&number)?.open(&self.open).ok()).collect()

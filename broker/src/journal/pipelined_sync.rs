@@ -11,7 +11,7 @@ use crate::files::File;
 use super::JournalError;
 use super::reader::Shared;
 use super::segment::{Segment, io_error};
-use super::slow::Took;
+use super::slow::CommitTimes;
 use super::sync::Synced;
 
 /// One sync of one batch. Run it on any thread but the journal's, then hand the outcome to [`Journal::arrived`](super::Journal::arrived).
@@ -21,7 +21,7 @@ pub struct PipelinedSync<H> {
     pub(super) segment: Arc<Segment<H>>,
     pub(super) file: H,
     pub(super) synced: Synced,
-    pub(super) took: Took,
+    pub(super) took: CommitTimes,
     pub(super) bytes: usize,
 }
 
@@ -29,7 +29,7 @@ pub struct PipelinedSync<H> {
 #[derive(Debug)]
 pub struct PipelinedSyncDone {
     pub(super) synced: Synced,
-    pub(super) took: Took,
+    pub(super) took: CommitTimes,
     pub(super) bytes: usize,
 }
 
@@ -40,6 +40,6 @@ impl<H: File> PipelinedSync<H> {
         let began = Instant::now();
         let synced = self.file.sync_data().map_err(|error| io_error(&self.segment.slot.path, "sync", error));
         self.shared.or_poison(synced)?;
-        Ok(PipelinedSyncDone { synced: self.synced, took: Took { sync: began.elapsed(), ..self.took }, bytes: self.bytes })
+        Ok(PipelinedSyncDone { synced: self.synced, took: CommitTimes { sync: began.elapsed(), ..self.took }, bytes: self.bytes })
     }
 }

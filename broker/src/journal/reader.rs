@@ -11,31 +11,31 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use crate::files::File;
 
 use super::JournalError;
-use super::pinned::KeptSegments;
+use super::pinned::PinnedSegments;
 use super::record::{Applied, Position, Record};
 use super::scan::Scan;
-use super::segment::{Live, SEGMENT_HEADER, Segment};
+use super::segment::{LiveSegment, SEGMENT_HEADER, Segment};
 
 /// What the writer, the readers and the jobs share.
 pub(super) struct Shared<H> {
     pub(super) store_id: u128,
-    live: RwLock<VecDeque<Live<H>>>,
+    live: RwLock<VecDeque<LiveSegment<H>>>,
     /// Former segments that stored messages are in.
-    pub(super) kept: KeptSegments<H>,
+    pub(super) kept: PinnedSegments<H>,
     poisoned: AtomicBool,
 }
 
 impl<H> Shared<H> {
-    pub(super) fn new(store_id: u128, live: VecDeque<Live<H>>, kept: KeptSegments<H>) -> Shared<H> {
+    pub(super) fn new(store_id: u128, live: VecDeque<LiveSegment<H>>, kept: PinnedSegments<H>) -> Shared<H> {
         Shared { store_id, live: RwLock::new(live), kept, poisoned: AtomicBool::new(false) }
     }
 
     // Nothing that holds the lock can leave the list half changed, so a panic elsewhere does not spoil it.
-    pub(super) fn live(&self) -> RwLockReadGuard<'_, VecDeque<Live<H>>> {
+    pub(super) fn live(&self) -> RwLockReadGuard<'_, VecDeque<LiveSegment<H>>> {
         self.live.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn live_mut(&self) -> RwLockWriteGuard<'_, VecDeque<Live<H>>> {
+    pub(super) fn live_mut(&self) -> RwLockWriteGuard<'_, VecDeque<LiveSegment<H>>> {
         self.live.write().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -13,16 +13,16 @@ use crate::files::{File, Files, ReadOnlyFiles, is_change};
 use super::batch::{BATCH_HEADER, BatchHeader};
 use super::bit_repair;
 use super::end_mark::{End, EndMark};
-use super::pinned::KeptFile;
+use super::pinned::PinnedFile;
 use super::record::Applied;
 use super::scan::{Defect, Scan};
-use super::segment::{HEADER_END, Headed, Live, SEGMENT_HEADER, Segment, SegmentHeader, Slot, VERSION_READ, io_error};
+use super::segment::{HEADER_END, LiveSegment, ParsedHeader, SEGMENT_HEADER, Segment, SegmentHeader, Slot, VERSION_READ, io_error};
 use super::torn_tail::{self, Expected, TornTail};
 use super::{JournalError, LastShutdown, Options};
 
 /// A journal as it was found, checked and cut, ready to append to.
 pub(super) struct Recovered<H> {
-    pub(super) live: VecDeque<Live<H>>,
+    pub(super) live: VecDeque<LiveSegment<H>>,
     /// Where the newest segment ends.
     pub(super) end: u32,
     pub(super) last: Applied,
@@ -30,7 +30,7 @@ pub(super) struct Recovered<H> {
     pub(super) number: u64,
     pub(super) spares: Vec<Slot<H>>,
     /// Segments before them that the store has messages in.
-    pub(super) kept: BTreeMap<u32, KeptFile>,
+    pub(super) kept: BTreeMap<u32, PinnedFile>,
     pub(super) next_slot: u32,
     pub(super) ending: LastShutdown,
 }
@@ -42,7 +42,7 @@ struct Found<H> {
     /// With a header of this store, by segment number.
     headed: Vec<HeadedSegment<H>>,
     /// Those that the store has messages in, unless records are needed from them.
-    kept: BTreeMap<u32, KeptFile>,
+    kept: BTreeMap<u32, PinnedFile>,
     /// Never used, or with a torn header.
     damaged: Vec<Slot<H>>,
     next_slot: u32,
@@ -65,11 +65,11 @@ pub(super) fn recover<F: Files>(files: &F, options: &Options, after: Applied) ->
     let walk = walk(files, options, after, &found.headed[start..])?;
     for (at, (header, segment)) in found.headed.iter().enumerate() {
         if at >= start || options.kept.contains(&header.segment) {
-            refuse_cut(header, &segment.slot)?;
+            refuse_truncated(header, &segment.slot)?;
         }
     }
     refuse_corruption(options, &found, start, &walk)?;
-    if mend_last_write(options, &walk)? {
+    if repair_last_write(options, &walk)? {
         let mut recovered = recover(files, options, after)?;
         recovered.ending.mended = true;
         return Ok(recovered);
@@ -82,13 +82,13 @@ pub(super) fn recover<F: Files>(files: &F, options: &Options, after: Applied) ->
         return Err(behind(files, after, state));
     }
     let in_order = mark.map(|mark| mark.closed && mark.number == walk.number);
-    let ending = LastShutdown { in_order, mended: false, unread: behind_the_end(options, &walk)? };
+    let ending = LastShutdown { in_order, mended: false, unread: read_torn_tail(options, &walk)? };
     if let Some(unread) = &ending.unread {
         let tail = walk.live.back().expect("something is behind its end");
         tail.segment.slot.write(unread.offset, &[0; BATCH_HEADER])?;
         tail.segment.slot.sync()?;
     }
-    forget_the_dead(options, &found, start, &walk)?;
+    erase_unacknowledged(options, &found, start, &walk)?;
     Ok(keep(options, found, walk, ending))
 }
 
@@ -125,9 +125,9 @@ fn find<F: Files>(files: &F, options: &Options, wanted: u64) -> Result<Found<F::
         match header_of(&slot, options)? {
             // There may be thousands, so they are not left open.
             Some(header) if options.kept.contains(&header.segment) => {
-                refuse_cut(&header, &slot)?;
+                refuse_truncated(&header, &slot)?;
                 kept.push(header);
-                if let Some(twin) = found.kept.insert(header.segment, KeptFile::of(&slot)) {
+                if let Some(twin) = found.kept.insert(header.segment, PinnedFile::of(&slot)) {
                     return Err(twins(&slot.path, twin.path(), header.segment));
                 }
             }
@@ -176,10 +176,10 @@ fn header_of<H: File>(slot: &Slot<H>, options: &Options) -> Result<Option<Segmen
         return Ok(None);
     }
     match SegmentHeader::decode(&bytes, options.store_id) {
-        Headed::Whole(header) => Ok(Some(header)),
-        Headed::Damaged => Ok(None),
-        Headed::Foreign(found) => Err(JournalError::Foreign { file: slot.path.clone(), found, expected: options.store_id }),
-        Headed::Version(found) => Err(JournalError::Version { file: slot.path.clone(), found, expected: VERSION_READ }),
+        ParsedHeader::Whole(header) => Ok(Some(header)),
+        ParsedHeader::Damaged => Ok(None),
+        ParsedHeader::Foreign(found) => Err(JournalError::Foreign { file: slot.path.clone(), found, expected: options.store_id }),
+        ParsedHeader::Version(found) => Err(JournalError::Version { file: slot.path.clone(), found, expected: VERSION_READ }),
     }
 }
 
@@ -225,7 +225,7 @@ fn create<F: Files>(
     slot.sync()?;
     let segment = Arc::new(Segment { number: header.segment, slot });
     Ok(Recovered {
-        live: VecDeque::from([Live::new(segment, header.previous)]),
+        live: VecDeque::from([LiveSegment::new(segment, header.previous)]),
         end: HEADER_END,
         last: header.previous,
         number: header.number,
@@ -239,7 +239,7 @@ fn create<F: Files>(
 /// How far the journal could be followed.
 struct Walk<H> {
     /// The segments that hold it; the last one is where it ends.
-    live: VecDeque<Live<H>>,
+    live: VecDeque<LiveSegment<H>>,
     end: u32,
     last: Applied,
     number: u64,
@@ -273,7 +273,7 @@ fn walk<F: Files>(
         walk.number = header.number;
         walk.last = header.previous;
         walk.end = HEADER_END;
-        let mut live = Live::new(Arc::clone(segment), header.previous);
+        let mut live = LiveSegment::new(Arc::clone(segment), header.previous);
         let mut scan = Scan::new(&segment.slot.file, options.store_id);
         walk.defect = loop {
             let batch = match scan.batch_at(walk.end).map_err(|error| segment.slot.read_failed(error))? {
@@ -313,7 +313,7 @@ impl<H> Walk<H> {
 }
 
 /// Refuses the start when a needed file was truncated.
-fn refuse_cut<H: File>(header: &SegmentHeader, slot: &Slot<H>) -> Result<(), JournalError> {
+fn refuse_truncated<H: File>(header: &SegmentHeader, slot: &Slot<H>) -> Result<(), JournalError> {
     let length = slot.file.len().map_err(|error| slot.read_failed(error))?;
     if length < u64::from(header.file_bytes) {
         return Err(JournalError::Cut { file: slot.path.clone(), length, expected: header.file_bytes });
@@ -334,7 +334,7 @@ fn refuse_early_end<H>(walk: &Walk<H>, mark: &End) -> Result<(), JournalError> {
 }
 
 /// Corrects the write after the end, if exactly one bit of it is wrong. It was written in full, and may have been acknowledged.
-fn mend_last_write<H: File>(options: &Options, walk: &Walk<H>) -> Result<bool, JournalError> {
+fn repair_last_write<H: File>(options: &Options, walk: &Walk<H>) -> Result<bool, JournalError> {
     let Some(tail) = walk.live.back() else { return Ok(false) };
     let slot = &tail.segment.slot;
     let mut head = [0; BATCH_HEADER];
@@ -352,7 +352,7 @@ fn mend_last_write<H: File>(options: &Options, walk: &Walk<H>) -> Result<bool, J
 }
 
 /// Reads the torn tail, if there is one.
-fn behind_the_end<H: File>(options: &Options, walk: &Walk<H>) -> Result<Option<TornTail>, JournalError> {
+fn read_torn_tail<H: File>(options: &Options, walk: &Walk<H>) -> Result<Option<TornTail>, JournalError> {
     let Some(tail) = walk.live.back() else { return Ok(None) };
     let expected = Expected { segment: tail.segment.number, number: walk.number + 1, previous: walk.last };
     torn_tail::at_end(&tail.segment.slot, options.store_id, walk.end, &expected)
@@ -409,7 +409,7 @@ fn headers_above<H: File>(slot: &Slot<H>, options: &Options, offset: u32, number
 
 /// Overwrites the headers of what was written after the end and never acknowledged. The chain alone would
 /// reject it, unless what is appended now is the same to the byte.
-fn forget_the_dead<H: File>(options: &Options, found: &Found<H>, start: usize, walk: &Walk<H>) -> Result<(), JournalError> {
+fn erase_unacknowledged<H: File>(options: &Options, found: &Found<H>, start: usize, walk: &Walk<H>) -> Result<(), JournalError> {
     let tail = walk.live.back().expect("the walk has seen a segment");
     wipe_batches(&tail.segment.slot, options, walk.end, walk.number)?;
     // From the last one down: a gap must not make the rest look like a continuation.
@@ -440,7 +440,7 @@ fn keep<H>(options: &Options, found: Found<H>, walk: Walk<H>, ending: LastShutdo
         // The live ones are held by the walk, too.
         let Some(Segment { number, slot }) = Arc::into_inner(segment) else { continue };
         match options.kept.contains(&number) {
-            true => drop(kept.insert(number, KeptFile::of(&slot))),
+            true => drop(kept.insert(number, PinnedFile::of(&slot))),
             false => spares.push(slot),
         }
     }

@@ -14,7 +14,7 @@ use super::end_mark::{End, EndMark};
 use super::layout::{put, u32_at};
 use super::record::{Applied, Position, Record};
 use super::scan::Scan;
-use super::segment::{HEADER_END, Headed, SEGMENT_HEADER, SegmentHeader, Slot, header_crc, io_error};
+use super::segment::{HEADER_END, ParsedHeader, SEGMENT_HEADER, SegmentHeader, Slot, header_crc, io_error};
 use super::torn_tail::{self, Expected};
 
 /// A damage in the journal.
@@ -85,23 +85,23 @@ impl<F: Files> Salvage<F> {
         let mut head = [0; SEGMENT_HEADER];
         let read = slot.file.read_at(0, &mut head).map_err(|error| slot.read_failed(error))?;
         match SegmentHeader::decode(&head, self.store_id) {
-            Headed::Whole(header) => return Ok(Some(header)),
-            Headed::Foreign(found) => {
+            ParsedHeader::Whole(header) => return Ok(Some(header)),
+            ParsedHeader::Foreign(found) => {
                 self.flaw(slot, 0, format!("it belongs to another store ({found:032x}), so nothing of it is used"), 0);
                 self.may_be_more();
                 return Ok(None);
             }
-            Headed::Version(found) => {
+            ParsedHeader::Version(found) => {
                 self.flaw(slot, 0, format!("it has journal format {found}, which a newer version wrote"), 0);
                 return Ok(None);
             }
-            Headed::Damaged if read < SEGMENT_HEADER => return Ok(None),
-            Headed::Damaged => {}
+            ParsedHeader::Damaged if read < SEGMENT_HEADER => return Ok(None),
+            ParsedHeader::Damaged => {}
         }
         // A start wipes the header of a segment that it does not need. If this one is needed, the walk or a start says so.
         let is_wiped = head.iter().all(|byte| *byte == 0);
         mend_segment_header(&mut head);
-        if let Headed::Whole(header) = SegmentHeader::decode(&head, self.store_id) {
+        if let ParsedHeader::Whole(header) = SegmentHeader::decode(&head, self.store_id) {
             self.flaw(slot, 0, "one bit of the segment's header is wrong".to_owned(), 0);
             return Ok(Some(header));
         }
@@ -316,8 +316,8 @@ pub fn store_of<F: Files>(files: &F) -> Result<Option<u128>, JournalError> {
         let read = files.open(&name).and_then(|file| file.read_at(0, &mut head));
         read.map_err(|error| io_error(&files.display(&name), "read", error))?;
         match SegmentHeader::decode(&head, 0) {
-            Headed::Foreign(id) => return Ok(Some(id)),
-            Headed::Whole(_) | Headed::Damaged | Headed::Version(_) => {}
+            ParsedHeader::Foreign(id) => return Ok(Some(id)),
+            ParsedHeader::Whole(_) | ParsedHeader::Damaged | ParsedHeader::Version(_) => {}
         }
     }
     Ok(None)

@@ -48,7 +48,7 @@ pub(super) struct SegmentHeader {
 }
 
 /// What the first bytes of a file turned out to be.
-pub(super) enum Headed {
+pub(super) enum ParsedHeader {
     Whole(SegmentHeader),
     /// Never written, or torn.
     Damaged,
@@ -75,22 +75,22 @@ impl SegmentHeader {
         out
     }
 
-    pub(super) fn decode(bytes: &[u8; SEGMENT_HEADER], store_id: u128) -> Headed {
+    pub(super) fn decode(bytes: &[u8; SEGMENT_HEADER], store_id: u128) -> ParsedHeader {
         if !bytes.starts_with(MAGIC) || u32_at(bytes, 12) != header_crc(bytes) {
-            return Headed::Damaged;
+            return ParsedHeader::Damaged;
         }
         let version = u32_at(bytes, 8);
         if version != VERSION {
-            return Headed::Version(version);
+            return ParsedHeader::Version(version);
         }
         let found = u128::from(u64_at(bytes, 16)) | u128::from(u64_at(bytes, 24)) << 64;
         if found != store_id {
-            return Headed::Foreign(found);
+            return ParsedHeader::Foreign(found);
         }
         let Some(previous_index) = u64_at(bytes, 56).checked_sub(1) else {
-            return Headed::Damaged;
+            return ParsedHeader::Damaged;
         };
-        Headed::Whole(SegmentHeader {
+        ParsedHeader::Whole(SegmentHeader {
             segment: u32_at(bytes, 32),
             cut: u32_at(bytes, 36) != 0,
             number: u64_at(bytes, 40),
@@ -244,29 +244,29 @@ pub(super) struct Segment<H> {
 }
 
 /// Bytes between two entries of a segment's sparse index.
-const POINT_BYTES: u32 = 64 * 1024;
+const INDEX_INTERVAL_BYTES: u32 = 64 * 1024;
 
 /// A segment with what it holds.
-pub(super) struct Live<H> {
+pub(super) struct LiveSegment<H> {
     pub(super) segment: Arc<Segment<H>>,
     /// The record before its first.
     pub(super) previous: Applied,
     /// Last record of this segment that was not cut off; at most `previous.index` when there is none.
     pub(super) last_index: u64,
     /// The index of the first record and the offset of some batches, in order.
-    points: Vec<(u64, u32)>,
+    sparse_index: Vec<(u64, u32)>,
 }
 
-impl<H> Live<H> {
-    pub(super) fn new(segment: Arc<Segment<H>>, previous: Applied) -> Live<H> {
-        Live { segment, previous, last_index: previous.index, points: Vec::new() }
+impl<H> LiveSegment<H> {
+    pub(super) fn new(segment: Arc<Segment<H>>, previous: Applied) -> LiveSegment<H> {
+        LiveSegment { segment, previous, last_index: previous.index, sparse_index: Vec::new() }
     }
 
     /// Records a batch at `offset`.
     pub(super) fn grew(&mut self, first_index: u64, last_index: u64, offset: u32) {
-        let far = |(_, last): &(u64, u32)| offset - last >= POINT_BYTES;
-        if self.points.last().is_none_or(far) {
-            self.points.push((first_index, offset));
+        let far = |(_, last): &(u64, u32)| offset - last >= INDEX_INTERVAL_BYTES;
+        if self.sparse_index.last().is_none_or(far) {
+            self.sparse_index.push((first_index, offset));
         }
         self.last_index = last_index;
     }
@@ -274,13 +274,13 @@ impl<H> Live<H> {
     /// Forgets records from `index` on.
     pub(super) fn cut(&mut self, index: u64) {
         self.last_index = self.last_index.min(index - 1);
-        self.points.retain(|(first, _)| *first < index);
+        self.sparse_index.retain(|(first, _)| *first < index);
     }
 
     /// Where to begin looking for `index`: the offset of a batch at or before it.
     pub(super) fn offset_before(&self, index: u64) -> Option<u32> {
-        let after = self.points.partition_point(|(first, _)| *first <= index);
-        Some(self.points[after.checked_sub(1)?].1)
+        let after = self.sparse_index.partition_point(|(first, _)| *first <= index);
+        Some(self.sparse_index[after.checked_sub(1)?].1)
     }
 }
 
@@ -309,13 +309,13 @@ mod tests {
             file_bytes: 4_096,
         };
         let bytes = header.encode(5);
-        let Headed::Whole(read) = SegmentHeader::decode(&bytes, 5) else { panic!("a header that was just written is whole") };
+        let ParsedHeader::Whole(read) = SegmentHeader::decode(&bytes, 5) else { panic!("a header that was just written is whole") };
         assert_eq!(read, header);
-        assert!(matches!(SegmentHeader::decode(&bytes, 6), Headed::Foreign(5)));
+        assert!(matches!(SegmentHeader::decode(&bytes, 6), ParsedHeader::Foreign(5)));
         for bit in 0..SEGMENT_HEADER * 8 {
             let mut bytes = bytes;
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert!(matches!(SegmentHeader::decode(&bytes, 5), Headed::Damaged));
+            assert!(matches!(SegmentHeader::decode(&bytes, 5), ParsedHeader::Damaged));
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::metrics::Counter;
 
-use super::background::{Background, Work};
+use super::background::{Background, BackgroundWork};
 
 /// A commit that takes so long is slow.
 const SLOW: Duration = Duration::from_millis(10);
@@ -15,7 +15,7 @@ const BETWEEN_LINES: Duration = Duration::from_secs(60);
 
 /// The durations of the parts of a commit.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Took {
+pub(super) struct CommitTimes {
     /// To begin a segment, if the batch was the first of one.
     pub(super) segment: Duration,
     /// To hand the batch to the system.
@@ -38,7 +38,7 @@ impl SlowCommits {
     }
 
     /// Records a commit of this size.
-    pub(super) fn note(&mut self, took: Took, bytes: usize, background: &Background) {
+    pub(super) fn note(&mut self, took: CommitTimes, bytes: usize, background: &Background) {
         if took.segment + took.write + took.sync < SLOW {
             return;
         }
@@ -53,8 +53,8 @@ impl SlowCommits {
             write_ms = took.write.as_millis(),
             sync_ms = took.sync.as_millis(),
             bytes,
-            beside_a_spare_segment = background.has(Work::Spare),
-            beside_a_checkpoint = background.has(Work::Checkpoint),
+            beside_a_spare_segment = background.has(BackgroundWork::Spare),
+            beside_a_checkpoint = background.has(BackgroundWork::Checkpoint),
             not_logged_before = std::mem::take(&mut self.unlogged),
             "the disk was slow to take a commit; publishes waited for it"
         );
@@ -71,8 +71,8 @@ mod tests {
         let mut slow = SlowCommits::new(Arc::clone(&counter));
         let part = SLOW / 2;
         for _ in 0..5 {
-            slow.note(Took { sync: part, ..Took::default() }, 1, &Background::default());
-            slow.note(Took { segment: part, write: Duration::ZERO, sync: part }, 1, &Background::default());
+            slow.note(CommitTimes { sync: part, ..CommitTimes::default() }, 1, &Background::default());
+            slow.note(CommitTimes { segment: part, write: Duration::ZERO, sync: part }, 1, &Background::default());
         }
         assert_eq!((counter.get(), slow.unlogged), (5, 4));
     }

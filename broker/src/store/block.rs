@@ -31,7 +31,7 @@ pub(super) const fn is_wasteful(value_bytes: usize) -> bool {
 pub(super) const GAP_MAX: u64 = 64;
 
 /// Set in `count`: the block has locations in the journal, and not payloads.
-const PLACES: u32 = 1 << 31;
+const HAS_LOCATIONS: u32 = 1 << 31;
 
 pub(super) const HEAD: usize = 8;
 pub(super) const ENTRY: usize = 8;
@@ -43,7 +43,7 @@ pub(super) struct BlockBuilder {
     /// Numbers covered so far, the trailing gap not included.
     count: u32,
     /// Its entries are locations in the journal.
-    has_places: bool,
+    has_locations: bool,
     table: Vec<u8>,
     payloads: Vec<u8>,
 }
@@ -51,7 +51,7 @@ pub(super) struct BlockBuilder {
 impl BlockBuilder {
     pub(super) fn new() -> Self {
         let first = MessageKey { queue: 0, space: 0, number: 0 };
-        Self { first, count: 0, has_places: false, table: Vec::new(), payloads: Vec::with_capacity(BLOCK_BYTES) }
+        Self { first, count: 0, has_locations: false, table: Vec::new(), payloads: Vec::with_capacity(BLOCK_BYTES) }
     }
 
     /// Whether `key` with a payload of this length belongs into the block as it stands: it
@@ -62,22 +62,22 @@ impl BlockBuilder {
 
     /// Whether the block should take `key` although it is full, because much of its last page would stay unused.
     pub(super) fn wants_more(&self, key: MessageKey) -> bool {
-        !self.has_places && self.gap_before(key).is_some() && is_wasteful(self.value_bytes())
+        !self.has_locations && self.gap_before(key).is_some() && is_wasteful(self.value_bytes())
     }
 
     /// The same as [`fits`](Self::fits) for a message that stays in the journal.
-    pub(super) fn fits_place(&self, key: MessageKey) -> bool {
+    pub(super) fn fits_location(&self, key: MessageKey) -> bool {
         self.fits_as(true, key, Location::BYTES)
     }
 
     /// The same for either kind of block.
-    pub(super) fn fits_as(&self, places: bool, key: MessageKey, payload_bytes: usize) -> bool {
+    pub(super) fn fits_as(&self, locations: bool, key: MessageKey, payload_bytes: usize) -> bool {
         let Some(gap) = self.gap_before(key) else {
             return self.count == 0;
         };
         let entries = usize::try_from(gap + 1).expect("a gap is short") * ENTRY;
         let bytes = self.value_bytes() + entries + payload_bytes;
-        self.count == 0 || (self.has_places == places && bytes <= BLOCK_BYTES && gap <= GAP_MAX)
+        self.count == 0 || (self.has_locations == locations && bytes <= BLOCK_BYTES && gap <= GAP_MAX)
     }
 
     /// Adds a message, which must fit, see [`fits`](Self::fits).
@@ -85,14 +85,14 @@ impl BlockBuilder {
         self.push_with(key, payload, checksum(key, payload));
     }
 
-    /// Adds a message that stays in the journal, see [`fits_place`](Self::fits_place).
-    pub(super) fn push_place(&mut self, key: MessageKey, location: Location) {
+    /// Adds a message that stays in the journal, see [`fits_location`](Self::fits_place).
+    pub(super) fn push_location(&mut self, key: MessageKey, location: Location) {
         self.push_as(true, key, &location.to_bytes());
     }
 
     /// Adds an entry of another block of that kind, see [`fits_as`](Self::fits_as).
-    pub(super) fn push_as(&mut self, places: bool, key: MessageKey, entry: &[u8]) {
-        self.has_places = places;
+    pub(super) fn push_as(&mut self, locations: bool, key: MessageKey, entry: &[u8]) {
+        self.has_locations = locations;
         self.push(key, entry);
     }
 
@@ -153,7 +153,7 @@ impl BlockBuilder {
     /// The value, in three parts to be written one after the other.
     pub(super) fn value(&self) -> ([u8; HEAD], &[u8], &[u8]) {
         let mut head = [0; HEAD];
-        let count = self.count | if self.has_places { PLACES } else { 0 };
+        let count = self.count | if self.has_locations { HAS_LOCATIONS } else { 0 };
         head[..4].copy_from_slice(&count.to_le_bytes());
         let crc = checksum(self.first, &count.to_le_bytes());
         head[4..].copy_from_slice(&crc.to_le_bytes());
@@ -163,7 +163,7 @@ impl BlockBuilder {
     /// Empties the builder, keeping its memory unless one large message made it grow.
     pub(super) fn clear(&mut self) {
         self.count = 0;
-        self.has_places = false;
+        self.has_locations = false;
         self.table.clear();
         self.payloads.clear();
         self.payloads.shrink_to(BLOCK_BYTES);
@@ -175,7 +175,7 @@ impl BlockBuilder {
 pub(super) struct Block<'a> {
     first: MessageKey,
     count: u32,
-    has_places: bool,
+    has_locations: bool,
     /// One bit of the head was wrong.
     is_mended: bool,
     table: &'a [u8],
@@ -192,10 +192,10 @@ impl<'a> Block<'a> {
         let is_mended = stored != computed;
         let count = if is_mended { corrected(count, stored, computed).and_then(|count| count.try_into().ok()) } else { Some(*count) };
         let count = u32::from_le_bytes(count.ok_or_else(corrupt)?);
-        let (count, has_places) = (count & !PLACES, count & PLACES != 0);
+        let (count, has_locations) = (count & !HAS_LOCATIONS, count & HAS_LOCATIONS != 0);
         let table_bytes = usize::try_from(count).ok().and_then(|count| count.checked_mul(ENTRY));
         let (table, payloads) = table_bytes.and_then(|bytes| rest.split_at_checked(bytes)).ok_or_else(corrupt)?;
-        Ok(Self { first, count, has_places, is_mended, table, payloads })
+        Ok(Self { first, count, has_locations, is_mended, table, payloads })
     }
 
     /// Whether the head is as it was written, and the value ends where the last message does.
@@ -208,19 +208,19 @@ impl<'a> Block<'a> {
     }
 
     /// Whether its entries are locations in the journal.
-    pub(super) fn has_places(&self) -> bool {
-        self.has_places
+    pub(super) fn has_locations(&self) -> bool {
+        self.has_locations
     }
 
     /// The location of each number that it covers. An unreadable entry counts as a gap. Empty if the block has the payloads itself.
-    pub(super) fn places(&self) -> Vec<Location> {
-        self.places_from(self.first.number).collect()
+    pub(super) fn locations(&self) -> Vec<Location> {
+        self.locations_from(self.first.number).collect()
     }
 
     /// The same from a number of the block on.
-    pub(super) fn places_from(&self, number: u64) -> impl Iterator<Item = Location> {
+    pub(super) fn locations_from(&self, number: u64) -> impl Iterator<Item = Location> {
         let place = |number| self.get(number).ok().flatten().and_then(|place| Location::from_bytes(&place));
-        let numbers = if self.has_places { number..self.end() } else { 0..0 };
+        let numbers = if self.has_locations { number..self.end() } else { 0..0 };
         numbers.map(move |number| place(number).unwrap_or(Location::GAP))
     }
 

@@ -20,7 +20,7 @@ pub(super) struct BlockEntry<'a> {
     pub(super) key: MessageKey,
     pub(super) payload: &'a [u8],
     /// `payload` is its location in the journal.
-    pub(super) is_place: bool,
+    pub(super) is_location: bool,
     /// Where it is in the block, in bytes.
     pub(super) at: usize,
     pub(super) damaged: Option<Damaged>,
@@ -38,7 +38,7 @@ pub(super) fn read_block(first: MessageKey, value: &[u8], each: &mut dyn FnMut(B
             Some(Cow::Owned(payload)) => (payload.as_slice(), Some(Damaged::OneBit)),
             None => (block.remains(key.number).unwrap_or_default(), Some(Damaged::More)),
         };
-        each(BlockEntry { key, payload, is_place: block.has_places(), at: block.offset_of(index), damaged });
+        each(BlockEntry { key, payload, is_location: block.has_locations(), at: block.offset_of(index), damaged });
     }
     true
 }

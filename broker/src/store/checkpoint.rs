@@ -11,13 +11,14 @@ use std::ops::{Bound, Range};
 use std::time::{Duration, Instant};
 
 use heed::RwTxn;
+use qwerq_core::RowChange;
 
 use super::block::BlockBuilder;
 use super::environment::{Environment, Table, put_sealed};
-use super::payloads::{Location, Payloads, SpanReader};
-use super::pinned::Staying;
+use super::payloads::{Payloads, SpanReader};
+use super::pinned::PinPlan;
 use super::removal::Removal;
-use super::{Applied, MessageKey, RowChange, StoreError};
+use super::{Applied, Location, MessageKey, StoreError};
 use crate::system::WRITES_THROUGH;
 
 /// Messages of one queue with consecutive numbers.
@@ -93,12 +94,12 @@ pub(super) fn write(
 
     checkpoint.messages.sort_unstable_by_key(|run| run.first);
     let staying = match is_full {
-        true => Staying::all(checkpoint),
-        false => Staying::choose(checkpoint, &environment.kept_segments(&txn)?, environment.segment_bytes),
+        true => PinPlan::all(checkpoint),
+        false => PinPlan::choose(checkpoint, &environment.kept_segments(&txn)?, environment.segment_bytes),
     };
-    let mut adder = Adder::new(environment, chunk_bytes, staying);
+    let mut adder = BlockWriter::new(environment, chunk_bytes, staying);
     txn = adder.add(txn, &checkpoint.messages, payloads)?;
-    let Adder { mut done, staying, .. } = adder;
+    let BlockWriter { mut done, staying, .. } = adder;
 
     environment.keep(&mut txn, staying)?;
     let removed = Removal::new(environment, &mut txn).remove(&mut checkpoint.removed)?;
@@ -135,13 +136,13 @@ pub(super) fn write(
 /// Leaves the store as it is in the middle of a checkpoint: the messages are committed, and nothing else is.
 #[cfg(test)]
 pub(super) fn write_unfinished(environment: &Environment, runs: &[MessageRange], payloads: &dyn Payloads) -> Result<(), StoreError> {
-    let mut adder = Adder::new(environment, usize::MAX, Staying::default());
+    let mut adder = BlockWriter::new(environment, usize::MAX, PinPlan::default());
     let txn = adder.add(environment.write()?, runs, payloads)?;
     adder.commit_chunk(txn).map(drop)
 }
 
 /// Adds messages, block by block, committing whenever a transaction holds enough.
-struct Adder<'a> {
+struct BlockWriter<'a> {
     environment: &'a Environment,
     /// Bytes of messages that a transaction holds at most before it is committed.
     chunk_bytes: usize,
@@ -150,12 +151,12 @@ struct Adder<'a> {
     /// First key and last number of what is in the open transaction.
     pending: Vec<(MessageKey, u64)>,
     block: BlockBuilder,
-    staying: Staying,
+    staying: PinPlan,
     done: Checkpointed,
 }
 
-impl<'a> Adder<'a> {
-    fn new(environment: &'a Environment, chunk_bytes: usize, staying: Staying) -> Self {
+impl<'a> BlockWriter<'a> {
+    fn new(environment: &'a Environment, chunk_bytes: usize, staying: PinPlan) -> Self {
         let (block, done) = (BlockBuilder::new(), Checkpointed::default());
         Self { environment, chunk_bytes, pending_bytes: 0, pending: Vec::new(), block, staying, done }
     }
@@ -168,10 +169,10 @@ impl<'a> Adder<'a> {
             let copied = self.staying.others(&run.locations);
             for (at, location) in run.locations.iter().enumerate() {
                 if self.staying.has(*location) {
-                    if !self.block.fits_place(key) {
+                    if !self.block.fits_location(key) {
                         txn = self.close_block(txn, payloads)?;
                     }
-                    self.block.push_place(key, *location);
+                    self.block.push_location(key, *location);
                     self.staying.count(key, *location);
                     self.done.messages += 1;
                 } else if location.len > 0 {

@@ -10,7 +10,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender, TrySendError
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use crate::journal::{Background, Pace, Work};
+use crate::journal::{Background, BackgroundWork, Pace};
 use crate::limits::GENERATION_BYTES;
 use crate::system::set_time_slice;
 
@@ -197,7 +197,7 @@ fn begin(background: &Arc<Background>, checkpoint: &Checkpoint) -> Pace {
     // Large messages may stay in the journal.
     let copied = locations.filter(|location| location.len < LARGE_BYTES || checkpoint.open_segment.is_none());
     let bytes = copied.map(|location| u64::from(location.len)).sum();
-    background.begin(Work::Checkpoint, bytes, GENERATION_BYTES as u64 / 2)
+    background.begin(BackgroundWork::Checkpoint, bytes, GENERATION_BYTES as u64 / 2)
 }
 
 /// Writes a checkpoint. On a full disk it leaves the messages in the journal, then uses the reserve file, and then waits for room.

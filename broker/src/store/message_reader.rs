@@ -62,9 +62,9 @@ impl MessageReader {
         let (span, ahead, journal) = (&mut self.span, self.in_order, &*self.store.journal);
         let read = |block: &Block<'_>| -> Result<Option<T>, StoreError> {
             let Some(entry) = block.get(key.number)? else { return Ok(None) };
-            let Some(place) = Location::from_bytes(&entry).filter(|_| block.has_places()) else { return Ok(Some(each(&entry))) };
+            let Some(place) = Location::from_bytes(&entry).filter(|_| block.has_locations()) else { return Ok(Some(each(&entry))) };
             let ahead = if span.holds(place) { 0 } else { ahead };
-            let upcoming: Vec<_> = [place].into_iter().chain(block.places_from(key.number + 1).take(ahead)).collect();
+            let upcoming: Vec<_> = [place].into_iter().chain(block.locations_from(key.number + 1).take(ahead)).collect();
             let mut reader = SpanReader::resume(journal, std::mem::take(span));
             let read = each(&reader.read_sound(key, &upcoming)?);
             *span = reader.into_span();

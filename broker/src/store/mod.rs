@@ -21,8 +21,10 @@ mod environment;
 mod error;
 mod footprint;
 mod free_pages;
+mod location;
 mod message_key;
 mod message_reader;
+mod options;
 mod pages;
 mod payloads;
 mod pinned;
@@ -39,12 +41,10 @@ mod view;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use qwerq_core::Format;
 
 use crate::files::Reserve;
-use crate::limits::SEGMENT_BYTES;
 
 pub use qwerq_core::RowChange;
 
@@ -59,10 +59,12 @@ pub use self::compaction::CompactionProgress;
 pub(crate) use self::environment::{FILE, NODE_ROW, has_nothing};
 pub use self::error::StoreError;
 pub use self::footprint::Footprint;
+pub use self::location::Location;
 pub use self::message_key::MessageKey;
 pub use self::message_reader::MessageReader;
+pub use self::options::StoreOptions;
 pub use self::pages::{Commit, Defect};
-pub use self::payloads::{Location, Payloads};
+pub use self::payloads::Payloads;
 pub(crate) use self::reader::NoJournal;
 pub use self::reader::StoreReader;
 pub(crate) use self::replacement::begin_journal;
@@ -71,27 +73,6 @@ pub use self::salvage::{About, Piece, StoreFlaw, StoreHead, StoreSalvage};
 pub use self::snapshot::Snapshot;
 
 use self::environment::Environment;
-
-/// How to open a store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StoreOptions {
-    /// What the store may grow to, in bytes, a multiple of the page size. Address space is
-    /// reserved for it, the file stays as small as its contents.
-    pub map_bytes: usize,
-    /// Bytes of messages that a checkpoint writes at most in one durable transaction, which holds
-    /// them in memory until it commits.
-    pub chunk_bytes: usize,
-    /// How much longer each sync takes than the disk needs: a measurement of slow disks asks for it.
-    pub sync_delay: Duration,
-    /// Size of the segments of the journal beside it.
-    pub segment_bytes: u32,
-}
-
-impl Default for StoreOptions {
-    fn default() -> Self {
-        Self { map_bytes: 1 << 40, chunk_bytes: 1 << 20, sync_delay: Duration::ZERO, segment_bytes: SEGMENT_BYTES }
-    }
-}
 
 /// Locks a store without opening it, until the result is dropped.
 ///

@@ -25,7 +25,7 @@ const SPARSE: u64 = 4;
 
 /// The key of the table `kept`: a segment, a queue and its numbering.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Part {
+pub(super) struct PinKey {
     pub(super) segment: u32,
     queue: u32,
     space: u8,
@@ -33,7 +33,7 @@ pub(super) struct Part {
 
 /// The messages that stay under such a key.
 #[derive(Debug, Clone, Copy)]
-struct Share {
+struct PinnedRange {
     /// Number of the first message, and of the last one.
     first: u64,
     last: u64,
@@ -41,9 +41,9 @@ struct Share {
     bytes: u64,
 }
 
-impl Part {
-    pub(super) fn of(segment: u32, key: MessageKey) -> Part {
-        Part { segment, queue: key.queue, space: key.space }
+impl PinKey {
+    pub(super) fn of(segment: u32, key: MessageKey) -> PinKey {
+        PinKey { segment, queue: key.queue, space: key.space }
     }
 
     /// Big-endian, so that what is in a segment stands together.
@@ -55,11 +55,11 @@ impl Part {
         bytes
     }
 
-    fn from_bytes(bytes: &[u8]) -> Option<Part> {
+    fn from_bytes(bytes: &[u8]) -> Option<PinKey> {
         let (segment, rest) = bytes.split_first_chunk()?;
         let (queue, rest) = rest.split_first_chunk()?;
         let [space] = rest else { return None };
-        Some(Part { segment: u32::from_be_bytes(*segment), queue: u32::from_be_bytes(*queue), space: *space })
+        Some(PinKey { segment: u32::from_be_bytes(*segment), queue: u32::from_be_bytes(*queue), space: *space })
     }
 
     fn key(self, number: u64) -> MessageKey {
@@ -67,7 +67,7 @@ impl Part {
     }
 }
 
-impl Share {
+impl PinnedRange {
     fn to_bytes(self) -> [u8; 24] {
         let mut bytes = [0; 24];
         for (place, field) in bytes.chunks_exact_mut(8).zip([self.first, self.last, self.bytes]) {
@@ -76,26 +76,26 @@ impl Share {
         bytes
     }
 
-    fn from_bytes(bytes: &[u8]) -> Option<Share> {
+    fn from_bytes(bytes: &[u8]) -> Option<PinnedRange> {
         let bytes: &[u8; 24] = bytes.try_into().ok()?;
         let field = |at: usize| Some(u64::from_le_bytes(bytes[at..at + 8].try_into().ok()?));
-        Some(Share { first: field(0)?, last: field(8)?, bytes: field(16)? })
+        Some(PinnedRange { first: field(0)?, last: field(8)?, bytes: field(16)? })
     }
 }
 
 /// Which messages of a checkpoint stay in the journal, and their sums.
 #[derive(Default)]
-pub(super) struct Staying {
+pub(super) struct PinPlan {
     segments: BTreeSet<u32>,
     /// Small messages stay, too.
     has_small: bool,
-    shares: BTreeMap<Part, Share>,
+    shares: BTreeMap<PinKey, PinnedRange>,
 }
 
-impl Staying {
+impl PinPlan {
     /// Chooses the segments: those that are kept anyway, and those of which large messages are at least a half.
-    pub(super) fn choose(checkpoint: &Checkpoint, kept: &BTreeMap<u32, u64>, segment_bytes: u32) -> Staying {
-        let Some(open) = checkpoint.open_segment else { return Staying::default() };
+    pub(super) fn choose(checkpoint: &Checkpoint, kept: &BTreeMap<u32, u64>, segment_bytes: u32) -> PinPlan {
+        let Some(open) = checkpoint.open_segment else { return PinPlan::default() };
         // Bytes of large messages, and where they begin and end.
         let mut found: BTreeMap<u32, (u64, u64, u64)> = BTreeMap::new();
         for location in checkpoint.messages.iter().flat_map(|run| &run.locations).filter(|location| location.len >= LARGE_BYTES) {
@@ -110,13 +110,13 @@ impl Staying {
             let whole = if segment < open { whole } else { (end - start).max(whole / 2) };
             (kept.contains_key(&segment) || bytes * 2 >= whole).then_some(segment)
         };
-        Staying { segments: found.into_iter().filter_map(stays).collect(), ..Staying::default() }
+        PinPlan { segments: found.into_iter().filter_map(stays).collect(), ..PinPlan::default() }
     }
 
     /// Chooses all messages, for a disk that has no room for their copies. Later checkpoints can then remove them and free the journal.
-    pub(super) fn all(checkpoint: &Checkpoint) -> Staying {
+    pub(super) fn all(checkpoint: &Checkpoint) -> PinPlan {
         let locations = checkpoint.messages.iter().flat_map(|run| &run.locations).filter(|_| checkpoint.open_segment.is_some());
-        Staying { segments: locations.map(|location| location.segment).collect(), has_small: true, ..Staying::default() }
+        PinPlan { segments: locations.map(|location| location.segment).collect(), has_small: true, ..PinPlan::default() }
     }
 
     pub(super) fn has(&self, location: Location) -> bool {
@@ -133,8 +133,8 @@ impl Staying {
 
     /// Counts one that stays.
     pub(super) fn count(&mut self, key: MessageKey, location: Location) {
-        let none = Share { first: key.number, last: key.number, bytes: 0 };
-        let share = self.shares.entry(Part::of(location.segment, key)).or_insert(none);
+        let none = PinnedRange { first: key.number, last: key.number, bytes: 0 };
+        let share = self.shares.entry(PinKey::of(location.segment, key)).or_insert(none);
         share.last = key.number;
         share.bytes += u64::from(location.len);
     }
@@ -151,39 +151,39 @@ impl Environment {
     }
 
     /// What stays in these segments.
-    fn shares(&self, txn: &RoTxn<'_>, segments: std::ops::RangeInclusive<u32>) -> Result<Vec<(Part, Share)>, StoreError> {
+    fn shares(&self, txn: &RoTxn<'_>, segments: std::ops::RangeInclusive<u32>) -> Result<Vec<(PinKey, PinnedRange)>, StoreError> {
         let (first, end) = (segments.start().to_be_bytes(), segments.end().checked_add(1).map(u32::to_be_bytes));
         let end = end.as_ref().map_or(Bound::Unbounded, |end| Bound::Excluded(&end[..]));
         let rows = self.kept.range(txn, &(Bound::Included(&first[..]), end)).map_err(|error| self.fail(error))?;
         let read = |row: heed::Result<(&[u8], &[u8])>| {
             let (key, sealed) = row.map_err(|error| self.fail(error))?;
-            let share = Part::from_bytes(key).zip(unseal(key, sealed).and_then(Share::from_bytes));
+            let share = PinKey::from_bytes(key).zip(unseal(key, sealed).and_then(PinnedRange::from_bytes));
             share.ok_or_else(|| StoreError::CorruptRow { table: "kept", key: key.to_owned() })
         };
         rows.map(read).collect()
     }
 
-    fn share(&self, txn: &RoTxn<'_>, part: Part) -> Result<Option<Share>, StoreError> {
+    fn share(&self, txn: &RoTxn<'_>, part: PinKey) -> Result<Option<PinnedRange>, StoreError> {
         let key = part.to_bytes();
         let Some(sealed) = self.kept.get(txn, &key).map_err(|error| self.fail(error))? else { return Ok(None) };
-        let share = unseal(&key, sealed).and_then(Share::from_bytes);
+        let share = unseal(&key, sealed).and_then(PinnedRange::from_bytes);
         share.map(Some).ok_or_else(|| StoreError::CorruptRow { table: "kept", key: key.to_vec() })
     }
 
-    fn put_share(&self, txn: &mut RwTxn<'_>, part: Part, share: Share) -> Result<(), StoreError> {
+    fn put_share(&self, txn: &mut RwTxn<'_>, part: PinKey, share: PinnedRange) -> Result<(), StoreError> {
         put_sealed(self.kept, txn, &part.to_bytes(), &share.to_bytes()).map_err(|error| self.fail(error))
     }
 
-    fn forget_share(&self, txn: &mut RwTxn<'_>, part: Part) -> Result<(), StoreError> {
+    fn forget_share(&self, txn: &mut RwTxn<'_>, part: PinKey) -> Result<(), StoreError> {
         self.kept.delete(txn, &part.to_bytes()).map(drop).map_err(|error| self.fail(error))
     }
 
     /// Records what a checkpoint has left in the journal.
-    pub(super) fn keep(&self, txn: &mut RwTxn<'_>, staying: Staying) -> Result<(), StoreError> {
+    pub(super) fn keep(&self, txn: &mut RwTxn<'_>, staying: PinPlan) -> Result<(), StoreError> {
         for (part, added) in staying.shares {
             let share = match self.share(txn, part)? {
-                Some(Share { first, last, bytes }) => {
-                    Share { first: first.min(added.first), last: last.max(added.last), bytes: bytes + added.bytes }
+                Some(PinnedRange { first, last, bytes }) => {
+                    PinnedRange { first: first.min(added.first), last: last.max(added.last), bytes: bytes + added.bytes }
                 }
                 None => added,
             };
@@ -193,10 +193,10 @@ impl Environment {
     }
 
     /// Subtracts the bytes of removed messages.
-    pub(super) fn take_off(&self, txn: &mut RwTxn<'_>, removed: BTreeMap<Part, u64>) -> Result<(), StoreError> {
+    pub(super) fn take_off(&self, txn: &mut RwTxn<'_>, removed: BTreeMap<PinKey, u64>) -> Result<(), StoreError> {
         for (part, bytes) in removed {
             if let Some(share) = self.share(txn, part)? {
-                self.put_share(txn, part, Share { bytes: share.bytes.saturating_sub(bytes), ..share })?;
+                self.put_share(txn, part, PinnedRange { bytes: share.bytes.saturating_sub(bytes), ..share })?;
             }
         }
         Ok(())
@@ -241,7 +241,7 @@ impl Environment {
     }
 
     /// Copies what stays of a part. Returns the bytes.
-    fn copy(&self, txn: &mut RwTxn<'_>, part: Part, share: Share, payloads: &dyn Payloads) -> Result<usize, StoreError> {
+    fn copy(&self, txn: &mut RwTxn<'_>, part: PinKey, share: PinnedRange, payloads: &dyn Payloads) -> Result<usize, StoreError> {
         let mut copied = 0;
         let mut key = part.key(share.first);
         while key.number <= share.last {
@@ -258,7 +258,7 @@ impl Environment {
             };
             let Some(block) = block.filter(|block| block.first().number <= share.last) else { break };
             key.number = block.end();
-            if block.places().iter().all(|location| location.segment != part.segment) {
+            if block.locations().iter().all(|location| location.segment != part.segment) {
                 continue;
             }
             let (first, removed) = (block.first().to_bytes(), self.removed_of(txn, &block)?);
@@ -282,23 +282,23 @@ fn copied_blocks(
     segment: u32,
     payloads: &dyn Payloads,
 ) -> Result<Vec<BlockBuilder>, StoreError> {
-    let places = block.places();
+    let locations = block.locations();
     let here = |location: &Location| if location.segment == segment { *location } else { Location::GAP };
-    let copied: Vec<Location> = places.iter().map(here).collect();
+    let copied: Vec<Location> = locations.iter().map(here).collect();
     let (mut blocks, mut builder, mut reader) = (Vec::new(), BlockBuilder::new(), SpanReader::new(payloads));
     for (at, index) in (0..block.count()).enumerate() {
-        let location = places[at];
+        let location = locations[at];
         if location.len == 0 || removed.is_some_and(|bits| is_removed(bits, index)) {
             continue;
         }
         let key = MessageKey { number: block.first().number + u64::from(index), ..block.first() };
         let payload = if copied[at].len > 0 { Some(reader.read(&copied[at..])?) } else { None };
-        let fits = payload.map_or_else(|| builder.fits_place(key), |payload| builder.fits(key, payload.len()));
+        let fits = payload.map_or_else(|| builder.fits_location(key), |payload| builder.fits(key, payload.len()));
         if !fits {
             blocks.push(std::mem::replace(&mut builder, BlockBuilder::new()));
         }
         match payload.map(|read| location.sound(read).ok_or(read)) {
-            None => builder.push_place(key, location),
+            None => builder.push_location(key, location),
             Some(Ok(payload)) => builder.push(key, &payload),
             Some(Err(rest)) => {
                 tracing::error!(message = %key, ?location, "A MESSAGE WAS DAMAGED IN THE JOURNAL; it will not be delivered");

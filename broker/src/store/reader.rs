@@ -62,7 +62,7 @@ impl StoreReader {
     pub fn remains(&self, key: MessageKey) -> Result<Vec<u8>, StoreError> {
         let txn = self.environment.read()?;
         match self.environment.block_from(&txn, key) {
-            Ok(Some(block)) if block.has_places() => {
+            Ok(Some(block)) if block.has_locations() => {
                 let location = block.get(key.number).ok().flatten().and_then(|place| Location::from_bytes(&place));
                 let mut bytes = Vec::new();
                 // An unreadable message has no bytes.
@@ -89,16 +89,16 @@ impl StoreReader {
         while bytes < bytes_max
             && let Some(block) = self.environment.block_from(&txn, from.at(next))?.filter(|block| block.first().number <= far)
         {
-            if !block.has_places() {
+            if !block.has_locations() {
                 (start, next, bytes) = (start.min(block.first().number), block.end(), bytes + block.touch());
                 continue;
             }
             let removed = self.environment.removed_of(&txn, &block)?;
-            let mut places = Vec::new();
+            let mut locations = Vec::new();
             next = next.max(block.first().number);
-            for place in block.places_from(next) {
+            for place in block.locations_from(next) {
                 if place.len > 0 && !removed.is_some_and(|bits| is_removed(bits, index_of(&block, next))) {
-                    places.push(place);
+                    locations.push(place);
                     bytes += place.len as usize;
                 }
                 next += 1;
@@ -106,7 +106,7 @@ impl StoreReader {
                     break;
                 }
             }
-            (0..places.len()).try_for_each(|at| journal.read(&places[at..]).map(drop))?;
+            (0..locations.len()).try_for_each(|at| journal.read(&locations[at..]).map(drop))?;
         }
         Ok((start..next.max(from.number + 1), bytes))
     }

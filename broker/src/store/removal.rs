@@ -12,7 +12,7 @@ use heed::RwTxn;
 use super::block::{BLOCK_BYTES, Block, BlockBuilder};
 use super::checkpoint::{RemovedRange, put_block};
 use super::environment::{Environment, put_sealed, unseal};
-use super::pinned::Part;
+use super::pinned::PinKey;
 use super::{Location, MessageKey, StoreError};
 
 /// A block is rewritten when fewer than one in this many of its bytes are in use.
@@ -32,7 +32,7 @@ pub(super) struct Removal<'a, 'txn> {
     txn: &'a mut RwTxn<'txn>,
     open: Option<OpenBlock>,
     /// Bytes of removed messages that were in the journal.
-    in_journal: BTreeMap<Part, u64>,
+    in_journal: BTreeMap<PinKey, u64>,
     rewritten_bytes: usize,
 }
 
@@ -42,7 +42,7 @@ struct OpenBlock {
     end: u64,
     removed: RemovedMap,
     /// Where its messages are, if they are in the journal.
-    places: Vec<Location>,
+    locations: Vec<Location>,
     changed: bool,
 }
 
@@ -52,7 +52,7 @@ impl<'a, 'txn> Removal<'a, 'txn> {
     }
 
     /// Removes the messages of these runs, which may overlap. Returns how much that was of what stays in the journal.
-    pub(super) fn remove(mut self, runs: &mut [RemovedRange]) -> Result<BTreeMap<Part, u64>, StoreError> {
+    pub(super) fn remove(mut self, runs: &mut [RemovedRange]) -> Result<BTreeMap<PinKey, u64>, StoreError> {
         runs.sort_unstable_by_key(|run| (run.queue, run.space, run.numbers.start));
         for run in runs {
             let mut key = MessageKey { queue: run.queue, space: run.space, number: run.numbers.start };
@@ -78,7 +78,7 @@ impl<'a, 'txn> Removal<'a, 'txn> {
                 block.changed |= block.removed.set(block.first.number, from..to);
                 key.number = block.end;
                 for location in in_journal {
-                    *self.in_journal.entry(Part::of(location.segment, key)).or_default() += u64::from(location.len);
+                    *self.in_journal.entry(PinKey::of(location.segment, key)).or_default() += u64::from(location.len);
                 }
             }
         }
@@ -107,8 +107,8 @@ impl<'a, 'txn> Removal<'a, 'txn> {
             Some(bits) => RemovedMap(bits.to_vec()),
             None => RemovedMap::of_gaps(&block),
         };
-        let (first, end, places) = (block.first(), block.end(), block.places());
-        Ok(Some(OpenBlock { first, end, removed, places, changed: false }))
+        let (first, end, locations) = (block.first(), block.end(), block.locations());
+        Ok(Some(OpenBlock { first, end, removed, locations, changed: false }))
     }
 
     /// Writes what has become of the open block.
@@ -143,9 +143,9 @@ impl<'a, 'txn> Removal<'a, 'txn> {
 impl OpenBlock {
     /// Where those of `numbers` are in the journal that are not removed yet.
     fn in_journal(&self, numbers: std::ops::Range<u64>) -> Vec<Location> {
-        let numbers = if self.places.is_empty() { 0..0 } else { numbers };
+        let numbers = if self.locations.is_empty() { 0..0 } else { numbers };
         let indexes = numbers.map(|number| u32::try_from(number - self.first.number).expect("a number inside the block"));
-        indexes.filter(|index| !self.removed.holds(*index)).map(|index| self.places[index as usize]).collect()
+        indexes.filter(|index| !self.removed.holds(*index)).map(|index| self.locations[index as usize]).collect()
     }
 }
 
@@ -156,10 +156,10 @@ fn rewritten(block: &Block<'_>, removed: &RemovedMap) -> Option<Vec<BlockBuilder
     for index in (0..block.count()).filter(|index| !removed.holds(*index)) {
         let key = block.first().at(block.first().number + u64::from(index));
         let Some(payload) = block.get(key.number).ok()? else { continue };
-        if !builder.fits_as(block.has_places(), key, payload.len()) {
+        if !builder.fits_as(block.has_locations(), key, payload.len()) {
             blocks.push(std::mem::replace(&mut builder, BlockBuilder::new()));
         }
-        builder.push_as(block.has_places(), key, &payload);
+        builder.push_as(block.has_locations(), key, &payload);
     }
     blocks.push(builder);
     blocks.retain(|block| !block.is_empty());

@@ -12,7 +12,7 @@ use super::environment::{
     APPLIED_KEY, FILE, FORMAT_BESIDES_KEY, FORMAT_KEY, JOURNAL_KEY, KEPT, MESSAGES, META, NEWEST_FORMAT, REMOVED, ROWS, STORE_ID_KEY,
     UNFINISHED, applied_from, unseal,
 };
-use super::pages::{self, Commit, Entry, Judge, PageFile, Remains};
+use super::pages::{self, Classifier, Commit, Entry, PageFile, Remains};
 use super::removal::is_removed;
 use super::{Applied, Location, MessageKey};
 use crate::checksum::{Flipped, corrected, flipped_bit};
@@ -130,7 +130,7 @@ impl StoreSalvage {
     /// When the system refuses to read the file.
     pub fn open(dir: &Path, commit: Commit) -> io::Result<StoreSalvage> {
         let file = PageFile::open(&dir.join(FILE))?;
-        let remains = file.as_ref().map(|file| Remains::of(file, commit, Judge { table: table_of })).transpose()?.unwrap_or_default();
+        let remains = file.as_ref().map(|file| Remains::of(file, commit, Classifier { table: table_of })).transpose()?.unwrap_or_default();
         let mut salvage = StoreSalvage {
             dir: dir.to_owned(),
             file,
@@ -260,8 +260,8 @@ impl StoreSalvage {
         let what = if mended { ONE_BIT } else { FAILS };
         let flaw = found.damaged.map(|_| self.flaw(entry.offset + found.at as u64, what, About::Message(found.key), mended));
         match Location::from_bytes(found.payload) {
-            Some(location) if found.is_place && mended => return self.in_journal(found.key, location, each).or(flaw),
-            _ if found.is_place => each(Piece::Damaged(found.key, &[])),
+            Some(location) if found.is_location && mended => return self.in_journal(found.key, location, each).or(flaw),
+            _ if found.is_location => each(Piece::Damaged(found.key, &[])),
             _ if mended => each(Piece::Message(found.key, found.payload)),
             _ => each(Piece::Damaged(found.key, found.payload)),
         }

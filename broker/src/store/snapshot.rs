@@ -106,16 +106,16 @@ impl Snapshot {
         let key = first.to_bytes();
         let removed = self.environment.removed.get(&self.txn, &key).map_err(|error| self.environment.fail(error))?;
         let removed = removed.and_then(|sealed| unseal(&key, sealed)).unwrap_or_default();
-        let (mut outcome, mut keys, mut places) = (Ok(()), Vec::new(), Vec::new());
+        let (mut outcome, mut keys, mut locations) = (Ok(()), Vec::new(), Vec::new());
         let is_read = read_block(first, value, &mut |found| {
             let index = u32::try_from(found.key.number.wrapping_sub(first.number)).unwrap_or(u32::MAX);
             if outcome.is_err() || is_removed(removed, index) {
                 return;
             }
             let is_sound = found.damaged != Some(Damaged::More);
-            if found.is_place {
+            if found.is_location {
                 keys.push(found.key);
-                places.push(Location::from_bytes(found.payload).filter(|_| is_sound).unwrap_or(Location::GAP));
+                locations.push(Location::from_bytes(found.payload).filter(|_| is_sound).unwrap_or(Location::GAP));
             } else if is_sound {
                 outcome = each(Piece::Message(found.key, found.payload));
             } else {
@@ -126,7 +126,7 @@ impl Snapshot {
         if !is_read {
             return each(Piece::Damaged(first, &[]));
         }
-        keys.into_iter().enumerate().try_for_each(|(at, key)| read_kept(key, &places[at..], journal, each))
+        keys.into_iter().enumerate().try_for_each(|(at, key)| read_kept(key, &locations[at..], journal, each))
     }
 }
 

@@ -33,7 +33,7 @@ const WAITING_MAX: usize = 16_384;
 const BATCH_MAX: usize = 1_024;
 
 /// How long a span waits for its batch to fill.
-const COMPANY: Duration = Duration::from_millis(500);
+const LINGER: Duration = Duration::from_millis(500);
 
 enum Sent {
     Span(Box<Span>),
@@ -100,7 +100,7 @@ async fn export(mut received: mpsc::Receiver<Sent>, endpoint: Endpoint, metrics:
 /// Collects spans until there are many, somebody wants them sent, or the first one has waited long enough; says whether more may come.
 async fn collect(received: &mut mpsc::Receiver<Sent>, spans: &mut Vec<Span>, waiting: &mut Vec<oneshot::Sender<()>>) -> bool {
     let mut next = received.recv().await;
-    let until = Instant::now() + COMPANY;
+    let until = Instant::now() + LINGER;
     loop {
         match next {
             None => return false,

@@ -27,8 +27,7 @@ pub(super) struct RecoverArgs {
 
 pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     let votes = args.cluster_data_dir.as_ref().unwrap_or(&args.data_dir);
-    let recovery =
-        Recovery::open(&args.data_dir, votes, (args.cluster_node_id, args.cluster.as_deref())).map_err(|error| failure(&error))?;
+    let recovery = Recovery::open(&args.data_dir, votes, args.cluster_node_id, args.cluster.as_deref()).map_err(|error| failure(&error))?;
     let survivor = recovery.survivor();
     output::note_lines(warning(&survivor));
     let wanted = match &args.cluster {

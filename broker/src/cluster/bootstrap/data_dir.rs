@@ -120,7 +120,7 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), DataDirEr
         // The log begins after the snapshot.
         match HardState::load(files) {
             Ok(Some(mut hard_state)) => {
-                hard_state.purged = AppliedState::of(&store)?.and_then(|mark| mark.last).or(hard_state.purged);
+                hard_state.purged = AppliedState::of(&store)?.and_then(|applied_state| applied_state.last).or(hard_state.purged);
                 hard_state.save(files)?;
             }
             // The caller reports a missing or damaged hard state.

@@ -28,7 +28,7 @@ const SOON: Duration = Duration::from_secs(5);
 
 /// What the node is to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Beginning {
+pub(crate) enum BootstrapDecision {
     /// It bootstraps the cluster.
     Begins,
     /// A cluster exists, and the node waits to be added.
@@ -42,43 +42,43 @@ pub(crate) enum Beginning {
 
 /// What the bootstrap waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Waits {
+pub(crate) enum BootstrapWait {
     /// These nodes have not answered.
     For(Vec<(u64, String)>),
     /// This other node bootstraps the cluster.
     ForTheFirst(u64),
 }
 
-impl Waits {
+impl BootstrapWait {
     /// As users read it.
     pub(crate) fn text(&self) -> String {
         match self {
-            Waits::For(silent) => {
+            BootstrapWait::For(silent) => {
                 let nodes: Vec<String> = silent.iter().map(|(id, address)| format!("node {id} at {address}")).collect();
                 format!("waiting for {} to answer before a cluster begins", nodes.join(" and "))
             }
-            Waits::ForTheFirst(id) => format!("waiting for node {id} to begin the cluster"),
+            BootstrapWait::ForTheFirst(id) => format!("waiting for node {id} to begin the cluster"),
         }
     }
 }
 
 /// Decides from the answers so far, or says what to wait for.
-fn check(own: u64, peers: &[(u64, String)], answers: &BTreeMap<u64, Welcome>) -> Result<Beginning, Waits> {
+fn check(own: u64, peers: &[(u64, String)], answers: &BTreeMap<u64, Welcome>) -> Result<BootstrapDecision, BootstrapWait> {
     if let Some((node, cluster)) = answers.iter().find_map(|(id, answer)| Some((*id, answer.cluster.clone()?))) {
-        return Ok(Beginning::Joins { node, cluster });
+        return Ok(BootstrapDecision::Joins { node, cluster });
     }
     let silent: Vec<_> = peers.iter().filter(|(id, _)| !answers.contains_key(id)).cloned().collect();
     if !silent.is_empty() {
-        return Err(Waits::For(silent));
+        return Err(BootstrapWait::For(silent));
     }
     match answers.iter().find(|(id, answer)| answer.begins && **id < own) {
-        Some((first, _)) => Err(Waits::ForTheFirst(*first)),
-        None => Ok(Beginning::Begins),
+        Some((first, _)) => Err(BootstrapWait::ForTheFirst(*first)),
+        None => Ok(BootstrapDecision::Begins),
     }
 }
 
 /// The thread that asks the peers. Dropping it stops the thread.
-pub(crate) struct Asking {
+pub(crate) struct BootstrapProbe {
     shared: Arc<Shared>,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
@@ -86,19 +86,19 @@ pub(crate) struct Asking {
 
 #[derive(Default)]
 struct Shared {
-    outcome: Mutex<Option<io::Result<Beginning>>>,
+    outcome: Mutex<Option<io::Result<BootstrapDecision>>>,
 }
 
-impl Asking {
+impl BootstrapProbe {
     /// Starts to ask `peers`, and answers other nodes on `listener`. It calls `shows` with what it waits for, and `wake` when it has
     /// decided.
     pub(crate) fn begin(
         identity: Arc<Identity>,
         peers: Vec<(u64, String)>,
         listener: TcpListener,
-        shows: impl Fn(Waits) + Send + 'static,
+        shows: impl Fn(BootstrapWait) + Send + 'static,
         wake: impl Fn() + Send + 'static,
-    ) -> io::Result<Asking> {
+    ) -> io::Result<BootstrapProbe> {
         let shared = Arc::new(Shared::default());
         let (stop, stopped) = oneshot::channel();
         let run = {
@@ -120,16 +120,16 @@ impl Asking {
             }
         };
         let thread = std::thread::Builder::new().name("beginning".to_owned()).spawn(run)?;
-        Ok(Asking { shared, stop: Some(stop), thread: Some(thread) })
+        Ok(BootstrapProbe { shared, stop: Some(stop), thread: Some(thread) })
     }
 
     /// Takes the decision, if there is one.
-    pub(crate) fn outcome(&self) -> Option<io::Result<Beginning>> {
+    pub(crate) fn outcome(&self) -> Option<io::Result<BootstrapDecision>> {
         self.shared.outcome.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
 
-impl Drop for Asking {
+impl Drop for BootstrapProbe {
     fn drop(&mut self) {
         drop(self.stop.take());
         // A thread that panicked has said so.
@@ -137,7 +137,12 @@ impl Drop for Asking {
     }
 }
 
-async fn decide(identity: &Arc<Identity>, peers: &[(u64, String)], listener: TcpListener, shows: impl Fn(Waits)) -> io::Result<Beginning> {
+async fn decide(
+    identity: &Arc<Identity>,
+    peers: &[(u64, String)],
+    listener: TcpListener,
+    shows: impl Fn(BootstrapWait),
+) -> io::Result<BootstrapDecision> {
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
     let (found, mut finds) = mpsc::unbounded_channel();
@@ -149,7 +154,7 @@ async fn decide(identity: &Arc<Identity>, peers: &[(u64, String)], listener: Tcp
 }
 
 /// Asks until it is clear what to do.
-async fn ask(identity: &Arc<Identity>, peers: &[(u64, String)], shows: impl Fn(Waits)) -> Beginning {
+async fn ask(identity: &Arc<Identity>, peers: &[(u64, String)], shows: impl Fn(BootstrapWait)) -> BootstrapDecision {
     let begun = tokio::time::Instant::now();
     let mut waited = None;
     let mut advised = false;
@@ -177,7 +182,7 @@ async fn ask(identity: &Arc<Identity>, peers: &[(u64, String)], shows: impl Fn(W
             tracing::info!(?reasons, "{}", waits.text());
             shows(waits.clone());
         }
-        if let Waits::For(silent) = &waits
+        if let BootstrapWait::For(silent) = &waits
             && !advised
             && begun.elapsed() >= SOON
         {
@@ -196,7 +201,7 @@ async fn ask(identity: &Arc<Identity>, peers: &[(u64, String)], shows: impl Fn(W
 }
 
 /// Answers other nodes that this one is in no cluster. If one wants to replicate to it, a cluster exists.
-async fn answer(identity: &Arc<Identity>, listener: &tokio::net::TcpListener, found: &mpsc::UnboundedSender<Beginning>) {
+async fn answer(identity: &Arc<Identity>, listener: &tokio::net::TcpListener, found: &mpsc::UnboundedSender<BootstrapDecision>) {
     let mut entrance = Acceptor::new(listener, "other nodes", None);
     let mut connections = JoinSet::new();
     loop {
@@ -214,14 +219,19 @@ async fn answer(identity: &Arc<Identity>, listener: &tokio::net::TcpListener, fo
     }
 }
 
-async fn greet(identity: &Identity, stream: TcpStream, peer: SocketAddr, found: &mpsc::UnboundedSender<Beginning>) -> io::Result<()> {
+async fn greet(
+    identity: &Identity,
+    stream: TcpStream,
+    peer: SocketAddr,
+    found: &mpsc::UnboundedSender<BootstrapDecision>,
+) -> io::Result<()> {
     let (mut wire, hello) = Wire::from(identity, stream, peer).await?;
     if let Err(refused) = identity.check(&hello, None) {
         return identity.refuse(&hello, peer, &refused, &mut wire).await;
     }
     if let Some(cluster) = hello.cluster.clone().filter(|_| !hello.probe) {
         // The receiver is gone only after a decision. The other node connects again when this one is ready.
-        let _ = found.send(Beginning::Joins { node: hello.from, cluster });
+        let _ = found.send(BootstrapDecision::Joins { node: hello.from, cluster });
         return Ok(());
     }
     identity.welcome(&hello, None, true, &mut wire).await
@@ -249,12 +259,12 @@ mod tests {
             )
         };
         let checked = |own, answers: &[(u64, Welcome)]| check(own, &peers, &answers.iter().cloned().collect());
-        assert_eq!(checked(1, &[says(2, None, false), says(3, None, false)]), Ok(Beginning::Begins));
-        assert_eq!(checked(1, &[says(2, None, true), says(3, None, true)]), Ok(Beginning::Begins), "the lowest number");
-        assert_eq!(checked(4, &[says(2, None, false), says(3, None, true)]), Err(Waits::ForTheFirst(3)));
+        assert_eq!(checked(1, &[says(2, None, false), says(3, None, false)]), Ok(BootstrapDecision::Begins));
+        assert_eq!(checked(1, &[says(2, None, true), says(3, None, true)]), Ok(BootstrapDecision::Begins), "the lowest number");
+        assert_eq!(checked(4, &[says(2, None, false), says(3, None, true)]), Err(BootstrapWait::ForTheFirst(3)));
         let silent = checked(1, &[says(2, None, false)]).unwrap_err();
         assert_eq!(silent.text(), "waiting for node 3 at c:1 to answer before a cluster begins");
-        let joins = Beginning::Joins { node: 3, cluster: "x".to_owned() };
+        let joins = BootstrapDecision::Joins { node: 3, cluster: "x".to_owned() };
         assert_eq!(checked(1, &[says(3, Some("x"), false)]), Ok(joins), "whether the others answer or not");
     }
 }

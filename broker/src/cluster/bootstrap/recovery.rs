@@ -110,7 +110,7 @@ impl Recovery {
     ///
     /// # Errors
     /// [`RecoveryError`]; nothing was changed.
-    pub fn open(data_dir: &Path, cluster_dir: &Path, named: (Option<u64>, Option<&str>)) -> Result<Recovery, RecoveryError> {
+    pub fn open(data_dir: &Path, cluster_dir: &Path, node_id: Option<u64>, cluster_id: Option<&str>) -> Result<Recovery, RecoveryError> {
         let nobody = || RecoveryError::NoMember(data_dir.to_owned());
         Replacement::settle(data_dir)?;
         if !data_dir::holds_data(data_dir) {
@@ -134,14 +134,15 @@ impl Recovery {
             votes => votes?,
         };
         let store = Store::open(&place, StoreOptions::default())?;
-        let Some(mut mark) = AppliedState::of(&store)?.filter(|_| votes.as_ref().is_none_or(|votes| votes.cluster_id.is_some())) else {
+        let Some(mut applied_state) = AppliedState::of(&store)?.filter(|_| votes.as_ref().is_none_or(|votes| votes.cluster_id.is_some()))
+        else {
             return Err(votes.map_or_else(nobody, |votes| RecoveryError::Empty(votes.node_id)));
         };
         let has_votes = votes.is_some();
         let known = || {
             let known = KnownMembers::of(data_dir).map(|known| (known.node_id, known.cluster_id));
-            let (node_id, cluster_id) = known.or_else(|| named.0.zip(named.1.map(str::to_owned)))?;
-            Some(HardState { cluster_id: Some(cluster_id), purged: mark.last, healing: None, ..HardState::new(node_id) })
+            let (node_id, cluster_id) = known.or_else(|| node_id.zip(cluster_id.map(str::to_owned)))?;
+            Some(HardState { cluster_id: Some(cluster_id), purged: applied_state.last, healing: None, ..HardState::new(node_id) })
         };
         let mut hard_state =
             votes.or_else(known).ok_or_else(|| RecoveryError::Nameless(cluster_dir.join(crate::cluster::raft::hard_state::NAME)))?;
@@ -150,13 +151,13 @@ impl Recovery {
         let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
         options.keep_from = hard_state.kept_from();
         options.kept = store.kept_segments()?;
-        mark.last = mark.last.max(hard_state.purged);
+        applied_state.last = applied_state.last.max(hard_state.purged);
         let journal = Journal::open(journal_files, options, store.applied()?, &mut |found| {
-            mark.follow(&found)?;
+            applied_state.follow(&found)?;
             Ok(())
         })?;
-        let last = mark.last.ok_or(RecoveryError::Empty(hard_state.node_id))?;
-        let membership = mark.membership.membership().clone();
+        let last = applied_state.last.ok_or(RecoveryError::Empty(hard_state.node_id))?;
+        let membership = applied_state.membership.membership().clone();
         if !has_votes {
             let own = hard_state.node_id;
             if membership.get_node(&own).is_none() {

@@ -12,10 +12,10 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::known_members::KnownMembers;
 use super::voters;
-use crate::cluster::link::Standing;
-use crate::cluster::network::{Identity, Left, leave_to, probe, tell_to_elect};
-use crate::cluster::node::LOOK_FOR_INVITED;
-use crate::cluster::raft::apply_queue::Queue;
+use crate::cluster::link::NodeFlags;
+use crate::cluster::network::{Delegation, Identity, delegate, probe, tell_to_elect};
+use crate::cluster::node::INVITED_POLL_INTERVAL;
+use crate::cluster::raft::apply_queue::ApplyQueue;
 use crate::cluster::raft::lease::Lease;
 use crate::cluster::raft::log::{Log, chain};
 use crate::cluster::raft::moment::Moment;
@@ -28,20 +28,20 @@ use crate::limits::{ELECTION_MAX, LEADER_HEARTBEAT};
 const CATCH_UP: Duration = Duration::from_secs(30 * 60);
 
 /// How many entries a node may be behind and still count as caught up.
-const CLOSE: u64 = 64;
+const LAG_MAX: u64 = 64;
 
 /// How long the other steps may take.
-const STEP: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long the leader's disk may be low before it transfers the leadership.
 const LOW_DISK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The pause after a transfer that failed.
-const LOW_REST: Duration = Duration::from_secs(30);
+const TRANSFER_RETRY: Duration = Duration::from_secs(30);
 
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(crate) struct Changer {
+pub(crate) struct MembershipManager {
     pub(crate) data_dir: PathBuf,
     /// The content of `members.json`.
     pub(crate) known: tokio::sync::Mutex<Option<KnownMembers>>,
@@ -49,29 +49,29 @@ pub(crate) struct Changer {
     pub(crate) raft: openraft::Raft<Raft>,
     pub(crate) log: Log<DiskFiles>,
     pub(crate) lease: Arc<Lease>,
-    pub(crate) standing: Arc<Standing>,
-    pub(crate) queue: Arc<Queue>,
+    pub(crate) flags: Arc<NodeFlags>,
+    pub(crate) queue: Arc<ApplyQueue>,
     pub(crate) status: Box<dyn Fn() -> ClusterStatus + Send + Sync>,
 }
 
 type Requests = mpsc::UnboundedReceiver<(Change, oneshot::Sender<Result<(), ClusterError>>)>;
 
 /// Runs the changes that operators request, and adds the nodes that the bootstrap has named.
-pub(crate) async fn change_members(changer: &Changer, requests: &mut Requests) {
+pub(crate) async fn change_members(manager: &MembershipManager, requests: &mut Requests) {
     let mut said = BTreeSet::new();
     let mut low_since = None;
     loop {
         tokio::select! {
             request = requests.recv() => {
                 let Some((change, answer)) = request else { return std::future::pending().await };
-                let outcome = changer.change(change).await;
+                let outcome = manager.change(change).await;
                 // The caller may have stopped waiting.
                 let _ = answer.send(outcome);
             }
-            () = tokio::time::sleep(LOOK_FOR_INVITED) => {
-                changer.note_members().await;
-                changer.take_up_invited(&mut said).await;
-                changer.make_way(&mut low_since).await;
+            () = tokio::time::sleep(INVITED_POLL_INTERVAL) => {
+                manager.note_members().await;
+                manager.add_invited(&mut said).await;
+                manager.transfer_if_disk_is_low(&mut low_since).await;
             }
         }
     }
@@ -81,7 +81,7 @@ fn refused(text: impl Into<String>) -> ClusterError {
     ClusterError::Refused(text.into())
 }
 
-impl Changer {
+impl MembershipManager {
     async fn change(&self, change: Change) -> Result<(), ClusterError> {
         match change {
             Change::Add { id, raft_address } => self.add(&self.settled().await?, id, &raft_address).await,
@@ -123,7 +123,7 @@ impl Changer {
                  --cluster-node-id {id}?"
             ))
         })?;
-        let needed = self.standing.format.load(Ordering::Acquire);
+        let needed = self.flags.format.load(Ordering::Acquire);
         if welcome.format < needed {
             return Err(refused(format!(
                 "node {id} runs an older version, which cannot read the cluster's data (format {needed}); update that node, and add it again"
@@ -134,7 +134,7 @@ impl Changer {
         tracing::info!(node = id, address = raft_address, "a node was added, and copies all data");
         self.catch_up(id).await?;
         let others = status.members.iter().filter(|member| member.voter).map(|member| member.id);
-        self.write_down(others.chain([id]).collect()).await.map_err(|error| self.failed("the node does not vote yet", &error))?;
+        self.save_voters(others.chain([id]).collect()).await.map_err(|error| self.failed("the node does not vote yet", &error))?;
         voters::add(&self.raft, id).await.map_err(|error| self.failed("the node does not vote yet", &error))?;
         tracing::info!(node = id, "a node has caught up and votes now");
         Ok(())
@@ -144,7 +144,7 @@ impl Changer {
     async fn catch_up(&self, id: u64) -> Result<(), ClusterError> {
         let close = |status: &ClusterStatus| {
             let member = status.members.iter().find(|member| member.id == id);
-            member.filter(|member| member.lag.is_some_and(|lag| lag <= CLOSE)).and_then(|member| member.last_contact_ms)
+            member.filter(|member| member.lag.is_some_and(|lag| lag <= LAG_MAX)).and_then(|member| member.last_contact_ms)
         };
         let otherwise = || format!("node {id} has not caught up yet, and does not vote; run the command again");
         self.until(CATCH_UP, otherwise(), |status| close(status).is_some()).await?;
@@ -196,10 +196,10 @@ impl Changer {
         if !member.answers() {
             return Err(refused(format!("node {id} does not answer, so it cannot lead; is it running?")));
         }
-        if member.lag.is_none_or(|lag| lag > CLOSE) {
+        if member.lag.is_none_or(|lag| lag > LAG_MAX) {
             return Err(refused(format!("node {id} is too far behind to lead; try again when it has caught up")));
         }
-        if self.lease.is_low(id) && !self.standing.low.load(Ordering::Acquire) {
+        if self.lease.is_low(id) && !self.flags.low.load(Ordering::Acquire) {
             return Err(refused(format!(
                 "the disk of node {id} is almost full, so the cluster would refuse publishes if it led; free some space there first"
             )));
@@ -210,18 +210,18 @@ impl Changer {
             .await
             .map_err(|error| refused(format!("node {id} does not answer at {}, so it cannot lead: {error}", member.raft_address)))?;
         tracing::info!(node = id, "this node hands over to another leader");
-        self.standing.yielding.store(true, Ordering::Release);
+        self.flags.yielding.store(true, Ordering::Release);
         self.queue.nudge();
         let outcome = self.hand_over(id, &member.raft_address).await;
-        self.standing.yielding.store(false, Ordering::Release);
-        self.standing.be_silent(&self.raft, false);
+        self.flags.yielding.store(false, Ordering::Release);
+        self.flags.pause_heartbeats(&self.raft, false);
         self.queue.nudge();
         outcome
     }
 
     /// Transfers the leadership if this node's disk has been low since `since`, and another node has space.
-    async fn make_way(&self, since: &mut Option<Instant>) {
-        let Some(status) = self.leading().ok().filter(|_| self.standing.low.load(Ordering::Acquire)) else {
+    async fn transfer_if_disk_is_low(&self, since: &mut Option<Instant>) {
+        let Some(status) = self.leading().ok().filter(|_| self.flags.low.load(Ordering::Acquire)) else {
             *since = None;
             return;
         };
@@ -232,42 +232,42 @@ impl Changer {
         tracing::warn!(node = id, "the disk of this node is almost full, so it refuses publishes; it hands over to a node with more space");
         if let Err(error) = self.transfer(&status, id).await {
             tracing::warn!(node = id, %error, "this node still leads, although its disk is almost full");
-            *since = Some(Instant::now() + LOW_REST);
+            *since = Some(Instant::now() + TRANSFER_RETRY);
         }
     }
 
     async fn hand_over(&self, id: u64, address: &str) -> Result<(), ClusterError> {
         let still = || "the leader did not hand over, and still leads; try again".to_owned();
-        self.until(STEP, still(), |_| self.standing.serving.load(Ordering::Acquire) == 0).await?;
+        self.until(STEP_TIMEOUT, still(), |_| self.flags.serving.load(Ordering::Acquire) == 0).await?;
         // The new leader must have the whole log.
-        self.until(STEP, still(), |_| {
+        self.until(STEP_TIMEOUT, still(), |_| {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow();
             let matched = metrics.replication.as_ref().and_then(|nodes| nodes.get(&id)).copied().flatten();
             matched.map(|matched| matched.index) >= metrics.last_log_index
         })
         .await?;
-        self.standing.be_silent(&self.raft, true);
+        self.flags.pause_heartbeats(&self.raft, true);
         tokio::time::sleep(ELECTION_MAX + LEADER_HEARTBEAT).await;
         let cluster = self.log.hard_state().cluster_id;
         tell_to_elect(&self.identity, cluster, id, address)
             .await
             .map_err(|error| ClusterError::Unfinished(format!("node {id} does not answer at {address}: {error}; this node still leads")))?;
-        self.until(STEP, format!("node {id} was not elected; see `qwer-q cluster status`"), |status| status.leader == Some(id)).await
+        self.until(STEP_TIMEOUT, format!("node {id} was not elected; see `qwer-q cluster status`"), |status| status.leader == Some(id))
+            .await
     }
 
     /// Polls the status until `reached` is true.
-    async fn until(&self, patience: Duration, otherwise: String, reached: impl Fn(&ClusterStatus) -> bool) -> Result<(), ClusterError> {
-        let until = Instant::now() + patience;
+    async fn until(&self, time_limit: Duration, otherwise: String, reached: impl Fn(&ClusterStatus) -> bool) -> Result<(), ClusterError> {
+        let until = Instant::now() + time_limit;
         loop {
             if reached(&(self.status)()) {
                 return Ok(());
             }
-            if Instant::now() >= until || self.standing.led.load(Ordering::Acquire) == 0 && !self.standing.yielding.load(Ordering::Acquire)
-            {
+            if Instant::now() >= until || self.flags.led.load(Ordering::Acquire) == 0 && !self.flags.yielding.load(Ordering::Acquire) {
                 return Err(ClusterError::Unfinished(otherwise));
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -284,12 +284,12 @@ impl Changer {
         if self.log.at_most_synced(*membership.log_id()) != *membership.log_id() {
             return;
         }
-        if let Err(error) = self.write_down(membership.membership().voter_ids().collect()).await {
+        if let Err(error) = self.save_voters(membership.membership().voter_ids().collect()).await {
             tracing::warn!(%error, "the list of voting nodes cannot be saved");
         }
     }
 
-    async fn write_down(&self, voters: BTreeSet<u64>) -> io::Result<()> {
+    async fn save_voters(&self, voters: BTreeSet<u64>) -> io::Result<()> {
         let hard_state = self.log.hard_state();
         let Some(cluster_id) = hard_state.cluster_id else { return Ok(()) };
         let now = KnownMembers { node_id: hard_state.node_id, cluster_id, voters };
@@ -302,8 +302,8 @@ impl Changer {
         Ok(())
     }
 
-    async fn take_up_invited(&self, said: &mut BTreeSet<u64>) {
-        let Ok(status) = self.leading() else { return self.leave_to_leader().await };
+    async fn add_invited(&self, said: &mut BTreeSet<u64>) {
+        let Ok(status) = self.leading() else { return self.delegate_to_leader().await };
         if let Err(error) = voters::settle(&self.raft).await {
             tracing::warn!(error = %chain(&error), "the change of members is not finished yet");
         }
@@ -330,19 +330,19 @@ impl Changer {
     }
 
     /// Passes to the leader the nodes that the bootstrap has named, and the new addresses of members that do not reach it.
-    async fn leave_to_leader(&self) {
+    async fn delegate_to_leader(&self) {
         let status = (self.status)();
         let Some(leader) = status.leading_member().filter(|leader| leader.id != status.node_id) else { return };
-        let mut claimed = self.identity.whereabouts.claimed_of_late();
+        let mut claimed = self.identity.addresses.recently_claimed();
         claimed.retain(|id, address| {
             *id != leader.id && status.members.iter().any(|member| member.id == *id && member.raft_address != address.raft)
         });
-        let left = Left { invited: self.log.hard_state().invited, claimed };
+        let left = Delegation { invited: self.log.hard_state().invited, claimed };
         if left.invited.is_empty() && left.claimed.is_empty() {
             return;
         }
         let cluster = Some(status.cluster_id.clone());
-        if let Err(error) = leave_to(&self.identity, cluster, leader.id, &leader.raft_address, &left).await {
+        if let Err(error) = delegate(&self.identity, cluster, leader.id, &leader.raft_address, &left).await {
             return tracing::debug!(leader = leader.id, %error, "the leader does not take over the nodes to add yet");
         }
         for (id, _) in left.invited {
@@ -373,13 +373,13 @@ impl Changer {
     /// Whether this node is reachable at its advertised address, and no longer at `added`.
     async fn has_moved(&self, status: &ClusterStatus, added: &str) -> bool {
         let own = self.identity.address.raft.as_str();
-        if added == own || self.identity.whereabouts.is_settled(added) {
+        if added == own || self.identity.addresses.is_settled(added) {
             return false;
         }
         let reaches = |address| probe(&self.identity, Some(status.cluster_id.clone()), status.node_id, address);
         let has_moved = reaches(added).await.is_err() && reaches(own).await.is_ok();
         if !has_moved {
-            self.identity.whereabouts.settles(added);
+            self.identity.addresses.settles(added);
         }
         has_moved
     }
@@ -387,15 +387,15 @@ impl Changer {
     /// Updates the address of each node that does not answer, and has advertised another address at which it does.
     async fn look_for_moved(&self, status: &ClusterStatus) {
         for member in status.members.iter().filter(|member| member.id != status.node_id && !member.answers()) {
-            let whereabouts = &self.identity.whereabouts;
-            let Some(address) = whereabouts.may_be_at(member.id, &member.raft_address) else { continue };
-            let before = whereabouts.moves(member.id, Some(address.raft.clone()));
+            let addresses = &self.identity.addresses;
+            let Some(address) = addresses.may_be_at(member.id, &member.raft_address) else { continue };
+            let before = addresses.moves(member.id, Some(address.raft.clone()));
             match probe(&self.identity, Some(status.cluster_id.clone()), member.id, &address.raft).await {
                 Ok(_) => {
                     tracing::info!(node = member.id, from = member.raft_address, to = address.raft, "a node has moved");
                     self.set_address(member.id, address).await;
                 }
-                Err(_) => drop(whereabouts.moves(member.id, before)),
+                Err(_) => drop(addresses.moves(member.id, before)),
             }
         }
     }

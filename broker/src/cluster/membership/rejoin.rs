@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{LeaderId, RaftTypeConfig};
 
-use crate::cluster::network::Led;
 use crate::cluster::raft::fan_out::until_enough;
+use crate::cluster::raft::lease::LeaderInfo;
 use crate::cluster::raft::log::Log;
 use crate::cluster::raft::rpc::RpcError;
 use crate::cluster::raft::types::{LogId, Raft, Vote};
@@ -21,12 +21,12 @@ use crate::files::Files;
 use crate::limits::ELECTION_MAX;
 
 /// The query for a voter's term.
-pub(crate) fn question() -> VoteRequest<<Raft as RaftTypeConfig>::NodeId> {
+pub(crate) fn term_query() -> VoteRequest<<Raft as RaftTypeConfig>::NodeId> {
     VoteRequest::new(Vote::default(), None)
 }
 
 /// Whether a request is that query.
-pub(crate) fn is_question(request: &VoteRequest<u64>) -> bool {
+pub(crate) fn is_term_query(request: &VoteRequest<u64>) -> bool {
     request.vote.leader_id.term == 0
 }
 
@@ -34,11 +34,11 @@ pub(crate) fn is_question(request: &VoteRequest<u64>) -> bool {
 /// `asked` sends the query to a node. `None`: no answer.
 ///
 /// # Errors
-/// [`RpcError::Unknowing`] while too few of the others answer.
+/// [`RpcError::TermUnknown`] while too few of the others answer.
 pub(crate) async fn learn<F: Files, A>(
     raft: &openraft::Raft<Raft>,
     log: &Log<F>,
-    led: Option<&Led>,
+    led: Option<&LeaderInfo>,
     asked: impl Fn(u64, String) -> A,
 ) -> Result<(), RpcError>
 where
@@ -59,12 +59,12 @@ where
         led.voters.iter().all(|voters| is_majority_of_others(voters, own, &answered))
     });
     if !knows.await {
-        return Err(RpcError::Unknowing { silent: others.difference(&answered).copied().collect() });
+        return Err(RpcError::TermUnknown { silent: others.difference(&answered).copied().collect() });
     }
     let promise = Vote { leader_id: LeaderId { term, voted_for: None }, committed: false };
     let taken = raft.vote(VoteRequest::new(promise, log.last())).await?;
     if taken.vote < promise {
-        return Err(RpcError::Unknowing { silent: Vec::new() });
+        return Err(RpcError::TermUnknown { silent: Vec::new() });
     }
     tracing::info!(term, "this node is empty; the others have told it from which term on it may follow a leader");
     log.change_hard_state(move |hard_state| {

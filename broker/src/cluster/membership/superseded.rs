@@ -2,27 +2,16 @@
 
 use std::sync::atomic::Ordering;
 
-use serde::{Deserialize, Serialize};
-
-use crate::cluster::link::Standing;
-use crate::cluster::raft::apply_queue::Queue;
+use crate::cluster::link::NodeFlags;
+use crate::cluster::raft::apply_queue::ApplyQueue;
+use crate::cluster::raft::hard_state::Successor;
 use crate::cluster::raft::log::{Log, LogError};
 use crate::files::Files;
 
-/// The id of the cluster that has superseded this one, and the cause.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Successor {
-    /// This node has bootstrapped a cluster alone, while its former cluster still had a leader.
-    Elected(String),
-    /// The majority was lost, and `qwer-q cluster recover` has made the new cluster from a surviving node.
-    Recovered(String),
-}
-
 /// Stops the node for good: its shard ends, and `Node::prepare` refuses each later start.
-pub(crate) async fn give_way<F: Files>(log: &Log<F>, standing: &Standing, queue: &Queue, to: Successor) -> Result<(), LogError> {
+pub(crate) async fn supersede<F: Files>(log: &Log<F>, flags: &NodeFlags, queue: &ApplyQueue, to: Successor) -> Result<(), LogError> {
     log.change_hard_state(move |hard_state| hard_state.gives_way_to = Some(to)).await?;
-    standing.replaced.store(true, Ordering::Release);
+    flags.replaced.store(true, Ordering::Release);
     queue.nudge();
     Ok(())
 }

@@ -8,7 +8,7 @@ use crate::cluster::raft::types::Address;
 use crate::limits::NODE_ALIVE;
 
 #[derive(Debug, Default)]
-pub(crate) struct Whereabouts {
+pub(crate) struct NodeAddresses {
     /// What `--cluster-peers` says.
     given: BTreeMap<u64, String>,
     found: Mutex<Found>,
@@ -24,9 +24,9 @@ struct Found {
     settled: Option<String>,
 }
 
-impl Whereabouts {
-    pub(crate) fn new(given: BTreeMap<u64, String>) -> Whereabouts {
-        Whereabouts { given, found: Mutex::default() }
+impl NodeAddresses {
+    pub(crate) fn new(given: BTreeMap<u64, String>) -> NodeAddresses {
+        NodeAddresses { given, found: Mutex::default() }
     }
 
     fn found(&self) -> MutexGuard<'_, Found> {
@@ -56,7 +56,7 @@ impl Whereabouts {
     }
 
     /// The recently advertised addresses. A follower seldom connects to others, so these nodes are looking for a leader.
-    pub(crate) fn claimed_of_late(&self) -> BTreeMap<u64, Address> {
+    pub(crate) fn recently_claimed(&self) -> BTreeMap<u64, Address> {
         let found = self.found();
         let of_late = found.claimed.iter().filter(|(_, (_, at))| at.elapsed() < NODE_ALIVE);
         of_late.map(|(node, (address, _))| (*node, address.clone())).collect()
@@ -84,17 +84,17 @@ mod tests {
 
     #[test]
     fn a_node_that_has_moved_is_looked_for_where_it_says() {
-        let whereabouts = Whereabouts::new(BTreeMap::from([(2, "given:1".to_owned())]));
-        assert_eq!((whereabouts.of(2, "added:1"), whereabouts.of(3, "added:1")), ("given:1".to_owned(), "added:1".to_owned()));
-        assert_eq!(whereabouts.may_be_at(2, "added:1"), None);
+        let addresses = NodeAddresses::new(BTreeMap::from([(2, "given:1".to_owned())]));
+        assert_eq!((addresses.of(2, "added:1"), addresses.of(3, "added:1")), ("given:1".to_owned(), "added:1".to_owned()));
+        assert_eq!(addresses.may_be_at(2, "added:1"), None);
         let address = |raft: &str| Address { raft: raft.to_owned(), ..Address::default() };
-        whereabouts.claims(2, address("given:1"));
-        assert_eq!(whereabouts.may_be_at(2, "added:1"), None);
-        whereabouts.claims(2, address("new:1"));
-        assert_eq!(whereabouts.may_be_at(2, "added:1"), Some(address("new:1")));
-        whereabouts.moves(2, Some("new:1".to_owned()));
-        assert_eq!(whereabouts.of(2, "added:1"), "new:1");
-        whereabouts.moves(2, None);
-        assert_eq!(whereabouts.of(2, "added:1"), "given:1");
+        addresses.claims(2, address("given:1"));
+        assert_eq!(addresses.may_be_at(2, "added:1"), None);
+        addresses.claims(2, address("new:1"));
+        assert_eq!(addresses.may_be_at(2, "added:1"), Some(address("new:1")));
+        addresses.moves(2, Some("new:1".to_owned()));
+        assert_eq!(addresses.of(2, "added:1"), "new:1");
+        addresses.moves(2, None);
+        assert_eq!(addresses.of(2, "added:1"), "given:1");
     }
 }

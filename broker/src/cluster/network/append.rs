@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::raft::AppendEntriesRequest;
 use openraft::{CommittedLeaderId, LeaderId};
 
-use super::broken;
+use super::frames::broken;
 use crate::cluster::raft::record;
 use crate::cluster::raft::types::{LogId, Raft, Vote};
 

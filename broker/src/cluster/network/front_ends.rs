@@ -15,7 +15,9 @@ use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::{Identity, Welcome, probe};
+use super::handshake::Welcome;
+use super::identity::Identity;
+use super::peer::probe;
 use crate::cluster::status::Member;
 use crate::tls::{Fingerprint, Tls, connect_pinned};
 use crate::token::{Token, new_secret};

@@ -1,14 +1,16 @@
 //! The handshake between nodes: it exchanges node ids and cluster ids, and checks the token.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 
 use qwerq_core::Format;
 use serde::{Deserialize, Serialize};
 
-use super::{Identity, Offer, VERSION, Wire, broken, json, kind};
+use super::frames::{VERSION, Wire, broken, json, kind};
+use super::front_ends::Offer;
+use super::identity::Identity;
 use crate::cluster::membership::formats::Formats;
+use crate::cluster::raft::lease::LeaderInfo;
 use crate::cluster::raft::types::Address;
 use crate::limits::HELLO_TIMEOUT;
 
@@ -27,24 +29,10 @@ pub(crate) struct Hello {
     pub(super) format: u8,
     /// Set by a leader that replicates its log. Older versions do not send it.
     #[serde(default)]
-    pub(crate) leads: Option<Led>,
+    pub(crate) leads: Option<LeaderInfo>,
     /// Its advertised addresses. Older versions do not send them.
     #[serde(default)]
     pub(crate) address: Option<Address>,
-}
-
-/// A leader's view of its cluster. It is part of the handshake, so the names of the fields must not change.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Led {
-    /// The voters, of both configurations while they change.
-    pub(crate) voters: Vec<BTreeSet<u64>>,
-    /// All members, and where other nodes reach them.
-    pub(crate) members: BTreeMap<u64, String>,
-    /// It has other voters, and holds the lease.
-    pub(crate) has_majority: bool,
-    /// How long ago it was elected, in milliseconds.
-    #[serde(default)]
-    pub(crate) for_ms: u64,
 }
 
 /// The answer that accepts a HELLO.
@@ -88,7 +76,7 @@ impl Refused {
 impl Hello {
     pub(crate) async fn read(wire: &mut Wire) -> io::Result<Hello> {
         let first = async {
-            wire.turn_clients_away().await?;
+            wire.reject_clients().await?;
             wire.expect(kind::HELLO).await
         };
         let first = tokio::time::timeout(HELLO_TIMEOUT, first).await;
@@ -163,12 +151,12 @@ mod tests {
 
     #[test]
     fn what_a_leader_says_of_its_cluster_comes_as_it_was_said() {
-        let led = Led {
+        let led = LeaderInfo {
             voters: vec![BTreeSet::from([1, 2]), BTreeSet::from([2, 3])],
             members: BTreeMap::from([(1, "a:1".to_owned()), (3, "b:1".to_owned())]),
             has_majority: true,
             for_ms: 7,
         };
-        assert_eq!(json::<Led>(&serde_json::to_vec(&led).unwrap()).unwrap(), led);
+        assert_eq!(json::<LeaderInfo>(&serde_json::to_vec(&led).unwrap()).unwrap(), led);
     }
 }

@@ -13,9 +13,11 @@ use openraft::raft::AppendEntriesRequest;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::peer::log_wire;
-use super::{Appended, Identity, append, kind};
-use crate::cluster::link::Standing;
+use super::append;
+use super::frames::{Appended, kind};
+use super::identity::Identity;
+use super::peer::replication_wire;
+use crate::cluster::link::NodeFlags;
 use crate::cluster::raft::lease::Lease;
 use crate::cluster::raft::log::Log;
 use crate::cluster::raft::moment::Moment;
@@ -27,29 +29,29 @@ use crate::limits::LEADER_HEARTBEAT;
 /// How long a node may leave heartbeats unanswered before the connection counts as lost.
 const HEARTBEAT_ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
-pub(crate) struct Heart<F: Files> {
+pub(crate) struct Heartbeats<F: Files> {
     pub(crate) identity: Arc<Identity>,
     pub(crate) log: Log<F>,
     pub(crate) lease: Arc<Lease>,
-    pub(crate) standing: Arc<Standing>,
+    pub(crate) flags: Arc<NodeFlags>,
 }
 
 /// Heartbeats to one node; dropping it ends them.
-struct Beats {
+struct HeartbeatTask {
     address: String,
     task: JoinHandle<()>,
 }
 
-impl Drop for Beats {
+impl Drop for HeartbeatTask {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl<F: Files> Heart<F> {
+impl<F: Files> Heartbeats<F> {
     /// Sends heartbeats to all other members whenever this node leads, for as long as it is polled.
-    pub(crate) async fn beat(self: Arc<Heart<F>>) {
-        let mut all: BTreeMap<u64, Beats> = BTreeMap::new();
+    pub(crate) async fn beat(self: Arc<Heartbeats<F>>) {
+        let mut all: BTreeMap<u64, HeartbeatTask> = BTreeMap::new();
         loop {
             let mut members = if self.vote().is_some() { self.lease.members() } else { BTreeMap::new() };
             members.remove(&self.identity.node_id);
@@ -57,7 +59,7 @@ impl<F: Files> Heart<F> {
             for (id, address) in members {
                 all.entry(id).or_insert_with(|| {
                     let task = tokio::spawn(Arc::clone(&self).beat_for(id, address.clone()));
-                    Beats { address, task }
+                    HeartbeatTask { address, task }
                 });
             }
             sleep(LEADER_HEARTBEAT).await;
@@ -68,10 +70,10 @@ impl<F: Files> Heart<F> {
     fn vote(&self) -> Option<Vote> {
         let own = Some(self.identity.node_id);
         let vote = self.log.hard_state().vote.filter(|vote| vote.committed && vote.leader_id.voted_for == own);
-        vote.filter(|_| !self.standing.silent.load(Ordering::Acquire))
+        vote.filter(|_| !self.flags.silent.load(Ordering::Acquire))
     }
 
-    async fn beat_for(self: Arc<Heart<F>>, node: u64, address: String) {
+    async fn beat_for(self: Arc<Heartbeats<F>>, node: u64, address: String) {
         loop {
             if let Err(error) = self.converse(node, &address).await {
                 tracing::debug!(node, %error, "a node does not answer heartbeats");
@@ -82,7 +84,7 @@ impl<F: Files> Heart<F> {
 
     /// Sends pipelined heartbeats on one connection, until that breaks or this node stops leading.
     async fn converse(&self, node: u64, address: &str) -> io::Result<()> {
-        let mut wire = log_wire(&self.identity, &self.log, &self.lease, node, address).await?;
+        let mut wire = replication_wire(&self.identity, &self.log, &self.lease, node, address).await?;
         let mut unanswered: VecDeque<(Vote, Moment)> = VecDeque::new();
         let mut due = interval(LEADER_HEARTBEAT);
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -5,7 +5,7 @@ use std::io;
 use qwerq_proto::{ErrorCode, Opcode, encode_frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{Wire, broken, kind};
+use super::frames::{Wire, broken, kind};
 
 const ELSEWHERE: &str = "this port is for the nodes of a cluster; clients connect to that of --port, HTTP to that of --metrics-port";
 
@@ -14,7 +14,7 @@ const FIRST: usize = 6;
 
 impl Wire {
     /// Answers and fails if the peer is a client. It leaves the received bytes in the buffer.
-    pub(super) async fn turn_clients_away(&mut self) -> io::Result<()> {
+    pub(super) async fn reject_clients(&mut self) -> io::Result<()> {
         while self.received.len() < FIRST {
             if self.stream.read_buf(&mut self.received).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
@@ -47,7 +47,7 @@ fn answer(first: &[u8; FIRST]) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{begin, end};
+    use super::super::frames::{begin, end};
     use super::*;
 
     #[test]

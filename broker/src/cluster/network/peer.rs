@@ -16,12 +16,12 @@ use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::{
-    Appended, Hello, Identity, Led, Left, Refused, SnapshotEnd, SnapshotHead, SnapshotWanted, VERSION, Welcome, Wire, append, begin,
-    broken, end, json, kind,
-};
+use super::append;
+use super::frames::{Appended, Delegation, SnapshotEnd, SnapshotHead, SnapshotWanted, VERSION, Wire, begin, broken, end, json, kind};
+use super::handshake::{Hello, Refused, Welcome};
+use super::identity::Identity;
 use crate::cluster::membership::rejoin;
-use crate::cluster::raft::lease::Lease;
+use crate::cluster::raft::lease::{LeaderInfo, Lease};
 use crate::cluster::raft::log::{Log, next};
 use crate::cluster::raft::moment::Moment;
 use crate::cluster::raft::rpc;
@@ -40,7 +40,7 @@ const APPEND: Duration = Duration::from_secs(4);
 const LOG_BUFFER_BYTES: u32 = 512 << 10;
 
 /// The first and the longest backoff for an unreachable node.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 /// The pause before a node that has no room for a snapshot is asked again.
 const ROOM_PAUSE: Duration = Duration::from_secs(5);
@@ -65,7 +65,7 @@ impl<F: Files> RaftNetworkFactory<Raft> for Dialler<F> {
             target,
             address: node.raft.clone(),
             wire: None,
-            under_way: None,
+            in_flight: None,
         }
     }
 }
@@ -80,21 +80,21 @@ pub(crate) struct Peer<F: Files> {
     /// Taken out during a request, so that a cancelled request closes the connection.
     wire: Option<Wire>,
     /// Entries that are being sent.
-    under_way: Option<UnderWay>,
+    in_flight: Option<InFlight>,
 }
 
 /// An APPEND in flight. openraft times out after one heartbeat interval and repeats the request, but large entries and slow disks take
 /// longer. So a task finishes the request, and the next attempt takes its answer.
-struct UnderWay {
-    request: Range,
+struct InFlight {
+    request: RequestKey,
     sent: Moment,
     task: JoinHandle<(Option<Wire>, io::Result<Bytes>)>,
 }
 
 /// Identifies a request: the vote, `prev_log_id`, and the id of the last entry.
-type Range = (Vote, Option<LogId>, Option<LogId>);
+type RequestKey = (Vote, Option<LogId>, Option<LogId>);
 
-impl Drop for UnderWay {
+impl Drop for InFlight {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -107,7 +107,7 @@ pub(super) enum Purpose {
     /// Single requests.
     Request,
     /// Replication by the leader of this cluster.
-    Log(Led),
+    Log(LeaderInfo),
 }
 
 /// Connects to a node, and runs the handshake.
@@ -118,7 +118,7 @@ pub(super) async fn dial(
     address: &str,
     purpose: Purpose,
 ) -> io::Result<(Wire, Welcome)> {
-    let address = identity.whereabouts.of(to, address);
+    let address = identity.addresses.of(to, address);
     let address = address.as_str();
     let greeted = async {
         let is_for_log = matches!(purpose, Purpose::Log(_));
@@ -172,10 +172,16 @@ async fn connect_for_log(address: &str) -> io::Result<TcpStream> {
 }
 
 /// Opens a replication connection.
-pub(super) async fn log_wire<F: Files>(identity: &Identity, log: &Log<F>, lease: &Lease, to: u64, address: &str) -> io::Result<Wire> {
+pub(super) async fn replication_wire<F: Files>(
+    identity: &Identity,
+    log: &Log<F>,
+    lease: &Lease,
+    to: u64,
+    address: &str,
+) -> io::Result<Wire> {
     let mut led = lease.led(Moment::now());
     for (id, address) in &mut led.members {
-        *address = identity.whereabouts.of(*id, address);
+        *address = identity.addresses.of(*id, address);
     }
     dial(identity, log.hard_state().cluster_id, to, address, Purpose::Log(led)).await.map(|(wire, _)| wire)
 }
@@ -194,7 +200,7 @@ pub(crate) async fn tell_to_elect(identity: &Identity, cluster: Option<String>, 
 }
 
 /// Passes work to the leader.
-pub(crate) async fn leave_to(identity: &Identity, cluster: Option<String>, to: u64, address: &str, left: &Left) -> io::Result<()> {
+pub(crate) async fn delegate(identity: &Identity, cluster: Option<String>, to: u64, address: &str, left: &Delegation) -> io::Result<()> {
     let (mut wire, _) = dial(identity, cluster, to, address, Purpose::Request).await?;
     wire.send_json(kind::LEAVE, left).await?;
     timeout(CONNECT, wire.expect(kind::LEFT)).await?.map(drop)
@@ -216,16 +222,16 @@ pub(crate) async fn pre_vote(
 /// Asks a node for its term and last log id; see `membership/rejoin.rs`.
 pub(crate) async fn ask_vote(identity: &Identity, cluster: Option<String>, to: u64, address: &str) -> io::Result<VoteResponse<u64>> {
     let (mut wire, _) = dial(identity, cluster, to, address, Purpose::Request).await?;
-    wire.send_json(kind::VOTE, &rejoin::question()).await?;
+    wire.send_json(kind::VOTE, &rejoin::term_query()).await?;
     json(&wire.expect(kind::VOTED).await?)
 }
 
 impl<F: Files> Peer<F> {
     /// Takes the replication connection. The caller puts it back after a complete answer.
-    async fn log_wire(&mut self) -> io::Result<Wire> {
+    async fn replication_wire(&mut self) -> io::Result<Wire> {
         match self.wire.take() {
             Some(wire) => Ok(wire),
-            None => log_wire(&self.identity, &self.log, &self.lease, self.target, &self.address).await,
+            None => replication_wire(&self.identity, &self.log, &self.lease, self.target, &self.address).await,
         }
     }
 
@@ -261,13 +267,13 @@ impl<F: Files> Peer<F> {
     }
 
     /// Sends entries, or waits for the same request in flight. Returns when it was sent, and the answer.
-    async fn append(&mut self, request: Range, parts: Vec<Bytes>) -> io::Result<(Moment, Bytes)> {
-        let mut again = self.wire.is_some() || self.under_way.is_some();
+    async fn append(&mut self, request: RequestKey, parts: Vec<Bytes>) -> io::Result<(Moment, Bytes)> {
+        let mut again = self.wire.is_some() || self.in_flight.is_some();
         loop {
-            if let Some(under_way) = &mut self.under_way {
-                let ended = (&mut under_way.task).await;
-                let known = (under_way.request, under_way.sent);
-                self.under_way = None;
+            if let Some(in_flight) = &mut self.in_flight {
+                let ended = (&mut in_flight.task).await;
+                let known = (in_flight.request, in_flight.sent);
+                self.in_flight = None;
                 let (wire, answer) = ended.map_err(io::Error::other)?;
                 self.wire = wire;
                 match answer {
@@ -278,7 +284,7 @@ impl<F: Files> Peer<F> {
                     Ok(_) => {}
                 }
             }
-            let mut wire = self.log_wire().await?;
+            let mut wire = self.replication_wire().await?;
             let parts = parts.clone();
             let sent = Moment::now();
             let task = tokio::spawn(async move {
@@ -289,7 +295,7 @@ impl<F: Files> Peer<F> {
                 let answer = answer.await;
                 (answer.is_ok().then_some(wire), answer)
             });
-            self.under_way = Some(UnderWay { request, sent, task });
+            self.in_flight = Some(InFlight { request, sent, task });
         }
     }
 }
@@ -348,7 +354,7 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
             through = snapshot.meta.last_log_id.map(|last| last.index),
             "a node is so far behind that it gets a snapshot"
         );
-        self.log.trailing().sends(target, next(snapshot.meta.last_log_id).saturating_sub(1));
+        self.log.lagging_nodes().snapshot_started(target, next(snapshot.meta.last_log_id).saturating_sub(1));
         let log = self.log.clone();
         let outcome = tokio::select! {
             sent = self.send_snapshot(vote, snapshot) => match sent {
@@ -363,12 +369,12 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
             },
             closed = cancel => Err(StreamingError::Closed(closed)),
         };
-        log.trailing().has_sent(target, outcome.is_ok(), Instant::now());
+        log.lagging_nodes().snapshot_ended(target, outcome.is_ok(), Instant::now());
         outcome
     }
 
     fn backoff(&self) -> Backoff {
-        let (first, longest) = PAUSE;
+        let (first, longest) = BACKOFF;
         let pauses = (0..).map(move |round: u32| {
             let pause = first.saturating_mul(1 << round.min(8)).min(longest);
             pause.mul_f64(rand::rng().random_range(0.5..1.0))
@@ -381,7 +387,7 @@ impl<F: Files> Peer<F> {
     /// Sends a snapshot in chunks; returns the other node's vote.
     async fn send_snapshot(&mut self, vote: Vote, snapshot: Snapshot<Raft>) -> io::Result<Vote> {
         let slow = || io::Error::new(io::ErrorKind::TimedOut, "the node takes too long to receive the snapshot");
-        let mut wire = self.log_wire().await?;
+        let mut wire = self.replication_wire().await?;
         let bytes = snapshot.snapshot.0.store_bytes().map_err(io::Error::other)?;
         wire.send_json(kind::SNAPSHOT, &SnapshotHead { vote, meta: snapshot.meta, bytes }).await?;
         let answer = timeout(SNAPSHOT_CHUNK_TIMEOUT, wire.expect(kind::SNAPSHOT_WANTED)).await.map_err(|_| slow())??;
@@ -394,7 +400,7 @@ impl<F: Files> Peer<F> {
         while let Some(chunk) = chunks.recv().await {
             if chunk.is_err() {
                 // Raft would retry at once, and the damage would still be there.
-                sleep(PAUSE.1).await;
+                sleep(BACKOFF.1).await;
             }
             let chunk = chunk.map_err(io::Error::other)?;
             let mut frame = Vec::with_capacity(chunk.len() + 16);

@@ -10,8 +10,9 @@ use qwerq_proto::wire;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use super::frames::{broken, kind};
+use super::identity::Identity;
 use super::peer::{Purpose, dial};
-use super::{Identity, broken, kind};
 use crate::cluster::status::ClusterStatus;
 
 /// How often the sums are passed on, and how long that may take.

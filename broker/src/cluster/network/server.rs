@@ -12,22 +12,24 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use super::frames::{Appended, Delegation, SnapshotEnd, SnapshotHead, SnapshotWanted, Wire, broken, json, kind};
+use super::handshake::{Hello, Refused};
+use super::identity::Identity;
 use super::peer::ask_vote;
-use super::{
-    Appended, Hello, Identity, Left, Refused, SnapshotEnd, SnapshotHead, SnapshotWanted, Wire, append, broken, json, kind, refusals,
-};
+use super::{append, refusals};
 use crate::accept::Acceptor;
 use crate::cluster::bootstrap::data_dir;
-use crate::cluster::link::Standing;
+use crate::cluster::link::NodeFlags;
 use crate::cluster::membership::rejoin;
-use crate::cluster::membership::superseded::{self, Successor};
-use crate::cluster::raft::apply_queue::Queue;
+use crate::cluster::membership::superseded;
+use crate::cluster::raft::apply_queue::ApplyQueue;
+use crate::cluster::raft::hard_state::Successor;
 use crate::cluster::raft::lease::Lease;
 use crate::cluster::raft::log::Log;
 use crate::cluster::raft::record;
 use crate::cluster::raft::rpc;
 use crate::cluster::raft::snapshot::{Incoming, IncomingError};
-use crate::cluster::raft::snapshot_space::{Fit, SnapshotRoom};
+use crate::cluster::raft::snapshot_space::{Fit, SnapshotSpace};
 use crate::cluster::raft::types::{LogId, Raft, Vote};
 use crate::cluster::state::State;
 use crate::files::{Files, Reserve};
@@ -35,13 +37,13 @@ use crate::limits::{NODE_FRAME_BYTES_MAX, SEGMENT_BYTES, SNAPSHOT_CHUNK_TIMEOUT}
 use crate::quantity;
 use crate::store::{Applied, Shortage, StoreError, Write};
 
-pub(crate) struct Answering<F: Files> {
+pub(crate) struct Server<F: Files> {
     pub(crate) identity: Arc<Identity>,
     pub(crate) raft: openraft::Raft<Raft>,
     pub(crate) log: Log<F>,
     pub(crate) lease: Arc<Lease>,
-    pub(crate) standing: Arc<Standing>,
-    pub(crate) queue: Arc<Queue>,
+    pub(crate) flags: Arc<NodeFlags>,
+    pub(crate) queue: Arc<ApplyQueue>,
     /// Where a snapshot is put together.
     pub(crate) data_dir: PathBuf,
     /// Signals that a snapshot is complete, and that the node must restart from it.
@@ -49,34 +51,34 @@ pub(crate) struct Answering<F: Files> {
     /// When the server started.
     pub(crate) since: Instant,
     /// One snapshot is taken at a time.
-    pub(crate) receiving: tokio::sync::Mutex<SnapshotRoom>,
+    pub(crate) receiving: tokio::sync::Mutex<SnapshotSpace>,
     pub(crate) reserve: Arc<Reserve>,
     /// Set when a snapshot has replaced this node's state. A handler holds the read lock until its answer is durable.
     pub(crate) ended: tokio::sync::RwLock<bool>,
 }
 
 /// Accepts connections for as long as it is polled.
-pub(crate) async fn serve<F: Files>(listener: &TcpListener, answering: Arc<Answering<F>>) {
+pub(crate) async fn serve<F: Files>(listener: &TcpListener, server: Arc<Server<F>>) {
     let mut connections = JoinSet::new();
     // Nodes are not limited by the descriptors for clients.
     let mut entrance = Acceptor::new(listener, "other nodes", None);
     loop {
         tokio::select! {
             accepted = entrance.next() => {
-                drop(connections.spawn(converse(accepted.socket, accepted.address, Arc::clone(&answering))));
+                drop(connections.spawn(converse(accepted.socket, accepted.address, Arc::clone(&server))));
             }
             Some(_) = connections.join_next(), if !connections.is_empty() => {}
         }
     }
 }
 
-async fn converse<F: Files>(stream: TcpStream, peer: SocketAddr, answering: Arc<Answering<F>>) {
+async fn converse<F: Files>(stream: TcpStream, peer: SocketAddr, server: Arc<Server<F>>) {
     let ended = async {
-        let (mut wire, hello) = Wire::from(&answering.identity, stream, peer).await?;
-        let Some(hello) = answering.greet(hello, &mut wire, peer).await? else { return Ok(()) };
+        let (mut wire, hello) = Wire::from(&server.identity, stream, peer).await?;
+        let Some(hello) = server.greet(hello, &mut wire, peer).await? else { return Ok(()) };
         wire.frame_bytes_max = NODE_FRAME_BYTES_MAX;
         while let Some((kind, body)) = wire.receive().await? {
-            answering.answer(&mut wire, kind, body, &hello).await?;
+            server.answer(&mut wire, kind, body, &hello).await?;
         }
         io::Result::Ok(())
     };
@@ -85,7 +87,7 @@ async fn converse<F: Files>(stream: TcpStream, peer: SocketAddr, answering: Arc<
     }
 }
 
-impl<F: Files> Answering<F> {
+impl<F: Files> Server<F> {
     /// Answers HELLO, and returns it. `None`: it is refused.
     async fn greet(&self, hello: Hello, wire: &mut Wire, peer: SocketAddr) -> io::Result<Option<Hello>> {
         let own = self.log.hard_state().cluster_id;
@@ -94,7 +96,7 @@ impl<F: Files> Answering<F> {
             if hello.cluster.as_ref().is_some_and(|theirs| recovered_from.contains(theirs)) && !self.is_older(&hello) {
                 refused.recovered_as.clone_from(&own);
             }
-            self.give_way(&hello, own).await?;
+            self.supersede(&hello, own).await?;
             self.identity.refuse(&hello, peer, &refused, wire).await?;
             return Ok(None);
         }
@@ -104,7 +106,7 @@ impl<F: Files> Answering<F> {
             self.log.change_hard_state(move |hard_state| hard_state.cluster_id = cluster).await.map_err(io::Error::other)?;
         }
         if let Some(address) = hello.address.clone().filter(|_| own.is_some() && own == hello.cluster) {
-            self.identity.whereabouts.claims(hello.from, address);
+            self.identity.addresses.claims(hello.from, address);
         }
         self.identity.welcome(&hello, own, false, wire).await?;
         Ok(Some(hello))
@@ -118,7 +120,7 @@ impl<F: Files> Answering<F> {
     /// Stops this node if it is the only voter of its cluster, and the sender leads another cluster that lists it as a member. Then it came
     /// back with an empty disk and `--cluster-bootstrap`, and clients must not find two clusters. A cluster from `qwer-q cluster recover`
     /// stays, unless the old one had a leader all the time.
-    async fn give_way(&self, hello: &Hello, own: Option<String>) -> io::Result<()> {
+    async fn supersede(&self, hello: &Hello, own: Option<String>) -> io::Result<()> {
         let node_id = self.identity.node_id;
         let (Some(_), Some(theirs), Some(led)) = (own, &hello.cluster, &hello.leads) else { return Ok(()) };
         let is_alone = {
@@ -132,7 +134,7 @@ impl<F: Files> Answering<F> {
             return Ok(());
         }
         let successor = Successor::Elected(theirs.clone());
-        superseded::give_way(&self.log, &self.standing, &self.queue, successor).await.map_err(io::Error::other)
+        superseded::supersede(&self.log, &self.flags, &self.queue, successor).await.map_err(io::Error::other)
     }
 
     async fn answer(&self, wire: &mut Wire, kind: u8, body: bytes::Bytes, hello: &Hello) -> io::Result<()> {
@@ -166,42 +168,41 @@ impl<F: Files> Answering<F> {
         }
         match kind {
             kind::APPEND => {
-                let (bytes, shortage) = (body.len() as u64, Shortage(self.standing.shortage.load(Ordering::Acquire)));
+                let (bytes, shortage) = (body.len() as u64, Shortage(self.flags.shortage.load(Ordering::Acquire)));
                 let request = append::decode(body)?;
                 let has_entries = !request.entries.is_empty();
                 if has_entries && shortage.stops(Write::Move) && !self.reserve.has_room_to_follow(bytes) {
                     return Err(io::Error::other(self.lacks(SEGMENT_BYTES.into())));
                 }
-                let response = rpc::append(&self.raft, &self.log, &self.standing, request).await.map_err(io::Error::other)?;
+                let response = rpc::append(&self.raft, &self.log, &self.flags, request).await.map_err(io::Error::other)?;
                 if has_entries && response == AppendEntriesResponse::Success {
-                    self.standing.missing_bytes.store(0, Ordering::Release);
+                    self.flags.missing_bytes.store(0, Ordering::Release);
                 }
                 match hello.leads {
                     Some(_) => {
-                        let is_low = self.standing.low.load(Ordering::Acquire);
-                        let missing_bytes = self.standing.missing_bytes.load(Ordering::Acquire);
+                        let is_low = self.flags.low.load(Ordering::Acquire);
+                        let missing_bytes = self.flags.missing_bytes.load(Ordering::Acquire);
                         wire.send_json(kind::APPENDED, &Appended { response, is_low, shortage, missing_bytes }).await
                     }
                     None => wire.send_json(kind::APPENDED, &response).await,
                 }
             }
             kind::VOTE => {
-                let response =
-                    rpc::vote(&self.raft, &self.log, &self.standing, &self.lease, json(&body)?).await.map_err(io::Error::other)?;
+                let response = rpc::vote(&self.raft, &self.log, &self.flags, &self.lease, json(&body)?).await.map_err(io::Error::other)?;
                 wire.send_json(kind::VOTED, &response).await
             }
-            kind::ELECT if matches!(State::of(&self.log, &self.standing, &self.lease), State::Empty | State::Filling) => {
+            kind::ELECT if matches!(State::of(&self.log, &self.flags, &self.lease), State::Empty | State::Filling) => {
                 Err(broken("this node does not vote before it has caught up"))
             }
             kind::ELECT => {
                 tracing::info!(node = hello.from, "the leader hands over to this node");
-                rpc::elect(&self.raft, &self.standing).await.map_err(io::Error::other)?;
+                rpc::elect(&self.raft, &self.flags).await.map_err(io::Error::other)?;
                 wire.send(kind::ELECTING, &[]).await
             }
-            kind::LEAVE | kind::REFUSALS if self.standing.leads().is_none() => Err(broken("this node does not lead")),
+            kind::LEAVE | kind::REFUSALS if self.flags.leads().is_none() => Err(broken("this node does not lead")),
             kind::LEAVE => {
-                let Left { mut invited, claimed } = json(&body)?;
-                claimed.into_iter().for_each(|(node, address)| self.identity.whereabouts.claims(node, address));
+                let Delegation { mut invited, claimed } = json(&body)?;
+                claimed.into_iter().for_each(|(node, address)| self.identity.addresses.claims(node, address));
                 let noted = self.log.change_hard_state(move |hard_state| {
                     invited.retain(|(id, _)| hard_state.invited.iter().all(|(known, _)| known != id));
                     hard_state.invited.extend(invited);
@@ -214,7 +215,7 @@ impl<F: Files> Answering<F> {
                 wire.send(kind::REFUSALS_TAKEN, &[]).await
             }
             kind::PRE_VOTE => {
-                let would_vote = rpc::pre_vote(&self.log, &self.standing, &self.lease, json(&body)?);
+                let would_vote = rpc::pre_vote(&self.log, &self.flags, &self.lease, json(&body)?);
                 wire.send_json(kind::PRE_VOTED, &would_vote).await
             }
             other => Err(broken(format!("a frame of kind {other} is not a request"))),
@@ -223,7 +224,7 @@ impl<F: Files> Answering<F> {
 
     /// Records and logs that the disk needs more space to catch up. Returns the message.
     fn lacks(&self, bytes: u64) -> String {
-        self.standing.missing_bytes.store(bytes, Ordering::Release);
+        self.flags.missing_bytes.store(bytes, Ordering::Release);
         let text = format!("node {} cannot catch up: its disk needs {} more room", self.identity.node_id, quantity::bytes(bytes));
         if self.identity.log_throttle.allows("no room to catch up") {
             tracing::error!("{text}. Enlarge the disk, or purge messages");
@@ -241,7 +242,7 @@ impl<F: Files> Answering<F> {
         let wanted = self.wants(head.vote, last).await?;
         if wanted && !*self.ended.read().await {
             match room.find(&self.data_dir, head.bytes)? {
-                Fit::Beside => self.standing.missing_bytes.store(0, Ordering::Release),
+                Fit::Beside => self.flags.missing_bytes.store(0, Ordering::Release),
                 Fit::Instead => return self.discard_data(head.vote, last).await,
                 Fit::Lacks(bytes) => return wire.send_json(kind::REFUSED, &Refused::because(self.lacks(bytes))).await,
             }

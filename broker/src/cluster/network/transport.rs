@@ -9,7 +9,9 @@ use tokio::time::Instant;
 use tokio_rustls::TlsStream;
 use tokio_util::either::Either;
 
-use super::{Hello, Identity, Refused, Wire};
+use super::frames::Wire;
+use super::handshake::{Hello, Refused};
+use super::identity::Identity;
 use crate::limits::HELLO_TIMEOUT;
 use crate::tls::is_spoken_by_node;
 
@@ -26,11 +28,11 @@ impl Wire {
     where
         C: Future<Output = io::Result<TcpStream>>,
     {
-        let stream = prompt(connect().await?);
+        let stream = with_nodelay(connect().await?);
         let Some(tls) = &identity.tls else { return Ok(Wire::new(Either::Left(stream))) };
         match tls.connect(address, stream).await {
             Ok(stream) => Ok(Wire::new(Either::Right(Box::new(stream.into())))),
-            Err(error) if tls.is_optional() && has_closed(&error) => Ok(Wire::new(Either::Left(prompt(connect().await?)))),
+            Err(error) if tls.is_optional() && has_closed(&error) => Ok(Wire::new(Either::Left(with_nodelay(connect().await?)))),
             Err(error) => {
                 if identity.log_throttle.allows(&format!("no TLS with {to}: {error}")) {
                     tracing::warn!(node = to, address, "TLS with another node failed: {error}");
@@ -42,7 +44,7 @@ impl Wire {
 
     /// The connection of a node that has connected to this one, and its HELLO.
     pub(crate) async fn from(identity: &Identity, stream: TcpStream, peer: SocketAddr) -> io::Result<(Wire, Hello)> {
-        let stream = prompt(stream);
+        let stream = with_nodelay(stream);
         let until = Instant::now() + HELLO_TIMEOUT;
         let speaks_tls = is_spoken_by_node(&stream, until).await?;
         let (stream, refused) = match &identity.tls {
@@ -76,7 +78,7 @@ impl Wire {
 }
 
 /// Sets `TCP_NODELAY`. Each side writes whole frames anyway.
-fn prompt(stream: TcpStream) -> TcpStream {
+fn with_nodelay(stream: TcpStream) -> TcpStream {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "TCP_NODELAY is not available");
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 
-use super::record::{self, NoEntry};
+use super::record::{self, InvalidEntry};
 use super::types::{LogId, StoredMembership};
 use crate::journal::{Applied, Record};
 use crate::store::{NODE_ROW, RowChange, Snapshot, Store, StoreError};
@@ -27,7 +27,7 @@ impl AppliedState {
     }
 
     /// Advances over the next record of the journal. Returns its turn, if it has one.
-    pub(crate) fn follow(&mut self, record: &Record<'_>) -> Result<Option<Bytes>, NoEntry> {
+    pub(crate) fn follow(&mut self, record: &Record<'_>) -> Result<Option<Bytes>, InvalidEntry> {
         let log_id = record::log_id_of(record)?;
         let payload = record::decode(log_id, record.kind, Bytes::copy_from_slice(record.payload))?.payload;
         self.last = Some(log_id);

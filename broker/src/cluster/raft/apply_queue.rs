@@ -39,9 +39,9 @@ impl Committed {
     }
 }
 
-pub(crate) struct Queue {
+pub(crate) struct ApplyQueue {
     inner: Mutex<Inner>,
-    /// Wakes the shard in [`Queue::wait`].
+    /// Wakes the shard in [`ApplyQueue::wait`].
     filled: Signal,
     /// Wakes Raft when there is space again.
     taken: Notify,
@@ -59,9 +59,9 @@ struct Inner {
     nudged: bool,
 }
 
-impl Queue {
-    pub(crate) fn new(wake: impl Fn() + Send + Sync + 'static) -> Arc<Queue> {
-        Arc::new(Queue { inner: Mutex::default(), filled: Signal::default(), taken: Notify::new(), wake: Box::new(wake) })
+impl ApplyQueue {
+    pub(crate) fn new(wake: impl Fn() + Send + Sync + 'static) -> Arc<ApplyQueue> {
+        Arc::new(ApplyQueue { inner: Mutex::default(), filled: Signal::default(), taken: Notify::new(), wake: Box::new(wake) })
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -165,7 +165,7 @@ mod tests {
         let woken = Arc::new(AtomicU32::new(0));
         let queue = {
             let woken = Arc::clone(&woken);
-            Queue::new(move || {
+            ApplyQueue::new(move || {
                 woken.fetch_add(1, Ordering::Relaxed);
             })
         };

@@ -22,7 +22,7 @@ use super::lease::Lease;
 use super::log::{Log, chain};
 use super::types::Runtime;
 use super::types::{Address, LogId, Raft};
-use crate::cluster::link::Standing;
+use crate::cluster::link::NodeFlags;
 use crate::cluster::membership::healing;
 use crate::cluster::state::State;
 use crate::files::Files;
@@ -33,7 +33,7 @@ use crate::runtime::{now, part_of};
 const PRE_VOTE_TIMEOUT: Duration = ELECTION_MAX;
 
 /// The longest backoff for each lost campaign. It must exceed an election timeout to separate two candidates.
-const REST_MAX: Duration = ELECTION_MAX.saturating_mul(2);
+const BACKOFF_MAX: Duration = ELECTION_MAX.saturating_mul(2);
 
 /// Lost campaigns that lengthen the backoff. Then it can exceed openraft's longest wait, which is three times [`ELECTION_MAX`].
 const LOST_MAX: u32 = 3;
@@ -45,23 +45,23 @@ const LOW_WAITS: Duration = ELECTION_MAX.saturating_mul(2);
 const DISK_HANG_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether a leader has contacted this node within an election timeout.
-pub(crate) fn hears(standing: &Standing) -> bool {
-    standing.heard().is_some_and(|heard| now().saturating_duration_since(heard) < ELECTION_MAX)
+pub(crate) fn has_recent_leader(flags: &NodeFlags) -> bool {
+    flags.heard().is_some_and(|heard| now().saturating_duration_since(heard) < ELECTION_MAX)
 }
 
 /// Enables and disables elections for as long as it is polled. `asked` sends a pre-vote with this node's last log id. `None`: no answer.
 pub(crate) async fn watch<F: Files, A>(
     raft: &openraft::Raft<Raft>,
     log: &Log<F>,
-    standing: &Standing,
+    flags: &NodeFlags,
     lease: &Lease,
     asked: impl Fn(u64, Address, Option<LogId>) -> A,
 ) where
     A: Future<Output = Option<bool>> + Send + 'static,
 {
-    let mut lonely_since: Option<Instant> = None;
-    let mut rest = Rest::default();
-    let mut disk = Disk::default();
+    let mut leaderless_since: Option<Instant> = None;
+    let mut backoff = Backoff::default();
+    let mut disk = DiskWatchdog::default();
     let mut hung = false;
     loop {
         if let Err(error) = healing::look(log).await {
@@ -78,23 +78,23 @@ pub(crate) async fn watch<F: Files, A>(
                 tracing::info!("this node's disk works again");
             }
             // Only on a change, because a leadership transfer uses the same switch.
-            standing.be_silent(raft, hangs);
+            flags.pause_heartbeats(raft, hangs);
             hung = hangs;
         }
-        let state = State::of(log, standing, lease);
+        let state = State::of(log, flags, lease);
         if matches!(state, State::Leading | State::Following) {
-            lonely_since = None;
-            rest = Rest::default();
+            leaderless_since = None;
+            backoff = Backoff::default();
         }
-        let allowed = !hangs && state.rights().stands && {
-            if lonely_since.is_none() && raft.metrics().borrow().state == ServerState::Follower {
-                lonely_since = Some(now());
+        let allowed = !hangs && state.rights().campaigns && {
+            if leaderless_since.is_none() && raft.metrics().borrow().state == ServerState::Follower {
+                leaderless_since = Some(now());
                 tracing::info!("this node hears no leader; it asks the others whether they would vote for it");
             }
             // Nothing can be published while a node with a low disk leads.
-            let goes_last = standing.low.load(Ordering::Acquire)
-                && lonely_since.is_some_and(|since| now().saturating_duration_since(since) < LOW_WAITS);
-            !goes_last && rest.is_over(raft) && is_wanted(raft, log, &asked).await
+            let goes_last = flags.low.load(Ordering::Acquire)
+                && leaderless_since.is_some_and(|since| now().saturating_duration_since(since) < LOW_WAITS);
+            !goes_last && backoff.is_over(raft) && wins_pre_vote(raft, log, &asked).await
         };
         raft.runtime_config().elect(allowed);
         Runtime::sleep(LEADER_HEARTBEAT).await;
@@ -103,18 +103,18 @@ pub(crate) async fn watch<F: Files, A>(
 
 /// Detects a disk that hangs.
 #[derive(Default)]
-struct Disk {
+struct DiskWatchdog {
     synced: Option<LogId>,
     /// Since when entries have waited for a sync without progress.
     waits_since: Option<Instant>,
 }
 
-impl Disk {
+impl DiskWatchdog {
     fn hangs<F: Files>(&mut self, log: &Log<F>) -> bool {
         let last = log.last();
         let synced = log.at_most_synced(last);
         if synced == last || synced != self.synced {
-            *self = Disk { synced, waits_since: None };
+            *self = DiskWatchdog { synced, waits_since: None };
         }
         synced != last && now().saturating_duration_since(*self.waits_since.get_or_insert_with(now)) > DISK_HANG_TIMEOUT
     }
@@ -122,7 +122,7 @@ impl Disk {
 
 /// The time between two campaigns.
 #[derive(Default)]
-struct Rest {
+struct Backoff {
     /// The term of the last campaign that was seen.
     term: u64,
     /// Campaigns since a leader was heard.
@@ -130,7 +130,7 @@ struct Rest {
     until: Option<Instant>,
 }
 
-impl Rest {
+impl Backoff {
     fn is_over(&mut self, raft: &openraft::Raft<Raft>) -> bool {
         let (state, term) = {
             let metrics = raft.metrics();
@@ -139,14 +139,14 @@ impl Rest {
         };
         if state == ServerState::Candidate && term > self.term {
             let campaigns = self.campaigns.saturating_add(1);
-            *self = Rest { term, campaigns, until: Some(now() + part_of(REST_MAX * campaigns.min(LOST_MAX))) };
+            *self = Backoff { term, campaigns, until: Some(now() + part_of(BACKOFF_MAX * campaigns.min(LOST_MAX))) };
         }
         self.until.is_none_or(|until| now() >= until)
     }
 }
 
 /// Whether a majority would vote for this node.
-async fn is_wanted<F: Files, A>(raft: &openraft::Raft<Raft>, log: &Log<F>, asked: &impl Fn(u64, Address, Option<LogId>) -> A) -> bool
+async fn wins_pre_vote<F: Files, A>(raft: &openraft::Raft<Raft>, log: &Log<F>, asked: &impl Fn(u64, Address, Option<LogId>) -> A) -> bool
 where
     A: Future<Output = Option<bool>> + Send + 'static,
 {

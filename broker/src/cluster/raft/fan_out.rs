@@ -12,7 +12,7 @@ use super::types::Runtime;
 /// if it fails.
 pub(crate) async fn until_enough<T, A>(
     asked: impl IntoIterator<Item = (u64, A)>,
-    patience: Duration,
+    time_limit: Duration,
     mut is_enough: impl FnMut(u64, T) -> bool,
 ) -> bool
 where
@@ -24,7 +24,7 @@ where
         let says = says.clone();
         // The tasks are detached, and end at their timeout.
         Runtime::spawn(async move {
-            if let Ok(Some(answer)) = Runtime::timeout(patience, answer).await {
+            if let Ok(Some(answer)) = Runtime::timeout(time_limit, answer).await {
                 // Enough others may have answered already.
                 let _ = says.send((id, answer));
             }

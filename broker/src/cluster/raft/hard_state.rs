@@ -11,7 +11,6 @@ use crate::files::{File, Files};
 
 use super::record::journal_index;
 use super::types::{LogId, Vote};
-use crate::cluster::membership::superseded::Successor;
 
 /// The file's name, in the cluster's directory.
 pub(crate) const NAME: &str = "cluster.json";
@@ -55,6 +54,16 @@ pub(crate) struct Healing {
     /// The last entry that the other nodes had when this node learnt which leaders it may follow.
     #[serde(default)]
     pub(crate) last: Option<LogId>,
+}
+
+/// The id of the cluster that has superseded this one, and the cause.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Successor {
+    /// This node has bootstrapped a cluster alone, while its former cluster still had a leader.
+    Elected(String),
+    /// The majority was lost, and `qwer-q cluster recover` has made the new cluster from a surviving node.
+    Recovered(String),
 }
 
 /// Why the file cannot be used.

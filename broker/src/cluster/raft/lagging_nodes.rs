@@ -11,31 +11,31 @@ use std::time::{Duration, Instant};
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(crate) struct Trailing {
-    nodes: Mutex<BTreeMap<u64, Behind>>,
+pub(crate) struct LaggingNodes {
+    nodes: Mutex<BTreeMap<u64, LaggingNode>>,
 }
 
 #[derive(Debug)]
-struct Behind {
+struct LaggingNode {
     /// The index of the last entry that it has, or will have.
     through: u64,
     /// The time of its last progress. `None`: its snapshot is in flight, which has a timeout of its own.
     since: Option<Instant>,
 }
 
-impl Trailing {
-    fn nodes(&self) -> MutexGuard<'_, BTreeMap<u64, Behind>> {
+impl LaggingNodes {
+    fn nodes(&self) -> MutexGuard<'_, BTreeMap<u64, LaggingNode>> {
         // Nothing that holds the lock can leave the map half changed.
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A snapshot that ends with the entry `through` is on its way to `node`.
-    pub(crate) fn sends(&self, node: u64, through: u64) {
-        self.nodes().insert(node, Behind { through, since: None });
+    pub(crate) fn snapshot_started(&self, node: u64, through: u64) {
+        self.nodes().insert(node, LaggingNode { through, since: None });
     }
 
     /// The transfer has ended. If it failed, another one will follow.
-    pub(crate) fn has_sent(&self, node: u64, arrived: bool, now: Instant) {
+    pub(crate) fn snapshot_ended(&self, node: u64, arrived: bool, now: Instant) {
         let mut nodes = self.nodes();
         match nodes.get_mut(&node) {
             Some(behind) if arrived => behind.since = Some(now),
@@ -45,7 +45,7 @@ impl Trailing {
 
     /// The last entry that may be purged, which is `until` at most. `matched` gives each follower's match index. `None`: this node does not
     /// lead, and keeps nothing for others.
-    pub(crate) fn spares(&self, until: u64, matched: Option<&dyn Fn(u64) -> Option<u64>>, now: Instant) -> u64 {
+    pub(crate) fn purge_limit(&self, until: u64, matched: Option<&dyn Fn(u64) -> Option<u64>>, now: Instant) -> u64 {
         let mut nodes = self.nodes();
         let Some(matched) = matched else {
             nodes.clear();
@@ -56,7 +56,7 @@ impl Trailing {
             if let Some(has) = matched(*node)
                 && has > behind.through
             {
-                *behind = Behind { through: has, since: Some(now) };
+                *behind = LaggingNode { through: has, since: Some(now) };
                 return has < until;
             }
             let waits = now.saturating_duration_since(since) < CATCH_UP_TIMEOUT;
@@ -79,34 +79,34 @@ mod tests {
 
     #[test]
     fn the_log_is_kept_from_the_snapshot_on_until_the_node_has_caught_up() {
-        let (trailing, now) = (Trailing::default(), Instant::now());
-        assert_eq!(trailing.spares(500, Some(&nobody), now), 500);
-        trailing.sends(2, 100);
-        assert_eq!(trailing.spares(500, Some(&nobody), now + 10 * CATCH_UP_TIMEOUT), 100, "a transfer takes as long as it takes");
-        trailing.has_sent(2, true, now);
-        assert_eq!(trailing.spares(600, Some(&nobody), now), 100);
-        assert_eq!(trailing.spares(600, Some(&|node| (node == 2).then_some(300)), now), 300);
-        assert_eq!(trailing.spares(700, Some(&|_| Some(700)), now), 700, "it has what would be kept without it");
-        assert_eq!(trailing.spares(800, Some(&|_| Some(700)), now), 800, "and is like any other from then on");
+        let (lagging_nodes, now) = (LaggingNodes::default(), Instant::now());
+        assert_eq!(lagging_nodes.purge_limit(500, Some(&nobody), now), 500);
+        lagging_nodes.snapshot_started(2, 100);
+        assert_eq!(lagging_nodes.purge_limit(500, Some(&nobody), now + 10 * CATCH_UP_TIMEOUT), 100, "a transfer takes as long as it takes");
+        lagging_nodes.snapshot_ended(2, true, now);
+        assert_eq!(lagging_nodes.purge_limit(600, Some(&nobody), now), 100);
+        assert_eq!(lagging_nodes.purge_limit(600, Some(&|node| (node == 2).then_some(300)), now), 300);
+        assert_eq!(lagging_nodes.purge_limit(700, Some(&|_| Some(700)), now), 700, "it has what would be kept without it");
+        assert_eq!(lagging_nodes.purge_limit(800, Some(&|_| Some(700)), now), 800, "and is like any other from then on");
     }
 
     #[test]
     fn a_node_that_stands_still_or_fails_is_not_waited_for() {
-        let (trailing, now) = (Trailing::default(), Instant::now());
-        trailing.sends(2, 100);
-        trailing.has_sent(2, true, now);
-        assert_eq!(trailing.spares(500, Some(&|_| Some(100)), now + CATCH_UP_TIMEOUT / 2), 100);
-        assert_eq!(trailing.spares(500, Some(&|_| Some(100)), now + CATCH_UP_TIMEOUT), 500);
-        trailing.sends(3, 200);
-        trailing.has_sent(3, false, now);
-        assert_eq!(trailing.spares(500, Some(&nobody), now), 500);
+        let (lagging_nodes, now) = (LaggingNodes::default(), Instant::now());
+        lagging_nodes.snapshot_started(2, 100);
+        lagging_nodes.snapshot_ended(2, true, now);
+        assert_eq!(lagging_nodes.purge_limit(500, Some(&|_| Some(100)), now + CATCH_UP_TIMEOUT / 2), 100);
+        assert_eq!(lagging_nodes.purge_limit(500, Some(&|_| Some(100)), now + CATCH_UP_TIMEOUT), 500);
+        lagging_nodes.snapshot_started(3, 200);
+        lagging_nodes.snapshot_ended(3, false, now);
+        assert_eq!(lagging_nodes.purge_limit(500, Some(&nobody), now), 500);
     }
 
     #[test]
     fn who_does_not_lead_keeps_nothing_for_others() {
-        let (trailing, now) = (Trailing::default(), Instant::now());
-        trailing.sends(2, 100);
-        assert_eq!(trailing.spares(500, None, now), 500);
-        assert_eq!(trailing.spares(500, Some(&nobody), now), 500, "and begins anew when it leads again");
+        let (lagging_nodes, now) = (LaggingNodes::default(), Instant::now());
+        lagging_nodes.snapshot_started(2, 100);
+        assert_eq!(lagging_nodes.purge_limit(500, None, now), 500);
+        assert_eq!(lagging_nodes.purge_limit(500, Some(&nobody), now), 500, "and begins anew when it leads again");
     }
 }

@@ -10,9 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::moment::Moment;
 use super::types::Membership;
-use crate::cluster::network::Led;
 use crate::limits::{LEADER_LEASE, NODE_ALIVE};
 use crate::store::{Shortage, Write};
 
@@ -54,6 +55,20 @@ struct Disk {
     was_low: Option<Moment>,
 }
 
+/// A leader's view of its cluster. It is part of the handshake, so the names of the fields must not change.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LeaderInfo {
+    /// The voters, of both configurations while they change.
+    pub(crate) voters: Vec<BTreeSet<u64>>,
+    /// All members, and where other nodes reach them.
+    pub(crate) members: BTreeMap<u64, String>,
+    /// It has other voters, and holds the lease.
+    pub(crate) has_majority: bool,
+    /// How long ago it was elected, in milliseconds.
+    #[serde(default)]
+    pub(crate) for_ms: u64,
+}
+
 impl Lease {
     pub(crate) fn new(node_id: u64) -> Lease {
         Lease { node_id, inner: Mutex::default() }
@@ -82,13 +97,13 @@ impl Lease {
     }
 
     /// What this node reports about its cluster as a leader.
-    pub(crate) fn led(&self, now: Moment) -> Led {
+    pub(crate) fn led(&self, now: Moment) -> LeaderInfo {
         let inner = self.lock();
         let needs_others = inner.voters.iter().any(|voters| voters.iter().any(|id| *id != self.node_id));
         let has_majority = needs_others && inner.holds(self.node_id, inner.term, now);
         let led_for = inner.since.map_or(Duration::ZERO, |since| now.since(since));
         let for_ms = u64::try_from(led_for.as_millis()).unwrap_or(u64::MAX);
-        Led { voters: inner.voters.clone(), members: inner.members.clone(), has_majority, for_ms }
+        LeaderInfo { voters: inner.voters.clone(), members: inner.members.clone(), has_majority, for_ms }
     }
 
     /// Records the answer to a request of this term that was sent at `sent`.

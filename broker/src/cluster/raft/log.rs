@@ -23,8 +23,8 @@ use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOErr
 use tokio::sync::{oneshot, watch};
 
 use super::hard_state::{HardState, HardStateError};
-use super::lagging_nodes::Trailing;
-use super::record::{self, NoEntry, journal_index};
+use super::lagging_nodes::LaggingNodes;
+use super::record::{self, InvalidEntry, journal_index};
 use super::segment_reuse::{Covered, HeldJournal, Reuse};
 use super::types::{Entry, LogId, Raft, StorageError, Vote};
 use crate::files::Files;
@@ -52,7 +52,7 @@ pub(crate) enum LogError {
     HardState(#[from] HardStateError),
     /// A record cannot be read.
     #[error(transparent)]
-    NoEntry(#[from] NoEntry),
+    InvalidEntry(#[from] InvalidEntry),
     /// The thread is gone.
     #[error("the log's thread has stopped")]
     Stopped,
@@ -88,7 +88,7 @@ struct Shared {
     /// The disk is low, so the journal keeps no spare segments.
     is_low: AtomicBool,
     thread: Mutex<Option<JoinHandle<()>>>,
-    trailing: Trailing,
+    lagging_nodes: LaggingNodes,
     reuse: Reuse,
 }
 
@@ -201,7 +201,7 @@ impl<F: Files> Log<F> {
             disk_bytes: AtomicU64::new(journal.disk_bytes()),
             is_low: AtomicBool::default(),
             thread: Mutex::default(),
-            trailing: Trailing::default(),
+            lagging_nodes: LaggingNodes::default(),
             reuse: Reuse::new(),
         });
         let writer =
@@ -218,8 +218,8 @@ impl<F: Files> Log<F> {
     }
 
     /// The followers for which purging is held back.
-    pub(crate) fn trailing(&self) -> &Trailing {
-        &self.shared.trailing
+    pub(crate) fn lagging_nodes(&self) -> &LaggingNodes {
+        &self.shared.lagging_nodes
     }
 
     /// How far the log is on the disk.

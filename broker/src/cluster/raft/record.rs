@@ -21,7 +21,7 @@ const TURN: u8 = 66;
 /// A record that is no entry of a cluster's log.
 #[derive(Debug, thiserror::Error)]
 #[error("record {index} of kind {kind} is no entry of a cluster's log: {reason}")]
-pub(crate) struct NoEntry {
+pub(crate) struct InvalidEntry {
     index: u64,
     kind: u8,
     reason: String,
@@ -59,23 +59,25 @@ pub(crate) fn append(batch: &mut Batch, entry: &Entry) -> usize {
 }
 
 /// The term and index of a record's entry.
-pub(crate) fn id_of(record: &Record<'_>) -> Result<(u64, u64), NoEntry> {
+pub(crate) fn id_of(record: &Record<'_>) -> Result<(u64, u64), InvalidEntry> {
     log_id_of(record)?;
     Ok((record.term, record.index))
 }
 
 /// The id of a record's entry.
-pub(crate) fn log_id_of(record: &Record<'_>) -> Result<LogId, NoEntry> {
+pub(crate) fn log_id_of(record: &Record<'_>) -> Result<LogId, InvalidEntry> {
     let Record { index, term, kind, .. } = *record;
     match kind {
         BLANK..=TURN => Ok(log_id(term, index)),
-        _ => Err(NoEntry { index, kind, reason: "this kind is written by a broker that runs alone, or by a newer version".to_owned() }),
+        _ => {
+            Err(InvalidEntry { index, kind, reason: "this kind is written by a broker that runs alone, or by a newer version".to_owned() })
+        }
     }
 }
 
 /// Reads an entry whose id is known.
-pub(crate) fn decode(log_id: LogId, kind: u8, body: Bytes) -> Result<Entry, NoEntry> {
-    let no_entry = |reason: String| NoEntry { index: journal_index(log_id.index), kind, reason };
+pub(crate) fn decode(log_id: LogId, kind: u8, body: Bytes) -> Result<Entry, InvalidEntry> {
+    let no_entry = |reason: String| InvalidEntry { index: journal_index(log_id.index), kind, reason };
     let payload = match kind {
         BLANK => EntryPayload::Blank,
         MEMBERSHIP => EntryPayload::Membership(serde_json::from_slice(&body).map_err(|error| no_entry(error.to_string()))?),

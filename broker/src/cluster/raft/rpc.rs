@@ -10,7 +10,7 @@ use super::log::{Log, LogError, next};
 use super::moment::Moment;
 use super::types::Runtime;
 use super::types::{LogId, Raft};
-use crate::cluster::link::Standing;
+use crate::cluster::link::NodeFlags;
 use crate::cluster::membership::healing;
 use crate::cluster::membership::rejoin;
 use crate::cluster::raft::election;
@@ -34,7 +34,7 @@ pub(crate) enum RpcError {
     Following,
     /// The node is empty, and too few voters have told it their term.
     #[error("this node has an empty disk, and follows no leader before a majority of the others has answered; these do not: {silent:?}")]
-    Unknowing { silent: Vec<u64> },
+    TermUnknown { silent: Vec<u64> },
 }
 
 /// The commit index that a leader may announce: at most what it has synced itself. See `log.rs`.
@@ -60,7 +60,7 @@ pub(crate) fn appended(lease: &Lease, term: u64, follower: u64, sent: Moment, re
 pub(crate) async fn append<F: Files>(
     raft: &openraft::Raft<Raft>,
     log: &Log<F>,
-    standing: &Standing,
+    flags: &NodeFlags,
     request: AppendEntriesRequest<Raft>,
 ) -> Result<AppendEntriesResponse<u64>, RpcError> {
     if !is_whole(&request) {
@@ -69,12 +69,12 @@ pub(crate) async fn append<F: Files>(
     let (vote, commit) = (request.vote, request.leader_commit);
     let response = raft.append_entries(request).await?;
     if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-        standing.hear();
+        flags.hear();
         if let Some(commit) = commit {
-            standing.announce(commit.index + 1);
+            flags.announce(commit.index + 1);
             // A new leader knows the whole commit index only after it has committed an entry of its own term.
             if commit.leader_id.term == vote.leader_id.term {
-                standing.currency.hear(commit.index + 1, standing.applied.load(std::sync::atomic::Ordering::Acquire));
+                flags.readiness.hear(commit.index + 1, flags.applied.load(std::sync::atomic::Ordering::Acquire));
             }
         }
         // A deposed leader does not get here: its commit index may be too low.
@@ -84,25 +84,25 @@ pub(crate) async fn append<F: Files>(
 }
 
 /// Whether this node would vote for another one, whose log ends with `last`.
-pub(crate) fn pre_vote<F: Files>(log: &Log<F>, standing: &Standing, lease: &Lease, last: Option<LogId>) -> bool {
-    State::of(log, standing, lease).rights().votes && last >= log.last()
+pub(crate) fn pre_vote<F: Files>(log: &Log<F>, flags: &NodeFlags, lease: &Lease, last: Option<LogId>) -> bool {
+    State::of(log, flags, lease).rights().votes && last >= log.last()
 }
 
 /// Handles RequestVote.
 pub(crate) async fn vote<F: Files>(
     raft: &openraft::Raft<Raft>,
     log: &Log<F>,
-    standing: &Standing,
+    flags: &NodeFlags,
     lease: &Lease,
     request: VoteRequest<u64>,
 ) -> Result<VoteResponse<u64>, RpcError> {
-    if rejoin::is_question(&request) {
+    if rejoin::is_term_query(&request) {
         // A node that is catching up may have forgotten a later term.
         let silent = Vec::new();
-        return if log.is_healing() { Err(RpcError::Unknowing { silent }) } else { Ok(not_granted(raft, log)) };
+        return if log.is_healing() { Err(RpcError::TermUnknown { silent }) } else { Ok(not_granted(raft, log)) };
     }
     // openraft counts a leader's lease from its election, and would let it vote for another node a second later.
-    if !State::of(log, standing, lease).rights().votes {
+    if !State::of(log, flags, lease).rights().votes {
         return Ok(not_granted(raft, log));
     }
     Ok(raft.vote(request).await?)
@@ -110,10 +110,10 @@ pub(crate) async fn vote<F: Files>(
 
 /// Starts an election for a leadership transfer (TimeoutNow). The request may arrive late, when the leader serves again. A candidate votes
 /// for itself, so the node first waits for that leader's lease to end.
-pub(crate) async fn elect(raft: &openraft::Raft<Raft>, standing: &Standing) -> Result<(), RpcError> {
+pub(crate) async fn elect(raft: &openraft::Raft<Raft>, flags: &NodeFlags) -> Result<(), RpcError> {
     // The leader's last heartbeat may have arrived late, too.
     let until = now() + ELECTION_MIN;
-    while election::hears(standing) || standing.is_starting() {
+    while election::has_recent_leader(flags) || flags.is_starting() {
         if now() >= until {
             return Err(RpcError::Following);
         }

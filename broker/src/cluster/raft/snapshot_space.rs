@@ -24,14 +24,14 @@ pub(crate) enum Fit {
 
 /// A lower bound from snapshots that did not fit. Older leaders do not announce the size of a snapshot.
 #[derive(Debug, Default)]
-pub(crate) struct SnapshotRoom {
+pub(crate) struct SnapshotSpace {
     /// The bytes that were free when the last one began.
     free: u64,
     /// When a snapshot last filled the disk, and how many bytes were free before it.
     overflowed: Option<(Instant, u64)>,
 }
 
-impl SnapshotRoom {
+impl SnapshotSpace {
     /// Where a snapshot of about so many bytes has room.
     pub(crate) fn find(&mut self, data_dir: &Path, bytes: u64) -> io::Result<Fit> {
         let disk = rustix::fs::statvfs(data_dir)?;

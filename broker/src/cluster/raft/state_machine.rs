@@ -6,7 +6,7 @@ use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, SnapshotMeta, StorageIOError};
 
 use super::applied_state::AppliedState;
-use super::apply_queue::{Committed, Content, Queue};
+use super::apply_queue::{ApplyQueue, Committed, Content};
 use super::log::{Log, LogError, Synced, next};
 use super::types::{Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
 use crate::files::Files;
@@ -15,15 +15,15 @@ use crate::store::{NoJournal, Payloads, Store, StoreError};
 type Snapshot = openraft::Snapshot<Raft>;
 
 /// The state machine's end of the queue to the shard.
-pub(crate) struct Machine<F: Files> {
+pub(crate) struct StateMachine<F: Files> {
     log: Log<F>,
-    queue: Arc<Queue>,
+    queue: Arc<ApplyQueue>,
     store: Arc<Store>,
 }
 
-impl<F: Files> Machine<F> {
-    pub(crate) fn new(log: Log<F>, queue: Arc<Queue>, store: Arc<Store>) -> Machine<F> {
-        Machine { log, queue, store }
+impl<F: Files> StateMachine<F> {
+    pub(crate) fn new(log: Log<F>, queue: Arc<ApplyQueue>, store: Arc<Store>) -> StateMachine<F> {
+        StateMachine { log, queue, store }
     }
 
     /// Waits until everything up to `log_id` is on this node's disk.
@@ -43,9 +43,9 @@ impl<F: Files> Machine<F> {
 /// The store as of its last checkpoint.
 fn snapshot(store: &Store, journal: impl Payloads + Send + Sync + 'static) -> Result<Snapshot, StoreError> {
     let view = store.snapshot()?.beside(journal);
-    let mark = AppliedState::of_snapshot(&view)?.unwrap_or_default();
-    let snapshot_id = mark.last.map(|last| last.to_string()).unwrap_or_default();
-    let meta = SnapshotMeta { last_log_id: mark.last, last_membership: mark.membership, snapshot_id };
+    let applied_state = AppliedState::of_snapshot(&view)?.unwrap_or_default();
+    let snapshot_id = applied_state.last.map(|last| last.to_string()).unwrap_or_default();
+    let meta = SnapshotMeta { last_log_id: applied_state.last, last_membership: applied_state.membership, snapshot_id };
     Ok(Snapshot { meta, snapshot: Box::new(SnapshotData(view)) })
 }
 
@@ -53,12 +53,12 @@ fn on_read(error: &StoreError) -> StorageError {
     StorageIOError::read_state_machine(error).into()
 }
 
-impl<F: Files> RaftStateMachine<Raft> for Machine<F> {
+impl<F: Files> RaftStateMachine<Raft> for StateMachine<F> {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
-        let mark = AppliedState::of(&self.store).map_err(|error| on_read(&error))?.unwrap_or_default();
-        Ok((mark.last, mark.membership))
+        let applied_state = AppliedState::of(&self.store).map_err(|error| on_read(&error))?.unwrap_or_default();
+        Ok((applied_state.last, applied_state.membership))
     }
 
     async fn apply<I>(&mut self, entries: I) -> Result<Vec<()>, StorageError>

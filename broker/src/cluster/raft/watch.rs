@@ -5,19 +5,19 @@ use std::sync::atomic::Ordering;
 
 use openraft::ServerState;
 
-use super::apply_queue::Queue;
+use super::apply_queue::ApplyQueue;
 use super::lease::Lease;
 use super::log::Log;
 use super::types::{LogId, Raft};
-use crate::cluster::link::Standing;
+use crate::cluster::link::NodeFlags;
 use crate::files::Files;
 use crate::runtime::now as clock;
 
 pub(crate) struct Watch<F: Files> {
     pub(crate) log: Log<F>,
     pub(crate) lease: Arc<Lease>,
-    pub(crate) standing: Arc<Standing>,
-    pub(crate) queue: Arc<Queue>,
+    pub(crate) flags: Arc<NodeFlags>,
+    pub(crate) queue: Arc<ApplyQueue>,
     /// Segments of the journal that stay for nodes that are behind, though a checkpoint covers them.
     pub(crate) segments_kept: usize,
 }
@@ -34,7 +34,7 @@ impl<F: Files> Watch<F> {
                 let now = metrics.borrow_and_update();
                 let failed = now.running_state.is_err();
                 let led = if now.state == ServerState::Leader && !failed { now.current_term } else { 0 };
-                if self.standing.led.swap(led, Ordering::AcqRel) != led {
+                if self.flags.led.swap(led, Ordering::AcqRel) != led {
                     self.queue.nudge();
                 }
                 if members != Some(*now.membership_config.log_id()) {
@@ -51,19 +51,19 @@ impl<F: Files> Watch<F> {
                 // The last entry that a new checkpoint covers.
                 let covered = (now.snapshot > snapshot).then_some(now.snapshot).flatten();
                 // On a low disk a purge of messages must give their room back.
-                let segments = if self.standing.low.load(Ordering::Acquire) { self.segments_kept.min(1) } else { self.segments_kept };
+                let segments = if self.flags.low.load(Ordering::Acquire) { self.segments_kept.min(1) } else { self.segments_kept };
                 let old = covered.and_then(|covered| Some(self.log.last_before(segments)?.min(covered.index)));
                 let purge = old.map(|old| {
                     let replication = now.replication.as_ref();
                     let matched = replication.map(|nodes| |node: u64| nodes.get(&node).copied().flatten().map(|last: LogId| last.index));
                     let matched = matched.as_ref().map(|matched| matched as &dyn Fn(u64) -> Option<u64>);
-                    self.log.trailing().spares(old, matched, clock())
+                    self.log.lagging_nodes().purge_limit(old, matched, clock())
                 });
                 snapshot = now.snapshot;
                 (failed, purge)
             };
             if failed {
-                self.standing.failed.store(true, Ordering::Release);
+                self.flags.failed.store(true, Ordering::Release);
                 return self.queue.nudge();
             }
             if let Some(purge) = purge {
@@ -71,7 +71,7 @@ impl<F: Files> Watch<F> {
                 let _ = raft.trigger().purge_log(purge).await;
             }
             if metrics.changed().await.is_err() {
-                self.standing.failed.store(true, Ordering::Release);
+                self.flags.failed.store(true, Ordering::Release);
                 return self.queue.nudge();
             }
         }

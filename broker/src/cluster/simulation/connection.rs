@@ -24,7 +24,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_200);
 
 /// Where clients and the cluster reach a shard.
 #[derive(Clone)]
-pub(super) struct Door {
+pub(super) struct ClientPort {
     node: u64,
     commands: Sender<Command>,
     writers: Arc<Mutex<BTreeMap<SessionId, Writer>>>,
@@ -36,9 +36,9 @@ struct Writer {
     frames: UnboundedSender<Frame>,
 }
 
-impl Door {
-    pub(super) fn new(node: u64, commands: Sender<Command>) -> Door {
-        Door { node, commands, writers: Arc::default() }
+impl ClientPort {
+    pub(super) fn new(node: u64, commands: Sender<Command>) -> ClientPort {
+        ClientPort { node, commands, writers: Arc::default() }
     }
 
     pub(super) fn put(&self, command: Command) {
@@ -61,7 +61,7 @@ impl Door {
         });
     }
 
-    fn is(&self, other: &Door) -> bool {
+    fn is(&self, other: &ClientPort) -> bool {
         Arc::ptr_eq(&self.writers, &other.writers)
     }
 
@@ -129,9 +129,9 @@ impl Connection {
     }
 
     /// The next message that is delivered, within some time.
-    pub(super) async fn next(&mut self, patience: Duration) -> Option<wire::Delivered> {
+    pub(super) async fn next(&mut self, time_limit: Duration) -> Option<wire::Delivered> {
         while self.delivered.is_empty() {
-            let frame = timeout(patience, self.frames.recv()).await.ok()??;
+            let frame = timeout(time_limit, self.frames.recv()).await.ok()??;
             self.take_in(frame)?;
         }
         self.delivered.pop_front()

@@ -18,14 +18,14 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotRespon
 use openraft::{OptionalSend, Snapshot};
 use tokio::sync::oneshot;
 
-use super::connection::Door;
+use super::connection::ClientPort;
 use super::ledger::Ledger;
 use super::runtime::{WORLD, dice, instant, sleep, spawn_on, up_to};
-use crate::cluster::link::Standing;
+use crate::cluster::link::NodeFlags;
 use crate::cluster::membership::rejoin;
-use crate::cluster::network::{Led, append};
-use crate::cluster::raft::apply_queue::Queue;
-use crate::cluster::raft::lease::Lease;
+use crate::cluster::network::append;
+use crate::cluster::raft::apply_queue::ApplyQueue;
+use crate::cluster::raft::lease::{LeaderInfo, Lease};
 use crate::cluster::raft::log::{Log, next};
 use crate::cluster::raft::moment::Moment;
 use crate::cluster::raft::record;
@@ -41,16 +41,16 @@ pub(super) struct End {
     pub(super) raft: openraft::Raft<Raft>,
     pub(super) log: Log<DiskFiles>,
     pub(super) lease: Arc<Lease>,
-    pub(super) standing: Arc<Standing>,
-    pub(super) queue: Arc<Queue>,
+    pub(super) flags: Arc<NodeFlags>,
+    pub(super) queue: Arc<ApplyQueue>,
     /// Where a snapshot is put together.
     pub(super) incoming: PathBuf,
-    pub(super) door: Door,
+    pub(super) door: ClientPort,
 }
 
 /// How links behave.
 #[derive(Debug, Clone)]
-pub(super) struct Weather {
+pub(super) struct NetworkFaults {
     /// Percent of what is sent that is lost.
     pub(super) loss: usize,
     /// Percent that arrives twice.
@@ -63,9 +63,9 @@ pub(super) struct Weather {
     pub(super) mute: BTreeSet<u64>,
 }
 
-impl Weather {
-    pub(super) fn fair() -> Weather {
-        Weather { loss: 0, repeats: 0, delay_ms: 2, cut: BTreeSet::new(), mute: BTreeSet::new() }
+impl NetworkFaults {
+    pub(super) fn fair() -> NetworkFaults {
+        NetworkFaults { loss: 0, repeats: 0, delay_ms: 2, cut: BTreeSet::new(), mute: BTreeSet::new() }
     }
 }
 
@@ -77,27 +77,27 @@ pub(super) struct Net {
 }
 
 struct Inner {
-    weather: Weather,
+    faults: NetworkFaults,
     ends: BTreeMap<u64, End>,
 }
 
-type Answering<A> = Pin<Box<dyn Future<Output = Option<A>> + Send>>;
+type Server<A> = Pin<Box<dyn Future<Output = Option<A>> + Send>>;
 
 impl Net {
     pub(super) fn new(ledger: Ledger) -> Net {
-        Net { inner: Arc::new(Mutex::new(Inner { weather: Weather::fair(), ends: BTreeMap::new() })), ledger }
+        Net { inner: Arc::new(Mutex::new(Inner { faults: NetworkFaults::fair(), ends: BTreeMap::new() })), ledger }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap()
     }
 
-    pub(super) fn set_weather(&self, weather: Weather) {
-        self.lock().weather = weather;
+    pub(super) fn set_weather(&self, faults: NetworkFaults) {
+        self.lock().faults = faults;
     }
 
-    pub(super) fn weather(&self) -> Weather {
-        self.lock().weather.clone()
+    pub(super) fn faults(&self) -> NetworkFaults {
+        self.lock().faults.clone()
     }
 
     pub(super) fn plug(&self, node: u64, end: End) {
@@ -118,19 +118,19 @@ impl Net {
     }
 
     pub(super) fn is_cut(&self, from: u64, to: u64) -> bool {
-        self.lock().weather.cut.contains(&(from, to))
+        self.lock().faults.cut.contains(&(from, to))
     }
 
     /// How long something is on its way; `None`: it is lost.
     pub(super) fn travels(&self, from: u64, to: u64) -> Option<Duration> {
-        let weather = self.weather();
-        let lost = weather.cut.contains(&(from, to)) || dice(|rng| rng.percent(weather.loss));
+        let faults = self.faults();
+        let lost = faults.cut.contains(&(from, to)) || dice(|rng| rng.percent(faults.loss));
         let slow = dice(|rng| rng.percent(3));
-        (!lost).then(|| up_to(0, if slow { weather.delay_ms * 20 } else { weather.delay_ms }))
+        (!lost).then(|| up_to(0, if slow { faults.delay_ms * 20 } else { faults.delay_ms }))
     }
 
     /// Carries something to a node and runs it there. If it is lost, `arrive` is dropped.
-    fn carry(&self, from: u64, to: u64, arrive: impl FnOnce(End) -> Option<Answering<()>> + Send + 'static) {
+    fn carry(&self, from: u64, to: u64, arrive: impl FnOnce(End) -> Option<Server<()>> + Send + 'static) {
         let Some(delay) = self.travels(from, to) else { return };
         let net = self.clone();
         spawn_on(WORLD, async move {
@@ -139,7 +139,7 @@ impl Net {
                 return;
             }
             // What a node is that is about to start anew says nothing any more.
-            if let Some(end) = net.end(to).filter(|end| !end.standing.replaced.load(Ordering::Acquire))
+            if let Some(end) = net.end(to).filter(|end| !end.flags.replaced.load(Ordering::Acquire))
                 && let Some(work) = arrive(end)
             {
                 spawn_on(to, async move {
@@ -163,24 +163,24 @@ impl Net {
     }
 
     /// Has a node answer something. Fails, after a while, when a message is lost on either way.
-    async fn ask<Q, A>(&self, from: u64, to: u64, request: Q, answer: fn(End, Q) -> Answering<A>) -> io::Result<A>
+    async fn ask<Q, A>(&self, from: u64, to: u64, request: Q, answer: fn(End, Q) -> Server<A>) -> io::Result<A>
     where
         Q: Clone + Send + 'static,
         A: Send + 'static,
     {
         let (sender, receiver) = oneshot::channel();
         let sender = Arc::new(Mutex::new(Some(sender)));
-        let weather = self.weather();
-        let times = match weather.mute.contains(&from) {
+        let faults = self.faults();
+        let times = match faults.mute.contains(&from) {
             true => 0,
-            false => 1 + usize::from(dice(|rng| rng.percent(weather.repeats))),
+            false => 1 + usize::from(dice(|rng| rng.percent(faults.repeats))),
         };
         for _ in 0..times {
             let (net, sender, request) = (self.clone(), Arc::clone(&sender), request.clone());
             self.carry(from, to, move |end| {
-                let answering = answer(end, request);
+                let server = answer(end, request);
                 Some(Box::pin(async move {
-                    let answer = answering.await?;
+                    let answer = server.await?;
                     let sender = sender.lock().unwrap().take()?;
                     net.carry_back(to, from, answer, move |answer| drop(sender.send(answer)));
                     Some(())
@@ -203,12 +203,12 @@ impl Net {
     }
 
     /// Travels from a client to a node.
-    pub(super) async fn reach(&self, node: u64) -> Option<Door> {
+    pub(super) async fn reach(&self, node: u64) -> Option<ClientPort> {
         sleep(self.travels(WORLD, node)?).await;
         if self.is_cut(WORLD, node) {
             return None;
         }
-        self.end(node).filter(|end| !end.standing.replaced.load(Ordering::Acquire)).map(|end| end.door)
+        self.end(node).filter(|end| !end.flags.replaced.load(Ordering::Acquire)).map(|end| end.door)
     }
 }
 
@@ -252,7 +252,7 @@ fn failed(error: &io::Error) -> Failure {
 /// What a leader sends, over a connection on which it has said what it leads.
 #[derive(Clone)]
 struct FromLeader<T> {
-    led: Led,
+    led: LeaderInfo,
     net: Net,
     sent: T,
 }
@@ -263,28 +263,28 @@ impl<T> FromLeader<T> {
         let own = end.log.hard_state().node_id;
         let asked = |id, _| {
             let net = self.net.clone();
-            async move { net.ask(own, id, rejoin::question(), answer_vote).await.ok() }
+            async move { net.ask(own, id, rejoin::term_query(), answer_vote).await.ok() }
         };
         rejoin::learn(&end.raft, &end.log, Some(&self.led), asked).await.ok()
     }
 }
 
 /// The answer, and whether the node's disk is low.
-fn answer_append(end: End, request: FromLeader<Bytes>) -> Answering<(AppendEntriesResponse<u64>, bool)> {
+fn answer_append(end: End, request: FromLeader<Bytes>) -> Server<(AppendEntriesResponse<u64>, bool)> {
     Box::pin(async move {
         request.let_learn(&end).await?;
         let request = append::decode(request.sent).expect("it comes as it was sent");
-        let response = rpc::append(&end.raft, &end.log, &end.standing, request).await.ok()?;
-        Some((response, end.standing.low.load(Ordering::Acquire)))
+        let response = rpc::append(&end.raft, &end.log, &end.flags, request).await.ok()?;
+        Some((response, end.flags.low.load(Ordering::Acquire)))
     })
 }
 
-fn answer_vote(end: End, request: VoteRequest<u64>) -> Answering<VoteResponse<u64>> {
-    Box::pin(async move { rpc::vote(&end.raft, &end.log, &end.standing, &end.lease, request).await.ok() })
+fn answer_vote(end: End, request: VoteRequest<u64>) -> Server<VoteResponse<u64>> {
+    Box::pin(async move { rpc::vote(&end.raft, &end.log, &end.flags, &end.lease, request).await.ok() })
 }
 
-fn answer_pre_vote(end: End, last: Option<LogId>) -> Answering<bool> {
-    Box::pin(async move { Some(rpc::pre_vote(&end.log, &end.standing, &end.lease, last)) })
+fn answer_pre_vote(end: End, last: Option<LogId>) -> Server<bool> {
+    Box::pin(async move { Some(rpc::pre_vote(&end.log, &end.flags, &end.lease, last)) })
 }
 
 /// A snapshot on its way.
@@ -296,14 +296,14 @@ struct Parcel {
 }
 
 /// As `network/server.rs` takes a snapshot in.
-fn answer_snapshot(end: End, request: FromLeader<Parcel>) -> Answering<Vote> {
+fn answer_snapshot(end: End, request: FromLeader<Parcel>) -> Server<Vote> {
     Box::pin(async move {
         request.let_learn(&end).await?;
         let parcel = request.sent;
         let vote = end.raft.metrics().borrow().vote;
         let last = parcel.meta.last_log_id.expect("a snapshot of something");
         let wanted = parcel.vote >= vote && !end.log.holds(last).await.ok()?;
-        if !wanted || end.standing.replaced.load(Ordering::Acquire) {
+        if !wanted || end.flags.replaced.load(Ordering::Acquire) {
             return Some(vote);
         }
         if end.incoming.exists() {
@@ -316,7 +316,7 @@ fn answer_snapshot(end: End, request: FromLeader<Parcel>) -> Answering<Vote> {
         }
         let applied = Applied { term: last.leader_id.term, index: record::journal_index(last.index), crc: 0 };
         incoming.finish(applied).unwrap();
-        end.standing.replaced.store(true, Ordering::Release);
+        end.flags.replaced.store(true, Ordering::Release);
         end.queue.nudge();
         Some(vote)
     })
@@ -358,7 +358,7 @@ impl RaftNetwork<Raft> for Peer {
         self.net.ledger.note(self.node, format!("sends node {} a snapshot through {:?}", self.target, snapshot.meta.last_log_id));
         let parcel = Parcel { vote, meta: snapshot.meta, chunks: Arc::new(chunks) };
         drop(snapshot.snapshot);
-        self.log.trailing().sends(self.target, next(parcel.meta.last_log_id).saturating_sub(1));
+        self.log.lagging_nodes().sends(self.target, next(parcel.meta.last_log_id).saturating_sub(1));
         let outcome = tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
@@ -367,7 +367,7 @@ impl RaftNetwork<Raft> for Peer {
                 Err(error) => Err(StreamingError::Unreachable(Unreachable::new(&error))),
             },
         };
-        self.log.trailing().has_sent(self.target, outcome.is_ok(), instant());
+        self.log.lagging_nodes().snapshot_ended(self.target, outcome.is_ok(), instant());
         outcome
     }
 

@@ -6,20 +6,20 @@ use std::path::PathBuf;
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 
-use super::connection::Door;
+use super::connection::ClientPort;
 use super::network::{Dialler, End, Net};
 use super::runtime::{dice, ring, sleep, spawn_on, up_to};
 use super::shard::{Shown, Watched, checkpoint, found, generation, parts};
 use super::witness::Witness;
-use crate::cluster::link::{Link, Standing};
+use crate::cluster::link::{Link, NodeFlags};
 use crate::cluster::raft::applied_state::AppliedState;
-use crate::cluster::raft::apply_queue::Queue;
+use crate::cluster::raft::apply_queue::ApplyQueue;
 use crate::cluster::raft::election;
 use crate::cluster::raft::hard_state::HardState;
 use crate::cluster::raft::lease::Lease;
 use crate::cluster::raft::log::{ManualWriter, Synced, next};
 use crate::cluster::raft::record;
-use crate::cluster::raft::state_machine::Machine;
+use crate::cluster::raft::state_machine::StateMachine;
 use crate::cluster::raft::types::{Address, LogId, Membership, Raft, StoredMembership, config};
 use crate::cluster::raft::watch::Watch;
 use crate::files::rng::Rng;
@@ -69,7 +69,7 @@ pub(super) struct Node {
 pub(super) struct Up {
     writer: Arc<Mutex<ManualWriter<DiskFiles>>>,
     busy: Arc<Mutex<bool>>,
-    standing: Arc<Standing>,
+    flags: Arc<NodeFlags>,
     shown: Arc<Mutex<Shown>>,
     store: Arc<Store>,
     /// It heals, as far as the world knows.
@@ -107,9 +107,9 @@ impl Node {
         let last = record::log_id(0, FOUNDING.index);
         let nodes: BTreeMap<u64, Address> = members.iter().map(|id| (*id, address(*id))).collect();
         let membership = Membership::new(vec![members.clone()], nodes);
-        let mark = AppliedState { last: Some(last), membership: StoredMembership::new(Some(last), membership) };
+        let applied_state = AppliedState { last: Some(last), membership: StoredMembership::new(Some(last), membership) };
         std::fs::create_dir_all(self.dir.join("store")).unwrap();
-        found(&self.dir.join("store"), &mark, FOUNDING);
+        found(&self.dir.join("store"), &applied_state, FOUNDING);
         self.begins_after = Some(FOUNDING);
         let hard_state =
             HardState { cluster_id: Some("simulated".to_owned()), purged: Some(last), healing: None, ..HardState::new(self.id) };
@@ -132,7 +132,7 @@ impl Node {
         self.journal = files();
         self.begins_after = Some(applied);
         let mut hard_state = HardState::load(&self.hard_state).unwrap().unwrap_or_else(|| HardState::new(self.id));
-        hard_state.purged = AppliedState::of(&store).unwrap().and_then(|mark| mark.last).or(hard_state.purged);
+        hard_state.purged = AppliedState::of(&store).unwrap().and_then(|applied_state| applied_state.last).or(hard_state.purged);
         hard_state.save(&self.hard_state).unwrap();
         self.net.ledger.note(self.id, format!("takes over a snapshot through {}", applied.index));
         self.net.ledger.count(|covered| &mut covered.snapshots);
@@ -180,23 +180,23 @@ impl Node {
             self.net.ledger.count(|covered| &mut covered.starts_with_kept);
         }
         let store = Arc::new(store);
-        let mark = AppliedState::of(&store).unwrap().unwrap_or_default();
-        let last = last.or_else(|| mark.last.max(hard_state.purged));
-        let applied = next(mark.last);
+        let applied_state = AppliedState::of(&store).unwrap().unwrap_or_default();
+        let last = last.or_else(|| applied_state.last.max(hard_state.purged));
+        let applied = next(applied_state.last);
         let healing = hard_state.healing.is_some();
         let reader = journal.reader();
         let (log, writer) = ManualWriter::open(journal, self.hard_state.clone().into(), hard_state, last, applied);
-        let standing = Arc::new(Standing::new(&log.hard_state()));
+        let flags = Arc::new(NodeFlags::new(&log.hard_state()));
         let lease = Arc::new(Lease::new(self.id));
         let (back, commands) = channel();
-        let door = Door::new(self.id, back.clone());
-        let queue = Queue::new({
+        let door = ClientPort::new(self.id, back.clone());
+        let queue = ApplyQueue::new({
             let door = door.clone();
             move || door.put(Command::Committed)
         });
         let shown = Arc::new(Mutex::new(Shown::default()));
         store.simulate_room(room(self.is_low));
-        let machine = Machine::new(log.clone(), Arc::clone(&queue), Arc::clone(&store));
+        let machine = StateMachine::new(log.clone(), Arc::clone(&queue), Arc::clone(&store));
         let machine = Witness { node: self.id, ledger: self.net.ledger.clone(), machine };
         let parts = parts(self.id, &self.dir, back, self.net.ledger.has_limits());
         let dialler = Dialler { node: self.id, net: self.net.clone(), log: log.clone(), lease: Arc::clone(&lease) };
@@ -204,7 +204,7 @@ impl Node {
         let up = Up {
             writer: Arc::new(Mutex::new(writer)),
             busy: Arc::default(),
-            standing: Arc::clone(&standing),
+            flags: Arc::clone(&flags),
             shown: Arc::clone(&shown),
             store: Arc::clone(&store),
             healing,
@@ -216,14 +216,14 @@ impl Node {
                 Ok(raft) => raft,
                 Err(error) => {
                     net.ledger.note(id, format!("does not start: {error}"));
-                    return standing.failed.store(true, std::sync::atomic::Ordering::Release);
+                    return flags.failed.store(true, std::sync::atomic::Ordering::Release);
                 }
             };
             let end = End {
                 raft: raft.clone(),
                 log: log.clone(),
                 lease: Arc::clone(&lease),
-                standing: Arc::clone(&standing),
+                flags: Arc::clone(&flags),
                 queue: Arc::clone(&queue),
                 incoming,
                 door: door.clone(),
@@ -233,7 +233,7 @@ impl Node {
             let watch = Watch {
                 log: log.clone(),
                 lease: Arc::clone(&lease),
-                standing: Arc::clone(&standing),
+                flags: Arc::clone(&flags),
                 queue: Arc::clone(&queue),
                 segments_kept: 1,
             };
@@ -243,20 +243,20 @@ impl Node {
             });
             spawn_on(id, {
                 let (net, raft, log) = (net.clone(), raft.clone(), log.clone());
-                let (standing, lease) = (Arc::clone(&standing), Arc::clone(&lease));
-                async move { election::watch(&raft, &log, &standing, &lease, |to, _, last| net.clone().pre_vote(id, to, last)).await }
+                let (flags, lease) = (Arc::clone(&flags), Arc::clone(&lease));
+                async move { election::watch(&raft, &log, &flags, &lease, |to, _, last| net.clone().pre_vote(id, to, last)).await }
             });
             spawn_on(id, {
-                let (mut synced, standing, queue) = (log.synced(), Arc::clone(&standing), Arc::clone(&queue));
+                let (mut synced, flags, queue) = (log.synced(), Arc::clone(&flags), Arc::clone(&queue));
                 async move {
                     if synced.wait_for(|synced| *synced == Synced::Failed).await.is_ok() {
-                        standing.failed.store(true, std::sync::atomic::Ordering::Release);
+                        flags.failed.store(true, std::sync::atomic::Ordering::Release);
                         queue.nudge();
                     }
                 }
             });
-            let watched = Watched { node: id, ledger: net.ledger.clone(), standing: Arc::clone(&standing), door, shown };
-            let link = Link { raft, log, queue, lease, standing, mark, segment: 0, answers: Vec::new(), stop: None, thread: None };
+            let watched = Watched { node: id, ledger: net.ledger.clone(), flags: Arc::clone(&flags), door, shown };
+            let link = Link { raft, log, queue, lease, flags, applied_state, segment: 0, answers: Vec::new(), stop: None, thread: None };
             let member = Member { store, journal: reader, batch_bytes_max: BATCH_BYTES_MAX, link, generation: generation(), checkpoint };
             watched.run(member, parts, commands).await;
         });
@@ -354,10 +354,10 @@ impl Node {
         if self.journal.is_down() || self.hard_state.is_down() {
             return Some("crashes in the middle of a write");
         }
-        if up.standing.failed.load(Acquire) {
+        if up.flags.failed.load(Acquire) {
             return Some("stops because its disk has failed");
         }
-        up.standing.replaced.load(Acquire).then_some("starts anew from a snapshot")
+        up.flags.replaced.load(Acquire).then_some("starts anew from a snapshot")
     }
 
     pub(super) fn is_healing(&mut self) -> bool {

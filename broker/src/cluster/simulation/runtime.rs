@@ -57,12 +57,12 @@ struct Task {
     waker: Waker,
 }
 
-struct Bell {
+struct Wakeup {
     task: u64,
     ready: Ready,
 }
 
-impl Wake for Bell {
+impl Wake for Wakeup {
     fn wake(self: Arc<Self>) {
         self.ready.lock().unwrap().insert(self.task);
     }
@@ -205,7 +205,7 @@ pub(super) fn spawn_on(node: u64, work: impl Future<Output = ()> + Send + 'stati
     with(|executor| {
         let id = executor.next_task;
         executor.next_task += 1;
-        let waker = Waker::from(Arc::new(Bell { task: id, ready: Arc::clone(&executor.ready) }));
+        let waker = Waker::from(Arc::new(Wakeup { task: id, ready: Arc::clone(&executor.ready) }));
         executor.tasks.insert(id, Task { node, work: Some(Box::pin(work)), waker });
         executor.ready.lock().unwrap().insert(id);
     });

@@ -15,13 +15,13 @@ use qwerq_core::options::{OnFailure, SchemaMode};
 use qwerq_core::{QueueOptions, State};
 use qwerq_proto::{Frame, Opcode, wire};
 
-use super::connection::{Door, delivered};
+use super::connection::{ClientPort, delivered};
 use super::ledger::{Ledger, Number};
 use super::limits::limited;
 use super::runtime::now as world_time;
 use super::thread::Thread;
 use crate::calls::Calls;
-use crate::cluster::link::Standing;
+use crate::cluster::link::NodeFlags;
 use crate::cluster::raft::applied_state;
 use crate::cluster::raft::snapshot;
 use crate::cluster::raft::types::SnapshotData;
@@ -48,8 +48,8 @@ pub(super) struct Shown {
 pub(super) struct Watched {
     pub(super) node: u64,
     pub(super) ledger: Ledger,
-    pub(super) standing: Arc<Standing>,
-    pub(super) door: Door,
+    pub(super) flags: Arc<NodeFlags>,
+    pub(super) door: ClientPort,
     pub(super) shown: Arc<Mutex<Shown>>,
 }
 
@@ -97,7 +97,7 @@ fn status(node_id: u64) -> ClusterStatus {
         snapshot_index: 0,
         purged_index: 0,
         healing: false,
-        announced: crate::cluster::status::Announced::default(),
+        announced: crate::cluster::link::Announced::default(),
         is_current: false,
         data_format: qwerq_core::Format::FIRST,
         waits: None,
@@ -109,14 +109,14 @@ fn status(node_id: u64) -> ClusterStatus {
 impl Watched {
     /// Runs a shard until its node ends. Whenever it waits, its connections' writers send what it has let out by then.
     pub(super) async fn run(self, member: Member, parts: Parts, commands: Receiver<Command>) {
-        let (standing, shown) = (Arc::clone(&self.standing), Arc::clone(&self.shown));
+        let (flags, shown) = (Arc::clone(&self.flags), Arc::clone(&self.shown));
         let metrics = Arc::clone(&parts.metrics);
         let ended: Arc<Mutex<Option<Fault>>> = Arc::default();
         let mut thread = {
             let ended = Arc::clone(&ended);
             Thread::new(move || {
                 let watch = |state: &State| {
-                    let applied = standing.applied.load(Ordering::Acquire);
+                    let applied = flags.applied.load(Ordering::Acquire);
                     let mut shown = shown.lock().unwrap();
                     shown.applied = applied;
                     shown.state = shown.wants_state.then(|| fingerprint(state));
@@ -138,16 +138,16 @@ impl Watched {
         if let Some(fault) = ended.lock().unwrap().take() {
             self.ledger.note(self.node, format!("ends by a fault: {fault:?}"));
             assert!(!matches!(fault, Fault::Unreadable { .. } | Fault::Damaged { .. }), "node {}: {fault}", self.node);
-            self.standing.failed.store(true, Ordering::Release);
+            self.flags.failed.store(true, Ordering::Release);
         }
     }
 
     /// Holds what has changed, and what leaves, against the rules. No lease whose frame has not left began before `unsent_since`.
     fn look(&self, serving: &mut Option<u64>, unsent_since: &mut Option<Duration>) {
-        if let Some(term) = self.standing.leads() {
+        if let Some(term) = self.flags.leads() {
             self.ledger.leads(self.node, term);
         }
-        let now = Some(self.standing.serving.load(Ordering::Acquire)).filter(|term| *term > 0);
+        let now = Some(self.flags.serving.load(Ordering::Acquire)).filter(|term| *term > 0);
         if *serving != now {
             if serving.is_some() {
                 self.ledger.note(self.node, "does not serve any more");
@@ -204,9 +204,9 @@ impl Payloads for Nothing {
 }
 
 /// The mark of a cluster's first members, and an empty state.
-pub(super) fn found(dir: &Path, mark: &applied_state::AppliedState, applied: store::Applied) {
+pub(super) fn found(dir: &Path, applied_state: &applied_state::AppliedState, applied: store::Applied) {
     let store = Store::open(dir, super::node::store_options()).unwrap();
-    store.checkpoint(Checkpoint { rows: vec![mark.row()], applied, ..Checkpoint::default() }, &Nothing).unwrap();
+    store.checkpoint(Checkpoint { rows: vec![applied_state.row()], applied, ..Checkpoint::default() }, &Nothing).unwrap();
 }
 
 /// Writes a checkpoint in two steps. A leader may take a snapshot between them, so one is taken there each time. It must be the snapshot

@@ -44,14 +44,14 @@ pub(crate) fn sleep(duration: Duration) {
     if thread::is_simulated() { thread::sleep(duration) } else { std::thread::sleep(duration) }
 }
 
-pub(crate) fn receive<T>(inbox: &Receiver<T>, patience: Option<Duration>) -> Option<T> {
+pub(crate) fn receive<T>(inbox: &Receiver<T>, time_limit: Option<Duration>) -> Option<T> {
     if !thread::is_simulated() {
-        return match patience {
-            Some(patience) => inbox.recv_timeout(patience).ok(),
+        return match time_limit {
+            Some(time_limit) => inbox.recv_timeout(time_limit).ok(),
             None => inbox.recv().ok(),
         };
     }
-    let until = patience.map(|patience| now() + patience.max(SHORTEST));
+    let until = time_limit.map(|time_limit| now() + time_limit.max(SHORTEST));
     loop {
         if let Ok(received) = inbox.try_recv() {
             return Some(received);
@@ -73,12 +73,12 @@ impl Signal {
         simulation::ring_here();
     }
 
-    pub(crate) fn wait<'a, T>(&self, lock: &'a Mutex<T>, guard: MutexGuard<'a, T>, patience: Duration) -> MutexGuard<'a, T> {
+    pub(crate) fn wait<'a, T>(&self, lock: &'a Mutex<T>, guard: MutexGuard<'a, T>, time_limit: Duration) -> MutexGuard<'a, T> {
         if !thread::is_simulated() {
-            return self.0.wait_timeout(guard, patience).unwrap_or_else(PoisonError::into_inner).0;
+            return self.0.wait_timeout(guard, time_limit).unwrap_or_else(PoisonError::into_inner).0;
         }
         drop(guard);
-        thread::rest(Some(patience.max(SHORTEST)));
+        thread::rest(Some(time_limit.max(SHORTEST)));
         lock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -145,10 +145,10 @@ pub(crate) fn sleep(duration: Duration) {
 }
 
 /// Waits until somebody rings at this node, or so long.
-pub(crate) fn rest(patience: Option<Duration>) {
+pub(crate) fn rest(time_limit: Option<Duration>) {
     let bell = runtime::bell();
-    match patience {
-        Some(patience) => drop(block_on(runtime::timeout(patience, bell.notified()))),
+    match time_limit {
+        Some(time_limit) => drop(block_on(runtime::timeout(time_limit, bell.notified()))),
         None => drop(block_on(bell.notified())),
     }
 }

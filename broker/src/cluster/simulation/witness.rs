@@ -4,14 +4,14 @@ use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, SnapshotMeta};
 
 use super::ledger::Ledger;
-use crate::cluster::raft::state_machine::{Builder, Machine};
+use crate::cluster::raft::state_machine::{Builder, StateMachine};
 use crate::cluster::raft::types::{Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
 use crate::files::DiskFiles;
 
 pub(super) struct Witness {
     pub(super) node: u64,
     pub(super) ledger: Ledger,
-    pub(super) machine: Machine<DiskFiles>,
+    pub(super) machine: StateMachine<DiskFiles>,
 }
 
 impl RaftStateMachine<Raft> for Witness {

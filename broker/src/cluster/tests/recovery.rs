@@ -28,9 +28,9 @@ fn survivor(path: &Path) {
     let last = Some(log_id(applied.term, applied.index));
     let nodes: BTreeMap<u64, Address> = (1..=3).map(|id| (id, Address::default())).collect();
     let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
-    let mark = AppliedState { last, membership: StoredMembership::new(last, membership) };
+    let applied_state = AppliedState { last, membership: StoredMembership::new(last, membership) };
     let store = Store::open(&path.join("store"), StoreOptions::default()).unwrap();
-    store.checkpoint(Checkpoint { rows: vec![mark.row()], applied, ..Checkpoint::default() }, &Nothing).unwrap();
+    store.checkpoint(Checkpoint { rows: vec![applied_state.row()], applied, ..Checkpoint::default() }, &Nothing).unwrap();
     let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
     options.begins_after = Some(applied);
     Journal::open(DiskFiles::open(&path.join("journal")).unwrap(), options, applied, &mut |_| Ok(())).unwrap().close().unwrap();
@@ -43,7 +43,7 @@ fn a_node_that_has_lost_its_votes_is_recovered_by_the_names_that_its_user_knows(
     let home = home();
     survivor(home.path());
     std::fs::remove_file(home.path().join("cluster.json")).unwrap();
-    let open = |node, cluster| Recovery::open(home.path(), home.path(), (node, cluster));
+    let open = |node, cluster| Recovery::open(home.path(), home.path(), node, cluster);
     assert!(matches!(open(None, Some("lost")), Err(RecoveryError::Nameless(_))));
     assert!(matches!(open(Some(4), Some("lost")), Err(RecoveryError::OtherNumber { node: 4, .. })));
     assert!(!home.path().join("cluster.json").exists(), "a node that starts now must not vote");
@@ -59,7 +59,7 @@ fn a_node_that_has_lost_its_votes_is_recovered_by_the_names_that_its_user_knows(
 fn a_recovery_that_was_cut_short_goes_on_and_forgets_nothing() {
     let home = home();
     survivor(home.path());
-    let open = || Recovery::open(home.path(), home.path(), (None, None));
+    let open = || Recovery::open(home.path(), home.path(), None, None);
     open().unwrap().leave().unwrap();
     let again = open().unwrap();
     let left = again.survivor();

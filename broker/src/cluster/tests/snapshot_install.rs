@@ -47,10 +47,14 @@ fn messages() -> Vec<MessageRange> {
 }
 
 fn fill(store: &Store, rows: usize, applied: Applied) {
-    let mark = AppliedState { last: Some(log_id(applied.term, applied.index)), ..AppliedState::default() };
+    let applied_state = AppliedState { last: Some(log_id(applied.term, applied.index)), ..AppliedState::default() };
     let row = |number: usize| RowChange::Put { key: format!("row {number:05}").into_bytes(), value: vec![b'v'; 500] };
-    let checkpoint =
-        Checkpoint { rows: (1..rows).map(row).chain([mark.row()]).collect(), messages: messages(), applied, ..Checkpoint::default() };
+    let checkpoint = Checkpoint {
+        rows: (1..rows).map(row).chain([applied_state.row()]).collect(),
+        messages: messages(),
+        applied,
+        ..Checkpoint::default()
+    };
     store.checkpoint(checkpoint, &Texts).unwrap();
 }
 

@@ -10,11 +10,11 @@ use tempfile::TempDir;
 
 use super::{home, open_log};
 use crate::cluster::raft::applied_state::AppliedState;
-use crate::cluster::raft::apply_queue::{Content, Queue};
+use crate::cluster::raft::apply_queue::{ApplyQueue, Content};
 use crate::cluster::raft::log::Log;
 use crate::cluster::raft::record::journal_index;
 use crate::cluster::raft::snapshot::{self, Incoming};
-use crate::cluster::raft::state_machine::{Builder, Machine};
+use crate::cluster::raft::state_machine::{Builder, StateMachine};
 use crate::cluster::raft::types::{Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
 use crate::files::DiskFiles;
 use crate::store::{Applied, Checkpoint, Location, Payloads, Store, StoreOptions};
@@ -23,26 +23,26 @@ struct Adapters;
 
 /// The real state machine, and a shard that is always there.
 struct Played {
-    machine: Machine<DiskFiles>,
+    machine: StateMachine<DiskFiles>,
     log: Log<DiskFiles>,
-    queue: Arc<Queue>,
+    queue: Arc<ApplyQueue>,
     store: Arc<Store>,
-    mark: AppliedState,
+    applied_state: AppliedState,
     directory: TempDir,
     installed: u32,
 }
 
 impl Played {
     fn new(log: Log<DiskFiles>, store: Arc<Store>, directory: TempDir) -> Played {
-        let queue = Queue::new(|| ());
-        let machine = Machine::new(log.clone(), Arc::clone(&queue), Arc::clone(&store));
-        Played { machine, log, queue, store, mark: AppliedState::default(), directory, installed: 0 }
+        let queue = ApplyQueue::new(|| ());
+        let machine = StateMachine::new(log.clone(), Arc::clone(&queue), Arc::clone(&store));
+        Played { machine, log, queue, store, applied_state: AppliedState::default(), directory, installed: 0 }
     }
 
     fn checkpoint(&self) {
-        let last = self.mark.last.unwrap();
+        let last = self.applied_state.last.unwrap();
         let applied = Applied { term: last.leader_id.term, index: journal_index(last.index), crc: 0 };
-        let checkpoint = Checkpoint { rows: vec![self.mark.row()], applied, ..Checkpoint::default() };
+        let checkpoint = Checkpoint { rows: vec![self.applied_state.row()], applied, ..Checkpoint::default() };
         self.store.checkpoint(checkpoint, &Nothing).unwrap();
     }
 }
@@ -74,9 +74,9 @@ impl RaftStateMachine<Raft> for Played {
         }
         let replies = self.machine.apply(entries).await?;
         while let Some(committed) = self.queue.take() {
-            self.mark.last = Some(committed.log_id);
+            self.applied_state.last = Some(committed.log_id);
             if let Content::Membership(membership) = committed.content {
-                self.mark.membership = membership;
+                self.applied_state.membership = membership;
             }
         }
         self.checkpoint();
@@ -103,8 +103,8 @@ impl RaftStateMachine<Raft> for Played {
         let last = meta.last_log_id.unwrap();
         incoming.finish(Applied { term: last.leader_id.term, index: journal_index(last.index), crc: 0 }).unwrap();
         self.store = Arc::new(Store::open(&path, StoreOptions::default()).unwrap());
-        self.mark = AppliedState::of(&self.store).unwrap().unwrap();
-        self.machine = Machine::new(self.log.clone(), Arc::clone(&self.queue), Arc::clone(&self.store));
+        self.applied_state = AppliedState::of(&self.store).unwrap().unwrap();
+        self.machine = StateMachine::new(self.log.clone(), Arc::clone(&self.queue), Arc::clone(&self.store));
         Ok(())
     }
 

@@ -13,7 +13,7 @@ use super::page::{HEAD, IS_OVERFLOW, KINDS};
 const PAGE_BYTES: [u32; 4] = [32 << 10, 16 << 10, 8 << 10, 4 << 10];
 
 /// Pages that are sampled to find the page size.
-const WITNESSES: u64 = 16;
+const SAMPLE_PAGES: u64 = 16;
 
 /// An open file that is not empty.
 pub(in crate::store) struct PageFile {
@@ -43,7 +43,7 @@ impl PageFile {
     /// The evidence for a page size. Each meta page states it, and other pages begin with their number. Any of them may be damaged.
     fn votes_for(&self, size: u32) -> io::Result<u64> {
         let mut votes = 0;
-        for number in 0..WITNESSES {
+        for number in 0..SAMPLE_PAGES {
             let start = self.read(number * u64::from(size), PAGE_BYTES_AT + 4)?;
             if start.len() == PAGE_BYTES_AT + 4 {
                 votes += u64::from(u64_at(&start, 0) == number);

@@ -66,7 +66,7 @@ impl Tree {
 }
 
 /// The commits that the meta pages name, the later one first, and the defects of these pages.
-pub(super) fn heads(file: &PageFile) -> io::Result<(Vec<Commit>, Vec<Defect>)> {
+pub(super) fn meta_pages(file: &PageFile) -> io::Result<(Vec<Commit>, Vec<Defect>)> {
     let (mut commits, mut defects) = (Vec::new(), Vec::new());
     let defect = |head, what: &str| Defect { offset: file.offset(head), what: what.to_owned(), table: None };
     for head in 0..METAS {

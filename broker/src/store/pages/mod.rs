@@ -4,6 +4,7 @@
 //! process. So `survey.rs` looks at every page that the trees use before LMDB maps the file. `remains.rs` finds the entries of a damaged
 //! file. The layout is LMDB's (`mdb.c`: `MDB_meta`, `MDB_page`, `MDB_node`). What values mean is decided elsewhere.
 
+mod defect;
 mod file;
 mod layout;
 mod meta;
@@ -15,22 +16,12 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
+pub use defect::Defect;
 pub(super) use file::PageFile;
 pub use meta::Commit;
-pub(super) use remains::{Entry, Judge, Remains};
+pub(super) use remains::{Classifier, Entry, Remains};
 
 use survey::Survey;
-
-/// An inconsistency in LMDB's file.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Defect {
-    /// Where in the file, in bytes.
-    pub offset: u64,
-    /// What is wrong there.
-    pub what: String,
-    /// The table that may have lost entries by it.
-    pub(super) table: Option<&'static str>,
-}
 
 /// Checks the pages of an LMDB file, and returns the first defect. A missing or empty file has none.
 pub(super) fn check(path: &Path) -> io::Result<Option<Defect>> {

@@ -86,8 +86,8 @@ impl Page {
             return Some(Page { bytes, is_branch, nodes });
         }
         let places = places(&bytes);
-        let heads = places.iter().flat_map(|at| *at..at + NODE).filter(|at| *at < bytes.len());
-        let suspects: BTreeSet<usize> = (0..HEAD + 2 * places.len()).chain(heads).collect();
+        let meta_pages = places.iter().flat_map(|at| *at..at + NODE).filter(|at| *at < bytes.len());
+        let suspects: BTreeSet<usize> = (0..HEAD + 2 * places.len()).chain(meta_pages).collect();
         for (at, bit) in suspects.into_iter().flat_map(|at| (0..8).map(move |bit| (at, bit))) {
             bytes[at] ^= 1 << bit;
             if let Some((is_branch, nodes)) = look(&bytes, number).ok().filter(|(is_branch, nodes)| is_in_order(&bytes, *is_branch, nodes))

@@ -1,6 +1,6 @@
 //! [`Remains`]: the entries of a commit, as far as a damaged file still has them.
 //!
-//! The children of a lost page are neither in a tree nor free, so they can be found. A [`Judge`] tells from their entries which table they
+//! The children of a lost page are neither in a tree nor free, so they can be found. A [`Classifier`] tells from their entries which table they
 //! belong to.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,12 +16,12 @@ use crate::store::environment::{MESSAGES, META, TABLES};
 
 /// Assigns entries to tables by their keys and checksums.
 #[derive(Clone, Copy)]
-pub(in crate::store) struct Judge {
+pub(in crate::store) struct Classifier {
     /// The table of a key and its value. A value on pages of its own is not given.
     pub(in crate::store) table: fn(&[u8], Option<&[u8]>) -> Option<&'static str>,
 }
 
-impl Judge {
+impl Classifier {
     /// The table of a leaf.
     pub(super) fn table_of(self, page: &Page) -> Option<&'static str> {
         page.nodes.iter().filter(|_| !page.is_branch).find_map(|node| match node.flags {
@@ -67,7 +67,7 @@ impl PageFile {
 
     /// The commits that the meta pages name, the one that LMDB would use first.
     pub(in crate::store) fn commits(&self) -> io::Result<Vec<Commit>> {
-        Ok(meta::heads(self)?.0)
+        Ok(meta::meta_pages(self)?.0)
     }
 
     /// Scans the file for commits that no meta page names. Gives each with the entries on the root page of its table `meta`.
@@ -97,8 +97,8 @@ pub(in crate::store) struct Remains {
 }
 
 impl Remains {
-    pub(in crate::store) fn of(file: &PageFile, commit: Commit, judge: Judge) -> io::Result<Remains> {
-        let mut survey = Survey::of(file, commit, Some(judge))?;
+    pub(in crate::store) fn of(file: &PageFile, commit: Commit, classifier: Classifier) -> io::Result<Remains> {
+        let mut survey = Survey::of(file, commit, Some(classifier))?;
         let harmed: BTreeSet<_> = survey.defects.iter().filter_map(|defect| defect.table).collect();
         let knows_free = commit.free.is_some() && !harmed.contains(FREE);
         // Nothing can be said of a table that the list does not have. An older store lacks some.
@@ -108,7 +108,7 @@ impl Remains {
             |survey: &Survey<'_>, table: &str| survey.tables.get(table).map_or(!has_list, |tree| count(survey, table) != tree.entries);
         let mut incomplete: BTreeSet<_> = TABLES.into_iter().filter(|table| is_short(&survey, table)).collect();
         if !incomplete.is_empty() && knows_free {
-            if adopt(&mut survey, judge, |_| true)? && harmed.is_empty() {
+            if adopt(&mut survey, classifier, |_| true)? && harmed.is_empty() {
                 survey.defects.push(Defect { offset: file.offset(commit.main), what: "a tree has lost pages".to_owned(), table: None });
             }
             let is_all_found = survey.unmarked().all(|page| survey.unreadable.contains(&page));
@@ -120,13 +120,13 @@ impl Remains {
             });
         } else if incomplete.contains(MESSAGES) {
             // Old pages are among these. That does no harm here, because a message never changes.
-            adopt(&mut survey, judge, |table| table == MESSAGES)?;
+            adopt(&mut survey, classifier, |table| table == MESSAGES)?;
         }
         incomplete.extend(TABLES.into_iter().filter(|table| survey.doubtful.contains(table) || survey.doubtful.contains(LIST)));
 
         let mut entries = std::mem::take(&mut survey.entries);
         for (table, entries) in &mut entries {
-            let is_sound = |entry: &Entry| Ok((judge.table)(&entry.key, Some(&file.value(entry)?)) == Some(*table));
+            let is_sound = |entry: &Entry| Ok((classifier.table)(&entry.key, Some(&file.value(entry)?)) == Some(*table));
             for entry in entries.iter_mut() {
                 if let Some(mended) = mended(&survey, entry, &is_sound)? {
                     survey.defects.push(Defect {
@@ -138,7 +138,7 @@ impl Remains {
                 }
             }
         }
-        let mut defects = meta::heads(file)?.1;
+        let mut defects = meta::meta_pages(file)?.1;
         defects.append(&mut survey.defects);
         for defect in &mut defects {
             defect.table = defect.table.filter(|table| incomplete.contains(table));
@@ -158,7 +158,7 @@ impl Remains {
 }
 
 /// Adds the entries of leaves that belong to no tree; says whether there were any.
-fn adopt(survey: &mut Survey<'_>, judge: Judge, wants: impl Fn(&str) -> bool) -> io::Result<bool> {
+fn adopt(survey: &mut Survey<'_>, classifier: Classifier, wants: impl Fn(&str) -> bool) -> io::Result<bool> {
     let (defects, mut adopted) = (survey.defects.len(), BTreeSet::new());
     for number in survey.unmarked().collect::<Vec<_>>() {
         if survey.is_marked(number) {
@@ -166,14 +166,14 @@ fn adopt(survey: &mut Survey<'_>, judge: Judge, wants: impl Fn(&str) -> bool) ->
         }
         let Ok(page) = Page::parse(survey.file.page(number)?, number) else { continue };
         survey.mark(number);
-        let Some(table) = judge.table_of(&page).filter(|table| *table != LIST && wants(table)) else { continue };
+        let Some(table) = classifier.table_of(&page).filter(|table| *table != LIST && wants(table)) else { continue };
         for node in &page.nodes {
             survey.entry(table, number, &page, node);
             // The pages of a value may have been used again since an old leaf named them.
             let entries = survey.entries.entry(table).or_default();
             if let Some(entry) = entries.last()
                 && table == MESSAGES
-                && (judge.table)(&entry.key, Some(&survey.file.value(entry)?)).is_none()
+                && (classifier.table)(&entry.key, Some(&survey.file.value(entry)?)).is_none()
             {
                 entries.pop();
             }

@@ -1,6 +1,6 @@
 //! [`Survey`]: a walk over all pages of a commit. It does not read overflow pages.
 //!
-//! A start only asks whether there is a defect. With a [`Judge`] the survey also collects the entries, and salvages damaged pages.
+//! A start only asks whether there is a defect. With a [`Classifier`] the survey also collects the entries, and salvages damaged pages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -11,7 +11,7 @@ use super::file::PageFile;
 use super::layout::u64_at;
 use super::meta::{self, Commit, DEPTH_MAX, METAS, NOWHERE, TREE_BYTES, Tree};
 use super::page::{HEAD, IS_BIG, IS_TREE, Node, Page};
-use super::remains::{Entry, Judge};
+use super::remains::{Classifier, Entry};
 use crate::store::environment::TABLES;
 
 /// The names of LMDB's own two trees.
@@ -31,10 +31,10 @@ const ALL_KEYS: Keys<'static> = (&[], None);
 pub(super) struct Survey<'a> {
     pub(super) file: &'a PageFile,
     commit: Commit,
-    judge: Option<Judge>,
+    classifier: Option<Classifier>,
     /// A bit for each page of the file that a tree uses or that is free.
     used: Vec<u64>,
-    /// The tree of each page that has nodes. Only with a [`Judge`].
+    /// The tree of each page that has nodes. Only with a [`Classifier`].
     owners: BTreeMap<u64, &'static str>,
     /// Pages that a tree names, and that cannot be read.
     pub(super) unreadable: BTreeSet<u64>,
@@ -43,7 +43,7 @@ pub(super) struct Survey<'a> {
     pub(super) reusable: Vec<Range<u64>>,
     /// The tables, as their list describes them.
     pub(super) tables: BTreeMap<&'static str, Tree>,
-    /// The entries of each table. Only with a [`Judge`].
+    /// The entries of each table. Only with a [`Classifier`].
     pub(super) entries: BTreeMap<&'static str, Vec<Entry>>,
     /// Tables with a page that counts as free, and may be an old one.
     pub(super) doubtful: BTreeSet<&'static str>,
@@ -53,7 +53,7 @@ pub(super) struct Survey<'a> {
 impl<'a> Survey<'a> {
     /// The survey of the commit that LMDB would use, or the first defect.
     pub(super) fn of_whole(file: &'a PageFile) -> io::Result<Result<Survey<'a>, Defect>> {
-        let (commits, defects) = meta::heads(file)?;
+        let (commits, defects) = meta::meta_pages(file)?;
         if let Some(defect) = defects.into_iter().next() {
             return Ok(Err(defect));
         }
@@ -61,11 +61,11 @@ impl<'a> Survey<'a> {
         Ok(survey.defects.first().cloned().map_or(Ok(survey), Err))
     }
 
-    pub(super) fn of(file: &'a PageFile, commit: Commit, judge: Option<Judge>) -> io::Result<Survey<'a>> {
+    pub(super) fn of(file: &'a PageFile, commit: Commit, classifier: Option<Classifier>) -> io::Result<Survey<'a>> {
         let mut survey = Survey {
             file,
             commit,
-            judge,
+            classifier,
             used: vec![0; usize::try_from(file.pages() / 64 + 1).map_err(io::Error::other)?],
             owners: BTreeMap::new(),
             unreadable: BTreeSet::new(),
@@ -130,15 +130,15 @@ impl<'a> Survey<'a> {
             Ok(page) => Some(page),
             Err((bytes, what)) => {
                 self.defect(number, Some(tree), what);
-                self.judge.and_then(|_| Page::salvage(bytes, number))
+                self.classifier.and_then(|_| Page::salvage(bytes, number))
             }
         };
         let Some(page) = page else {
             self.unreadable.insert(number);
             return Ok(None);
         };
-        if let Some(judge) = self.judge {
-            if judge.table_of(&page).map_or(tree == LIST && !page.is_branch, |table| table != tree && tree != UNKNOWN) {
+        if let Some(classifier) = self.classifier {
+            if classifier.table_of(&page).map_or(tree == LIST && !page.is_branch, |table| table != tree && tree != UNKNOWN) {
                 self.defect(number, Some(tree), "a tree names a page of another one");
                 return Ok(None);
             }
@@ -171,7 +171,7 @@ impl<'a> Survey<'a> {
             IS_BIG => drop(self.take_value(None, page, node)),
             _ => self.defect(number, None, "an entry is of no kind that a table has"),
         }
-        if self.judge.is_some() {
+        if self.classifier.is_some() {
             self.entries.entry(table).or_default().push(Entry::of(self.file, number, page, node));
         }
     }
@@ -220,7 +220,7 @@ impl<'a> Survey<'a> {
             return None;
         }
         // A wrong place or length must not take pages away from the trees that are still to come.
-        let is_there = self.judge.is_none() || self.file.value_pages(first).is_ok_and(|pages| pages == Some(count));
+        let is_there = self.classifier.is_none() || self.file.value_pages(first).is_ok_and(|pages| pages == Some(count));
         if !is_there {
             self.defect(first, tree, "a value does not begin where it should, or has another length");
             return None;

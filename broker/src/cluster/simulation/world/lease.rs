@@ -17,9 +17,9 @@ const A_WHILE: Duration = Duration::from_secs(4);
 impl World {
     /// Cuts the link between two nodes.
     fn part(&self, one: u64, other: u64) {
-        let mut weather = self.net.weather();
-        weather.cut.extend([(one, other), (other, one)]);
-        self.net.set_weather(weather);
+        let mut faults = self.net.faults();
+        faults.cut.extend([(one, other), (other, one)]);
+        self.net.set_weather(faults);
     }
 }
 
@@ -56,7 +56,7 @@ fn restart(world: &mut World, at: usize) {
 fn tell_to_elect(world: &mut World, at: usize) {
     let id = world.nodes[at].id;
     let end = world.net.end(id).expect("the node runs");
-    spawn_on(id, async move { drop(rpc::elect(&end.raft, &end.standing).await) });
+    spawn_on(id, async move { drop(rpc::elect(&end.raft, &end.flags).await) });
 }
 
 #[test]

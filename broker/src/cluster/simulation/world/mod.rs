@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use super::clients::Clients;
 use super::ledger::{Covered, Ledger};
-use super::network::{Net, Weather};
+use super::network::{Net, NetworkFaults};
 use super::node::{Node, address};
 use super::runtime::{self, WORLD, dice, spawn_on, up_to};
 use crate::cluster::membership::voters;
@@ -63,7 +63,7 @@ enum Return {
     Swift(u64),
     /// There is room on a disk again.
     Room(u64),
-    Weather,
+    NetworkFaults,
 }
 
 fn home() -> TempDir {
@@ -216,9 +216,9 @@ impl World {
                 }
                 Return::Swift(id) => self.nodes.iter_mut().filter(|node| node.id == id).for_each(|node| node.slow = false),
                 Return::Room(id) => self.nodes.iter_mut().filter(|node| node.id == id).for_each(|node| node.fill_disk(false)),
-                Return::Weather => {
+                Return::NetworkFaults => {
                     self.ledger.note(WORLD, "has fair weather");
-                    self.net.set_weather(Weather::fair());
+                    self.net.set_weather(NetworkFaults::fair());
                 }
             }
         }
@@ -284,12 +284,12 @@ impl World {
             }
             26..31 => self.ambush(),
             31..37 => {
-                let mut weather = self.net.weather();
-                (weather.loss, weather.repeats) = dice(|rng| (rng.below(25), rng.below(20)));
-                weather.delay_ms = dice(|rng| rng.pick(&[2, 10, 60]));
-                self.ledger.note(WORLD, format!("has bad weather: {weather:?}"));
-                self.net.set_weather(weather);
-                self.later(200, 3_000, Return::Weather);
+                let mut faults = self.net.faults();
+                (faults.loss, faults.repeats) = dice(|rng| (rng.below(25), rng.below(20)));
+                faults.delay_ms = dice(|rng| rng.pick(&[2, 10, 60]));
+                self.ledger.note(WORLD, format!("has bad weather: {faults:?}"));
+                self.net.set_weather(faults);
+                self.later(200, 3_000, Return::NetworkFaults);
             }
             37..47 => {
                 self.ledger.note(id, "is paused");
@@ -320,7 +320,7 @@ impl World {
             84..88 => {
                 if let Some(end) = self.net.end(id) {
                     self.ledger.note(id, "is told to ask for votes");
-                    spawn_on(id, async move { drop(rpc::elect(&end.raft, &end.standing).await) });
+                    spawn_on(id, async move { drop(rpc::elect(&end.raft, &end.flags).await) });
                 }
             }
             _ => self.change_members(),
@@ -359,15 +359,15 @@ impl World {
         }
         let Some(old) = self.leader().map(|at| self.nodes[at].id) else { return };
         self.ledger.note(old, "leads and is cut off; the next leader is to be killed, and another node to lose its disk");
-        let mut weather = Weather::fair();
-        weather.cut.extend(self.nodes.iter().flat_map(|other| [(old, other.id), (other.id, old)]));
-        self.net.set_weather(weather);
-        self.returns.retain(|(_, what)| *what != Return::Weather);
+        let mut faults = NetworkFaults::fair();
+        faults.cut.extend(self.nodes.iter().flat_map(|other| [(old, other.id), (other.id, old)]));
+        self.net.set_weather(faults);
+        self.returns.retain(|(_, what)| *what != Return::NetworkFaults);
         let next = (0..20).find_map(|_| {
             self.pass(Duration::from_millis(250));
             self.nodes.iter().position(|node| node.id != old && node.up.is_some() && node.shown().serving.is_some())
         });
-        let Some(next) = next else { return self.net.set_weather(Weather::fair()) };
+        let Some(next) = next else { return self.net.set_weather(NetworkFaults::fair()) };
         self.pass(up_to(100, 900));
         let next_id = self.nodes[next].id;
         let voters = self.voters(next_id);
@@ -375,7 +375,7 @@ impl World {
             .filter(|at| ![old, next_id].contains(&self.nodes[*at].id) && voters.contains(&self.nodes[*at].id))
             .collect();
         if others.is_empty() || self.is_weakened() {
-            return self.net.set_weather(Weather::fair());
+            return self.net.set_weather(NetworkFaults::fair());
         }
         let emptied = others[dice(|rng| rng.below(others.len()))];
         self.ledger.count(|covered| &mut covered.old_leaders);
@@ -385,7 +385,7 @@ impl World {
         self.ledger.note(self.nodes[emptied].id, "has an empty disk, and hears the old leader");
         self.nodes[emptied].lose_disk();
         self.nodes[emptied].start();
-        self.net.set_weather(Weather::fair());
+        self.net.set_weather(NetworkFaults::fair());
         self.pass(up_to(1_000, 3_000));
     }
 
@@ -411,26 +411,26 @@ impl World {
 
     /// Cuts a node off, or some links of it, or the links of one direction; its clients too, or not.
     fn cut(&mut self, id: u64) {
-        let mut weather = self.net.weather();
+        let mut faults = self.net.faults();
         let (to, from, all, clients) = dice(|rng| (rng.percent(75), rng.percent(75), rng.percent(70), rng.percent(30)));
         for other in self.net.nodes() {
             if other == id || !(all || dice(|rng| rng.percent(50))) {
                 continue;
             }
             if to {
-                weather.cut.insert((other, id));
+                faults.cut.insert((other, id));
             }
             if from {
-                weather.cut.insert((id, other));
+                faults.cut.insert((id, other));
             }
         }
         if clients {
-            weather.cut.extend([(WORLD, id), (id, WORLD)]);
+            faults.cut.extend([(WORLD, id), (id, WORLD)]);
         }
-        self.ledger.note(WORLD, format!("cuts links: {:?}", weather.cut));
+        self.ledger.note(WORLD, format!("cuts links: {:?}", faults.cut));
         self.ledger.count(|covered| &mut covered.cuts);
-        self.net.set_weather(weather);
-        self.later(200, 4_000, Return::Weather);
+        self.net.set_weather(faults);
+        self.later(200, 4_000, Return::NetworkFaults);
     }
 
     /// Damages a node's journal. Not two at a time: what two of three have lost is lost.
@@ -508,19 +508,19 @@ impl World {
         self.clients.publishing.fetch_add(1, Ordering::Relaxed);
         spawn_on(WORLD, self.clients.clone().publish(SIEGE, SIEGE * 1_000, 30));
         self.pass(up_to(0, 400));
-        let mut weather = Weather::fair();
-        weather.cut.insert((leader, others[dice(|rng| rng.below(others.len()))]));
-        self.net.set_weather(weather);
+        let mut faults = NetworkFaults::fair();
+        faults.cut.insert((leader, others[dice(|rng| rng.below(others.len()))]));
+        self.net.set_weather(faults);
         self.pass(up_to(0, 600));
-        let mut weather = Weather::fair();
+        let mut faults = NetworkFaults::fair();
         match dice(|rng| rng.below(3)) {
-            0 => drop(weather.mute.insert(leader)),
-            1 => weather.cut.extend(self.nodes.iter().flat_map(|other| [(leader, other.id), (other.id, leader)])),
+            0 => drop(faults.mute.insert(leader)),
+            1 => faults.cut.extend(self.nodes.iter().flat_map(|other| [(leader, other.id), (other.id, leader)])),
             _ => self.nodes.iter_mut().filter(|node| node.id == leader).for_each(|node| node.hangs = true),
         }
-        self.ledger.note(leader, format!("is under siege: {weather:?}"));
+        self.ledger.note(leader, format!("is under siege: {faults:?}"));
         self.ledger.count(|covered| &mut covered.sieges);
-        self.net.set_weather(weather);
+        self.net.set_weather(faults);
         // A disk that was to fail may do so now; the node is back within a second.
         let until = runtime::now() + SIEGE_MAX;
         while !self.nodes.iter().any(|node| node.id != leader && node.up.is_some() && node.shown().serving.is_some()) {
@@ -572,7 +572,7 @@ impl World {
     /// What went wrong does not any more.
     fn calm_down(&mut self) {
         self.returns.clear();
-        self.net.set_weather(Weather::fair());
+        self.net.set_weather(NetworkFaults::fair());
         for node in &mut self.nodes {
             runtime::pause(node.id, false);
             (node.slow, node.hangs) = (false, false);

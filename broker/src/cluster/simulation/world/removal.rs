@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{RECOVERY, Weather, World, runtime, spawn_on, voters};
+use super::{NetworkFaults, RECOVERY, World, runtime, spawn_on, voters};
 
 /// Long enough for a change, and too short for an election.
 const A_MOMENT: Duration = Duration::from_millis(300);
@@ -18,9 +18,9 @@ impl World {
     /// The leader begins to remove `leaving`, and restarts when only `next` has heard of it. Then `next` is elected.
     fn interrupt_removal(&mut self, leader: u64, leaving: u64, next: u64) {
         let others: Vec<u64> = self.net.nodes().into_iter().filter(|id| *id != next).collect();
-        let mut weather = Weather::fair();
-        weather.cut.extend(others.iter().flat_map(|one| others.iter().map(move |other| (*one, *other))));
-        self.net.set_weather(weather);
+        let mut faults = NetworkFaults::fair();
+        faults.cut.extend(others.iter().flat_map(|one| others.iter().map(move |other| (*one, *other))));
+        self.net.set_weather(faults);
         self.remove(leader, leaving);
         let node = self.nodes.iter_mut().find(|node| node.id == leader).expect("it is a member");
         node.crash(false);
@@ -30,7 +30,7 @@ impl World {
             assert!(runtime::now() < until, "node {next} is not elected");
             self.pass(A_MOMENT);
         }
-        self.net.set_weather(Weather::fair());
+        self.net.set_weather(NetworkFaults::fair());
         assert!(voters::unsettled(&self.net.end(next).expect("the node runs").raft).is_some(), "the removal was not interrupted");
     }
 }

@@ -1,0 +1,12 @@
+//! [`Defect`]: what a check of the pages reports.
+
+/// An inconsistency in LMDB's file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Defect {
+    /// Where in the file, in bytes.
+    pub offset: u64,
+    /// What is wrong there.
+    pub what: String,
+    /// The table that may have lost entries by it.
+    pub(in crate::store) table: Option<&'static str>,
+}
