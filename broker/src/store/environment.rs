@@ -13,7 +13,7 @@
 //! | `messages` | [`MessageKey`] of the first | a block, see `block.rs` |
 //! | `removed` | key of a block | bitmap of its removed messages, followed by a checksum |
 //! | `unfinished` | [`MessageKey`] of the first | last number u64: written by a checkpoint that has not ended |
-//! | `kept` | segment of the journal, queue u32, numbering u8, all big-endian | what stays there, see `kept.rs`: first and last number, bytes, each a u64, followed by a checksum |
+//! | `kept` | segment of the journal, queue u32, numbering u8, all big-endian | what stays there, see `pinned.rs`: first and last number, bytes, each a u64, followed by a checksum |
 //!
 //! Numbers in values are little-endian. Values of `meta` end with a checksum as rows do:
 //! CRC-32C over key and value.

@@ -1,5 +1,5 @@
 //! Openraft's own storage suite over the real log and the real state machine. The shard's part is played here: it takes what is committed
-//! and writes a checkpoint of each entry. Taking a snapshot in is played as `network/` and `home.rs` do it, without the sockets.
+//! and writes a checkpoint of each entry. Taking a snapshot in is played as `network/` and `bootstrap/data_dir.rs` do it, without the sockets.
 
 use std::sync::Arc;
 

@@ -8,5 +8,5 @@ pub struct Defect {
     /// What is wrong there.
     pub what: String,
     /// The table that may have lost entries by it.
-    pub(in crate::store) table: Option<&'static str>,
+    pub(crate) table: Option<&'static str>,
 }

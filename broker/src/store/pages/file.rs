@@ -16,7 +16,7 @@ const PAGE_BYTES: [u32; 4] = [32 << 10, 16 << 10, 8 << 10, 4 << 10];
 const SAMPLE_PAGES: u64 = 16;
 
 /// An open file that is not empty.
-pub(in crate::store) struct PageFile {
+pub(crate) struct PageFile {
     file: File,
     pub(super) bytes: u64,
     pub(super) page_bytes: usize,
@@ -24,7 +24,7 @@ pub(in crate::store) struct PageFile {
 
 impl PageFile {
     /// `None`: the file is missing or empty.
-    pub(in crate::store) fn open(path: &Path) -> io::Result<Option<PageFile>> {
+    pub(crate) fn open(path: &Path) -> io::Result<Option<PageFile>> {
         let file = match File::open(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             file => file?,

@@ -16,9 +16,9 @@ use crate::store::environment::{MESSAGES, META, TABLES};
 
 /// Assigns entries to tables by their keys and checksums.
 #[derive(Clone, Copy)]
-pub(in crate::store) struct Classifier {
+pub(crate) struct Classifier {
     /// The table of a key and its value. A value on pages of its own is not given.
-    pub(in crate::store) table: fn(&[u8], Option<&[u8]>) -> Option<&'static str>,
+    pub(crate) table: fn(&[u8], Option<&[u8]>) -> Option<&'static str>,
 }
 
 impl Classifier {
@@ -34,10 +34,10 @@ impl Classifier {
 
 /// An entry of a table.
 #[derive(Debug, Clone)]
-pub(in crate::store) struct Entry {
-    pub(in crate::store) key: Vec<u8>,
+pub(crate) struct Entry {
+    pub(crate) key: Vec<u8>,
     /// Where the value is in the file, in bytes.
-    pub(in crate::store) offset: u64,
+    pub(crate) offset: u64,
     bytes: usize,
     /// The first page of a value that has pages of its own.
     first_page: Option<u64>,
@@ -59,19 +59,19 @@ impl Entry {
 
 impl PageFile {
     /// The value of an entry, as far as it is in the file.
-    pub(in crate::store) fn value(&self, entry: &Entry) -> io::Result<Vec<u8>> {
+    pub(crate) fn value(&self, entry: &Entry) -> io::Result<Vec<u8>> {
         // No value is so long; a damaged length must not take the memory.
         const BYTES_MAX: usize = 256 << 20;
         self.read(entry.offset, entry.bytes.min(BYTES_MAX))
     }
 
     /// The commits that the meta pages name, the one that LMDB would use first.
-    pub(in crate::store) fn commits(&self) -> io::Result<Vec<Commit>> {
+    pub(crate) fn commits(&self) -> io::Result<Vec<Commit>> {
         Ok(meta::meta_pages(self)?.0)
     }
 
     /// Scans the file for commits that no meta page names. Gives each with the entries on the root page of its table `meta`.
-    pub(in crate::store) fn search(&self, each: &mut dyn FnMut(Commit, Vec<Entry>) -> io::Result<()>) -> io::Result<()> {
+    pub(crate) fn search(&self, each: &mut dyn FnMut(Commit, Vec<Entry>) -> io::Result<()>) -> io::Result<()> {
         let named = self.commits()?;
         for main in (METAS..self.pages()).filter(|main| named.iter().all(|commit| commit.main != *main)) {
             let Ok(list) = Page::parse(self.page(main)?, main) else { continue };
@@ -89,15 +89,15 @@ impl PageFile {
 
 /// What is left of a commit.
 #[derive(Default)]
-pub(in crate::store) struct Remains {
+pub(crate) struct Remains {
     /// The entries of each table, in the order of their keys.
     entries: BTreeMap<&'static str, Vec<Entry>>,
     /// What is wrong with the file. A defect names a table only if that may lack entries.
-    pub(in crate::store) defects: Vec<Defect>,
+    pub(crate) defects: Vec<Defect>,
 }
 
 impl Remains {
-    pub(in crate::store) fn of(file: &PageFile, commit: Commit, classifier: Classifier) -> io::Result<Remains> {
+    pub(crate) fn of(file: &PageFile, commit: Commit, classifier: Classifier) -> io::Result<Remains> {
         let mut survey = Survey::of(file, commit, Some(classifier))?;
         let harmed: BTreeSet<_> = survey.defects.iter().filter_map(|defect| defect.table).collect();
         let knows_free = commit.free.is_some() && !harmed.contains(FREE);
@@ -152,7 +152,7 @@ impl Remains {
         Ok(Remains { entries, defects })
     }
 
-    pub(in crate::store) fn entries(&self, table: &str) -> &[Entry] {
+    pub(crate) fn entries(&self, table: &str) -> &[Entry] {
         self.entries.get(table).map_or(&[], Vec::as_slice)
     }
 }
