@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use crate::limits::{PROPOSAL_TIMEOUT, QUORUM_TIMEOUT};
 
-/// Where a shard stands between two leaderships or within one.
+/// The state of a shard's leadership.
 #[derive(Debug)]
 pub(crate) struct Leadership {
     /// The term in which the shard serves.
     serving: Option<u64>,
-    /// What the last proposal was told apart by. Begins at random, so that those of an earlier run are not taken for this one's.
+    /// The serial number of the last proposal. It begins at random, so that proposals from before a restart do not match.
     serial: u64,
-    /// The Epoch that is to begin a leadership.
+    /// The proposed Epoch entry that will begin a leadership.
     asked: Option<Asked>,
 }
 
@@ -22,14 +22,14 @@ struct Asked {
     at: Instant,
 }
 
-/// What follows from an entry that was applied and that the shard's turn has not proposed.
+/// The effect of an applied entry that the shard's current turn has not proposed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeadershipChange {
     /// Nothing.
     None,
-    /// The leadership of this term.
+    /// The leadership of this term begins.
     Begins(u64),
-    /// The end of the leadership: somebody else has written.
+    /// The leadership ends, because another leader has written.
     Ends,
 }
 
@@ -49,8 +49,8 @@ impl Leadership {
         self.serial
     }
 
-    /// Whether to propose the Epoch that begins a leadership, and by which term and number, given the term that this node leads in and may
-    /// serve in.
+    /// The term and serial number for the Epoch entry that begins a leadership, if one is to be proposed now. `term` is the term in which
+    /// this node leads and holds the lease.
     pub(crate) fn seeks(&mut self, term: Option<u64>, now: Instant) -> Option<(u64, u64)> {
         let term = term.filter(|_| self.serving.is_none())?;
         let waits = |asked: Asked| asked.term == term && now.saturating_duration_since(asked.at) < QUORUM_TIMEOUT;
@@ -62,8 +62,8 @@ impl Leadership {
         Some((term, serial))
     }
 
-    /// Whether a turn that was admitted in the term `admitted` counts although it was committed as an entry of `term`: Raft may take it up
-    /// in a later term of the same node, when it would not fit any more.
+    /// Whether a turn that was admitted in the term `admitted` is valid as an entry of `term`. Raft may append it in a later term of the
+    /// same node, when the state has changed.
     pub(crate) fn counts(admitted: u64, term: u64) -> bool {
         admitted == term
     }
@@ -89,15 +89,15 @@ impl Leadership {
         self.serving = None;
     }
 
-    /// Whether a leader that waits for its proposal since `since` waits on, given the term that Raft leads in and whether others follow it. They do
-    /// while a large proposal is on its way to them over slow links.
+    /// Whether a leader keeps waiting for a proposal that it made at `since`. It waits longer while a quorum follows it, because a large
+    /// proposal may be on a slow link.
     pub(crate) fn waits(&self, since: Instant, now: Instant, raft_term: Option<u64>, is_followed: bool) -> bool {
         let timeout = if is_followed { PROPOSAL_TIMEOUT } else { QUORUM_TIMEOUT };
         raft_term == self.serving && now.saturating_duration_since(since) < timeout
     }
 }
 
-/// How often a node that leads and does not serve yet looks whether it may.
+/// How often an elected node that does not serve yet checks its lease.
 pub(crate) const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[cfg(test)]

@@ -44,15 +44,15 @@ pub(crate) struct NodeFlags {
     pub(crate) silent: AtomicBool,
     /// Its disk is low.
     pub(crate) low: AtomicBool,
-    /// What its disk has no room for, as the number of a [`Shortage`].
+    /// The [`Shortage`] of its disk, as a number.
     pub(crate) shortage: AtomicU8,
-    /// The bytes that its disk lacks for the leader's entries or snapshot; 0: it follows.
+    /// The bytes that its disk needs for the leader's entries or snapshot, or 0.
     pub(crate) missing_bytes: AtomicU64,
     /// Raft has stopped; the log says why.
     pub(crate) failed: AtomicBool,
     /// Its files are obsolete: a snapshot is ready to replace them, or its cluster was superseded.
     pub(crate) replaced: AtomicBool,
-    /// What leaders have said to be committed.
+    /// The commit index that leaders have announced.
     announced: Mutex<Announced>,
     /// Whether it keeps up with that.
     pub(crate) readiness: super::readiness::Readiness,
@@ -72,7 +72,7 @@ pub(crate) struct Announced {
 }
 
 impl NodeFlags {
-    /// Of a node that starts now.
+    /// The flags of a node that starts now.
     pub(crate) fn new(hard_state: &HardState) -> NodeFlags {
         let has_followed = hard_state.vote.is_some_and(|vote| vote.leader_id.voted_for != Some(hard_state.node_id));
         NodeFlags { restarted: has_followed.then(now), ..NodeFlags::default() }
@@ -89,7 +89,7 @@ impl NodeFlags {
         (term > 0 && !self.yielding.load(Ordering::Acquire)).then_some(term)
     }
 
-    /// Has this node send no heartbeats, by Raft or beside it, or go on.
+    /// Pauses or resumes all heartbeats: openraft's and those of `network/heartbeat.rs`.
     pub(crate) fn pause_heartbeats(&self, raft: &openraft::Raft<Raft>, silent: bool) {
         raft.runtime_config().heartbeat(!silent);
         self.silent.store(silent, Ordering::Release);
@@ -100,7 +100,7 @@ impl NodeFlags {
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What leaders have said to be committed.
+    /// The commit index that leaders have announced.
     pub(crate) fn announced(&self) -> Announced {
         *self.announced.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -111,13 +111,13 @@ impl NodeFlags {
         *announced = Announced { times: announced.times + 1, committed_index: committed_index.max(announced.committed_index) };
     }
 
-    /// A leader is heard, this moment.
+    /// Records that a leader has contacted this node now.
     pub(crate) fn hear(&self) {
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(now());
     }
 }
 
-/// The lease of one term, for the writers of connections. It lasts into a hand-over, so that the last answers still leave.
+/// The lease of one term, for the writers of connections. It stays open during a transfer, so that the last replies are sent.
 #[derive(Debug)]
 pub(crate) struct TermFence {
     term: u64,
@@ -142,8 +142,7 @@ pub(crate) struct CommittedEntry {
     pub(crate) turn: Option<(Bytes, Position)>,
 }
 
-/// The link between a shard and its cluster. Dropping it stops the node's Raft and lets the journal go, and waits for
-/// both.
+/// The link between a shard and its cluster. Dropping it stops Raft and closes the journal, and waits for both.
 pub(crate) struct Link<F: Files = DiskFiles> {
     pub(crate) raft: openraft::Raft<Raft>,
     pub(crate) log: Log<F>,
@@ -154,7 +153,7 @@ pub(crate) struct Link<F: Files = DiskFiles> {
     pub(crate) applied_state: AppliedState,
     /// The journal's segment with the last turn of it; 0: there was none since the start.
     pub(crate) segment: u32,
-    /// Answers of Raft to proposals; nobody needs them, but Raft complains when nobody listens.
+    /// Raft's answers to proposals. They are unused, but openraft logs a warning if their receivers are dropped.
     pub(crate) answers: Vec<oneshot::Receiver<openraft::raft::ClientWriteResult<Raft>>>,
     pub(crate) stop: Option<oneshot::Sender<()>>,
     pub(crate) thread: Option<JoinHandle<()>>,
@@ -175,12 +174,12 @@ impl<F: Files> Link<F> {
         self.flags.leads()
     }
 
-    /// The same, although it is about to hand over.
+    /// The same, also during a leadership transfer.
     pub(crate) fn raft_term(&self) -> Option<u64> {
         Some(self.flags.led.load(Ordering::Acquire)).filter(|term| *term > 0)
     }
 
-    /// Whether other nodes have what this one has.
+    /// Whether the cluster has other voters.
     pub(crate) fn has_replicas(&self) -> bool {
         self.lease.has_others()
     }
@@ -218,7 +217,7 @@ impl<F: Files> Link<F> {
         }
     }
 
-    /// What may not be written, given what this node's disk has no room for, which the others hear from now on.
+    /// Publishes this node's shortage to the others. Returns what the cluster has no space for.
     pub(crate) fn shortage(&self, own: Shortage) -> Shortage {
         let is_low = own.stops(Write::Publish);
         self.flags.shortage.store(own.0, Ordering::Release);
@@ -228,21 +227,21 @@ impl<F: Files> Link<F> {
         Shortage::find(|write| own.stops(write) || self.lease.lacks_room(write, false, Moment::now()))
     }
 
-    /// Says whether the shard serves.
+    /// Records the term in which the shard serves.
     pub(crate) fn set_serving(&self, term: Option<u64>) {
         self.flags.serving.store(term.unwrap_or(0), Ordering::Release);
     }
 
-    /// Says which format a node must read to be added.
+    /// Records the format that a new node must read.
     pub(crate) fn set_format(&self, format: Format) {
         self.flags.format.store(format.0, Ordering::Release);
     }
 
-    /// Proposes a turn. Whether it is committed shows when it comes back.
+    /// Proposes a turn. If it is committed, [`Link::take`] returns it.
     pub(crate) fn propose(&mut self, turn: Bytes) {
         self.queue.attend();
         let proposed = pin!(self.raft.client_write_ff(Turn::new(turn)));
-        // It only puts the proposal into Raft's queue; a Raft that has stopped says so elsewhere.
+        // This only queues the proposal. A stopped Raft shows as an interruption.
         if let std::task::Poll::Ready(Ok(answer)) = proposed.poll(&mut Context::from_waker(Waker::noop())) {
             self.answers.retain_mut(|answer| matches!(answer.try_recv(), Err(oneshot::error::TryRecvError::Empty)));
             self.answers.push(answer);
@@ -259,7 +258,7 @@ impl<F: Files> Link<F> {
         self.queue.may_leave()
     }
 
-    /// Waits for the next committed entry. `None`: something else may have changed, or it is `until`.
+    /// Waits for the next committed entry. `None`: the node's state has changed, or `until` has come.
     pub(crate) fn wait(&mut self, until: Instant) -> Option<CommittedEntry> {
         self.queue.wait(until).map(|committed| self.applicable(committed))
     }
@@ -316,7 +315,7 @@ impl<F: Files> Drop for Link<F> {
     fn drop(&mut self) {
         self.set_serving(None);
         drop(self.stop.take());
-        // A thread that panicked has said so.
+        // A panic of the thread has been logged.
         let _ = self.thread.take().map(JoinHandle::join);
         self.log.stop();
     }

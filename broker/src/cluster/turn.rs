@@ -1,8 +1,8 @@
 //! The batch that a turn collects, in one of two forms: records for this broker's own journal, or, in a cluster, one proposal whose entries
 //! become durable, are committed and are applied together.
 //!
-//! A proposal is `term u64 | serial u64`, then per entry `kind u8 | length u32 | payload`, little-endian. The term is that of the leader who
-//! admitted the entries: Raft may take a proposal up in a later term of the same node, when they would not fit any more.
+//! A proposal is `term u64 | serial u64`, then per entry `kind u8 | length u32 | payload`, little-endian. The term is the one in which the
+//! leader admitted the entries. Raft may append a proposal in a later term of the same node, and then it is not valid.
 
 use bytes::{Buf, Bytes};
 
@@ -74,7 +74,7 @@ impl Draft {
         }
     }
 
-    /// Takes back the entry that was begun.
+    /// Discards the entry that was begun.
     pub(crate) fn abandon_entry(&mut self) {
         match self {
             Draft::Records(batch) => batch.abandon_record(),
@@ -105,14 +105,14 @@ pub(crate) fn seal(mut buffer: Vec<u8>, term: u64, serial: u64) -> Bytes {
 pub(crate) struct Turn {
     /// The term of the leader who admitted it.
     pub(crate) term: u64,
-    /// What that leader tells its proposals apart by.
+    /// The serial number that this leader gave it.
     pub(crate) serial: u64,
     rest: Bytes,
     length: usize,
 }
 
 impl Turn {
-    /// Reads the head; `None`: it is none.
+    /// Reads the head. `None`: the bytes are too short.
     pub(crate) fn read(bytes: &Bytes) -> Option<Turn> {
         let mut rest = bytes.clone();
         let (term, serial) = (rest.try_get_u64_le().ok()?, rest.try_get_u64_le().ok()?);

@@ -1,4 +1,4 @@
-//! How often the broker said no: by code, and for payloads that a contract checked, by queue too.
+//! Counts errors by code, and violations of contracts also by queue.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -7,7 +7,7 @@ use qwerq_proto::{ErrorCode, Excerpt, excerpt, wire};
 
 use super::instrument::Counter;
 
-/// Queues that are told apart; what further ones refuse is counted together.
+/// Queues with a count of their own. Further ones share one.
 pub(super) const QUEUES_MAX: usize = 1_000;
 
 /// Stands for all queues that are not told apart. No queue has this name: names begin with a letter or a digit.
@@ -32,7 +32,7 @@ impl ErrorCounts {
         self.counts[at].add(1);
     }
 
-    /// Every code and how often it was said.
+    /// Every code with its count.
     pub(super) fn all(&self) -> impl Iterator<Item = (ErrorCode, u64)> {
         ErrorCode::ALL.iter().copied().zip(self.counts.iter().map(Counter::get))
     }

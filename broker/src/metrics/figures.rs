@@ -1,4 +1,4 @@
-//! What the broker holds at one moment. It is asked of the shard each time, so that it cannot drift from the truth.
+//! The current values of the broker. Each request reads them from the shard, so that they cannot drift.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use qwerq_core::GroupId;
 use qwerq_core::controls::Limits;
 use qwerq_core::dispatch::Symptom;
 
-/// Whose groups somebody wants to know of beside the queues: there can be many.
+/// Which queues' groups the figures include. There can be many groups.
 #[derive(Debug, Clone, Copy, Default)]
 pub enum GroupsOf {
     /// Nobody's.
@@ -72,7 +72,7 @@ pub struct Stats {
     pub all_queues: usize,
     /// There are more queues behind the last one.
     pub is_partial: bool,
-    /// Queues are left out that whoever asks may not see.
+    /// Queues are left out that the caller may not see.
     pub are_some_hidden: bool,
 }
 
@@ -87,7 +87,7 @@ impl Stats {
         self.is_partial = more.is_partial;
     }
 
-    /// Leaves out queues that somebody may not see; sums tell of the others only.
+    /// Leaves out the queues that the caller may not see, also from the sums.
     pub fn hide(&mut self, is_seen: impl Fn(&str) -> bool) {
         let all = self.queues.len();
         self.queues.retain(|queue| is_seen(&queue.name));

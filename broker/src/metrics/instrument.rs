@@ -1,4 +1,4 @@
-//! What counting is done with: relaxed atomics that any thread adds to, and a tally that one thread fills and pours out now and then.
+//! Counters, gauges and histograms of relaxed atomics, and a thread-local tally that is flushed into a histogram.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -25,17 +25,17 @@ impl Counter {
 pub struct Gauge(AtomicU64);
 
 impl Gauge {
-    /// One more.
+    /// Adds one.
     pub fn inc(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// One less; each pairs with an [`inc`](Gauge::inc).
+    /// Subtracts one. Each call pairs with an [`inc`](Gauge::inc).
     pub fn dec(&self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Another number in its place.
+    /// Replaces the value.
     pub fn set(&self, number: u64) {
         self.0.store(number, Ordering::Relaxed);
     }
@@ -113,7 +113,7 @@ impl Tally {
         self.observe(microseconds(duration));
     }
 
-    /// Adds everything to the histogram that this is a tally of, and begins anew.
+    /// Flushes the tally into its histogram, and resets it.
     pub fn pour_into(&mut self, histogram: &Histogram) {
         if std::mem::replace(&mut self.is_empty, true) {
             return;

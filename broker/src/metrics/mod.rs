@@ -1,4 +1,4 @@
-//! What the broker counts, and the form in which it tells what it holds.
+//! The broker's metrics.
 //!
 //! Counters are relaxed atomics that a shard adds to once per turn; nothing on the way of a message takes a lock or allocates. What is a
 //! property of the moment, such as a queue's depth, is not counted here but asked of the shards at each scrape ([`Stats`]), so that it
@@ -105,9 +105,9 @@ pub struct Metrics {
     pub deliver_ms: Histogram,
     /// Spans that the collector has taken.
     pub spans_exported: Counter,
-    /// Spans that it has not taken, or that nobody could wait for.
+    /// Spans that the collector has refused, or that did not fit into the queue.
     pub spans_dropped: Counter,
-    /// TLS handshakes that came to nothing.
+    /// Failed TLS handshakes.
     pub tls_handshakes_failed: Counter,
     /// New certificates that could not be used.
     pub tls_reloads_failed: Counter,
@@ -125,7 +125,7 @@ pub struct Metrics {
     pub journal_slow_commits: Arc<Counter>,
     /// Microseconds that each checkpoint took.
     pub checkpoint_us: Histogram,
-    /// Lines of the log that could not be written; whoever writes them counts them.
+    /// Lines of the log that could not be written. The log's writer counts them.
     pub log_lines_dropped: Arc<AtomicU64>,
     started: Instant,
 }
@@ -191,7 +191,7 @@ impl Metrics {
         Metrics::default()
     }
 
-    /// The same beside a log that counts the lines that it could not write.
+    /// The same with the log's counter of dropped lines.
     #[must_use]
     pub fn beside(log_lines_dropped: Arc<AtomicU64>) -> Metrics {
         Metrics { log_lines_dropped, ..Metrics::default() }

@@ -1,4 +1,4 @@
-//! What a run has promised and seen, and the rules that hold across all nodes. A broken rule is a panic.
+//! The history of a run, and the safety rules across all nodes. A broken rule is a panic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -23,7 +23,7 @@ pub(super) struct Ledger {
 /// A message, by its number in the run.
 pub(super) type Number = u64;
 
-/// What has happened, so that a run in which it never does can be told.
+/// Counts of rare events, to detect one that the simulation never reaches.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Covered {
     pub(super) acknowledged: u64,

@@ -35,7 +35,7 @@ use crate::cluster::raft::types::{Address, LogId, Raft, Vote};
 use crate::files::DiskFiles;
 use crate::store::Applied;
 
-/// What can be reached of a node while it runs.
+/// The handles of a running node.
 #[derive(Clone)]
 pub(super) struct End {
     pub(super) raft: openraft::Raft<Raft>,
@@ -138,7 +138,7 @@ impl Net {
             if net.is_cut(from, to) {
                 return;
             }
-            // What a node is that is about to start anew says nothing any more.
+            // A node that is about to restart answers nothing.
             if let Some(end) = net.end(to).filter(|end| !end.flags.replaced.load(Ordering::Acquire))
                 && let Some(work) = arrive(end)
             {
@@ -289,14 +289,14 @@ fn answer_pre_vote(end: End, last: Option<LogId>) -> Server<bool> {
 
 /// A snapshot on its way.
 #[derive(Clone)]
-struct Parcel {
+struct SentSnapshot {
     vote: Vote,
     meta: SnapshotMeta<u64, Address>,
     chunks: Arc<Vec<Vec<u8>>>,
 }
 
 /// As `network/server.rs` takes a snapshot in.
-fn answer_snapshot(end: End, request: FromLeader<Parcel>) -> Server<Vote> {
+fn answer_snapshot(end: End, request: FromLeader<SentSnapshot>) -> Server<Vote> {
     Box::pin(async move {
         request.let_learn(&end).await?;
         let parcel = request.sent;
@@ -356,7 +356,7 @@ impl RaftNetwork<Raft> for Peer {
             true
         });
         self.net.ledger.note(self.node, format!("sends node {} a snapshot through {:?}", self.target, snapshot.meta.last_log_id));
-        let parcel = Parcel { vote, meta: snapshot.meta, chunks: Arc::new(chunks) };
+        let parcel = SentSnapshot { vote, meta: snapshot.meta, chunks: Arc::new(chunks) };
         drop(snapshot.snapshot);
         self.log.lagging_nodes().sends(self.target, next(parcel.meta.last_log_id).saturating_sub(1));
         let outcome = tokio::select! {

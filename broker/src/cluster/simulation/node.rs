@@ -56,16 +56,16 @@ pub(super) struct Node {
     pub(super) journal: SimFiles,
     /// What the journal of a fresh directory begins after.
     begins_after: Option<Applied>,
-    /// Its disk takes its time.
+    /// Its disk is slow.
     pub(super) slow: bool,
-    /// It does nothing any more.
+    /// Its disk hangs.
     pub(super) hangs: bool,
     /// It is down to its reserve.
     is_low: bool,
     pub(super) up: Option<Up>,
 }
 
-/// What there is of a running node.
+/// The parts of a running node.
 pub(super) struct Up {
     writer: Arc<Mutex<ManualWriter<DiskFiles>>>,
     busy: Arc<Mutex<bool>>,

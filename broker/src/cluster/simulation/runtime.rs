@@ -44,8 +44,8 @@ pub(super) struct Executor {
     next_timer: u64,
     ready: Ready,
     current: u64,
-    /// What wakes the thread of each node that rests.
-    bells: BTreeMap<u64, Arc<Notify>>,
+    /// Wakes the blocked thread of each node.
+    wakeups: BTreeMap<u64, Arc<Notify>>,
 }
 
 type Ready = Arc<Mutex<BTreeSet<u64>>>;
@@ -87,7 +87,7 @@ pub(super) fn begin(seed: u64) -> Ending {
         next_timer: 0,
         ready: Ready::default(),
         current: WORLD,
-        bells: BTreeMap::new(),
+        wakeups: BTreeMap::new(),
     };
     EXECUTOR.set(Some(executor));
     Ending
@@ -155,14 +155,14 @@ pub(super) fn take_over(executor: Executor) {
     EXECUTOR.set(Some(executor));
 }
 
-/// The current node's bell.
+/// The current node's wake-up.
 pub(super) fn bell() -> Arc<Notify> {
-    with(|executor| Arc::clone(executor.bells.entry(executor.current).or_default()))
+    with(|executor| Arc::clone(executor.wakeups.entry(executor.current).or_default()))
 }
 
-/// Wakes a node's thread that rests, or the next time that it wants to.
+/// Wakes a node's thread now, or at its next wait.
 pub(super) fn ring(node: u64) {
-    let bell = with(|executor| Arc::clone(executor.bells.entry(node).or_default()));
+    let bell = with(|executor| Arc::clone(executor.wakeups.entry(node).or_default()));
     bell.notify_one();
 }
 
@@ -173,7 +173,7 @@ pub(crate) fn ring_here() {
     }
 }
 
-/// Throws the dice.
+/// Draws from the seeded random generator.
 pub(super) fn dice<T>(throw: impl FnOnce(&mut Rng) -> T) -> T {
     with(|executor| throw(&mut executor.rng))
 }
@@ -228,7 +228,7 @@ pub(super) fn step() -> bool {
                 task.work = Some(work);
                 None
             }
-            // It is through, or it has ended its own node.
+            // It has finished, or has killed its own node.
             (_, _) => Some((executor.tasks.remove(&id), work)),
         }
     });
@@ -399,7 +399,7 @@ impl<T> Future for Outcome<T> {
     }
 }
 
-/// Time is up.
+/// A timeout has elapsed.
 #[derive(Debug)]
 pub(crate) struct Elapsed;
 
@@ -409,7 +409,7 @@ impl fmt::Display for Elapsed {
     }
 }
 
-/// Something that has its time.
+/// A future with a timeout.
 pub(crate) struct Timeout<F> {
     work: Pin<Box<F>>,
     sleep: Sleep,
@@ -435,7 +435,7 @@ pub(crate) fn part_of(most: Duration) -> Duration {
     most * dice(|rng| u32::try_from(rng.next() % 1_000).expect("below a thousand")) / 1_000
 }
 
-/// The executor's dice, as openraft wants them.
+/// The seeded random generator, for openraft.
 pub(crate) struct Dice;
 
 impl rand_core_06::RngCore for Dice {

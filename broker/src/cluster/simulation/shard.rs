@@ -1,5 +1,5 @@
-//! The real shard on a simulated node: what it is started with, and what the simulation sees of it. It runs on a thread that has the clocks, the
-//! waiting and the dice of the simulation (`system.rs`, `thread.rs`), over the node's simulated disk.
+//! The real shard on a simulated node: its set-up, and what the simulation observes of it. Its thread has the simulation's clocks, waiting
+//! and random numbers (`system.rs`, `thread.rs`), and the node's simulated disk.
 
 use std::future::poll_fn;
 use std::path::Path;
@@ -44,7 +44,7 @@ pub(super) struct Shown {
     pub(super) serving: Option<u64>,
 }
 
-/// What there is to see of a shard.
+/// An observed shard.
 pub(super) struct Watched {
     pub(super) node: u64,
     pub(super) ledger: Ledger,
@@ -142,7 +142,7 @@ impl Watched {
         }
     }
 
-    /// Holds what has changed, and what leaves, against the rules. No lease whose frame has not left began before `unsent_since`.
+    /// Checks changes and outgoing frames against the rules. No lease whose frame has not left began before `unsent_since`.
     fn look(&self, serving: &mut Option<u64>, unsent_since: &mut Option<Duration>) {
         if let Some(term) = self.flags.leads() {
             self.ledger.leads(self.node, term);
@@ -203,7 +203,7 @@ impl Payloads for Nothing {
     }
 }
 
-/// The mark of a cluster's first members, and an empty state.
+/// Writes a store with the first membership, and an empty state.
 pub(super) fn found(dir: &Path, applied_state: &applied_state::AppliedState, applied: store::Applied) {
     let store = Store::open(dir, super::node::store_options()).unwrap();
     store.checkpoint(Checkpoint { rows: vec![applied_state.row()], applied, ..Checkpoint::default() }, &Nothing).unwrap();

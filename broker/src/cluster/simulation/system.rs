@@ -1,5 +1,5 @@
-//! What stands in for `runtime.rs` in unit tests: the simulation's clocks, dice and waiting on a thread that has one, the system's on
-//! any other.
+//! Replaces `runtime.rs` in unit tests. A simulated thread gets the simulation's clocks, random numbers and waiting; other threads get the
+//! system's.
 
 use std::sync::mpsc::Receiver;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -13,7 +13,7 @@ use crate::system::STEADY;
 /// What the wall clocks of simulated nodes show at the beginning, since 1970.
 const BEGINNING: Duration = Duration::from_secs(1_800_000_000);
 
-/// So long a thread waits at least: time passes only while everybody waits.
+/// The shortest wait. Simulated time passes only while all tasks wait.
 const SHORTEST: Duration = Duration::from_micros(10);
 
 pub(crate) fn now() -> Instant {
@@ -83,7 +83,7 @@ impl Signal {
     }
 }
 
-/// At once.
+/// Runs the work inline.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     std::future::ready(Some(work())).await
 }

@@ -144,7 +144,7 @@ pub(crate) fn sleep(duration: Duration) {
     block_on(runtime::sleep(duration));
 }
 
-/// Waits until somebody rings at this node, or so long.
+/// Waits for a wake-up of this node, or for the timeout.
 pub(crate) fn rest(time_limit: Option<Duration>) {
     let bell = runtime::bell();
     match time_limit {

@@ -1,4 +1,4 @@
-//! Stands between Raft and a node's state machine, and holds what is committed against what other nodes have got.
+//! Wraps a node's state machine, and compares each committed entry with what other nodes have applied.
 
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, SnapshotMeta};

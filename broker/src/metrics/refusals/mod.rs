@@ -1,7 +1,7 @@
 //! The last refusals of each queue: who sent the messages, what was wrong with them, and the beginning of one payload.
 //!
-//! Whoever notes a refusal has checked the sender's right for the queue. The memory is bounded, whatever clients send. This module does
-//! not know the ways in. Read on in `queue.rs`, which folds the refusals of one queue.
+//! The caller has checked the sender's right for the queue. The memory is bounded, whatever clients send. Read on in `queue.rs`, which
+//! folds the refusals of one queue.
 
 mod field;
 mod payload;

@@ -1,4 +1,4 @@
-//! A run: a cluster, its clients, and a while of everything going wrong; then everything goes well, and what was promised must be there.
+//! One run: a cluster with clients, a phase of faults, a phase of recovery, and the final checks.
 
 mod lease;
 mod removal;
@@ -26,16 +26,16 @@ const DRIFT: usize = 40_000;
 const RECOVERY: Duration = Duration::from_secs(120);
 
 /// How long a cluster may take to find another leader, when a majority is well.
-const SIEGE_MAX: Duration = Duration::from_secs(20);
+const FAILOVER_MAX: Duration = Duration::from_secs(20);
 
 /// The number of the publisher that publishes then.
-const SIEGE: u64 = 9;
+const FAILOVER_PUBLISHER: u64 = 9;
 
 /// The number of the publisher that publishes while disks are full.
 const FILL_UP: u64 = 8;
 
 /// How long a leader may take to hear that disks are full, and to refuse publishes.
-const HEARSAY: Duration = Duration::from_secs(4);
+const FULL_DISK_NOTICE: Duration = Duration::from_secs(4);
 
 pub(super) struct World {
     home: TempDir,
@@ -46,7 +46,7 @@ pub(super) struct World {
     /// Nodes that are no members any more.
     removed: Arc<Mutex<BTreeSet<u64>>>,
     next_node: u64,
-    /// What comes back when, by true time.
+    /// Scheduled ends of faults, by true time.
     returns: Vec<(Duration, Return)>,
     /// A change of the members is under way.
     changing: Arc<AtomicBool>,
@@ -79,9 +79,9 @@ pub(super) fn run(seed: u64, prints: bool, fails: bool) -> (Covered, Vec<String>
     if seed % 3 == 2 {
         world.ledger.enlarge();
     }
-    world.storm();
+    world.inject_faults();
     if fails {
-        world.siege();
+        world.force_failover();
         if dice(|rng| rng.percent(30)) {
             world.fill_up();
         }
@@ -224,8 +224,8 @@ impl World {
         }
     }
 
-    /// The while of everything going wrong.
-    fn storm(&mut self) {
+    /// The phase of faults.
+    fn inject_faults(&mut self) {
         let until = Duration::from_secs(dice(|rng| u64::try_from(6 + rng.below(8)).expect("few")));
         // A cluster that has nothing yet is dull.
         self.pass(up_to(500, 2_500));
@@ -241,13 +241,13 @@ impl World {
         self.returns.push((runtime::now() + up_to(from_ms, to_ms), what));
     }
 
-    /// A node that is up.
+    /// A random running node.
     fn somebody(&self) -> Option<usize> {
         let up: Vec<usize> = (0..self.nodes.len()).filter(|at| self.nodes[*at].up.is_some()).collect();
         (!up.is_empty()).then(|| up[dice(|rng| rng.below(up.len()))])
     }
 
-    /// Lets those go that were removed, as an operator would.
+    /// Shuts down removed nodes, as an operator would.
     fn let_go(&mut self) {
         let removed = std::mem::take(&mut *self.removed.lock().unwrap());
         self.nodes.retain_mut(|node| {
@@ -316,7 +316,7 @@ impl World {
                 self.nodes[at].journal.arm(after, how);
             }
             78..82 => self.damage(at),
-            82..84 => self.mislead(),
+            82..84 => self.revive_deposed_leader(),
             84..88 => {
                 if let Some(end) = self.net.end(id) {
                     self.ledger.note(id, "is told to ask for votes");
@@ -353,7 +353,7 @@ impl World {
 
     /// The leader is cut off, and the others go on without it. Then the next one is killed, and another one comes back with an empty disk just
     /// when the old leader is heard again: the two are a majority of three, and must not go on without what was acknowledged meanwhile.
-    fn mislead(&mut self) {
+    fn revive_deposed_leader(&mut self) {
         if self.is_weakened() || self.changing.load(Ordering::Relaxed) {
             return;
         }
@@ -452,7 +452,7 @@ impl World {
         node.start();
     }
 
-    /// Takes a node up, lets one go, or both.
+    /// Adds a node, removes one, or both.
     fn change_members(&mut self) {
         if self.changing.load(Ordering::Relaxed) || self.is_weakened() {
             return;
@@ -500,13 +500,12 @@ impl World {
         });
     }
 
-    /// All is well but that the leader is cut off, or heard by nobody, or its disk hangs, while it has more than the others, and one of those more than the rest:
-    /// another one must lead soon.
-    fn siege(&mut self) {
+    /// Cuts off the leader, mutes it, or hangs its disk, while the three logs differ in length. Another node must lead soon.
+    fn force_failover(&mut self) {
         let leader = self.settle_down();
         let others: Vec<u64> = self.voters(leader).into_iter().filter(|id| *id != leader).collect();
         self.clients.publishing.fetch_add(1, Ordering::Relaxed);
-        spawn_on(WORLD, self.clients.clone().publish(SIEGE, SIEGE * 1_000, 30));
+        spawn_on(WORLD, self.clients.clone().publish(FAILOVER_PUBLISHER, FAILOVER_PUBLISHER * 1_000, 30));
         self.pass(up_to(0, 400));
         let mut faults = NetworkFaults::fair();
         faults.cut.insert((leader, others[dice(|rng| rng.below(others.len()))]));
@@ -518,13 +517,13 @@ impl World {
             1 => faults.cut.extend(self.nodes.iter().flat_map(|other| [(leader, other.id), (other.id, leader)])),
             _ => self.nodes.iter_mut().filter(|node| node.id == leader).for_each(|node| node.hangs = true),
         }
-        self.ledger.note(leader, format!("is under siege: {faults:?}"));
+        self.ledger.note(leader, format!("is under force_failover: {faults:?}"));
         self.ledger.count(|covered| &mut covered.sieges);
         self.net.set_weather(faults);
         // A disk that was to fail may do so now; the node is back within a second.
-        let until = runtime::now() + SIEGE_MAX;
+        let until = runtime::now() + FAILOVER_MAX;
         while !self.nodes.iter().any(|node| node.id != leader && node.up.is_some() && node.shown().serving.is_some()) {
-            assert!(runtime::now() < until, "no other node leads while node {leader} is under siege");
+            assert!(runtime::now() < until, "no other node leads while node {leader} is under force_failover");
             self.pass(Duration::from_millis(100));
         }
         self.pass(up_to(0, 3_000));
@@ -543,7 +542,7 @@ impl World {
         self.ledger.note(WORLD, format!("fills the disks of nodes {low:?}"));
         self.ledger.count(|covered| &mut covered.full_disks);
         self.nodes.iter_mut().filter(|node| low.contains(&node.id)).for_each(|node| node.fill_disk(true));
-        self.pass(HEARSAY);
+        self.pass(FULL_DISK_NOTICE);
         let serving = |world: &World| world.leader().map(|at| (world.nodes[at].id, world.nodes[at].shown().serving));
         let (before, stored) = (serving(self), self.ledger.stored());
         self.pass(up_to(1_000, 3_000));
@@ -555,7 +554,7 @@ impl World {
 
     /// Lets all be well until a node leads and all others follow; gives that node.
     fn settle_down(&mut self) -> u64 {
-        self.calm_down();
+        self.end_faults();
         let until = runtime::now() + RECOVERY;
         loop {
             if let Some(leader) = self.leader()
@@ -569,8 +568,8 @@ impl World {
         }
     }
 
-    /// What went wrong does not any more.
-    fn calm_down(&mut self) {
+    /// Ends all faults.
+    fn end_faults(&mut self) {
         self.returns.clear();
         self.net.set_weather(NetworkFaults::fair());
         for node in &mut self.nodes {
@@ -598,11 +597,11 @@ impl World {
         metrics.membership_config.membership().voter_ids().collect()
     }
 
-    /// Lets everything go well until all is done.
+    /// Runs without faults until all work is done.
     fn recover(&mut self) {
         self.ledger.note(WORLD, "is well from now on");
         self.clients.calm.store(true, Ordering::Relaxed);
-        self.calm_down();
+        self.end_faults();
         let until = runtime::now() + RECOVERY;
         while !self.is_done() {
             let missing = (self.ledger.open(), self.ledger.undelivered());
