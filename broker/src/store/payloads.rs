@@ -3,6 +3,7 @@
 //!
 //! The store does not know what a segment is; it asks for bytes by position.
 
+use std::borrow::Cow;
 use std::io;
 
 use super::{Location, MessageKey, StoreError};

@@ -222,8 +222,8 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.set_send_buffer_size(8 << 10).unwrap();
-        let mut sender = Wire::new(Stream::Delegation(socket.connect(listener.local_addr().unwrap()).await.unwrap()));
-        let mut receiver = Wire::new(Stream::Delegation(listener.accept().await.unwrap().0));
+        let mut sender = Wire::new(Stream::Left(socket.connect(listener.local_addr().unwrap()).await.unwrap()));
+        let mut receiver = Wire::new(Stream::Left(listener.accept().await.unwrap().0));
         receiver.frame_bytes_max = NODE_FRAME_BYTES_MAX;
         let part = |bytes: usize| (0..bytes).map(|at| (at % 251).to_le_bytes()[0]).collect::<Bytes>();
         // More parts than one system call takes, empty ones, and frames that end around the end of the receiver's buffer.

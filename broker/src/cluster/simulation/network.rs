@@ -81,7 +81,7 @@ struct Inner {
     ends: BTreeMap<u64, End>,
 }
 
-type Server<A> = Pin<Box<dyn Future<Output = Option<A>> + Send>>;
+type Reply<A> = Pin<Box<dyn Future<Output = Option<A>> + Send>>;
 
 impl Net {
     pub(super) fn new(ledger: Ledger) -> Net {
@@ -92,7 +92,7 @@ impl Net {
         self.inner.lock().unwrap()
     }
 
-    pub(super) fn set_weather(&self, faults: NetworkFaults) {
+    pub(super) fn set_faults(&self, faults: NetworkFaults) {
         self.lock().faults = faults;
     }
 
@@ -130,7 +130,7 @@ impl Net {
     }
 
     /// Carries something to a node and runs it there. If it is lost, `arrive` is dropped.
-    fn carry(&self, from: u64, to: u64, arrive: impl FnOnce(End) -> Option<Server<()>> + Send + 'static) {
+    fn carry(&self, from: u64, to: u64, arrive: impl FnOnce(End) -> Option<Reply<()>> + Send + 'static) {
         let Some(delay) = self.travels(from, to) else { return };
         let net = self.clone();
         spawn_on(WORLD, async move {
@@ -163,7 +163,7 @@ impl Net {
     }
 
     /// Has a node answer something. Fails, after a while, when a message is lost on either way.
-    async fn ask<Q, A>(&self, from: u64, to: u64, request: Q, answer: fn(End, Q) -> Server<A>) -> io::Result<A>
+    async fn ask<Q, A>(&self, from: u64, to: u64, request: Q, answer: fn(End, Q) -> Reply<A>) -> io::Result<A>
     where
         Q: Clone + Send + 'static,
         A: Send + 'static,
@@ -178,9 +178,9 @@ impl Net {
         for _ in 0..times {
             let (net, sender, request) = (self.clone(), Arc::clone(&sender), request.clone());
             self.carry(from, to, move |end| {
-                let server = answer(end, request);
+                let reply = answer(end, request);
                 Some(Box::pin(async move {
-                    let answer = server.await?;
+                    let answer = reply.await?;
                     let sender = sender.lock().unwrap().take()?;
                     net.carry_back(to, from, answer, move |answer| drop(sender.send(answer)));
                     Some(())
@@ -270,7 +270,7 @@ impl<T> FromLeader<T> {
 }
 
 /// The answer, and whether the node's disk is low.
-fn answer_append(end: End, request: FromLeader<Bytes>) -> Server<(AppendEntriesResponse<u64>, bool)> {
+fn answer_append(end: End, request: FromLeader<Bytes>) -> Reply<(AppendEntriesResponse<u64>, bool)> {
     Box::pin(async move {
         request.let_learn(&end).await?;
         let request = append::decode(request.sent).expect("it comes as it was sent");
@@ -279,11 +279,11 @@ fn answer_append(end: End, request: FromLeader<Bytes>) -> Server<(AppendEntriesR
     })
 }
 
-fn answer_vote(end: End, request: VoteRequest<u64>) -> Server<VoteResponse<u64>> {
+fn answer_vote(end: End, request: VoteRequest<u64>) -> Reply<VoteResponse<u64>> {
     Box::pin(async move { rpc::vote(&end.raft, &end.log, &end.flags, &end.lease, request).await.ok() })
 }
 
-fn answer_pre_vote(end: End, last: Option<LogId>) -> Server<bool> {
+fn answer_pre_vote(end: End, last: Option<LogId>) -> Reply<bool> {
     Box::pin(async move { Some(rpc::pre_vote(&end.log, &end.flags, &end.lease, last)) })
 }
 
@@ -296,7 +296,7 @@ struct SentSnapshot {
 }
 
 /// As `network/server.rs` takes a snapshot in.
-fn answer_snapshot(end: End, request: FromLeader<SentSnapshot>) -> Server<Vote> {
+fn answer_snapshot(end: End, request: FromLeader<SentSnapshot>) -> Reply<Vote> {
     Box::pin(async move {
         request.let_learn(&end).await?;
         let parcel = request.sent;

@@ -19,7 +19,7 @@ impl World {
     fn part(&self, one: u64, other: u64) {
         let mut faults = self.net.faults();
         faults.cut.extend([(one, other), (other, one)]);
-        self.net.set_weather(faults);
+        self.net.set_faults(faults);
     }
 }
 

@@ -218,7 +218,7 @@ impl World {
                 Return::Room(id) => self.nodes.iter_mut().filter(|node| node.id == id).for_each(|node| node.fill_disk(false)),
                 Return::NetworkFaults => {
                     self.ledger.note(WORLD, "has fair weather");
-                    self.net.set_weather(NetworkFaults::fair());
+                    self.net.set_faults(NetworkFaults::fair());
                 }
             }
         }
@@ -287,8 +287,8 @@ impl World {
                 let mut faults = self.net.faults();
                 (faults.loss, faults.repeats) = dice(|rng| (rng.below(25), rng.below(20)));
                 faults.delay_ms = dice(|rng| rng.pick(&[2, 10, 60]));
-                self.ledger.note(WORLD, format!("has bad weather: {faults:?}"));
-                self.net.set_weather(faults);
+                self.ledger.note(WORLD, format!("has network faults: {faults:?}"));
+                self.net.set_faults(faults);
                 self.later(200, 3_000, Return::NetworkFaults);
             }
             37..47 => {
@@ -361,13 +361,13 @@ impl World {
         self.ledger.note(old, "leads and is cut off; the next leader is to be killed, and another node to lose its disk");
         let mut faults = NetworkFaults::fair();
         faults.cut.extend(self.nodes.iter().flat_map(|other| [(old, other.id), (other.id, old)]));
-        self.net.set_weather(faults);
+        self.net.set_faults(faults);
         self.returns.retain(|(_, what)| *what != Return::NetworkFaults);
         let next = (0..20).find_map(|_| {
             self.pass(Duration::from_millis(250));
             self.nodes.iter().position(|node| node.id != old && node.up.is_some() && node.shown().serving.is_some())
         });
-        let Some(next) = next else { return self.net.set_weather(NetworkFaults::fair()) };
+        let Some(next) = next else { return self.net.set_faults(NetworkFaults::fair()) };
         self.pass(up_to(100, 900));
         let next_id = self.nodes[next].id;
         let voters = self.voters(next_id);
@@ -375,7 +375,7 @@ impl World {
             .filter(|at| ![old, next_id].contains(&self.nodes[*at].id) && voters.contains(&self.nodes[*at].id))
             .collect();
         if others.is_empty() || self.is_weakened() {
-            return self.net.set_weather(NetworkFaults::fair());
+            return self.net.set_faults(NetworkFaults::fair());
         }
         let emptied = others[dice(|rng| rng.below(others.len()))];
         self.ledger.count(|covered| &mut covered.old_leaders);
@@ -385,7 +385,7 @@ impl World {
         self.ledger.note(self.nodes[emptied].id, "has an empty disk, and hears the old leader");
         self.nodes[emptied].lose_disk();
         self.nodes[emptied].start();
-        self.net.set_weather(NetworkFaults::fair());
+        self.net.set_faults(NetworkFaults::fair());
         self.pass(up_to(1_000, 3_000));
     }
 
@@ -429,7 +429,7 @@ impl World {
         }
         self.ledger.note(WORLD, format!("cuts links: {:?}", faults.cut));
         self.ledger.count(|covered| &mut covered.cuts);
-        self.net.set_weather(faults);
+        self.net.set_faults(faults);
         self.later(200, 4_000, Return::NetworkFaults);
     }
 
@@ -509,7 +509,7 @@ impl World {
         self.pass(up_to(0, 400));
         let mut faults = NetworkFaults::fair();
         faults.cut.insert((leader, others[dice(|rng| rng.below(others.len()))]));
-        self.net.set_weather(faults);
+        self.net.set_faults(faults);
         self.pass(up_to(0, 600));
         let mut faults = NetworkFaults::fair();
         match dice(|rng| rng.below(3)) {
@@ -517,13 +517,13 @@ impl World {
             1 => faults.cut.extend(self.nodes.iter().flat_map(|other| [(leader, other.id), (other.id, leader)])),
             _ => self.nodes.iter_mut().filter(|node| node.id == leader).for_each(|node| node.hangs = true),
         }
-        self.ledger.note(leader, format!("is under force_failover: {faults:?}"));
+        self.ledger.note(leader, format!("must be replaced: {faults:?}"));
         self.ledger.count(|covered| &mut covered.sieges);
-        self.net.set_weather(faults);
+        self.net.set_faults(faults);
         // A disk that was to fail may do so now; the node is back within a second.
         let until = runtime::now() + FAILOVER_MAX;
         while !self.nodes.iter().any(|node| node.id != leader && node.up.is_some() && node.shown().serving.is_some()) {
-            assert!(runtime::now() < until, "no other node leads while node {leader} is under force_failover");
+            assert!(runtime::now() < until, "no other node leads while node {leader} must be replaced");
             self.pass(Duration::from_millis(100));
         }
         self.pass(up_to(0, 3_000));
@@ -571,7 +571,7 @@ impl World {
     /// Ends all faults.
     fn end_faults(&mut self) {
         self.returns.clear();
-        self.net.set_weather(NetworkFaults::fair());
+        self.net.set_faults(NetworkFaults::fair());
         for node in &mut self.nodes {
             runtime::pause(node.id, false);
             (node.slow, node.hangs) = (false, false);

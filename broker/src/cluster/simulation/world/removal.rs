@@ -20,7 +20,7 @@ impl World {
         let others: Vec<u64> = self.net.nodes().into_iter().filter(|id| *id != next).collect();
         let mut faults = NetworkFaults::fair();
         faults.cut.extend(others.iter().flat_map(|one| others.iter().map(move |other| (*one, *other))));
-        self.net.set_weather(faults);
+        self.net.set_faults(faults);
         self.remove(leader, leaving);
         let node = self.nodes.iter_mut().find(|node| node.id == leader).expect("it is a member");
         node.crash(false);
@@ -30,7 +30,7 @@ impl World {
             assert!(runtime::now() < until, "node {next} is not elected");
             self.pass(A_MOMENT);
         }
-        self.net.set_weather(NetworkFaults::fair());
+        self.net.set_faults(NetworkFaults::fair());
         assert!(voters::unsettled(&self.net.end(next).expect("the node runs").raft).is_some(), "the removal was not interrupted");
     }
 }
