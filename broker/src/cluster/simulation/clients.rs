@@ -123,7 +123,7 @@ impl Clients {
                 prefetch: 4,
                 concurrency: 4,
                 visibility_timeout_ms: LEASE_MS,
-                start_at: Some(wire::StartAt { at: Some(At::BootstrapDecision(true)) }),
+                start_at: Some(wire::StartAt { at: Some(At::Beginning(true)) }),
                 ..wire::Consume::default()
             };
             if connection.ask(|requester| Command::Consume(requester, Box::new(consume))).await.is_some() {

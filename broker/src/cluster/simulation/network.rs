@@ -358,7 +358,7 @@ impl RaftNetwork<Raft> for Peer {
         self.net.ledger.note(self.node, format!("sends node {} a snapshot through {:?}", self.target, snapshot.meta.last_log_id));
         let parcel = SentSnapshot { vote, meta: snapshot.meta, chunks: Arc::new(chunks) };
         drop(snapshot.snapshot);
-        self.log.lagging_nodes().sends(self.target, next(parcel.meta.last_log_id).saturating_sub(1));
+        self.log.lagging_nodes().snapshot_started(self.target, next(parcel.meta.last_log_id).saturating_sub(1));
         let outcome = tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
