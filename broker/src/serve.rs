@@ -90,7 +90,9 @@ impl Addresses {
 }
 
 /// What must be done before clients are served, by [`Broker::connect_for_setup`]. It says whether it has succeeded.
-pub type Setup<'a> = Box<dyn FnOnce(Broker) -> Pin<Box<dyn Future<Output = bool> + 'a>> + 'a>;
+pub type Setup<'a> = Box<dyn FnOnce(Broker) -> Boxed<'a, bool> + 'a>;
+
+type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
 /// Runs a broker and its front ends until `stop` completes, then drains them.
 ///
@@ -111,12 +113,34 @@ pub async fn serve(
 ///
 /// # Errors
 /// As [`serve`].
-pub async fn serve_after(
+pub async fn serve_after<'a>(
+    setup: Option<Setup<'a>>,
+    config: Config,
+    front_ends: Vec<FrontEnd>,
+    on_ready: impl FnOnce(Addresses) + 'a,
+    stop: impl Future<Output = ()> + 'a,
+) -> Result<(), ServeError> {
+    boxed(setup, config, front_ends, Box::new(on_ready), Box::pin(stop)).await
+}
+
+/// A plain function, so that the broker's tasks are compiled once, and with the optimisation of this crate.
+#[inline(never)]
+fn boxed<'a>(
+    setup: Option<Setup<'a>>,
+    config: Config,
+    front_ends: Vec<FrontEnd>,
+    on_ready: Box<dyn FnOnce(Addresses) + 'a>,
+    stop: Boxed<'a, ()>,
+) -> Boxed<'a, Result<(), ServeError>> {
+    Box::pin(serve_until_stopped(setup, config, front_ends, on_ready, stop))
+}
+
+async fn serve_until_stopped(
     setup: Option<Setup<'_>>,
     config: Config,
     front_ends: Vec<FrontEnd>,
-    on_ready: impl FnOnce(Addresses),
-    stop: impl Future<Output = ()>,
+    on_ready: Box<dyn FnOnce(Addresses) + '_>,
+    mut stop: Boxed<'_, ()>,
 ) -> Result<(), ServeError> {
     let config = Arc::new(config);
     let metrics = Arc::new(Metrics::beside(Arc::clone(&config.log_lines_dropped)));
@@ -188,7 +212,6 @@ pub async fn serve_after(
         let task = threads.run(front_end, listener, &shared, stopped(stop_receiver.clone()));
         serving.push(task.map_err(|_| ServeError::Lost { what: "listening socket" })?);
     }
-    let mut stop = std::pin::pin!(stop);
     let started = tokio::select! {
         started = starting => started,
         () = &mut stop => {

@@ -78,12 +78,12 @@ impl JsonContract {
 }
 
 #[cfg(test)]
-pub mod tests {
+pub(crate) mod tests {
     use super::*;
     use std::io::Write;
 
     /// A contract from .proto text.
-    pub fn contract(text: &str, message_type: &str) -> JsonContract {
+    pub(crate) fn contract(text: &str, message_type: &str) -> JsonContract {
         let mut file = tempfile::Builder::new().suffix(".proto").tempfile().expect("a file");
         file.write_all(text.as_bytes()).expect("written text");
         let compiled = qwerq_codegen::compile::compile(file.path(), &[]).expect("good text");
