@@ -29,6 +29,7 @@ mod runtime;
 mod serve;
 pub mod session;
 pub mod shard;
+pub mod start_at;
 pub mod store;
 mod system;
 pub mod timestamp;

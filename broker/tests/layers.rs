@@ -18,13 +18,13 @@ const LAYERS: [&[&str]; 11] = [
     &["cluster"],
     &["calls", "store"],
     &["policies", "traces", "journal", "tls"],
-    &["metrics", "session", "files", "accept"],
+    &["metrics", "session", "files", "accept", "start_at"],
     &["quantity", "queue_options", "runtime", "timestamp", "token"],
     &["checksum", "limits", "system"],
 ];
 
-/// The modules that a front end may name. Others are public only for the broker's own tests and benchmarks.
-const FOR_FRONT_ENDS: [&str; 8] = ["config", "front_end", "metrics", "quantity", "queue_options", "timestamp", "token", "troubles"];
+/// The modules that a front end may name. Others are public only for the broker's own tests and the commands.
+const FOR_FRONT_ENDS: [&str; 9] = ["config", "front_end", "metrics", "quantity", "queue_options", "start_at", "timestamp", "token", "troubles"];
 
 /// The order as the docs have it.
 fn order() -> String {

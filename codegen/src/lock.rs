@@ -191,7 +191,7 @@ impl Lock {
         }
         let descriptors = read(&folder.join(DESCRIPTORS))?
             .ok_or_else(|| broken(format!("{DESCRIPTORS} is missing beside it; both files are committed together")))?;
-        if hex(&Sha256::digest(&descriptors)) != text.descriptors.sha256 {
+        if hex::encode(Sha256::digest(&descriptors)) != text.descriptors.sha256 {
             return Err(broken(format!("{DESCRIPTORS} is not the one that it was written with; both files are committed together")));
         }
         let files = Files::split(&descriptors).ok_or_else(|| broken(format!("{DESCRIPTORS} is not a FileDescriptorSet")))?;
@@ -252,7 +252,7 @@ impl Lock {
         let mut files = Files::default();
         let names: Vec<Vec<String>> = self.contracts.iter().map(|contract| files.add(&contract.descriptor_set)).collect();
         let descriptors = files.set.encode_to_vec();
-        let text = self.text(&names, &hex(&Sha256::digest(&descriptors)));
+        let text = self.text(&names, &hex::encode(Sha256::digest(&descriptors)));
         [(LOCK, text.into_bytes()), (DESCRIPTORS, descriptors)]
     }
 
@@ -273,7 +273,7 @@ impl Lock {
             if let Some(reply_type) = &contract.reply_type {
                 line("reply_type", quoted(reply_type));
             }
-            line("fingerprint", quoted(&hex(&contract.fingerprint)));
+            line("fingerprint", quoted(&hex::encode(&contract.fingerprint)));
             let names: String = files.iter().map(|name| format!("    {},\n", quoted(name))).collect();
             line("files", format!("[\n{names}]"));
         }
@@ -333,7 +333,8 @@ impl Files {
 
     fn contract(&self, locked: LockedContract) -> Result<ContractSource, String> {
         let of = |what: String| format!("queue {}: {what}", locked.queue);
-        let fingerprint = unhex(&locked.fingerprint).ok_or_else(|| of("its fingerprint is not 64 hexadecimal digits".to_owned()))?;
+        let fingerprint =
+            hex::FromHex::from_hex(&locked.fingerprint).map_err(|_| of("its fingerprint is not 64 hexadecimal digits".to_owned()))?;
         let file = |name: &String| {
             let found = self.keys.iter().position(|key| key == name);
             found.map(|at| self.set.file[at].clone()).ok_or_else(|| of(format!("{DESCRIPTORS} has no file {name:?}")))
@@ -374,16 +375,6 @@ fn is_same(name: &str, there: &[u8], fresh: &[u8]) -> bool {
 /// A TOML string.
 fn quoted(text: &str) -> String {
     toml::Value::from(text).to_string()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn unhex(text: &str) -> Option<[u8; 32]> {
-    let bytes: Option<Vec<u8>> =
-        text.as_bytes().chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()).collect();
-    bytes?.try_into().ok()
 }
 
 #[cfg(test)]

@@ -117,10 +117,7 @@ fn no_descriptor_bytes_make_gen_panic() {
         }
     }
     drop(panic::take_hook());
-    let shown: Vec<String> = failures
-        .iter()
-        .map(|(place, (words, bytes))| format!("{place}: {words}: {}", bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()))
-        .collect();
+    let shown: Vec<String> = failures.iter().map(|(place, (words, bytes))| format!("{place}: {words}: {}", hex::encode(bytes))).collect();
     assert!(failures.is_empty(), "{} of {mutants} mutants of seed {seed} panic:\n{}", failures.len(), shown.join("\n"));
     println!("{mutants} mutants of {seeds} descriptor sets: {accepted} gave output");
     assert!(accepted > mutants / 50, "only {accepted} of {mutants} mutants gave output, so little was reached");

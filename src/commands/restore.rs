@@ -8,6 +8,7 @@ use clap::{Args, ValueEnum};
 use qwerq_broker::backup::{Backup, ReadError};
 use qwerq_broker::doctor;
 use qwerq_broker::quantity::bytes;
+use qwerq_broker::quantity::counted;
 use qwerq_broker::restore::{self, Contents, DueSchedule, Restore, RestoreError, Schedules};
 use qwerq_broker::store::StoreError;
 use qwerq_broker::timestamp::format_ms;
@@ -70,7 +71,7 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
         output::note(format!(
             "warning: {} will run again for times since the backup. To prevent that, restore into an empty directory with `--schedules \
              from-now` or `--schedules pause`",
-            summary::counted(contents.due_schedules.len() as u64, "schedule")
+            counted(contents.due_schedules.len() as u64, "schedule", "schedules")
         ));
     }
     if !args.check && !contents.damaged.is_empty() {
@@ -85,9 +86,9 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
     let source = manifest.cluster_id.as_ref().map_or_else(|| "a single broker".to_owned(), |id| format!("cluster {id}"));
     let (at, version) = (format_ms(manifest.created_at_ms), &manifest.broker_version);
     output.line(format!("backup of {source}, made at {at} by version {version}, format {}", manifest.format))?;
-    output.line(format!("{}, {}", summary::counts(manifest), summary::counted(contents.tokens as u64, "token")))?;
+    output.line(format!("{}, {}", summary::counts(manifest), counted(contents.tokens as u64, "token", "tokens")))?;
     summary::damaged(&contents).try_for_each(|line| output.line(line))?;
-    output.line(format!("{} will expire at the first start", summary::counted(contents.expiring, "message")))?;
+    output.line(format!("{} will expire at the first start", counted(contents.expiring, "message", "messages")))?;
     contents.due_schedules.iter().try_for_each(|due| output.line(due_line(due, args.schedules)))?;
     if matches!(args.schedules, SchedulesArg::Pause) && !args.check {
         output.line("all schedules are paused; `qwer-q schedule resume` lets one go on")?;
@@ -128,11 +129,11 @@ fn open(path: &Path) -> Result<(String, Box<dyn Read>), Failure> {
 
 fn due_line(DueSchedule { queue, name, times, messages }: &DueSchedule, schedules: SchedulesArg) -> String {
     let next = match schedules {
-        SchedulesArg::CatchUp => format!("it will run again, with {}", summary::counted(*messages, "message")),
+        SchedulesArg::CatchUp => format!("it will run again, with {}", counted(*messages, "message", "messages")),
         SchedulesArg::Pause => "the restore pauses it".to_owned(),
         SchedulesArg::FromNow => "the restore drops these times".to_owned(),
     };
-    format!("schedule {name} of queue {queue} was due {} since the backup; {next}", summary::counted(*times, "time"))
+    format!("schedule {name} of queue {queue} was due {} since the backup; {next}", counted(*times, "time", "times"))
 }
 
 fn check(from: &Path) -> Result<Contents, Failure> {

@@ -356,7 +356,7 @@ fn requests_and_replies_are_held_to_the_contract() {
     assert_eq!((error.details["path"].as_str(), error.details["side"].as_str()), ("note", "reply"));
     let error = responder.expect_error("schema-violation");
     assert_eq!(error.details["path"], "note");
-    let call_id: String = call.call_id.iter().map(|byte| format!("{byte:02x}")).collect();
+    let call_id = hex::encode(&call.call_id);
     assert_eq!(error.details["call"], call_id, "the responder learns which");
 
     ask(&mut caller, 3, "pricing.get_quote", REQUEST, 60_000);

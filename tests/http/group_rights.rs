@@ -94,7 +94,7 @@ fn it_settles_no_lease_of_another_group_even_with_its_id() {
     let post = |verb: &str, body: Value| request(&broker, &secret, "POST", &format!("/api/v1/queues/orders/{verb}"), &body);
     let fetch = wire::Fetch { queue: "orders".to_owned(), group: "billing".to_owned(), detached: true, ..wire::Fetch::default() };
     let foreign = admin.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.remove(0);
-    let foreign_id: String = foreign.lease_id.iter().map(|byte| format!("{byte:02x}")).collect();
+    let foreign_id = hex::encode(&foreign.lease_id);
 
     let mut raw = connected(&broker, &secret);
     for opcode in [Opcode::Ack, Opcode::Nack, Opcode::Reject, Opcode::Release, Opcode::ExtendVisibility] {

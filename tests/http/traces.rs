@@ -9,7 +9,7 @@ use bytes::Bytes;
 use qwerq_proto::wire;
 
 use crate::support::broker::Broker;
-use crate::support::collector::{Span, collector, hex, request};
+use crate::support::collector::{Span, collector, request};
 use crate::support::patience::{next, until};
 use crate::support::raw::Raw;
 
@@ -60,7 +60,7 @@ fn a_traced_message_is_followed_from_publish_to_ack() {
     assert_eq!((&validate.parent, &commit.parent, &ack.parent), (&publish.span_id, &publish.span_id, &deliver.span_id));
     assert!(publish.start <= validate.start && validate.end <= commit.start && commit.end <= publish.end, "{spans:#?}");
     assert!(publish.end <= deliver.start + 1_000_000 && deliver.start <= deliver.end && deliver.start <= ack.start && ack.start <= ack.end);
-    let id = hex(&results[0].id);
+    let id = hex::encode(&results[0].id);
     for span in [&publish, &commit, &deliver, &ack] {
         assert_eq!(span.attributes["messaging.message.id"], id, "{span:?}");
         assert_eq!(span.attributes["messaging.system"], "qwerq");

@@ -41,7 +41,7 @@ fn an_sqs_publisher_and_a_typed_consumer_share_a_queue() {
     let sent = queue.send_with(body, json!({"MessageAttributes": {"source": text("String", "shop")}}));
     let delivered = typed.take_one();
     assert_eq!((&delivered.payload[..], delivered.headers.len(), &*delivered.headers[0].value), (ORDER, 1, "shop"));
-    let id: String = delivered.id.iter().map(|byte| format!("{byte:02x}")).collect();
+    let id = hex::encode(&delivered.id);
     assert_eq!(sent["MessageId"].as_str().expect("an id").replace('-', ""), id);
     assert_eq!(bodies(&queue.receive()), [body]);
 }

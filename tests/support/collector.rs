@@ -136,11 +136,6 @@ fn unhex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hexadecimal")).collect()
 }
 
-/// Bytes as collectors show them.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Takes OTLP over HTTP on a port of its own and hands out what arrives.
 pub(crate) fn collector() -> (SocketAddr, Receiver<Span>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -163,9 +158,9 @@ pub(crate) fn collector() -> (SocketAddr, Receiver<Span>) {
                 for span in of_resource.scope_spans.into_iter().flat_map(|scope| scope.spans) {
                     let span = Span {
                         service: service.clone(),
-                        trace_id: hex(&span.trace_id),
-                        span_id: hex(&span.span_id),
-                        parent: hex(&span.parent_span_id),
+                        trace_id: hex::encode(&span.trace_id),
+                        span_id: hex::encode(&span.span_id),
+                        parent: hex::encode(&span.parent_span_id),
                         start: span.start,
                         end: span.end,
                         attributes: span.attributes.iter().map(|attribute| (attribute.key.clone(), otlp::text(attribute))).collect(),

@@ -53,7 +53,20 @@ pub(crate) const AREAS: &[Area] = &[
     Area {
         name: "delivery",
         crates: &["qwerq-core", "qwerq-proto", "qwerq-tls"],
-        broker_modules: &["accept", "calls", "limits", "net", "policies", "queue_options", "serve", "session", "shard", "timestamp", "tls"],
+        broker_modules: &[
+            "accept",
+            "calls",
+            "limits",
+            "net",
+            "policies",
+            "queue_options",
+            "serve",
+            "session",
+            "shard",
+            "start_at",
+            "timestamp",
+            "tls",
+        ],
         ..NOTHING
     },
     Area {

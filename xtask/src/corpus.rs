@@ -190,7 +190,7 @@ impl Package {
 
     fn check(&self, file: &Path) -> Result<()> {
         let bytes = fs::read(file).with_context(|| format!("{} was not downloaded", file.display()))?;
-        let digest: String = Sha256::digest(&bytes).iter().map(|byte| format!("{byte:02x}")).collect();
+        let digest = hex::encode(Sha256::digest(&bytes));
         ensure!(digest == self.sha256, "{} has SHA-256 {digest}, pinned is {}", file.display(), self.sha256);
         Ok(())
     }

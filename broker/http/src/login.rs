@@ -77,7 +77,7 @@ impl Logins {
     /// Begins a login for the owner of a token, and returns its id.
     fn begin(&self, who: Who) -> String {
         let id: [u8; 32] = rand::random();
-        let id: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
+        let id = hex::encode(id);
         let mut known = self.lock();
         known.retain(|_, login| login.is_valid());
         if known.len() >= LOGINS_MAX {

@@ -11,8 +11,8 @@ use serde::Serialize;
 use similar::TextDiff;
 use utoipa::ToSchema;
 
+use crate::SchemaChange;
 use crate::non_empty;
-use crate::{SchemaChange, hex};
 
 /// One version of a queue's contract.
 #[derive(Debug, Serialize, ToSchema)]
@@ -46,7 +46,7 @@ impl From<wire::SchemaVersion> for SchemaVersion {
             version: version.version,
             message_type: version.message_type,
             reply_type: non_empty(version.reply_type),
-            fingerprint: hex(&version.fingerprint),
+            fingerprint: hex::encode(&version.fingerprint),
             registered_at: format_ms(version.registered_at_ms),
             registered_by: version.registered_by,
             active: version.active,
@@ -163,7 +163,7 @@ impl From<wire::SchemaClient> for SchemaClient {
             role: client.role,
             group: non_empty(client.group),
             version: Some(client.version).filter(|version| *version > 0),
-            contract: non_empty(hex(&client.contract)),
+            contract: non_empty(hex::encode(&client.contract)),
             reads: client.reads.map(|reads| reads.fields),
             connected: client.connected,
             last_seen: format_ms(client.last_seen_ms),

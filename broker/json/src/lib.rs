@@ -47,7 +47,3 @@ pub fn non_empty(text: String) -> Option<String> {
 
 /// Bytes in lower-case hexadecimal.
 #[inline]
-#[must_use]
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}

@@ -15,7 +15,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::non_empty;
-use crate::{NestedError, ProblemBody, hex};
+use crate::{NestedError, ProblemBody};
 
 /// A stored message, or a delivery of one.
 #[derive(Debug, Serialize, ToSchema)]
@@ -93,7 +93,7 @@ impl Message {
             delay_key: non_empty(delivered.delay_key.clone()),
             schema_version: Some(delivered.schema_version).filter(|version| *version > 0),
             skipped: Some(delivered.skipped).filter(|skipped| *skipped > 0),
-            lease_id: leased.then(|| hex(&delivered.lease_id)),
+            lease_id: leased.then(|| hex::encode(&delivered.lease_id)),
             lease_ms: leased.then_some(delivered.lease_ms),
             body: None,
             body_error: None,
@@ -262,5 +262,5 @@ pub fn headers(headers: &[wire::Header]) -> BTreeMap<String, String> {
 #[inline]
 #[must_use]
 pub fn id_text(bytes: &[u8]) -> String {
-    <[u8; 16]>::try_from(bytes).map_or_else(|_| hex(bytes), |bytes| MessageId(bytes).to_string())
+    <[u8; 16]>::try_from(bytes).map_or_else(|_| hex::encode(bytes), |bytes| MessageId(bytes).to_string())
 }

@@ -74,7 +74,7 @@ pub(super) fn outcome_of_refusal(error: &wire::Error) -> CallOutcome {
 }
 
 /// A call's id for a detail. Of a longer one it takes the beginning.
-pub(super) fn hex(bytes: &[u8]) -> String {
+pub(super) fn shown_id(bytes: &[u8]) -> String {
     const BYTES_MAX: usize = 64;
-    bytes.iter().take(BYTES_MAX).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&bytes[..bytes.len().min(BYTES_MAX)])
 }

@@ -154,7 +154,7 @@ impl Calls {
         let Some(id) = CallId::from_bytes(&response.call_id) else {
             let error = ErrorCode::InvalidArgument
                 .with(format!("a call_id has 16 bytes, this one {}; repeat the one of the CALL", response.call_id.len()))
-                .detail("call", answer::hex(&response.call_id));
+                .detail("call", answer::shown_id(&response.call_id));
             return self.with_state(|state, _| self.refuse(state, session, request_id, &error));
         };
         if is_not_started(&response) {
@@ -190,7 +190,7 @@ impl Calls {
                         self.metrics.checked(&queue, &error);
                         let to_caller = answer::invalid_reply(&queue, error.clone());
                         self.refuse(state, caller.session, Some(caller.request_id), &to_caller);
-                        let to_responder = error.detail("call", answer::hex(&response.call_id)).detail("queue", queue);
+                        let to_responder = error.detail("call", answer::shown_id(&response.call_id)).detail("queue", queue);
                         self.refuse(state, session, request_id, &to_responder);
                     }
                 }

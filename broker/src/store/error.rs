@@ -75,7 +75,7 @@ pub enum StoreError {
     /// A stored row fails its checksum.
     #[error(
         "the row {} is corrupt in the store's table {table}, in store/data.mdb; `qwer-q doctor --data-dir DIR` says what is lost",
-        hex(key)
+        shown_key(key)
     )]
     CorruptRow {
         /// The table.
@@ -84,7 +84,7 @@ pub enum StoreError {
         key: Vec<u8>,
     },
     /// The caller of [`load`](super::Store::load) could not read a row.
-    #[error("the row {} of the store cannot be read: {source}", hex(key))]
+    #[error("the row {} of the store cannot be read: {source}", shown_key(key))]
     UnreadableRow {
         /// The row's key.
         key: Vec<u8>,
@@ -165,10 +165,6 @@ fn next_step(file: &Path) -> String {
     )
 }
 
-fn hex(key: &[u8]) -> String {
-    use std::fmt::Write as _;
-    key.iter().fold(String::from("0x"), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
-        text
-    })
+fn shown_key(key: &[u8]) -> String {
+    format!("0x{}", hex::encode(key))
 }

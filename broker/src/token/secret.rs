@@ -34,7 +34,7 @@ impl Token {
 #[must_use]
 pub fn new_secret(name: &str) -> Secret {
     let random: [u8; RANDOM_DIGITS / 2] = rand::random();
-    let random: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
+    let random = hex::encode(random);
     format!("{PREFIX}{name}_{random}").into()
 }
 
@@ -55,19 +55,13 @@ const SHA256: &str = "sha256:";
 /// A hash as settings have it: `sha256:` and 64 hexadecimal digits.
 #[must_use]
 pub fn hash_to_words(hash: &[u8; 32]) -> String {
-    hash.iter().fold(SHA256.to_owned(), |words, byte| format!("{words}{byte:02x}"))
+    format!("{SHA256}{}", hex::encode(hash))
 }
 
 /// Reads a hash as settings have it.
 #[must_use]
 pub fn hash_in_words(words: &str) -> Option<[u8; 32]> {
-    let digits =
-        words.trim().strip_prefix(SHA256).filter(|digits| digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()))?;
-    let mut hash = [0; 32];
-    for (at, byte) in hash.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&digits[2 * at..2 * at + 2], 16).ok()?;
-    }
-    Some(hash)
+    hex::FromHex::from_hex(words.trim().strip_prefix(SHA256)?).ok()
 }
 
 impl fmt::Debug for Token {

@@ -14,9 +14,9 @@ impl Context {
     /// The context of a `traceparent` whose trace is recorded; `None` when it is not, or when the text is none.
     pub(crate) fn sampled(traceparent: &str) -> Option<Context> {
         let mut parts = traceparent.trim().split('-');
-        let version: [u8; 1] = hex(parts.next()?)?;
-        let context = Context { trace_id: hex(parts.next()?)?, span_id: hex(parts.next()?)? };
-        let flags: [u8; 1] = hex(parts.next()?)?;
+        let version: [u8; 1] = lower_hex(parts.next()?)?;
+        let context = Context { trace_id: lower_hex(parts.next()?)?, span_id: lower_hex(parts.next()?)? };
+        let flags: [u8; 1] = lower_hex(parts.next()?)?;
         let is_whole = parts.next().is_none() || version != [0];
         let is_valid = version != [0xff] && context.trace_id != [0; 16] && context.span_id != [0; 8];
         (is_whole && is_valid && flags[0] & 1 == 1).then_some(context)
@@ -24,21 +24,10 @@ impl Context {
 }
 
 /// Exactly N bytes in lower-case hexadecimal.
-fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let digits = text.as_bytes();
-    if digits.len() != 2 * N {
-        return None;
-    }
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
+fn lower_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     let mut bytes = [0; N];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        *byte = digit(pair[0])? << 4 | digit(pair[1])?;
-    }
-    Some(bytes)
+    hex::decode_to_slice(text, &mut bytes).ok()?;
+    (!text.contains(|digit: char| digit.is_ascii_uppercase())).then_some(bytes)
 }
 
 #[cfg(test)]

@@ -172,7 +172,7 @@ fn on_wire(span: &Span, epoch: Epoch) -> OtlpSpan {
         text("messaging.destination.name", &span.queue),
     ];
     if let Some(message) = &span.message {
-        let id: String = message.iter().map(|byte| format!("{byte:02x}")).collect();
+        let id = hex::encode(message);
         attributes.push(text("messaging.message.id", &id));
     }
     if span.attempt > 0 {

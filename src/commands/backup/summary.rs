@@ -2,6 +2,7 @@
 
 use indicatif::{HumanBytes, ProgressBar};
 use qwerq_broker::backup::Manifest;
+use qwerq_broker::quantity::counted;
 use qwerq_broker::restore::{Contents, DamagedMessages};
 use qwerq_broker::timestamp::format_ms;
 use serde_json::{Value, json};
@@ -17,12 +18,12 @@ pub(in crate::commands) fn bar(doing: &str, manifest: &Manifest) -> ProgressBar 
 
 /// Such as `3 queues with 1 message (20 B)`.
 pub(in crate::commands) fn counts(manifest: &Manifest) -> String {
-    format!("{} with {} ({})", counted(manifest.queues, "queue"), counted(manifest.messages, "message"), HumanBytes(manifest.bytes))
-}
-
-/// Such as `1 queue` or `2 queues`.
-pub(in crate::commands) fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+    format!(
+        "{} with {} ({})",
+        counted(manifest.queues, "queue", "queues"),
+        counted(manifest.messages, "message", "messages"),
+        HumanBytes(manifest.bytes)
+    )
 }
 
 /// A line for each run of damaged messages.

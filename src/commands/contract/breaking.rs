@@ -13,6 +13,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use qwerq::SchemaFinding;
+use qwerq_broker::quantity::counted;
 use qwerq_codegen::config::{CONFIG, matches};
 use qwerq_codegen::contract::ContractSource;
 use qwerq_codegen::lock::LOCK;
@@ -125,19 +126,15 @@ pub(super) fn run(args: &BreakingArgs) -> Result<(), Failure> {
     let compared = format!("compared with {}", base.name);
     if broken == 0 {
         if !args.json {
-            output.line(format!("{}: nothing breaks, {compared}", counted(checked.len(), "contract")))?;
+            output.line(format!("{}: nothing breaks, {compared}", counted(checked.len() as u64, "contract", "contracts")))?;
         }
         return output.flush();
     }
     output.flush()?;
     let verb = if broken == 1 { "breaks its" } else { "break their" };
-    let failure = Failure::failed(format!("{} {verb} rule, {compared}", counted(broken, "contract")));
+    let failure = Failure::failed(format!("{} {verb} rule, {compared}", counted(broken as u64, "contract", "contracts")));
     let failure = base.doubt.into_iter().fold(failure, Failure::context);
     Err(failure.next_step("change it as `instead` says; if nobody uses the old version any more, register the contract with --force"))
-}
-
-fn counted(number: usize, what: &str) -> String {
-    format!("{number} {what}{}", if number == 1 { "" } else { "s" })
 }
 
 fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>), Failure> {

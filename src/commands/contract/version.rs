@@ -2,7 +2,6 @@
 
 use qwerq::SchemaVersion;
 use qwerq_broker::timestamp;
-use qwerq_json::hex;
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -41,7 +40,7 @@ fn version_table(versions: &[SchemaVersion]) -> Table {
             state(version).to_owned(),
             timestamp::format_ms(version.registered_at_ms),
             version.registered_by.clone(),
-            hex(&version.fingerprint)[..12.min(2 * version.fingerprint.len())].to_owned(),
+            hex::encode(&version.fingerprint)[..12.min(2 * version.fingerprint.len())].to_owned(),
         ]);
     }
     table

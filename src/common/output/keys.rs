@@ -1,7 +1,5 @@
 //! Options and schedules as keys of qwerq.toml, for the plan of `apply` and the file of `export`. `commands/apply/wanted.rs` reads them.
 
-use std::fmt::Write;
-
 use qwerq_proto::queue_option::{Value as OptionValue, ValueKind, given};
 use qwerq_proto::{PRIORITY_DEFAULT, duration, wire};
 use qwerq_sqs::declared::Declared;
@@ -91,13 +89,7 @@ fn message(payload: &[u8], contract: Option<&JsonContract>) -> (&'static str, Va
             table.map(Value::from).or_else(|| serde_json::to_string(&json).ok().filter(gives_payload).map(Value::from))
         }),
     };
-    let hex = || {
-        payload.iter().fold(String::new(), |mut hex, byte| {
-            write!(hex, "{byte:02x}").expect("a string takes any text");
-            hex
-        })
-    };
-    body.map_or_else(|| ("hex", hex().into()), |body| ("body", body))
+    body.map_or_else(|| ("hex", hex::encode(payload).into()), |body| ("body", body))
 }
 
 /// A value as one line of TOML. It has no character that acts on a terminal, and an editor that changes line ends does not change it.

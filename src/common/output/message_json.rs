@@ -8,7 +8,7 @@ use std::collections::hash_map::Entry;
 use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 use qwerq::{Client, Delivery, Headers, Peeked, StoredMessage};
-use qwerq_json::{DelayedMessage, Message, hex};
+use qwerq_json::{DelayedMessage, Message};
 use qwerq_proto::{PRIORITY_DEFAULT, wire};
 use serde::Serialize;
 
@@ -49,7 +49,7 @@ impl MessageLines {
 
     /// The same with the lease's id, for a lease that is left to others.
     pub async fn leased_line(&mut self, client: &Client, delivery: &Delivery) -> Result<String, Failure> {
-        let lease_id = delivery.lease_id().map(|lease| hex(&lease[..]));
+        let lease_id = delivery.lease_id().map(|lease| hex::encode(&lease[..]));
         Ok(line(&Message { lease_id, ..self.delivery(client, delivery).await? }))
     }
 

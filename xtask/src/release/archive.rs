@@ -27,7 +27,7 @@ pub(super) fn pack(platform: &Platform, binary: &Path, folder: &Path) -> Result<
     fs::remove_dir_all(&staged)?;
     let archive = folder.join(&name);
     let sum = Sha256::digest(fs::read(&archive)?);
-    let sum: String = sum.iter().map(|byte| format!("{byte:02x}")).collect();
+    let sum = hex::encode(sum);
     fs::write(folder.join(format!("{name}.sha256")), format!("{sum}  {name}\n"))?;
     Ok(archive)
 }

@@ -116,14 +116,10 @@ fn number(verb: char, precision: usize, value: &Value<'_>) -> Evaluated<String> 
             let (digits, exponent) = text.split_once('e').unwrap_or_default();
             format!("{digits}e{:+03}", exponent.parse::<i32>().unwrap_or_default())
         }),
-        ('x', ..) => hex(value.bytes().ok_or(BROKEN)?),
-        ('X', ..) => hex(value.bytes().ok_or(BROKEN)?).to_ascii_uppercase(),
+        ('x', ..) => hex::encode(value.bytes().ok_or(BROKEN)?),
+        ('X', ..) => hex::encode(value.bytes().ok_or(BROKEN)?).to_ascii_uppercase(),
         _ => return Err(BROKEN),
     })
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]).filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
 fn double(number: f64, finite: impl FnOnce() -> String) -> String {

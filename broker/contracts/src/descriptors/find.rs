@@ -68,16 +68,6 @@ fn suggestions(schema: &LinkedFiles, name: &str) -> Vec<String> {
 /// Edit distance; names too long to be typed are far from everything.
 pub(crate) fn distance(a: &str, b: &str) -> usize {
     const CHARS_MAX: usize = 128;
-    let b: Vec<char> = b.chars().take(CHARS_MAX).collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, a) in a.chars().take(CHARS_MAX).enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, b) in b.iter().enumerate() {
-            let substituted = diagonal + usize::from(a != *b);
-            diagonal = row[j + 1];
-            row[j + 1] = substituted.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
+    let [a, b] = [a, b].map(|name| name.chars().take(CHARS_MAX).collect::<String>());
+    strsim::levenshtein(&a, &b)
 }

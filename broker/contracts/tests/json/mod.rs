@@ -14,7 +14,7 @@ use crate::rng::Rng;
 use bytes::Bytes;
 use cases::{CASES, Python};
 use messages::Messages;
-use oracle::{Answer, Request, ask, hex};
+use oracle::{Answer, Request, ask};
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 use protox::Compiler;
 use protox::file::{ChainFileResolver, GoogleFileResolver, IncludeFileResolver};
@@ -63,7 +63,7 @@ fn generated_messages_are_the_same_json_as_pythons_and_come_back_as_the_same_byt
     let mut messages = Messages { pool: &pool, rng: Rng::new(SEED) };
     let made: Vec<(&str, Vec<u8>)> =
         TYPES.iter().flat_map(|name| (0..MESSAGES).map(|_| *name)).map(|name| (name, messages.payload(&descriptor(&pool, name)))).collect();
-    let requests: Vec<_> = made.iter().map(|(name, payload)| Request::Print { r#type: name, hex: hex(payload) }).collect();
+    let requests: Vec<_> = made.iter().map(|(name, payload)| Request::Print { r#type: name, hex: hex::encode(payload) }).collect();
     let mut wrong = Vec::new();
     let mut texts: Vec<(&str, String)> = Vec::new();
     let mut refused = 0;
@@ -73,12 +73,12 @@ fn generated_messages_are_the_same_json_as_pythons_and_come_back_as_the_same_byt
             (Err(_), []) => refused += 1,
             (Ok(ours), theirs @ [as_it_is, ..]) => {
                 if serde_json::Value::from(ours.clone()) != value(as_it_is) {
-                    wrong.push(format!("{name} {}\n  ours   {ours}\n  theirs {as_it_is}", hex(payload)));
+                    wrong.push(format!("{name} {}\n  ours   {ours}\n  theirs {as_it_is}", hex::encode(payload)));
                 }
                 texts.push((name, ours.to_string()));
                 texts.extend(theirs.iter().map(|text| (*name, text.clone())));
             }
-            (ours, _) => wrong.push(format!("{name} {}\n  ours   {ours:?}\n  theirs {answer:?}", hex(payload))),
+            (ours, _) => wrong.push(format!("{name} {}\n  ours   {ours:?}\n  theirs {answer:?}", hex::encode(payload))),
         }
     }
     assert!(wrong.is_empty(), "{} of {} differ:\n{}", wrong.len(), made.len(), wrong[..wrong.len().min(5)].join("\n"));

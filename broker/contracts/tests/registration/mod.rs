@@ -109,7 +109,7 @@ fn no_descriptor_bytes_make_registration_panic() {
     drop(panic::take_hook());
     let shown: Vec<String> = failures
         .iter()
-        .map(|(words, bytes)| format!("{words}: {}", bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()))
+        .map(|(words, bytes)| format!("{words}: {}", hex::encode(bytes)))
         .collect();
     assert!(failures.is_empty(), "{} of {mutants} mutants of seed {seed} panic:\n{}", failures.len(), shown.join("\n"));
     let _ = writeln!(std::io::stdout().lock(), "{mutants} mutants of {seeds} descriptor sets: {accepted} made a contract");

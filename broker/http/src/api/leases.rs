@@ -326,11 +326,7 @@ impl<R: Settlement> Leases<R> {
 }
 
 fn lease_id(text: &str) -> Result<Bytes, Problem> {
-    let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-    let pairs = text.as_bytes().chunks_exact(2);
-    let is_even = pairs.remainder().is_empty();
-    let bytes: Option<Vec<u8>> = pairs.map(|pair| Some(digit(pair[0])? << 4 | digit(pair[1])?)).collect();
-    bytes.filter(|_| is_even).map(Bytes::from).ok_or_else(|| {
+    hex::decode(text).map(Bytes::from).map_err(|_| {
         let text = &*excerpt(text);
         Problem::new(ErrorCode::InvalidArgument, format!("{text:?} is not a lease id; use the hexadecimal id that fetch gave"))
             .detail("field", "lease_ids")

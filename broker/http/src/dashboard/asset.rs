@@ -62,7 +62,7 @@ pub(super) async fn asset(Path(file): Path<String>, headers: HeaderMap) -> Respo
 /// An entity tag of the content.
 fn tag(content: &[u8]) -> String {
     let digest = Sha256::digest(content);
-    format!("\"{}\"", digest[..8].iter().map(|byte| format!("{byte:02x}")).collect::<String>())
+    format!("\"{}\"", hex::encode(&digest[..8]))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use super::Call;
 use super::batch::{self, Outcome};
 use crate::error::{Error, Kind};
 use crate::message::attributes::{Attributes, Given};
-use crate::message::{Attachment, hex, md5, number_of, uuid};
+use crate::message::{Attachment, md5, number_of, uuid};
 use crate::names::QueueName;
 use crate::parameter::{DELAY_S_MAX, Integer, MESSAGE_BYTES_MAX, Text, check_id, invalid, is_text, missing, ms, required, within};
 use crate::settings::{CONTENT_BASED, PER_GROUP, SCOPE, Settings};
@@ -213,7 +213,7 @@ impl Target<'_> {
             return Err(invalid("DelaySeconds", &delay_s.to_string(), &not_for("FIFO")));
         }
         let ordering_key = message.message_group_id.unwrap_or_default();
-        let deduplication_id = message.message_deduplication_id.unwrap_or_else(|| hex(&Sha256::digest(body)));
+        let deduplication_id = message.message_deduplication_id.unwrap_or_else(|| hex::encode(Sha256::digest(body)));
         // Neither id can have a space.
         let idempotency_key = match self.settings.stored(SCOPE) {
             PER_GROUP => format!("{ordering_key} {deduplication_id}"),

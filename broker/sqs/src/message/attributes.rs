@@ -10,7 +10,7 @@ use qwerq_proto::{excerpt, wire};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::{TypedAttribute, hex};
+use super::TypedAttribute;
 use crate::error::{Error, Kind};
 use crate::parameter::{Map, Text, is_text};
 
@@ -178,7 +178,7 @@ impl Attributes {
             md5.update([transport]);
             sized(&mut md5, value);
         }
-        Some(hex(&md5.finalize()))
+        Some(hex::encode(md5.finalize()))
     }
 }
 

@@ -45,16 +45,11 @@ pub(crate) fn number_of(id: &[u8]) -> u128 {
 }
 
 pub(crate) fn uuid(id: u128) -> String {
-    let digits = hex(&id.to_be_bytes());
+    let digits = hex::encode(id.to_be_bytes());
     [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-")
 }
 
 pub(crate) fn md5(bytes: &[u8]) -> String {
-    hex(&Md5::digest(bytes))
+    hex::encode(Md5::digest(bytes))
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    let mut digits = String::with_capacity(2 * bytes.len());
-    digits.extend(bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])));
-    digits
-}

@@ -97,7 +97,7 @@ fn uploaded_crate(body: &[u8]) -> Upload {
     let (about, rest) = rest.split_at(u32::from_le_bytes(*length) as usize);
     let (about, archive): (Value, _) = (serde_json::from_slice(about).unwrap(), &rest[4..]);
     let name = about["name"].as_str().unwrap();
-    let sum: String = Sha256::digest(archive).iter().map(|byte| format!("{byte:02x}")).collect();
+    let sum = hex::encode(Sha256::digest(archive));
     let entry = json!({ "name": name, "vers": about["vers"], "deps": [], "cksum": sum, "features": {}, "yanked": false });
     let index = (format!("/index/{}", crates::index_path(name)), format!("{entry}\n").into());
     (format!("crate {name}"), vec![index, (format!("/download/{name}/{VERSION}/download"), archive.to_vec())])
