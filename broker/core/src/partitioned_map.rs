@@ -103,7 +103,7 @@ mod tests {
             rehashed += if table.len() == table.capacity() { table.len() } else { 0 };
             map.insert(key, key + 1);
             most = most.max(rehashed);
-            rehashed *= usize::from(key % 16_384 != 0);
+            rehashed *= usize::from(!key.is_multiple_of(16_384));
         }
         assert!(most < 64_000, "{most} entries in one step");
         assert_eq!(map.len() as u64, KEYS);

@@ -18,8 +18,8 @@ impl Dispatch {
         self.open(key, Subscription::pull(subscribe, if detached { Holder::Anybody } else { Holder::Connection }, false));
     }
 
-    /// Opens a pull whose detached leases have [receipts](crate::dispatch::Receipt). It takes suspects as it takes other messages. With `takes_batches`
-    /// it also takes messages that wait for an ordering key behind one that it has got. The queue must have a receipt key.
+    /// Opens a pull whose detached leases have [receipts](crate::dispatch::Receipt). It takes suspects as it takes other messages. With
+    /// `takes_batches` it also takes messages that wait for an ordering key behind one that it has got. The queue must have a receipt key.
     pub fn open_pull_with_receipts(&mut self, key: SubscriptionKey, subscribe: &Subscribe, takes_batches: bool) {
         debug_assert!(key.is_pull() && !self.subscriptions.contains_key(&key), "the shell counts pulls");
         self.open(key, Subscription::pull(subscribe, Holder::Receipt, takes_batches));

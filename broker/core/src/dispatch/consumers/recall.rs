@@ -1,8 +1,8 @@
 //! Recalls: prefetched messages move from a busy consumer to an idle one.
 //!
-//! Only the client knows which messages it has begun, so dispatch takes nothing away. It names the leases that it wants back, and the client
-//! releases them. The consumer is then *stalled* until it settles a message: it does not count as idle, so two stalled consumers never pass
-//! messages back and forth. For a limited time it also gets no messages, so the released ones do not return to it.
+//! Only the client knows which messages it has begun, so dispatch takes nothing away. It names the leases that it wants back, and the
+//! client releases them. The consumer is then *stalled* until it settles a message: it does not count as idle, so two stalled consumers
+//! never pass messages back and forth. For a limited time it also gets no messages, so the released ones do not return to it.
 
 use std::collections::BTreeMap;
 

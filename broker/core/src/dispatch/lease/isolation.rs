@@ -3,7 +3,7 @@
 //!
 //! A consumer without leases gets the suspect at once. Otherwise the least loaded one is reserved: it gets nothing new until it is idle
 //! and then the suspect, or after one visibility timeout the suspect beside what it still has. While a suspect is leased nothing else
-//! goes to its consumer. A group isolates one suspect at a time. Which messages are suspects is in [`is_suspect`].
+//! goes to its consumer. A group isolates one suspect at a time. Which messages are suspects is in `select/suspects.rs`.
 //!
 //! A suspect skips the turns of lanes and priorities, but obeys limits and pauses. Nobody is reserved for one that cannot go. A pull
 //! with receipts takes suspects first, but not alone (`receipts.rs`).

@@ -71,7 +71,8 @@ impl Picked {
 }
 
 impl GroupDispatch {
-    /// The next message to deliver, once the group is [sorted](GroupDispatch::sort). It stays the next one until it is [taken](GroupDispatch::take).
+    /// The next message to deliver, once the group is [sorted](GroupDispatch::sort). It stays the next one until it is
+    /// [taken](GroupDispatch::take).
     #[inline]
     pub(crate) fn pick(&mut self, context: Context<'_>, is_ready: IsReady<'_>) -> Result<Option<Picked>, Interrupted> {
         while !self.lanes.are_idle() {

@@ -21,13 +21,12 @@ impl World {
 
     pub(super) fn tick(&mut self) {
         let mut given = self.dispatch.tick(&self.state, self.now);
-        // One look proposes a bounded number of changes; the rest follows at once.
-        while given.len() >= 1_000 && self.dispatch.next_deadline().is_some_and(|at| at <= self.now) {
-            let more = self.dispatch.tick(&self.state, self.now);
-            if more.is_empty() {
+        // A tick examines a bounded number of messages, and may propose nothing for them. The rest follows at once.
+        for _ in 0..if self.large || given.len() >= 1_000 { 1_000 } else { 0 } {
+            if self.dispatch.next_deadline().is_none_or(|at| at > self.now) {
                 break;
             }
-            given.extend(more);
+            given.extend(self.dispatch.tick(&self.state, self.now));
         }
         say!(self, "tick: {given:?}");
         let expected = self.model.tick(self.now);
