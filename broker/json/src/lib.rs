@@ -44,6 +44,3 @@ pub use token::{Secret, Token, TokenRight};
 pub fn non_empty(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }
-
-/// Bytes in lower-case hexadecimal.
-#[inline]
