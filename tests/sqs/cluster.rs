@@ -101,8 +101,8 @@ fn a_follower_says_that_the_leader_lacks_the_port() {
 }
 
 #[test]
-fn a_long_poll_ends_without_an_error_when_another_node_takes_over() {
-    let nodes = three_with_the_port();
+fn a_long_poll_ends_without_an_error_when_another_node_takes_over_or_its_follower_stops() {
+    let mut nodes = three_with_the_port();
     let leader = nodes.leader();
     let next = leader % 3 + 1;
     let queue = Sqs::at(nodes.sqs(next)).create("orders", json!({}));
@@ -113,4 +113,15 @@ fn a_long_poll_ends_without_an_error_when_another_node_takes_over() {
         assert_eq!(bodies(&received.join().expect("it ends")), [""; 0]);
     });
     queue.send("x");
+
+    let follower = next % 3 + 1;
+    Sqs::at(nodes.sqs(next)).create("idle", json!({}));
+    let idle = Sqs::at(nodes.sqs(follower)).queue("idle");
+    until("the follower knows the leader", || idle.call("GetQueueAttributes", json!({})).status == 200);
+    thread::scope(|scope| {
+        let received = scope.spawn(|| idle.receive_with(json!({"WaitTimeSeconds": 20})));
+        until("the receive waits", || nodes.get(next, "/api/v1/queues/idle").json()["groups"][0]["consumers"] == 1);
+        nodes.stop(follower);
+        assert_eq!(bodies(&received.join().expect("it gets an answer")), [""; 0]);
+    });
 }

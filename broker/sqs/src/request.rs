@@ -32,6 +32,9 @@ const RECEIVE: &str = "ReceiveMessage";
 /// How long a receive takes at least while the broker is unavailable. Its client asks again at once.
 const EMPTY_ANSWER_DELAY: Duration = Duration::from_millis(100);
 
+/// How long a follower that stops still waits for the leader's answer to a receive. That answer may have messages.
+const FORWARDED_RECEIVE_GRACE: Duration = Duration::from_millis(250);
+
 /// SQS takes this header as the system attribute `AWSTraceHeader`.
 pub(crate) const TRACE_ID: &str = "x-amzn-trace-id";
 
@@ -64,13 +67,17 @@ async fn handle(endpoint: &Arc<Endpoint>, peer: &Peer, protocol: Protocol, reque
     let request = Incoming { head: &head, body: &body, scheme: location(&head, peer).scheme };
     match async { run(endpoint, peer, protocol, caller?, request).await }.await {
         // Some consumers end at the first 5xx of a poll, which every restart and every election would cause.
-        Err(error) if error.kind == Kind::ServiceUnavailable && protocol.read(&head, body).is_ok_and(|(action, _)| action == RECEIVE) => {
+        Err(error) if error.kind == Kind::ServiceUnavailable && is_receive(protocol, request) => {
             tracing::debug!(target: "qwerq_broker::sqs", error = error.message, "a receive gets an empty answer");
             tokio::time::sleep(EMPTY_ANSWER_DELAY).await;
             Ok(protocol.answer(RECEIVE, b"{}".to_vec()))
         }
         answered => answered,
     }
+}
+
+fn is_receive(protocol: Protocol, request: Incoming<'_>) -> bool {
+    protocol.read(request.head, request.body.clone()).is_ok_and(|(action, _)| action == RECEIVE)
 }
 
 /// A link or an image of any web page causes a GET, so that method changes nothing.
@@ -103,7 +110,18 @@ async fn run(
     request: Incoming<'_>,
 ) -> Result<Response, Error> {
     let (broker, head) = (&endpoint.broker, request.head);
-    if let Some(response) = endpoint.forwarder.forward(broker, peer, request).await? {
+    // The leader does not know that this node stops, so its long poll would outlast this process.
+    let ends_poll = async {
+        broker.drains().await;
+        tokio::time::sleep(FORWARDED_RECEIVE_GRACE).await;
+        is_receive(protocol, request)
+    };
+    let forwarded = tokio::select! {
+        biased;
+        forwarded = endpoint.forwarder.forward(broker, peer, request) => forwarded?,
+        true = ends_poll => return Err(Kind::ServiceUnavailable.with("This node stops. Repeat the request.")),
+    };
+    if let Some(response) = forwarded {
         return Ok(response);
     }
     let (action, parameters) = protocol.read(head, request.body.clone())?;
