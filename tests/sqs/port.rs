@@ -81,7 +81,7 @@ fn no_web_page_can_use_the_port() {
     let queue = sqs.create("orders", json!({}));
     queue.send("kept");
     let purge = "/000000000000/orders?Action=PurgeQueue";
-    for method in ["GET", "OPTIONS", "PUT"] {
+    for method in ["GET", "HEAD", "OPTIONS", "PUT"] {
         assert_eq!(ask(sqs.address, method, purge, &[], b"").status, 405);
     }
     for origin in ["http://page.test", "null", ""] {
@@ -98,6 +98,8 @@ fn get_works_for_actions_that_only_read() {
     let get = |path, headers: &[(&str, &str)]| ask(sqs.address, "GET", path, headers, b"");
     assert!(get("/?Action=ListQueues", &[("Host", "queue:9324")]).text().contains("http://queue:9324/000000000000/orders"));
     assert_eq!(get("/000000000000/orders?Action=GetQueueAttributes&AttributeName.1=All", &[]).status, 200);
+    // `wget --spider` asks so.
+    assert_eq!(ask(sqs.address, "HEAD", "/?Action=ListQueues", &[], b"").status, 200);
     for path in ["/", "/000000000000/orders?Action=ReceiveMessage"] {
         assert_eq!(get(path, &[]).status, 405);
     }

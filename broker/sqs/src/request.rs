@@ -61,7 +61,7 @@ async fn handle(endpoint: &Arc<Endpoint>, peer: &Peer, protocol: Protocol, reque
         caller => caller,
     };
     let body = match head.method {
-        Method::GET => Bytes::new(),
+        Method::GET | Method::HEAD => Bytes::new(),
         _ => body::read(Request::from_parts(head.clone(), body), protocol.entries_memory()).await?,
     };
     let request = Incoming { head: &head, body: &body, scheme: location(&head, peer).scheme };
@@ -80,13 +80,15 @@ fn is_receive(protocol: Protocol, request: Incoming<'_>) -> bool {
     protocol.read(request.head, request.body.clone()).is_ok_and(|(action, _)| action == RECEIVE)
 }
 
-/// A link or an image of any web page causes a GET, so that method changes nothing.
+/// A link or an image of any web page causes a GET, so that method changes nothing. Health checks also use HEAD.
 fn check_method(head: &Parts, protocol: Protocol) -> Result<(), Error> {
     let only_reads = || protocol.read(head, Bytes::new()).is_ok_and(|(action, _)| actions::only_reads(&action));
     let text = match head.method {
         Method::POST => return Ok(()),
-        Method::GET if access::may_be_dns_rebinding(&head.headers) => "A browser can use GET only with an IP address or localhost.",
-        Method::GET if only_reads() => return Ok(()),
+        Method::GET | Method::HEAD if access::may_be_dns_rebinding(&head.headers) => {
+            "A browser can use GET only with an IP address or localhost."
+        }
+        Method::GET | Method::HEAD if only_reads() => return Ok(()),
         _ => "Use POST. GET works for actions that only read, such as /?Action=ListQueues. Probes and the dashboard are on the HTTP port.",
     };
     Err(Kind::MethodNotAllowed.with(text))

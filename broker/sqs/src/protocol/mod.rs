@@ -82,7 +82,7 @@ impl Protocol {
         let code = HeaderValue::try_from(format!("{};{fault}", error.kind.code())).expect("codes are ASCII");
         response.headers_mut().insert("x-amzn-query-error", code);
         if error.kind == Kind::MethodNotAllowed {
-            response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET, POST"));
+            response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET, HEAD, POST"));
         }
         response
     }
