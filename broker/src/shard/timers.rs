@@ -12,6 +12,7 @@ use crate::limits::LEADER_HEARTBEAT;
 use crate::store::Write;
 
 use super::admin::access::audit::until_denials_due;
+use super::waiting::Reason;
 use super::{Fault, Shard};
 
 /// When a timer is due.
@@ -78,10 +79,13 @@ const TIMERS: &[Timer] = &[
     },
     // A job has steps left.
     Timer { due: |shard| (!shard.leader.jobs.is_empty()).then_some(Due::Now), action: Action::Start(Shard::run_jobs) },
-    // The last turn has postponed fetches.
+    // The last turn has postponed fetches, or one waits until its group is sorted.
     Timer {
-        due: |shard| shard.leader.fetches.are_postponed().then_some(Due::Now),
-        action: Action::Start(|shard| Ok(shard.leader.replies.extend(shard.leader.fetches.take_postponed()))),
+        due: |shard| (shard.leader.fetches.are_postponed() || shard.leader.waiting.has(Reason::Sorting)).then_some(Due::Now),
+        action: Action::Start(|shard| {
+            shard.leader.replies.extend(shard.leader.fetches.take_postponed());
+            shard.resume(Reason::Sorting)
+        }),
     },
     // Deliveries are in transit. It runs before the next timer, which would let their leases expire.
     Timer { due: |shard| shard.leader.transits.next_check.map(Due::At), action: Action::Batch(|shard, now| Ok(shard.check_transits(now))) },

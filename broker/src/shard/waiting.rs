@@ -20,6 +20,8 @@ pub(super) enum Reason {
     Creation,
     /// Messages of this queue that are being read from the disk (`storage/cold_reads.rs`).
     Disk(QueueId),
+    /// The next step of dispatch, which is sorting the group of a FETCH without a request id (`delivery/fetch.rs`).
+    Sorting,
     /// This session's turn in the queue of jobs (`jobs/pages.rs`).
     Job(SessionId),
 }
@@ -107,6 +109,7 @@ impl Shard {
         let reason = (self.leader.waiting.ahead_of(command))
             .or_else(|| self.needs_checkpoint(command).then_some(Reason::Checkpoint))
             .or_else(|| self.missing(command).map(|_| Reason::Creation))
+            .or_else(|| self.must_sort_for(command).then_some(Reason::Sorting))
             .or_else(|| self.prefetch_for(command).map(Reason::Disk))
             .or_else(|| self.defer_page(command).map(Reason::Job))?;
         if reason == Reason::Creation {

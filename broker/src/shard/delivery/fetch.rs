@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
 use qwerq_core::{Delivery, Millis, Seq, SessionId, SubscriptionKey};
+use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire};
 
 use crate::limits::ALLOWANCE_BYTES;
@@ -17,7 +18,7 @@ use super::receipts::LeasedAnswers;
 use super::{Deliveries, put_delivered};
 use crate::shard::admin::clients::seen::MadeFor;
 use crate::shard::connections::reply::{self, Reply};
-use crate::shard::{Fault, Shard, WithReceipts};
+use crate::shard::{Command, Fault, Shard, WithReceipts};
 
 /// Most messages that one FETCH may ask for.
 const FETCH_MAX: u32 = 65_536;
@@ -146,6 +147,16 @@ fn put_fetched(fetched: &mut Deliveries, delivery: &Delivery, stored: &[u8]) {
 }
 
 impl Shard {
+    /// Whether `command` is a FETCH without a request id whose group needs further steps to sort. Its reply must keep its place among
+    /// the others and cannot be postponed, so the command itself waits.
+    #[inline]
+    pub(in crate::shard) fn must_sort_for(&mut self, command: &Command) -> bool {
+        let Command::Fetch(Requester { request_id: None, .. }, fetch) = command else { return false };
+        let Some(queue) = self.state.queue_named(&fetch.queue) else { return false };
+        let Some(group) = queue.group(if fetch.group.is_empty() { DEFAULT_GROUP } else { &fetch.group }) else { return false };
+        self.leader.dispatch.sort_group(&self.state, self.clock.now(), GroupKey { queue: queue.id, group: group.id })
+    }
+
     pub(in crate::shard) fn fetch(&mut self, requester: Requester, fetch: &wire::Fetch, receipts: Option<WithReceipts>) {
         if fetch.detached {
             self.admin().note_detached(requester.session);
@@ -235,7 +246,7 @@ impl Shard {
                 self.leader.fetches.postponed.push(fetch);
                 return Ok(());
             }
-            // Without a request id the answer must keep its place among the replies.
+            // The command has waited until the group was sorted, so only the work of its own batch is left.
             self.leader.dispatch.next_step();
         }
         let mut fetched = Deliveries::default();
@@ -348,5 +359,41 @@ impl Shard {
         for key in keys {
             self.leader.fetches.take(key);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+
+    use super::*;
+    use crate::session::Operation;
+    use crate::shard::tests::{CLIENT, Stepped};
+
+    #[tokio::test]
+    async fn a_fetch_without_a_request_id_is_sorted_in_many_turns_and_keeps_its_place() {
+        let data = tempfile::tempdir().expect("a folder");
+        let mut stepped = Stepped::start(data.path());
+        let item = wire::PublishItem { lane: "a".to_owned(), ..wire::PublishItem::default() };
+        (0..100).for_each(|number| stepped.publish(number, "q", item.clone()));
+        for _ in 0..200 {
+            stepped.turn();
+        }
+        stepped.frames().await;
+
+        stepped.shard.leader.dispatch.set_step(5);
+        stepped.send(Command::Fetch(CLIENT, Box::new(wire::Fetch { queue: "q".to_owned(), max: 3, ..wire::Fetch::default() })));
+        stepped.send(Command::operation(CLIENT, Operation::QueueInfo(wire::QueueName { name: "q".to_owned() })));
+        for _ in 0..5 {
+            stepped.turn();
+        }
+        assert!(stepped.is_silent(), "the group is not sorted yet");
+        for _ in 0..200 {
+            stepped.turn();
+        }
+        let frames = stepped.frames().await;
+        assert_eq!(frames[1].opcode, Opcode::QueueInfoResponse as u8, "the replies keep their order");
+        let fetched = wire::Fetched::decode(frames[0].payload.clone()).expect("a FETCHED");
+        assert!(fetched.messages.iter().map(|message| message.seq).eq(0..3));
     }
 }
