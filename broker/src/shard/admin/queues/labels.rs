@@ -59,8 +59,12 @@ impl Admin<'_> {
         if queue.stored_messages() == 0 {
             return Ok(None);
         }
-        check(self.parts(), self.state(), Format::V0_1_1, "a longer time to live for stored messages")?;
-        Ok(Some(Body::TtlExtended { queue: queue.id, ttl_ms }))
+        match check(self.parts(), self.state(), Format::V0_1_1, "a longer time to live for stored messages") {
+            Ok(()) => Ok(Some(Body::TtlExtended { queue: queue.id, ttl_ms })),
+            Err(error) if (1..ttl_ms).contains(&queue.options.message_ttl_ms) => Err(error),
+            // Programs set the same value at each start, also while a node runs an older version.
+            Err(_) => Ok(None),
+        }
     }
 
     /// `options` with each of these labels set or removed.
