@@ -91,7 +91,7 @@ impl Shard {
         if !self.has_room(&request) {
             self.leader.large_replies.blocked.push(request);
         } else if self.leader.large_replies.are_enough() && request.bytes > ALLOWANCE_BYTES {
-            self.leader.jobs.push(requester.session, Box::new(request));
+            self.leader.jobs.push_first(requester.session, Box::new(request));
         } else {
             self.make(request)?;
         }
@@ -115,7 +115,7 @@ impl Shard {
             if let Some(at) = found {
                 self.leader.large_replies.from_the_end = !self.leader.large_replies.from_the_end;
                 let request = blocked.remove(at);
-                self.leader.jobs.push(request.requester.session, Box::new(request));
+                self.leader.jobs.push_first(request.requester.session, Box::new(request));
             }
             self.leader.large_replies.blocked = blocked;
         }

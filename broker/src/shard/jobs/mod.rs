@@ -45,6 +45,14 @@ impl Jobs {
         }
     }
 
+    /// Queues a job of one step before the other jobs of its session. It is for a request that holds up the session's acks and heartbeats.
+    pub(super) fn push_first(&mut self, session: SessionId, job: Box<dyn Job>) {
+        match self.queue.iter_mut().rfind(|(owner, _)| *owner == session) {
+            Some((_, jobs)) => jobs.push_front(job),
+            None => self.push(session, job),
+        }
+    }
+
     /// Takes the first job of the first session, and moves that session to the back.
     fn pop(&mut self) -> Option<(SessionId, Box<dyn Job>)> {
         let (session, mut jobs) = self.queue.pop_front()?;

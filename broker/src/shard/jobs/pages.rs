@@ -58,6 +58,6 @@ impl Shard {
         if !self.leader.jobs.budget.is_spent() || !is_page(command) {
             return None;
         }
-        command.session().inspect(|session| self.leader.jobs.push(*session, Box::new(NextPage(*session))))
+        command.session().inspect(|session| self.leader.jobs.push_first(*session, Box::new(NextPage(*session))))
     }
 }

@@ -1,3 +1,4 @@
+use qwerq_core::SessionId;
 use qwerq_proto::{Opcode, wire};
 
 use crate::session::{Operation, Requester};
@@ -53,4 +54,39 @@ async fn a_page_that_waits_is_refused_when_its_session_closes() {
     explain_then_redrive(&mut stepped);
     stepped.shard.handle(Command::Closed { session: CLIENT.session, graceful: false }).expect("no fault");
     assert_eq!(ordered_replies(&mut stepped).await, [Opcode::Error as u8, Opcode::QueueInfoResponse as u8]);
+}
+
+#[tokio::test]
+async fn a_page_that_holds_up_its_session_goes_before_the_other_jobs_of_that_session() {
+    let data = tempfile::tempdir().expect("a folder");
+    let mut stepped = with_a_large_message(data.path()).await;
+    explain_then_redrive(&mut stepped);
+    stepped.turn();
+    assert!(!stepped.is_silent(), "one turn answers the page");
+    let opcodes: Vec<u8> = stepped.frames().await.iter().map(|frame| frame.opcode).collect();
+    assert_eq!(opcodes, [Opcode::Redriven as u8, Opcode::QueueInfoResponse as u8]);
+}
+
+#[tokio::test]
+async fn a_list_of_lanes_does_not_wait_for_the_searches_of_another_session() {
+    const SEARCHES: u32 = 100;
+    let data = tempfile::tempdir().expect("a folder");
+    let mut stepped = with_a_large_message(data.path()).await;
+    let explain = wire::Explain { queue: "orders".to_owned(), id: vec![7; 16].into(), ..wire::Explain::default() };
+    for number in 0..SEARCHES {
+        let command = Command::operation(Requester::in_tests(SessionId(2), Some(number)), Operation::Explain(explain.clone()));
+        stepped.shard.handle(command).expect("no fault");
+    }
+    for session in [SessionId(2), CLIENT.session] {
+        let list = wire::LaneList { queue: "orders".to_owned(), ..wire::LaneList::default() };
+        let command = Command::operation(Requester::in_tests(session, Some(SEARCHES)), Operation::LaneList(list));
+        stepped.shard.handle(command).expect("no fault");
+    }
+    let mut turns = 0;
+    while stepped.is_silent() {
+        turns += 1;
+        assert!(turns < SEARCHES / 2, "the list waits for the searches");
+        stepped.turn();
+    }
+    assert_eq!(stepped.frames().await[0].opcode, Opcode::Lanes as u8);
 }

@@ -1,10 +1,11 @@
 //! LANE_LIST: the largest lanes of a queue, and those with an exception. The core counts them, and the shard reads their names from stored
 //! messages. Each request is a job.
 //!
-//! Requests are served one after the other, so only one count takes memory. `control.rs` sets the exceptions.
+//! Requests are served one after the other, so only one count takes memory. Each job therefore works on the oldest request, which may
+//! be that of another job. `control.rs` sets the exceptions.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use qwerq_core::controls::{Controls, GroupOptions, LaneException, OwnLimits};
 use qwerq_core::options::Mode;
@@ -32,20 +33,29 @@ const LOOK_UPS_PER_TURN: usize = 10_000;
 /// Requests that may wait.
 const WAITING_MAX: usize = 256;
 
-/// The tickets of the jobs, the oldest first. Only the first job counts. A ticket expires when its job is dropped.
+/// The requests that are not answered yet, the oldest first. Their jobs own them, so a request ends when its job is dropped.
 #[derive(Default)]
-pub(in crate::shard) struct LaneLists(VecDeque<Weak<()>>);
+pub(in crate::shard) struct LaneLists(VecDeque<Weak<Mutex<Listing>>>);
 
 impl LaneLists {
-    fn open(&mut self) -> &mut VecDeque<Weak<()>> {
-        self.0.retain(|ticket| ticket.strong_count() > 0);
+    fn open(&mut self) -> &mut VecDeque<Weak<Mutex<Listing>>> {
+        self.0.retain(|listing| listing.strong_count() > 0);
         &mut self.0
     }
 }
 
-/// A LANE_LIST request that is not answered yet.
-pub(in crate::shard) struct LaneListJob {
-    ticket: Arc<()>,
+/// The job of a LANE_LIST request. Only the shard's thread takes the lock; it is there because a job must be `Send`.
+pub(in crate::shard) struct LaneListJob(Arc<Mutex<Listing>>);
+
+impl LaneListJob {
+    /// Whether the request has left [`LaneLists`].
+    fn is_answered(&self) -> bool {
+        Arc::weak_count(&self.0) == 0
+    }
+}
+
+/// A LANE_LIST request and its progress.
+struct Listing {
     requester: Requester,
     scope: Scope,
     limit: usize,
@@ -102,37 +112,51 @@ impl Admin<'_> {
             "" => queue.groups().keys().next().copied().filter(|_| queue.groups().len() == 1),
             name => Some(group_of(self.state(), &request.queue, name)?.1),
         };
-        let (queue, tickets, ticket) = (queue.id, self.own_mut().lane_lists.open(), Arc::new(()));
-        if tickets.len() >= WAITING_MAX {
+        let scope = Scope { queue: queue.id, group };
+        let open = self.own_mut().lane_lists.open();
+        if open.len() >= WAITING_MAX {
             return Err(ErrorCode::Overloaded.with(format!("{WAITING_MAX} lists of lanes are being counted; try again later")));
         }
-        tickets.push_back(Arc::downgrade(&ticket));
         let limit = if request.limit == 0 { LISTED_DEFAULT } else { LISTED_MAX.min(request.limit as usize) };
-        Ok(LaneListJob { ticket, requester, scope: Scope { queue, group }, limit, stage: Stage::Queued })
+        let listing = Arc::new(Mutex::new(Listing { requester, scope, limit, stage: Stage::Queued }));
+        open.push_back(Arc::downgrade(&listing));
+        Ok(LaneListJob(listing))
     }
 
-    /// One step of the job. It replies when the list is complete.
-    pub(in crate::shard::admin) fn lane_list_step(&mut self, mut listing: Box<LaneListJob>, meter: &mut Meter) -> Result<Rest, Fault> {
-        if !self.own_mut().lane_lists.open()[0].ptr_eq(&Arc::downgrade(&listing.ticket)) {
-            return Ok(Some(listing));
+    /// One step of the oldest request. The job ends when its own request is answered.
+    pub(in crate::shard::admin) fn lane_list_step(&mut self, job: Box<LaneListJob>, meter: &mut Meter) -> Result<Rest, Fault> {
+        let oldest = self.own_mut().lane_lists.open().front().and_then(Weak::upgrade);
+        if let Some(oldest) = oldest.filter(|_| !job.is_answered()) {
+            let mut listing = oldest.lock().unwrap_or_else(PoisonError::into_inner);
+            if self.continue_listing(&mut listing, meter)? {
+                self.own_mut().lane_lists.0.pop_front();
+            }
         }
-        if let Err(error) = self.count_lanes(&mut listing) {
-            self.reply(reply::error(listing.requester, &error));
+        if job.is_answered() {
             return Ok(None);
         }
+        Ok(Some(job))
+    }
+
+    /// Counts or names some lanes. Returns whether it has replied.
+    fn continue_listing(&mut self, listing: &mut Listing, meter: &mut Meter) -> Result<bool, Fault> {
+        if let Err(error) = self.count_lanes(listing) {
+            self.reply(reply::error(listing.requester, &error));
+            return Ok(true);
+        }
         let (requester, scope) = (listing.requester, listing.scope);
-        let Stage::Naming(counts, lanes) = &mut listing.stage else { return Ok(Some(listing)) };
+        let Stage::Naming(counts, lanes) = &mut listing.stage else { return Ok(false) };
         for count in counts {
             match self.name_of_lane(scope, &count, meter)? {
                 Some(name) => lanes.lanes.push(self.lane_on_wire(scope, name, &count)),
                 None => lanes.total -= 1,
             }
             if meter.should_yield() {
-                return Ok(Some(listing));
+                return Ok(false);
             }
         }
         self.reply(reply::frame(requester, Opcode::Lanes, &*lanes));
-        Ok(None)
+        Ok(true)
     }
 
     /// The queue and the group of a request, which may have been deleted since its last step.
@@ -143,7 +167,7 @@ impl Admin<'_> {
         Ok((queue, group.transpose()?))
     }
 
-    fn count_lanes(&self, listing: &mut LaneListJob) -> Result<(), wire::Error> {
+    fn count_lanes(&self, listing: &mut Listing) -> Result<(), wire::Error> {
         let ((queue, group), now) = (self.listed_scope(listing.scope)?, self.clock().now());
         if matches!(listing.stage, Stage::Queued) {
             let exceptions = scopes(queue, group).flat_map(|(_, controls)| &controls.lanes);
